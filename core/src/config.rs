@@ -17,7 +17,7 @@ use crate::broadcast::epidemic::Epidemic;
 use crate::identity::Zone;
 use crate::wire::control::TREES;
 use crate::wire::keyring::Keyring;
-use crate::wire::tags::{CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
+use crate::wire::tags::{CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
 pub use check::ConfigError;
 pub use mode::Mode;
 use mode::ModeRules;
@@ -139,8 +139,8 @@ pub struct Config {
     pub join_retry: Duration,
     /// Maximum pause between two attempts to reach a seed.
     pub join_retry_max: Duration,
-    /// Pause between two exchanges of the whole state with a random member; grows with the
-    /// cluster. `None` switches anti-entropy off.
+    /// Pause between two exchanges of state with a random member; grows with the cluster. Members of ours also exchange
+    /// the difference as soon as a probe shows that their lists differ. `None` switches both off.
     pub push_pull_interval: Option<Duration>,
     /// Pause between two attempts to reach a peer that was declared dead, or a seed that is no member. In large
     /// clusters a node skips most of its turns, and a node that is alone tries some seeds each time. This heals
@@ -452,11 +452,19 @@ impl Params {
 
     /// Capabilities that this node advertises.
     pub(crate) fn capabilities(&self) -> u16 {
-        match (self.advertise, self.has_overlay()) {
+        let broadcasts = match (self.advertise, self.has_overlay()) {
             (false, _) => 0,
             (true, false) => CAPABILITY_ENVELOPE,
             (true, true) => CAPABILITY_ENVELOPE | CAPABILITY_LINKS,
-        }
+        };
+        broadcasts | if self.exchanges_differences() { CAPABILITY_DIFFERENCES } else { 0 }
+    }
+
+    /// Returns whether this node repairs its member table by digests and differences. Digests ride on probes, and
+    /// exchanges begin at gossip ticks.
+    pub(crate) fn exchanges_differences(&self) -> bool {
+        let intervals = [self.push_pull_interval, self.probe_interval, self.gossip_interval];
+        self.advertise && self.mode().has_envelopes && intervals.iter().all(Option::is_some)
     }
 
     /// Returns whether rumours follow links at once.

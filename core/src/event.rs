@@ -424,9 +424,16 @@ impl EventQueue {
             let number = self.last_dropped;
             return Some(Event { number, at: now, fact: EventKind::Resync { dropped } });
         }
+        if self.events.is_empty() {
+            // A join reports thousands of members at once.
+            self.events.shrink_to(IDLE_CAPACITY);
+        }
         self.events.pop_front()
     }
 }
+
+/// Number of events for which an empty queue keeps its memory.
+const IDLE_CAPACITY: usize = 128;
 
 #[cfg(test)]
 mod tests {

@@ -21,6 +21,18 @@ pub(crate) fn agreed(parts: &[&[u8]]) -> u128 {
     sip128::Hasher128::finish128(&hasher).as_u128()
 }
 
+/// Position of a name in a ring of the floor.
+pub(crate) fn ring_position(ring: u8, name: &[u8]) -> u128 {
+    agreed(&[b"ring", &[ring], name])
+}
+
+/// The finalizer of SplitMix64: a cheap bijection in which each bit of the input affects all bits of the output.
+pub(crate) const fn mix(word: u64) -> u64 {
+    let word = (word ^ word >> 30).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    let word = (word ^ word >> 27).wrapping_mul(0x94d0_49bb_1331_11eb);
+    word ^ word >> 31
+}
+
 /// SipHash-1-3 under a key from this node's own seed, for tables whose keys a peer chooses: no peer can aim at a single
 /// bucket.
 #[derive(Clone, Debug)]

@@ -137,6 +137,7 @@ pub use wire::{
 use broadcast::overlay::Overlay;
 use broadcast::rumors::Rumors;
 use context::Context;
+use membership::anti_entropy::AntiEntropy;
 use membership::approvals::Approvals;
 use membership::coordinates::Coordinates;
 use membership::detection::prober::Prober;
@@ -186,6 +187,7 @@ pub struct Node {
     // Addresses to meet, streams, and questions.
     seeds: Seeds,
     healer: Healer,
+    anti_entropy: AntiEntropy,
     streams: Streams,
     approvals: Approvals,
     serf: Serf,

@@ -34,6 +34,7 @@ use crate::context::Context;
 use crate::datagram::Datagram;
 use crate::errors::{ACK_PAYLOAD_MAX, AckPayloadTooLong, BroadcastError, SendError};
 use crate::identity::{AskId, Channel, Identity, NodeName, StreamId};
+use crate::membership::anti_entropy::AntiEntropy;
 use crate::membership::approvals::{Approvals, Verdict};
 use crate::membership::coordinates::Coordinates;
 use crate::membership::detection::prober::Prober;
@@ -77,8 +78,19 @@ impl Node {
     /// `rng_seed` must come from the operating system for a real node; a fixed seed makes simulated worlds repeatable.
     #[must_use]
     pub fn new(now: Instant, identity: Identity, params: Params, rng_seed: [u8; 32]) -> Self {
+        let table = Table::new(rng_seed, params.members_max);
+        Self::alone(now, identity, params, rng_seed, table)
+    }
+
+    /// Creates a node as the only member of an empty table.
+    fn alone(
+        now: Instant,
+        identity: Identity,
+        params: Params,
+        rng_seed: [u8; 32],
+        mut table: Table,
+    ) -> Self {
         let mut rng = Rng::child(rng_seed, RngStream::Membership);
-        let mut table = Table::new(rng_seed, params.members_max);
         let me = table
             .insert(own_record(now, &identity, &params), &mut rng)
             .expect("a table has room for at least two members");
@@ -117,6 +129,7 @@ impl Node {
             coordinates: Coordinates::new(rng_seed),
             seeds: Seeds::default(),
             healer: Healer::default(),
+            anti_entropy: AntiEntropy::default(),
             streams: Streams::default(),
             approvals: Approvals::new(rng_seed),
             serf: Serf::default(),

@@ -32,6 +32,8 @@ pub(crate) enum Intent {
     RelayedPing { target: MemberId, seq: SeqNo },
     /// Ask `relay` to probe `target` for us.
     AskRelay { relay: MemberId, target: MemberId, seq: SeqNo },
+    /// Tell a suspect of the accusation.
+    Accuse { suspect: MemberId },
     /// Answer a probe; `to` need not be a member. `reports_death`: also report its death to a member that is a
     /// tombstone.
     Ack { to: SocketAddr, asker: Asker, seq: SeqNo, reports_death: bool },

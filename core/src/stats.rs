@@ -138,6 +138,8 @@ pub struct Stats {
     pub query_answers_dropped: u64,
     /// Membership updates dropped for lack of room.
     pub updates_dropped: u64,
+    /// Membership updates that were not gossiped to the end, because exchanges of differences spread so many faster.
+    pub updates_shed: u64,
     /// User messages whose envelope is unknown or malformed.
     pub envelopes_refused: u64,
 
@@ -166,6 +168,10 @@ pub struct Stats {
     pub heals_answered: u64,
     /// Push/pulls that this node answered.
     pub push_pulls_served: u64,
+    /// Exchanges in which this node asked only for the difference between member tables, and got the answer.
+    pub differences_pulled: u64,
+    /// Requests for such a difference that this node answered.
+    pub differences_served: u64,
     /// Halves of push/pulls that went out without the application's state because it is longer than
     /// peers accept.
     pub channel_states_unsent: u64,

@@ -225,7 +225,9 @@ fn a_death_that_was_told_while_a_node_slept_is_a_suspicion_until_something_fresh
 fn news_of_members_does_not_starve_rumours() {
     const SIZE: usize = 4;
     for len in [600, 1_200] {
-        let config = Config { rumor_mode: Mode::Classic, ..Config::lan() };
+        // Without anti-entropy, no news is shed.
+        let config =
+            Config { rumor_mode: Mode::Classic, push_pull_interval: None, ..Config::lan() };
         let mut cluster = Cluster::joined(SIZE, &config);
         cluster.run_for(30 * SECOND);
         for stranger in 100..700 {

@@ -9,6 +9,7 @@ mod behaviours;
 mod captured;
 mod coordinates;
 mod corpora;
+mod differences;
 mod encryption;
 mod gossip;
 mod graves;

@@ -580,6 +580,8 @@ fn repair_learns_to_wait_for_a_list_that_is_merely_long() {
     // A second and a half from end to end, and digests every 200 ms.
     let graph = bus(16);
     let mut cluster = settled(&graph, |_, _| ());
+    // The count below depends on the phases of the ticks: at some, one or two copies more are pulled.
+    cluster.run_for(Duration::from_millis(1_320));
     cluster.latency = Duration::from_millis(100);
     for round in 0..6_u8 {
         say(&mut cluster, 0, &[round]);

@@ -165,7 +165,7 @@ fn told_by_datagrams(user: &[u8], setup: Setup<'_>) {
     };
     assert_eq!(told(&world), expected, "a rumour is told once, a message as often as it comes");
     let refused = world.node.stats().envelopes_refused;
-    let is_refused = Envelope::decode(user).is_err() && !says_who(user);
+    let is_refused = Envelope::decode(user).is_err() && !says_who(user) && !is_table_digest(user);
     // Who is near is told in a kind of its own, which only the core can read.
     if !user.starts_with(b"RM\x19") {
         assert_eq!(refused, if is_refused { 2 } else { 0 });
@@ -193,6 +193,11 @@ fn forwarded(world: &World, setup: Setup<'_>, payload: &[u8], data: Option<Data<
     let header = data.map_or(0, |data| Data::overhead(data.origin.len()));
     let fits = header + payload.len() + AROUND_MAX <= world.node.params().packet_size_max();
     assert!(to_friend > 0 || !fits, "a rumour that fits is forwarded along the link");
+}
+
+/// A digest of the member table has a kind of its own.
+fn is_table_digest(user: &[u8]) -> bool {
+    user.len() >= 10 && user.starts_with(b"RM\x1a")
 }
 
 /// Who speaks is said beside other messages, in a kind of its own.

@@ -135,6 +135,7 @@ pub fn stream() -> Vec<Seed> {
         seed("join", join),
         seed("push-pull", push_pull(ExchangeKind::Repair, b"blob", VSN)),
         seed("push-pull-incompatible", push_pull(ExchangeKind::Repair, b"", [1, 5, 2, 7, 9, 8])),
+        seed("push-pull-inventory", push_pull(ExchangeKind::Repair, INVENTORY, VSN)),
         seed("push-pull-claims", claims),
         seed("ping", encoded(|out| ping.encode(out))),
         seed("ack", encoded(|out| Ack { seq: SeqNo(7), ..Ack::default() }.encode(out))),
@@ -145,6 +146,9 @@ pub fn stream() -> Vec<Seed> {
         seed("encrypted", b"\x0a\0\0\0\x10"),
     ]
 }
+
+/// An inventory of one member, and no sections.
+const INVENTORY: &[u8] = b"RMD1\0\0\0\0\0\0\0\x09\0\0\0\x01\x01\x02\x03\x04\x05\x06RMS1";
 
 /// Why state is exchanged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -194,6 +198,7 @@ pub fn envelope() -> Vec<Seed> {
         seed("digest-whole", b"RM\x17\x03\0\0\x3f\0\0\0\0\0\0\0\x09"),
         seed("pull", b"RM\x18\0\0\0\0\0\0\0\0\0\0\x09"),
         seed("pull-later", b"RM\x18\x01\0\0"),
+        seed("table-digest", b"RM\x1a\0\0\0\x01\x02\x03\x04"),
         seed("bare", b"hello"),
         seed("thesis", b"d\0\0\0\0\0\0\0\0{}"),
         seed("sections", channels()),

@@ -10,9 +10,9 @@ use rumormill_sim::scenario::{Outcome, Scenario};
 /// what a seed draws or of a random stream changes them, and is then named in the message of the
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
-    (1, "df487f5983d0e1fc21c63f88f72773f0"),
-    (12, "306c35c36fbaf5f01fd91093a93c9de2"),
-    (16, "6321fa159b4e14803bc1ec534d1e1f84"),
+    (1, "2294a5423bc40b4a8b40076d67e8eddd"),
+    (12, "8c89fc8ae1fda84424b90e9b081b6def"),
+    (16, "5a07cda2f0f995c998b05bf74c34bf64"),
 ];
 
 #[test]

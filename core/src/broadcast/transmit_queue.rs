@@ -149,6 +149,17 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         dropped
     }
 
+    /// Drops the entries that would be sent last, until `len` remain. Returns how many.
+    pub(crate) fn truncate(&mut self, len: usize) -> usize {
+        let surplus = self.len().saturating_sub(len);
+        for _ in 0..surplus {
+            if let Some((rank, entry)) = self.entries.pop_last() {
+                self.forget(rank, &entry);
+            }
+        }
+        surplus
+    }
+
     /// Removes the entry of a key; `false` if there is none.
     pub(crate) fn remove(&mut self, key: K) -> bool {
         let rank = self.keyed.get(&key).copied();

@@ -1,6 +1,7 @@
 //! Modes of broadcasts, with their rules.
 
-/// Mode in which user broadcasts (rumours) spread. Membership always spreads as memberlist's does.
+/// Mode in which user broadcasts (rumours) spread. In the thesis modes, membership spreads exactly as memberlist's
+/// does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Mode {
     /// The thesis' baseline: `fanout` random members at each tick, every received copy queued again with a fresh

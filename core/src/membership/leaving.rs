@@ -56,7 +56,7 @@ impl Node {
             return;
         }
         let leave = Update::Dead { member: self.me.id, from: self.me.name.clone() };
-        self.updates.add_leave(&mut self.cx, &self.table, leave);
+        self.updates.add_urgent(&mut self.cx, &self.table, leave);
     }
 
     /// Reports the end of leaving when the leave message has been sent often enough.

@@ -12,8 +12,10 @@
 //! | `names`, `plausibility` | name conflicts; implausibly high incarnations |
 //! | `source_addresses`, `coordinates` | source addresses behind NAT; network coordinates |
 //! | `approvals` | joins and merges that await the application's verdict |
+//! | `anti_entropy` | when to ask whom for the difference between tables |
 //! | `push_pull`, `healer` | addresses to join; members to look for after a partition |
 
+pub(crate) mod anti_entropy;
 pub(crate) mod approvals;
 pub(crate) mod claim;
 pub(crate) mod coordinates;

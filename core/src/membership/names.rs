@@ -74,6 +74,11 @@ impl NameClaim {
         self.owner.is_some()
     }
 
+    /// Returns whether other members know this node by its name.
+    pub(crate) fn is_known(&self) -> bool {
+        self.state == ClaimState::Known
+    }
+
     /// Returns whether this ping checks a rival.
     pub(crate) fn is_inquiry_ping(&self, ping: SeqNo) -> bool {
         self.inquiry.as_ref().is_some_and(|inquiry| inquiry.ping == ping)
@@ -114,6 +119,16 @@ impl Node {
         }
     }
 
+    /// Confirms this node's name if a difference lists it at this node's address. A rival needs a whole list, which
+    /// has arbiters.
+    pub(crate) fn check_own_name_in_difference(&mut self, peer: SocketAddr, list: &PushPull<'_>) {
+        if !self.name_claim.is_known()
+            && self.addr_of_own_name(list) == Some(self.me.addr.socket_addr())
+        {
+            self.check_own_name_in_answer(peer, list, false);
+        }
+    }
+
     /// Reclaims the name, which no other node seems to own any more.
     fn regain_name(&mut self) {
         if self.name_claim.owner.take().is_some() {
@@ -133,6 +148,14 @@ impl Node {
         if is_first && self.arbiters(rival, list).is_empty() {
             self.name_claim.state = ClaimState::Settled;
         }
+    }
+
+    /// Returns whether a record has the name of a live member at another address.
+    pub(crate) fn is_conflicting(&self, NodeState { alive, .. }: &NodeState<'_>) -> bool {
+        let port = self.me.port_or_own(&self.cx.params, alive.port);
+        self.table.find_record(&alive.node).is_some_and(|(_, record)| {
+            record.state.is_live() && NodeAddr::from_wire(&alive.addr, port) != Some(record.addr)
+        })
     }
 
     /// Reports that another address claims the name of a member.

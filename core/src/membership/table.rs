@@ -2,6 +2,7 @@
 
 mod round_trips;
 mod slots;
+mod summary;
 mod tombstones;
 
 use alloc::boxed::Box;
@@ -16,14 +17,15 @@ use hashbrown::HashTable;
 use super::claim::Claim;
 use super::detection::suspicion::Suspicion;
 use super::member::{Member, MemberId, MemberState, Reach};
-use crate::hash::{Keyed, KeyedAddr};
+use crate::hash::{Keyed, KeyedAddr, ring_position};
 use crate::identity::{Incarnation, NodeName};
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, Versions};
-use crate::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
+use crate::wire::tags::{Advert, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
 use round_trips::RoundTrips;
 use slots::Slots;
+use summary::Summary;
 pub(crate) use tombstones::Retention;
 
 /// Stored data of a member. Thousands may be in memory, so each byte counts; rarely needed data is kept elsewhere in
@@ -31,6 +33,8 @@ pub(crate) use tombstones::Retention;
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) name: NodeName,
+    /// The first 16 bits of the name's positions in both rings of the floor: a hash that all nodes agree on.
+    pub(crate) name_key: u32,
     pub(crate) addr: NodeAddr,
     meta: Box<[u8]>,
     pub(crate) versions: Versions,
@@ -42,7 +46,7 @@ pub(crate) struct Record {
     generation: u32,
 }
 
-/// Three flags in a byte.
+/// Flags in a byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Flags(u8);
 
@@ -53,6 +57,8 @@ impl Flags {
     const TOMBSTONE: u8 = 2;
     /// Capability from the member's tag, cached too.
     const FOLLOWS_LINKS: u8 = 4;
+    /// Capability from the member's tag, cached too.
+    const TAKES_DIFFERENCES: u8 = 8;
 
     const fn has(self, mark: u8) -> bool {
         self.0 & mark != 0
@@ -87,7 +93,9 @@ impl Rtt {
 impl Record {
     /// Record of a newcomer by its own statement, alive since `now`.
     pub(crate) fn alive(name: NodeName, claim: &Claim<'_>, now: Instant) -> Self {
+        let prefix = |ring| (ring_position(ring, name.as_bytes()) >> 112) as u32;
         let mut record = Self {
+            name_key: prefix(0) << 16 | prefix(1),
             name,
             addr: claim.addr,
             meta: Box::default(),
@@ -115,6 +123,13 @@ impl Record {
         let capabilities = self.advert().map_or(0, |advert| advert.capabilities);
         self.flags.set(Flags::TAKES_ENVELOPES, capabilities & CAPABILITY_ENVELOPE != 0);
         self.flags.set(Flags::FOLLOWS_LINKS, capabilities & CAPABILITY_LINKS != 0);
+        self.flags.set(Flags::TAKES_DIFFERENCES, capabilities & CAPABILITY_DIFFERENCES != 0);
+    }
+
+    /// The first 16 bits of the member's position in ring 0 or 1 of the floor.
+    pub(crate) const fn ring_prefix(&self, ring: usize) -> u16 {
+        let bytes = self.name_key.to_be_bytes();
+        u16::from_be_bytes([bytes[2 * ring], bytes[2 * ring + 1]])
     }
 
     /// Our tag in the member's meta, parsed at each call.
@@ -167,6 +182,12 @@ impl Record {
         self.flags.has(Flags::FOLLOWS_LINKS) || self.has_version_capability(CAPABILITY_LINKS)
     }
 
+    /// Returns whether the member compares digests of tables, and exchanges their differences.
+    pub(crate) fn takes_differences(&self) -> bool {
+        self.flags.has(Flags::TAKES_DIFFERENCES)
+            || self.has_version_capability(CAPABILITY_DIFFERENCES)
+    }
+
     /// Returns whether a member of ours sends rumours to random members: one in mode `classic`, or of a version without
     /// the capability to follow links.
     pub(crate) fn is_unlinked(&self) -> bool {
@@ -195,6 +216,10 @@ pub(crate) struct Table {
     name_hash: Keyed,
     addr_hash: KeyedAddr,
     live: usize,
+    /// Sums over all records but the one in `edited`.
+    summary: Summary,
+    /// Slot of the record that was last handed out for a change.
+    edited: Option<u32>,
     members_max: usize,
     /// Incremented whenever a member's liveness, address or statement changes.
     version: u64,
@@ -236,6 +261,8 @@ impl Table {
             name_hash: Keyed::new(rng_seed, 0),
             addr_hash: KeyedAddr::new(rng_seed),
             live: 0,
+            summary: Summary::default(),
+            edited: None,
             members_max,
             version: 0,
         }
@@ -246,6 +273,36 @@ impl Table {
         let mut table = Self { members_max, ..self.clone() };
         rng.shuffle(&mut table.order);
         table
+    }
+
+    /// An empty table that will share each record of this one, once the same statement is inserted.
+    pub(crate) fn clone_hidden(&self, members_max: usize) -> Self {
+        Self {
+            slots: self.slots.clone_hidden(),
+            by_name: Arc::clone(&self.by_name),
+            by_addr: Arc::clone(&self.by_addr),
+            name_hash: self.name_hash.clone(),
+            addr_hash: self.addr_hash.clone(),
+            ..Self::new([0; 32], members_max)
+        }
+    }
+
+    /// Sums over the live members.
+    pub(crate) fn summary(&self) -> Summary {
+        let mut summary = self.summary;
+        if let Some(index) = self.edited {
+            summary.add(self.record(index));
+        }
+        summary
+    }
+
+    /// Takes a record out of the sums until the next one is edited, so that no caller has to report its change.
+    fn begin_edit(&mut self, index: u32) {
+        if self.edited != Some(index) {
+            self.summary = self.summary();
+            self.summary.subtract(self.slots.record(index));
+            self.edited = Some(index);
+        }
     }
 
     /// Number of members, including dead and left ones but not tombstones: the cluster size in memberlist's formulas.
@@ -280,6 +337,8 @@ impl Table {
     /// Mutable record, for fields without an index or a counter; all other fields have setters below. Call this only
     /// for changes, because the sharing of the record ends.
     pub(crate) fn get_mut(&mut self, id: MemberId) -> Option<&mut Record> {
+        self.get(id)?;
+        self.begin_edit(id.index);
         self.slots.get_mut(id)
     }
 
@@ -292,10 +351,15 @@ impl Table {
     }
 
     pub(super) fn find_record(&self, name: &[u8]) -> Option<(MemberId, &Record)> {
-        let is_named = |&index: &u32| self.record(index).name.as_bytes() == name;
-        let &index = self.by_name.find(self.name_hash.bytes(name), is_named)?;
+        let index = self.slot_of(name).filter(|&index| !self.slots.is_hidden(index))?;
         let record = self.record(index);
         Some((MemberId { index, generation: record.generation }, record))
+    }
+
+    /// Slot of the record with a name, hidden or not.
+    fn slot_of(&self, name: &[u8]) -> Option<u32> {
+        let is_named = |&index: &u32| self.record(index).name.as_bytes() == name;
+        self.by_name.find(self.name_hash.bytes(name), is_named).copied()
     }
 
     /// Member at an address. A live member precedes dead ones; among equals, the first known member counts.
@@ -308,7 +372,7 @@ impl Table {
         let mut found: Option<(bool, u32, &Record)> = None;
         for &index in self.by_addr.iter_hash(self.addr_hash.hash(addr)) {
             let record = self.record(index);
-            if record.addr.is_at(addr) {
+            if record.addr.is_at(addr) && !self.slots.is_hidden(index) {
                 let is_gone = !record.state.is_live();
                 if found.is_none_or(|(other_is, other, _)| (is_gone, index) < (other_is, other)) {
                     found = Some((is_gone, index, record));
@@ -321,6 +385,7 @@ impl Table {
     /// All members at an address, in arbitrary order.
     pub(crate) fn at(&self, addr: SocketAddr) -> impl Iterator<Item = (MemberId, &Record)> {
         let candidates = self.by_addr.iter_hash(self.addr_hash.hash(addr));
+        let candidates = candidates.filter(|&&index| !self.slots.is_hidden(index));
         let records = candidates.map(|&index| (index, self.record(index)));
         let there = records.filter(move |(_, record)| record.addr.is_at(addr));
         there.map(|(index, record)| (MemberId { index, generation: record.generation }, record))
@@ -352,14 +417,28 @@ impl Table {
         self.check_room_at(record.addr)?;
         self.live += usize::from(record.state.is_live());
         self.version += 1;
-        let index = self.free.pop().unwrap_or_else(|| self.slots.add());
-        let id = self.slots.fill(index, record);
-        self.index_name(id.index);
-        self.index_addr(id.index);
+        self.summary.add(&record);
+        let id = self.store(record);
         self.append_to_order(id.index);
         let last = self.order.len() - 1;
         self.order.swap(last, rng.below(last + 1));
         Ok(id)
+    }
+
+    /// Puts a new member's record into a slot and the indexes, unless a hidden record states the same.
+    fn store(&mut self, record: Record) -> MemberId {
+        if let Some(hidden) = self.slot_of(record.name.as_bytes()) {
+            self.slots.reveal(hidden);
+            if self.record(hidden).states_the_same(&record) {
+                return self.id_of(hidden);
+            }
+            self.free_slot(self.id_of(hidden));
+        }
+        let index = self.free.pop().unwrap_or_else(|| self.slots.add());
+        let id = self.slots.fill(index, record);
+        self.index_name(index);
+        self.index_addr(index);
+        id
     }
 
     fn append_to_order(&mut self, index: u32) {
@@ -408,6 +487,12 @@ impl Table {
         self.get(id).and_then(|_| self.suspicions.get(&id.index))
     }
 
+    /// Returns whether a member is suspected in this incarnation.
+    pub(crate) fn is_suspect_at(&self, id: MemberId, incarnation: Incarnation) -> bool {
+        let stated = self.get(id).map(|record| (record.state, record.incarnation));
+        stated == Some((MemberState::Suspect, incarnation))
+    }
+
     pub(super) fn suspicion_mut(&mut self, id: MemberId) -> Option<&mut Suspicion> {
         self.get(id)?;
         self.suspicions.get_mut(&id.index)
@@ -452,6 +537,19 @@ impl Table {
     }
 
     fn remove(&mut self, id: MemberId) -> Option<Record> {
+        self.get(id)?;
+        self.begin_edit(id.index);
+        self.edited = None;
+        let record = self.free_slot(id)?;
+        self.round_trips.forget(id.index);
+        self.suspicions.remove(&id.index);
+        self.live -= usize::from(record.state.is_live());
+        self.version += 1;
+        Some(record)
+    }
+
+    /// Takes a record out of its slot and the indexes.
+    fn free_slot(&mut self, id: MemberId) -> Option<Record> {
         let addr = self.get(id)?.addr;
         self.unindex_addr(id.index, addr);
         let hash = self.name_hash.bytes(self.get(id)?.name.as_bytes());
@@ -459,13 +557,8 @@ impl Table {
         if let Ok(entry) = by_name.find_entry(hash, |&index| index == id.index) {
             entry.remove();
         }
-        self.round_trips.forget(id.index);
-        let record = self.slots.clear(id)?;
-        self.suspicions.remove(&id.index);
-        self.live -= usize::from(record.state.is_live());
-        self.version += 1;
         self.free.push(id.index);
-        Some(record)
+        self.slots.clear(id)
     }
 
     fn record(&self, index: u32) -> &Record {
@@ -539,11 +632,17 @@ impl Table {
         }
         let placed = "every member has a position in the probe order, or a tombstone";
         assert_eq!(records, self.records(), "{placed}");
-        assert_eq!(records, self.by_name.len(), "every member has a name");
-        assert_eq!(records, self.by_addr.len(), "every member has an address");
+        let stored = records + self.slots.hidden_len();
+        assert_eq!(stored, self.by_name.len(), "every member has a name");
+        assert_eq!(stored, self.by_addr.len(), "every member has an address");
         assert_eq!(live, self.live, "the count of live members is kept");
         assert_eq!(suspects, self.suspicions.len(), "no suspicion outlives its member");
         self.check_tombstones(buried);
+        if part == 0 {
+            let mut summary = Summary::default();
+            self.iter().for_each(|(_, record)| summary.add(record));
+            assert_eq!(summary, self.summary(), "the sums over live members are kept");
+        }
     }
 }
 
@@ -703,6 +802,24 @@ mod tests {
         assert_eq!(one.find(b"new"), None);
         one.check();
         other.check();
+    }
+
+    #[test]
+    fn hidden_records_are_unknown_until_inserted_and_shared_if_they_state_the_same() {
+        let (roster, mut rng) = Table::sample(100);
+        let mut table = roster.clone_hidden(100);
+        assert_eq!((table.find(b"7"), table.find_addr(addr(7))), (None, None));
+        assert_eq!((table.iter().count(), table.at(addr(7)).count(), table.live()), (0, 0, 0));
+        let same = table.insert(record("7", 7), &mut rng).unwrap();
+        assert_eq!((table.find(b"7"), table.find_addr(addr(7))), (Some(same), Some(same)));
+        assert_eq!(roster.slots.pages_apart(&table.slots), 0);
+        let moved = table.insert(record("99", 8), &mut rng).unwrap();
+        let new = table.insert(record("new", 9), &mut rng).unwrap();
+        let found = [8, 9, 99].map(|port| table.find_addr(addr(port)));
+        assert_eq!((found, table.iter().count()), ([Some(moved), Some(new), None], 3));
+        assert_eq!(roster.find_addr(addr(99)), roster.find(b"99"));
+        table.check();
+        roster.check();
     }
 
     #[test]

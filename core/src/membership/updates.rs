@@ -1,5 +1,8 @@
 //! Queue of membership updates to gossip.
 
+use alloc::vec::Vec;
+
+use super::anti_entropy::BULK_MIN;
 use super::member::MemberId;
 use super::table::{Record, Table};
 use crate::Node;
@@ -13,6 +16,10 @@ use crate::wire::{Full, Sink, encoded_len};
 /// Maximum number of bytes of waiting membership updates. Each member has at most one, of at most about 900 bytes; this
 /// is room for some hundred thousand ordinary updates.
 const UPDATES_BYTES_MAX: usize = 16 << 20;
+
+/// Maximum number of waiting updates if all members exchange differences. An update that far behind would wait for
+/// seconds, and a longer queue would fill all datagrams for minutes after a mass start.
+const BACKLOG_MAX: usize = 64;
 
 /// A queued membership message. The member's fields are read at send time. They cannot be stale, because a newer
 /// update replaces the queued message.
@@ -66,13 +73,21 @@ pub(crate) fn accusation_of<'a>(record: &'a Record, from: &'a NodeName) -> Accus
     }
 }
 
-/// The newest statement about each member, as long as it has to be sent.
+/// The newest statement about each member, as long as it has to be sent; and the batch of a running merge.
 #[derive(Debug)]
-pub(crate) struct Updates(pub(crate) TransmitQueue<Update>);
+pub(crate) struct Updates(pub(crate) TransmitQueue<Update>, Option<Batch>);
+
+/// Changes by the list that is being merged.
+#[derive(Debug, Default)]
+struct Batch {
+    changes: usize,
+    /// Updates that are gossiped unless the list turns out to be bulk; fewer than [`BULK_MIN`].
+    held: Vec<Update>,
+}
 
 impl Updates {
     pub(crate) fn new() -> Self {
-        Self(TransmitQueue::new(UPDATES_BYTES_MAX))
+        Self(TransmitQueue::new(UPDATES_BYTES_MAX), None)
     }
 
     /// Queues a statement, replacing any older statement about the member.
@@ -82,11 +97,11 @@ impl Updates {
         cx.stats.updates_dropped += self.0.insert(Some(key), len, update, 0) as u64;
     }
 
-    /// Queues a leave message before all other news, because the process may end soon.
-    pub(super) fn add_leave(&mut self, cx: &mut Context, table: &Table, leave: Update) {
-        let len = encoded_len(|sink| leave.encode(table, sink));
-        let key = leave.member().as_u64();
-        cx.stats.updates_dropped += self.0.insert_urgent(key, len, leave) as u64;
+    /// Queues a statement of this node before all other news.
+    pub(super) fn add_urgent(&mut self, cx: &mut Context, table: &Table, update: Update) {
+        let len = encoded_len(|sink| update.encode(table, sink));
+        let key = update.member().as_u64();
+        cx.stats.updates_dropped += self.0.insert_urgent(key, len, update) as u64;
     }
 
     pub(crate) fn has(&self, member: MemberId) -> bool {
@@ -99,7 +114,46 @@ impl Updates {
 }
 
 impl Node {
+    /// Queues a statement for gossip. While any live member depends on gossip alone, nothing is shed.
     pub(super) fn queue_update(&mut self, update: Update) {
-        self.updates.add(&mut self.cx, &self.table, update);
+        let may_shed =
+            self.table.summary().gossip_only == 0 && self.cx.params.exchanges_differences();
+        let Self { updates, cx, table, .. } = self;
+        if may_shed && update.member() == self.me.id {
+            // No other node can make up for a refutation.
+            return updates.add_urgent(cx, table, update);
+        }
+        if let Some(batch) = &mut updates.1 {
+            batch.changes += 1;
+            batch.held.retain(|held| held.member() != update.member());
+            if may_shed {
+                // An older update would be sent with the fields of the new one.
+                updates.0.remove(update.member().as_u64());
+                batch.held.push(update);
+                if batch.changes >= BULK_MIN {
+                    cx.stats.updates_shed += batch.held.len() as u64;
+                    batch.held.clear();
+                }
+                return;
+            }
+        }
+        updates.add(cx, table, update);
+        if may_shed {
+            cx.stats.updates_shed += updates.0.truncate(BACKLOG_MAX) as u64;
+        }
+    }
+
+    /// Runs the merge of a list. A few changes are gossiped; a bulk of them starts fast exchanges of differences.
+    pub(crate) fn merge_as_batch(&mut self, merge: impl FnOnce(&mut Self)) {
+        self.updates.1 = Some(Batch::default());
+        merge(self);
+        let Batch { changes, held } = self.updates.1.take().unwrap_or_default();
+        for update in held {
+            // A tombstone may have made room for a later record of the list.
+            if self.table.get(update.member()).is_some() {
+                self.queue_update(update);
+            }
+        }
+        self.anti_entropy.on_merged(self.cx.now, changes, self.cx.params.usual_probe_interval());
     }
 }

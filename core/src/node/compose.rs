@@ -75,6 +75,7 @@ impl Node {
             Intent::AskRelay { relay, target, seq } => {
                 self.compose_request(relay, target, seq, buf)
             }
+            Intent::Accuse { suspect } => self.compose_accusation(suspect, buf),
             Intent::Ack { to, asker, seq, reports_death } => {
                 self.datagram.begin(Cause::Ack);
                 let is_current = asker.version == self.table.version();
@@ -170,6 +171,19 @@ impl Node {
         self.finish(addr, &mut writer)
     }
 
+    /// Writes the accusation of a member that is still suspected, for that member.
+    fn compose_accusation(&mut self, suspect: MemberId, buf: &mut [u8]) -> Option<Output> {
+        self.datagram.begin(Cause::Tick);
+        let record =
+            self.table.get(suspect).filter(|record| record.state == MemberState::Suspect)?;
+        let addr = record.addr.socket_addr();
+        let mut writer = self.cx.writer(buf, checksum_for(record));
+        let accusation = accusation_of(record, &self.me.name);
+        let written = writer.part(|out| accusation.encode(MessageType::SUSPECT, out));
+        self.expect_fit(written)?;
+        self.finish(addr, &mut writer)
+    }
+
     fn compose_request(
         &mut self,
         relay: MemberId,
@@ -235,6 +249,12 @@ impl Node {
             let verdict = accusation_of(record, if left { &record.name } else { &self.me.name });
             // The verdict is piggybacked only if there is room.
             let _ = writer.part(|out| verdict.encode(MessageType::DEAD, out));
+        }
+        let is_comparing = |record: &Record| self.exchanges_differences_with(record);
+        if self.datagram.cause == Cause::Ack && member.is_some_and(is_comparing) {
+            let digest = self.table.summary().digest;
+            // Without room, the next probe compares the tables.
+            let _ = writer.part(|out| out.put(&[USER_TYPE]).and_then(|()| digest.encode(out)));
         }
         let form = member.map(|record| self.recipient(record));
         self.expect_fit(written)?;

@@ -13,6 +13,7 @@ use crate::membership::plausibility::Provenance;
 use crate::membership::updates::accusation_of;
 use crate::outbox::{Asker, Intent};
 use crate::packing::Label;
+use crate::wire::difference::TableDigest;
 use crate::wire::encoded_len;
 use crate::wire::message::{Ack, IndirectPing, Message, MessageType, NodeAddr, Ping, Source};
 use crate::wire::packet::{COMPOUND_OVERHEAD, Opener, PART_OVERHEAD, PacketError, label_overhead};
@@ -34,6 +35,10 @@ struct Answers {
     given: usize,
     /// The datagram has the ack of our own probe, so its sender can receive from this node.
     has_our_ack: bool,
+    /// Target of that probe, unless a relay may have sent the ack.
+    acked_by: Option<MemberId>,
+    /// Digest of the sender's member table.
+    digest: Option<TableDigest>,
     /// The datagram has messages that are understood only if their sender is known.
     needs_sender: bool,
 }
@@ -77,6 +82,8 @@ impl Node {
             datagram_len: packet.len(),
             given: 0,
             has_our_ack: false,
+            acked_by: None,
+            digest: None,
             needs_sender: false,
         };
         for part in parts.by_ref() {
@@ -91,6 +98,10 @@ impl Node {
             }
         }
         self.cx.stats.parts_cut_off += parts.cut_off() as u64;
+        // Compared last, when the news in the datagram has been applied.
+        if let Some((member, digest)) = answers.acked_by.zip(answers.digest) {
+            self.on_table_digest(member, digest);
+        }
         if answers.needs_sender && answers.given == 0 {
             self.query_unknown_source(from);
         }
@@ -120,7 +131,10 @@ impl Node {
 
     fn on_user(&mut self, from: SocketAddr, bytes: &[u8], answers: &mut Answers) {
         let message = UserMessage::decode(bytes);
-        answers.needs_sender |= !matches!(message, Ok(UserMessage::Bare | UserMessage::Speaker(_)));
+        answers.needs_sender |= !matches!(
+            message,
+            Ok(UserMessage::Bare | UserMessage::Speaker(_) | UserMessage::TableDigest(_))
+        );
         let speaker = self.resolve_source(from);
         match message {
             Ok(UserMessage::Bare) => self.on_bare(speaker, bytes),
@@ -140,6 +154,7 @@ impl Node {
             Ok(UserMessage::Nearby(nearby)) => {
                 answers.given += usize::from(self.on_nearby(speaker, &nearby));
             }
+            Ok(UserMessage::TableDigest(digest)) => answers.digest = Some(digest),
             Err(_) => self.cx.stats.envelopes_refused += 1,
         }
     }
@@ -253,7 +268,8 @@ impl Node {
     }
 
     fn on_ack(&mut self, from: SocketAddr, ack: &Ack<'_>, answers: &mut Answers) {
-        if self.prober.find(ack.seq).is_some() {
+        if let Some(probe) = self.prober.find(ack.seq) {
+            answers.acked_by = probe.is_direct().then_some(probe.target);
             answers.has_our_ack = true;
             return self.on_probe_ack(from, ack);
         }

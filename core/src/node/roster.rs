@@ -9,7 +9,7 @@ use crate::membership::table::Table;
 use crate::rng::{Rng, RngStream};
 use crate::time::Instant;
 
-/// Members of a cluster by their own statements, for [`Node::among`]. Clones are cheap and equal.
+/// Members of a cluster by their own statements, for [`Node::among`] and [`Node::sharing`]. Clones are cheap and equal.
 #[derive(Clone, Debug)]
 pub struct Roster(Table);
 
@@ -78,6 +78,23 @@ impl Node {
             .filter(|&id| table.get(id).is_some_and(|record| record.states_the_same(&stated)));
         let me = me.expect("the roster has the node as it states itself");
         Self::begin(now, identity, params, rng_seed, InitialMembers { table, me, rng })
+    }
+
+    /// Creates a node that knows nobody yet, like [`new`](Self::new), but stores no copy of a member that it comes to
+    /// know as the roster has it. Nodes of a simulated world then need 4 bytes for each member, not 180.
+    ///
+    /// Two things differ: such members are listed in the order of the roster, and their
+    /// [`since`](crate::Member::since) is the roster's time.
+    #[must_use]
+    pub fn sharing(
+        now: Instant,
+        identity: Identity,
+        params: Params,
+        rng_seed: [u8; 32],
+        roster: &Roster,
+    ) -> Self {
+        let table = roster.0.clone_hidden(params.members_max);
+        Self::alone(now, identity, params, rng_seed, table)
     }
 }
 

@@ -173,6 +173,7 @@ impl Node {
 
     fn on_gossip_tick(&mut self) {
         advance(&mut self.ticks.gossip, self.cx.params.gossip_interval, self.cx.now);
+        self.run_anti_entropy();
         self.reconcile();
         self.gossip();
         self.repeat_to_clients();
@@ -182,7 +183,7 @@ impl Node {
     fn on_push_pull_tick(&mut self) {
         let interval = exchange_interval(&self.cx.params, self.table.len());
         advance(&mut self.ticks.push_pull, interval, self.cx.now);
-        self.push_pull_with_random_member();
+        self.exchange_state_periodically();
     }
 
     fn on_heal_tick(&mut self) {

@@ -13,18 +13,25 @@ use super::{Ending, Side, StateExchange};
 use crate::Node;
 use crate::event::{EventKind, StreamFailure};
 use crate::identity::{Channel, SeqNo, StreamId};
+use crate::membership::anti_entropy::BULK_MIN;
 use crate::membership::member::MemberId;
 use crate::membership::plausibility::Provenance;
 use crate::membership::push_pull::versions_agree;
+use crate::membership::table::Record;
 use crate::membership::updates::alive_of;
+use crate::outbox::{DATAGRAMS_MAX, Intent};
 use crate::time::Instant;
-use crate::wire::message::{NodeAddr, NodeState, PushPullHeader, Refusal, Versions};
+use crate::wire::message::{NodeAddr, NodeState, PushPullHeader, Refusal, Versions, WireState};
 use crate::wire::stream::{PushPull, StreamError, StreamMessage, USER_STATE_MAX};
 use crate::wire::tags::takes_envelopes;
-use crate::wire::{Full, encoded, sections};
+use crate::wire::{Full, Sink, encoded, sections};
 
 /// Maximum length of a refusal's text that is kept, in bytes.
 const REFUSAL_LEN_MAX: usize = 256;
+
+/// Maximum number of members that are told of a suspicion because of one difference, and of one whole list. After a
+/// partition, differences accuse whole sides again and again; the few whole lists must leave room in the outbox.
+const ACCUSATIONS_MAX: (usize, usize) = (2 * BULK_MIN, DATAGRAMS_MAX * 7 / 8);
 
 impl Node {
     /// Handles the half of a seed or another member. Returns `Some` if it has to wait for a verdict.
@@ -67,7 +74,9 @@ impl Node {
                 self.broadcast_join_intent();
             }
             ExchangePurpose::Heal => self.cx.stats.heals_answered += 1,
-            ExchangePurpose::RestOfJoin | ExchangePurpose::AntiEntropy => return,
+            ExchangePurpose::RestOfJoin
+            | ExchangePurpose::AntiEntropy
+            | ExchangePurpose::Difference => return,
         }
         let Some(member) = self.table.find_addr(peer) else { return };
         let Some(record) = self.table.get(member) else { return };
@@ -141,7 +150,9 @@ impl Node {
             ExchangePurpose::Heal | ExchangePurpose::RestOfJoin => {
                 self.table.tombstones().collect()
             }
-            ExchangePurpose::Join { .. } | ExchangePurpose::AntiEntropy => BTreeSet::new(),
+            ExchangePurpose::Join { .. }
+            | ExchangePurpose::AntiEntropy
+            | ExchangePurpose::Difference => BTreeSet::new(),
         }
     }
 
@@ -152,9 +163,30 @@ impl Node {
         form: UserState,
         tombstones: &BTreeSet<MemberId>,
     ) -> Vec<u8> {
+        let is_listed =
+            |(id, record): &(MemberId, &Record)| !record.is_tombstone() || tombstones.contains(id);
+        let members: Vec<_> = self.table.iter().filter(is_listed).map(|(id, _)| id).collect();
+        self.compose_half(join, &members, &[], form)
+    }
+
+    /// Composes a half with these members, and an encoded inventory or nothing before the application's state.
+    pub(super) fn compose_half(
+        &mut self,
+        join: bool,
+        members: &[MemberId],
+        inventory: &[u8],
+        form: UserState,
+    ) -> Vec<u8> {
         let state = self.user_state(form);
-        let mut half = encoded(|bytes| self.put_members(bytes, join, state.len(), tombstones));
-        let room = self.stream_room().saturating_sub(half.len()).min(USER_STATE_MAX as usize);
+        let without_state = |node: &Self, state_len: usize| {
+            encoded(|bytes| {
+                node.put_members(bytes, join, inventory.len() + state_len, members)?;
+                bytes.put(inventory)
+            })
+        };
+        let mut half = without_state(self, state.len());
+        let room = self.stream_room().saturating_sub(half.len());
+        let room = room.min((USER_STATE_MAX as usize).saturating_sub(inventory.len()));
         if state.len() <= room {
             half.extend_from_slice(&state);
             return half;
@@ -164,34 +196,26 @@ impl Node {
             self.cx.emit(EventKind::StateTooLong { len: state.len(), max: room });
         }
         // A peer would refuse the whole exchange for the state, and membership matters more.
-        encoded(|bytes| self.put_members(bytes, join, 0, tombstones))
+        without_state(self, 0)
     }
 
-    /// Writes all known members, but of the tombstones only those in `tombstones`; omits this node if its name belongs
-    /// to another.
+    /// Writes the header and the records of a half; omits this node if its name belongs to another.
     fn put_members(
         &self,
         bytes: &mut Vec<u8>,
         join: bool,
         state_len: usize,
-        tombstones: &BTreeSet<MemberId>,
+        members: &[MemberId],
     ) -> Result<(), Full> {
         let count = |len: usize| u32::try_from(len).unwrap_or(u32::MAX);
         let omitted = self.name_claim.is_lost().then_some(self.me.id);
-        let header = PushPullHeader {
-            nodes: count(self.table.len() + tombstones.len() - usize::from(omitted.is_some())),
-            user_state_len: count(state_len),
-            join,
-        };
-        header.encode(bytes)?;
-        let members = self.table.iter().filter(|&(id, _)| Some(id) != omitted);
-        for (_, record) in
-            members.filter(|(id, record)| !record.is_tombstone() || tombstones.contains(id))
-        {
-            let node = NodeState { alive: alive_of(record), state: record.state.to_wire() };
-            node.encode(bytes)?;
-        }
-        Ok(())
+        let members = members.iter().filter(|&&id| Some(id) != omitted);
+        let mut records = members.filter_map(|&id| self.table.get(id));
+        let nodes = count(records.clone().count());
+        PushPullHeader { nodes, user_state_len: count(state_len), join }.encode(bytes)?;
+        records.try_for_each(|record| {
+            NodeState { alive: alive_of(record), state: record.state.to_wire() }.encode(bytes)
+        })
     }
 
     fn user_state(&self, form: UserState) -> Vec<u8> {
@@ -245,6 +269,11 @@ impl Node {
                 self.cx.stats.push_pulls_served += 1;
                 self.check_own_name_in_request(list);
             }
+            Side::Us { purpose: ExchangePurpose::Difference, sent } => {
+                self.cx.stats.differences_pulled += 1;
+                self.cx.stats.push_pulls_completed += u64::from(sent != UserState::Nothing);
+                self.check_own_name_in_difference(exchange.peer, list);
+            }
             Side::Us { purpose, sent } => {
                 self.cx.stats.push_pulls_completed += 1;
                 self.check_own_name_in_answer(exchange.peer, list, exchange.seed().is_some());
@@ -263,7 +292,11 @@ impl Node {
     }
 
     /// Applies a peer's half of an exchange, all or nothing.
-    fn merge(&mut self, exchange: StateExchange, list: &PushPull<'_>) -> Result<(), StreamError> {
+    pub(super) fn merge(
+        &mut self,
+        exchange: StateExchange,
+        list: &PushPull<'_>,
+    ) -> Result<(), StreamError> {
         self.check_versions(list)?;
         let mut states = Vec::new();
         let sectioned = sections::read(list.user_state, |channel, bytes| {
@@ -272,10 +305,7 @@ impl Node {
         if sectioned.is_none() && !list.user_state.is_empty() {
             states.push((Channel::BARE, list.user_state));
         }
-        for node in list.nodes() {
-            let provenance = self.provenance(exchange, &node);
-            self.merge_member(&node, provenance);
-        }
+        self.merge_as_batch(|node| node.merge_members(exchange, list));
         // The content may require an answer, which goes to members only.
         self.on_serf_message(list.user_state);
         for (channel, bytes) in states {
@@ -284,6 +314,57 @@ impl Node {
             self.cx.emit(EventKind::PeerState { from, channel, bytes, join });
         }
         Ok(())
+    }
+
+    fn merge_members(&mut self, exchange: StateExchange, list: &PushPull<'_>) {
+        let is_difference =
+            matches!(exchange.side, Side::Us { purpose: ExchangePurpose::Difference, .. });
+        let mut accusations = if is_difference { ACCUSATIONS_MAX.0 } else { ACCUSATIONS_MAX.1 };
+        let gives_notice = self.cx.params.exchanges_differences();
+        // A conflict keeps tables different. Only periodic exchanges report it again and again.
+        let skips_conflicts = is_difference && list.user_state.is_empty();
+        for node in list.nodes() {
+            if skips_conflicts && node.state == WireState::ALIVE && self.is_conflicting(&node) {
+                continue;
+            }
+            let provenance = self.provenance(exchange, &node);
+            if gives_notice && node.state == WireState::DEAD {
+                self.merge_verdict(&node, provenance, is_difference, &mut accusations);
+            } else {
+                self.merge_member(&node, provenance);
+            }
+        }
+    }
+
+    /// Applies a record of a member that is dead in a peer's list. If it is alive here, it becomes a suspect and is
+    /// told so directly, because gossip may shed the accusation. That uses up one of the `accusations`.
+    ///
+    /// The sender of a difference is a live member, so its verdict counts like all confirmations. The sender of a whole
+    /// list may have been cut off.
+    fn merge_verdict(
+        &mut self,
+        node: &NodeState<'_>,
+        provenance: Provenance,
+        is_difference: bool,
+        accusations: &mut usize,
+    ) {
+        let Some(id) = self.table.find(&node.alive.node) else { return };
+        let was_suspect = self.table.is_suspect_at(id, node.alive.incarnation);
+        if is_difference && *accusations == 0 && !was_suspect && id != self.me.id {
+            // A later exchange brings the verdict again, or the refutation.
+            return;
+        }
+        self.merge_member(node, provenance);
+        if !self.table.is_suspect_at(id, node.alive.incarnation) {
+            return;
+        }
+        if !was_suspect && *accusations > 0 {
+            *accusations -= 1;
+            self.cx.intend(Intent::Accuse { suspect: id });
+        }
+        if is_difference {
+            self.shorten_suspicion(id);
+        }
     }
 
     /// Source of a member's record in a list.

@@ -11,11 +11,13 @@
 //! | `open` | the table of open streams, with their buffers |
 //! | `serve` | requests of peers |
 //! | `exchange` | exchanges of state |
+//! | `difference` | exchanges of only the records that differ |
 //! | `probe` | fallback probes |
 //!
 //! A stream is kept here from the request to open it until its `Close`; inputs for a closed stream are refused as
 //! unknown.
 
+mod difference;
 mod exchange;
 mod open;
 mod probe;
@@ -78,6 +80,11 @@ enum Side {
 }
 
 impl StateExchange {
+    /// An exchange that a peer began, and that has been answered.
+    const fn served(peer: SocketAddr) -> Self {
+        Self { peer, side: Side::Peer, waiting: None }
+    }
+
     /// The seed that this node joins by the exchange.
     pub(crate) const fn seed(&self) -> Option<SocketAddr> {
         match self.side {
@@ -101,7 +108,25 @@ impl Node {
         }
     }
 
+    /// Exchanges the application's state with a random member, and the members: only their difference if possible. A
+    /// node whose name may be another's needs a whole list.
+    pub(crate) fn exchange_state_periodically(&mut self) {
+        let Some(member) = self.draw_alive_member() else { return };
+        let is_able = self.table.get(member).is_some_and(|it| self.exchanges_differences_with(it));
+        let purpose = match is_able && self.name_claim.is_known() {
+            true => ExchangePurpose::Difference,
+            false => ExchangePurpose::AntiEntropy,
+        };
+        self.push_pull_with(member, purpose);
+    }
+
     pub(crate) fn push_pull_with_random_member(&mut self) {
+        if let Some(member) = self.draw_alive_member() {
+            self.pull_state_from(member);
+        }
+    }
+
+    fn draw_alive_member(&mut self) -> Option<MemberId> {
         let me = self.me.id;
         let draw = sample(
             1,
@@ -111,9 +136,7 @@ impl Node {
             &mut self.cx.rngs.push_pull,
             |id, record| id != me && record.state == MemberState::Alive,
         );
-        if let Some(&member) = draw.first() {
-            self.push_pull_with(member, ExchangePurpose::AntiEntropy);
-        }
+        draw.first().copied()
     }
 
     /// Starts a push/pull with a member, to get its own statement.
@@ -225,7 +248,10 @@ impl Node {
         let Role::PushPull { purpose, sent } = stream.role else {
             return self.streams.start_writing(&mut self.cx, id);
         };
-        let half = self.push_pull(purpose.is_join(), sent, &self.tombstones_for(purpose));
+        let half = match purpose {
+            ExchangePurpose::Difference => self.difference_request(sent),
+            _ => self.push_pull(purpose.is_join(), sent, &self.tombstones_for(purpose)),
+        };
         let request = self.cx.frame_request(half);
         // On failure the stream has ended, which has been reported.
         let _ = self.write_all(id, request);

@@ -66,6 +66,8 @@ pub(crate) enum ExchangePurpose {
     Heal,
     /// To repair updates that gossip missed.
     AntiEntropy,
+    /// The same, with only the records that differ.
+    Difference,
 }
 
 impl ExchangePurpose {

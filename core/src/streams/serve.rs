@@ -11,6 +11,7 @@ use crate::event::Delivery;
 use crate::identity::{Channel, StreamId};
 use crate::membership::approvals::ASK_TIMEOUT;
 use crate::membership::push_pull::versions_agree;
+use crate::wire::difference::Inventory;
 use crate::wire::encoded;
 use crate::wire::message::{Ack, Ping};
 use crate::wire::stream::{PushPull, StreamError, StreamMessage};
@@ -66,8 +67,20 @@ impl Node {
         &mut self,
         id: StreamId,
         peer: SocketAddr,
-        exchange: PushPull<'_>,
+        mut exchange: PushPull<'_>,
     ) -> Result<Option<StateExchange>, StreamError> {
+        // A join is never a difference, so that it cannot bypass the application's verdict.
+        match Inventory::split(if exchange.join { &[] } else { exchange.user_state }) {
+            Ok((None, _)) => {}
+            Ok((Some(inventory), state)) => {
+                exchange.user_state = state;
+                return self.serve_difference(id, peer, &exchange, inventory).map(|()| None);
+            }
+            Err(error) => {
+                self.refuse(id, error.into());
+                return Err(error.into());
+            }
+        }
         let ours = StateExchange { peer, side: Side::Peer, waiting: Some(id) };
         if self.must_ask(ours, &exchange) && versions_agree(&self.table, exchange.nodes()) {
             self.await_verdict(id);
@@ -76,7 +89,7 @@ impl Node {
         // Our view is sent as it was before the peer's half was applied, even if that half is then refused: memberlist
         // does the same, and the initiator decides for itself.
         self.answer_with_ours(id, &exchange)?;
-        let merged = self.finish_exchange(StateExchange { waiting: None, ..ours }, &exchange);
+        let merged = self.finish_exchange(StateExchange::served(peer), &exchange);
         merged.inspect_err(|_| self.cx.stats.streams_failed += 1)?;
         Ok(None)
     }

@@ -17,6 +17,7 @@
 //! | [`control`] | control messages of the overlay inside that header |
 //! | `speaker` | the name of a sender |
 //! | `nearby` | discovery of nearby members, and links with them |
+//! | [`difference`] | digests and inventories of member tables |
 //! | `user` | dispatch of a user message to these |
 //! | [`sections`] | the application's state in a push/pull, per channel |
 //! | [`serf`] | Serf's join and leave intents |
@@ -25,6 +26,7 @@
 //! | [`tags`] | the tags in a member's meta, and the one that advertises the envelope |
 
 pub mod control;
+pub mod difference;
 pub mod envelope;
 pub mod keyring;
 pub mod lzw;

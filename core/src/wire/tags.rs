@@ -7,7 +7,7 @@
 //! 1-0001-65a1b2c3-0000000000000000
 //! | |    |        zone code, 16 hex digits
 //! | |    boot epoch, 8 hex digits
-//! | capabilities, 4 hex digits: 1 = understands DATA and DIRECT envelopes, 2 = follows links
+//! | capabilities, 4 hex digits: 1 = understands DATA and DIRECT envelopes, 2 = follows links, 4 = exchanges differences
 //! version of this tag
 //! ```
 //!
@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::message::Versions;
-pub use super::message::{CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
+pub use super::message::{CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
 use super::msgpack::{Blob, put_raw, read_bytes};
 use super::{DecodeError, META_LEN_MAX, Reader};
 use crate::identity::BootEpoch;

@@ -2,6 +2,7 @@
 
 use super::DecodeError;
 use super::control::Control;
+use super::difference::{self, TableDigest};
 use super::envelope::{Data, Envelope, Header};
 use super::nearby::{self, Nearby};
 use super::speaker::{self, Speaker};
@@ -22,6 +23,8 @@ pub(crate) enum UserMessage<'a> {
     Speaker(Speaker<'a>),
     /// Message about near members, and links with them.
     Nearby(Nearby<'a>),
+    /// Digest of the sender's member table.
+    TableDigest(TableDigest),
 }
 
 impl<'a> UserMessage<'a> {
@@ -35,6 +38,7 @@ impl<'a> UserMessage<'a> {
         Ok(match header.kind {
             speaker::KIND => Self::Speaker(Speaker::read(&header)),
             nearby::KIND => Self::Nearby(Nearby::read(header)?),
+            difference::KIND => Self::TableDigest(TableDigest::read(header)?),
             _ => match Envelope::read(header)? {
                 Envelope::Data(data) => Self::Rumor(data, header.chosen_tree()),
                 Envelope::Direct { channel, payload } => Self::Direct { channel, payload },

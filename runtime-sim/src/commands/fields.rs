@@ -179,7 +179,7 @@ mod tests {
                 table.starts_with("field       ours   at most  as reported  measured\n"),
                 "{table}"
             );
-            assert!(table.contains("\nmoved       3.2 s  10.0 s   48.2 s       until "));
+            assert!(table.contains("\nmoved       3.0 s  10.0 s   48.4 s       until "));
             assert!(table.lines().all(|line| line.chars().count() <= width), "{table}");
         }
     }

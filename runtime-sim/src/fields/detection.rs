@@ -28,14 +28,15 @@ pub(super) const STARVED: Field = Field {
         // TCP pings would succeed here, but a process that is starved of CPU would not answer them either.
         let config = Config { stream_pings: false, ..Config::lan() };
         let (suspected, ours) = starved(seed, &config);
-        let (_, theirs) = starved(seed, &plain_swim(config));
+        let (_, theirs) = starved(seed, &plain_swim(Config { advertise: false, ..config }));
         Verdict {
             arose: ("suspicions of healthy members", suspected),
             with: "`stream_pings: false`",
             ours,
             bar: Figure::Count(12),
             contrast: Contrast::Run {
-                with: "`awareness_max: 1, suspicion_max_mult: 1`: SWIM without Lifeguard",
+                with: "`awareness_max: 1, suspicion_max_mult: 1, advertise: false`: SWIM without \
+                       Lifeguard and differences",
                 figure: theirs,
             },
         }
@@ -73,7 +74,7 @@ pub(super) const SMALL_CLUSTER: Field = Field {
     measure: "members told dead in 3 hours",
     run: |seed| {
         let (unanswered, ours) = small_clusters(seed, &Config::lan());
-        let silent = Config { stream_pings: false, ..Config::lan() };
+        let silent = Config { stream_pings: false, advertise: false, ..Config::lan() };
         let (suspected, theirs) = small_clusters(seed, &silent);
         Verdict {
             arose: ("probes without an ack, suspicions", unanswered.min(suspected)),
@@ -81,7 +82,8 @@ pub(super) const SMALL_CLUSTER: Field = Field {
             ours,
             bar: Figure::Count(0),
             contrast: Contrast::Run {
-                with: "`stream_pings: false`, as transports set it that use streams only",
+                with: "`stream_pings: false`, as transports set it that use streams only, and \
+                       `advertise: false`: no differences",
                 figure: theirs,
             },
         }

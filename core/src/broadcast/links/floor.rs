@@ -54,19 +54,27 @@ pub(crate) fn starts_eager(one: &NodeName, other: &NodeName) -> bool {
 
 /// Position of a name in a ring. Equal positions are ordered by name.
 fn position(ring: usize, name: &[u8]) -> u128 {
-    hash::agreed(&[b"ring", &[u8::try_from(ring).unwrap_or(u8::MAX)], name])
+    hash::ring_position(u8::try_from(ring).unwrap_or(u8::MAX), name)
 }
 
 /// Returns the addresses of `me`'s neighbours in `rings` rings, without duplicates. Members that use no links are not
 /// in the rings. Scans all members.
 pub(crate) fn neighbors(table: &Table, me: MemberId, rings: usize) -> Vec<SocketAddr> {
     let mut found = Vec::new();
-    let Some(my_name) = table.get(me).map(|record| record.name.clone()) else { return found };
+    let Some(my_record) = table.get(me) else { return found };
     for ring in 0..rings {
-        let mine = position(ring, my_name.as_bytes());
+        let mine = position(ring, my_record.name.as_bytes());
         // Distances to either side, wrapping around.
         let (mut next, mut previous) = (None, None);
         for (id, record) in table.iter() {
+            // The first 16 bits of the positions rule out nearly all members, without hashing their names.
+            let steps = record.ring_prefix(ring).wrapping_sub(my_record.ring_prefix(ring));
+            let is_beyond = |steps: u16, best: Option<(u128, SocketAddr)>| {
+                best.is_some_and(|(best, _)| u128::from(steps) > (best >> 112) + 1)
+            };
+            if is_beyond(steps, next) && is_beyond(steps.wrapping_neg(), previous) {
+                continue;
+            }
             if id == me || !record.state.is_live() || !record.follows_links() {
                 continue;
             }

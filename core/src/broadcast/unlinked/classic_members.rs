@@ -20,10 +20,11 @@ pub(crate) struct Unlinked {
 impl Unlinked {
     /// Updates the list from the member table.
     pub(crate) fn reconcile(&mut self, table: &Table) {
-        let live = || table.iter().filter(|(_, record)| record.state.is_live());
-        let unlinked = live().filter(|(_, record)| record.is_unlinked());
-        self.members = unlinked.map(|(id, _)| id).collect();
-        self.linked = live().filter(|(_, record)| record.follows_links()).count();
+        self.linked = table.summary().linked;
+        let live = table.iter().filter(|(_, record)| record.state.is_live());
+        let unlinked = live.filter(|(_, record)| record.is_unlinked());
+        // Usually all members are linked, and nothing is scanned.
+        self.members = unlinked.map(|(id, _)| id).take(table.live() - self.linked).collect();
     }
 
     /// Number of times that this node sends each rumour to unlinked members, if each is to get the rumour `limit` times

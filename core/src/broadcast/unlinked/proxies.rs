@@ -60,7 +60,9 @@ impl Proxies {
         let is_ours = |id: MemberId, record: &Record| id == me || record.follows_links();
         let live = || table.iter().filter(|(_, record)| record.state.is_live());
         let is_plain = |id: MemberId, record: &Record| id != me && !record.takes_envelopes();
-        let mut plain = live().filter(|&(id, record)| is_plain(id, record)).peekable();
+        // Usually there is no plain member, and nothing is scanned.
+        let plain = live().filter(|&(id, record)| is_plain(id, record));
+        let mut plain = plain.take(table.summary().plain).peekable();
         if plain.peek().is_none() {
             *self = Self::default();
             return Vec::new();

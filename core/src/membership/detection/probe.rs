@@ -108,6 +108,11 @@ impl Probe {
         self.interrupted
     }
 
+    /// Returns whether only the target has been asked so far.
+    pub(crate) fn is_direct(&self) -> bool {
+        self.phase == ProbePhase::Direct
+    }
+
     /// Round trip measured by an ack that arrives now; `None` if a relay may have caused the ack, or after the timeout.
     pub(super) fn round_trip(&self, now: Instant) -> Option<Duration> {
         let in_time = now < self.direct_until && !self.interrupted;

@@ -71,6 +71,11 @@ impl Suspicion {
         true
     }
 
+    /// Sets the timeout to its minimum. Returns `false` if it was no longer.
+    pub(super) fn shorten(&mut self) -> bool {
+        core::mem::replace(&mut self.max, self.min) != self.min && self.lacks_confirmations()
+    }
+
     /// Extends the timeout after a pause of the local process.
     pub(crate) fn postpone(&mut self, by: Duration) {
         self.started_at += by;

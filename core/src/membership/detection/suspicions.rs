@@ -143,6 +143,16 @@ impl Node {
         }
     }
 
+    /// Gives a suspect only the shortest time to refute, because another member has declared it dead. After a pause of
+    /// the local process that verdict may be stale.
+    pub(crate) fn shorten_suspicion(&mut self, id: MemberId) {
+        let Some(suspicion) = self.table.suspicion_mut(id) else { return };
+        if !self.prober.is_catching_up && suspicion.shorten() {
+            let deadline = suspicion.deadline();
+            self.suspicions.schedule(&self.table, deadline, id);
+        }
+    }
+
     /// Declares suspects dead after their timeout.
     pub(crate) fn run_suspicions(&mut self) {
         while let Some(id) = self.suspicions.pop_due(&self.table, self.cx.now) {

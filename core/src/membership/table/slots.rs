@@ -39,9 +39,30 @@ pub(crate) struct Slots {
     pages: Vec<Arc<[Slot; PAGE_LEN]>>,
     /// Number of slots ever taken; all later ones are free.
     used: usize,
+    /// A bit for each slot whose record is shared with other tables, but not known to this one yet.
+    hidden: Vec<u64>,
 }
 
 impl Slots {
+    /// Shares all records, and hides them.
+    pub(crate) fn clone_hidden(&self) -> Self {
+        let mut hidden = alloc::vec![u64::MAX; self.used / 64];
+        hidden.push((1 << (self.used % 64)) - 1);
+        Self { hidden, ..self.clone() }
+    }
+
+    pub(crate) fn is_hidden(&self, index: u32) -> bool {
+        self.hidden.get(index as usize / 64).is_some_and(|bits| bits >> (index % 64) & 1 == 1)
+    }
+
+    pub(crate) fn hidden_len(&self) -> usize {
+        self.hidden.iter().map(|bits| bits.count_ones() as usize).sum()
+    }
+
+    pub(crate) fn reveal(&mut self, index: u32) {
+        self.hidden[index as usize / 64] &= !(1 << (index % 64));
+    }
+
     fn slot(&self, index: u32) -> Option<&Slot> {
         let index = index as usize;
         Some(&self.pages.get(index / PAGE_LEN)?[index % PAGE_LEN])
@@ -66,16 +87,16 @@ impl Slots {
         }
     }
 
-    /// The record in a slot that is taken.
+    /// The record in a slot that is taken, hidden or not.
     pub(crate) fn record(&self, index: u32) -> &Record {
         let record = self.slot(index).and_then(Slot::record);
         record.expect("the indexes name occupied slots only")
     }
 
-    /// All records by their slots.
+    /// All records that are not hidden, by their slots.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (MemberId, &Record)> {
         (0..).zip(self.pages.iter().flat_map(|page| page.iter())).filter_map(|(index, slot)| {
-            let record = slot.record()?;
+            let record = slot.record().filter(|_| !self.is_hidden(index))?;
             Some((MemberId { index, generation: record.generation }, record))
         })
     }

@@ -14,7 +14,10 @@ use super::{DecodeError, Full, Reader, Sink};
 pub use exchange::{Compress, NodeState, PushPullHeader, Refusal, UserHeader, WireState};
 pub use probe::{Ack, IndirectPing, Nack, Ping, Source};
 pub(crate) use statement::PlainAlive;
-pub use statement::{Accusation, Alive, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, NodeAddr, Versions};
+pub use statement::{
+    Accusation, Alive, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, NodeAddr,
+    Versions,
+};
 
 /// The first byte of a message. Unknown numbers survive decoding and fail where they are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

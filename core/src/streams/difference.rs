@@ -1,0 +1,142 @@
+//! Push/pulls that carry only the difference between two member tables (`docs/protocol.md#differences`).
+//!
+//! The request lists the initiator alone, with an inventory of all its live members; the answer lists the records that
+//! the inventory lacks or contradicts. Both are merged like any other list, so the same checks apply.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use hashbrown::HashTable;
+
+use super::open::{ExchangePurpose, Role, UserState};
+use crate::Node;
+use crate::hash::mix;
+use crate::identity::StreamId;
+use crate::membership::anti_entropy::Partner;
+use crate::membership::detection::ring::{Sampling, sample};
+use crate::membership::member::{MemberId, MemberState};
+use crate::membership::table::Record;
+use crate::wire::difference::{Fingerprint, Inventory, TableDigest};
+use crate::wire::stream::{PushPull, StreamError};
+use crate::wire::{encoded, sections};
+
+impl Node {
+    /// Returns whether this node asks a member for differences, and sends it digests.
+    pub(crate) fn exchanges_differences_with(&self, record: &Record) -> bool {
+        record.takes_differences() && self.cx.params.exchanges_differences()
+    }
+
+    /// Handles the digest that came with the ack of this node's own probe. No other digest counts, because only the
+    /// probed member knows the number of the ping.
+    pub(crate) fn on_table_digest(&mut self, member: MemberId, digest: TableDigest) {
+        let differs = digest != self.table.summary().digest;
+        self.anti_entropy.partner = differs.then_some(Partner { member, digest: Some(digest) });
+    }
+
+    /// Asks a member for the difference, if an exchange is due.
+    pub(crate) fn run_anti_entropy(&mut self) {
+        let is_member = !self.leaving.has_begun() && !self.name_claim.is_lost();
+        if !self.anti_entropy.is_due(self.cx.now)
+            || !self.cx.params.exchanges_differences()
+            || !is_member
+        {
+            return;
+        }
+        let me = self.me.id;
+        let is_fit = |id, record: &Record| {
+            id != me && record.state == MemberState::Alive && record.takes_differences()
+        };
+        let member = match self.anti_entropy.partner.take() {
+            // Gossip has been faster.
+            Some(partner) if partner.digest == Some(self.table.summary().digest) => return,
+            Some(Partner { member, .. }) => Some(member),
+            None => {
+                let (all, rng) = (self.table.order(), &mut self.cx.rngs.push_pull);
+                sample(1, all, &self.table, Sampling::Exhaustive, rng, is_fit).first().copied()
+            }
+        };
+        self.anti_entropy.on_started(self.cx.now, self.cx.params.usual_probe_interval());
+        let record = member.and_then(|id| self.table.get(id).filter(|record| is_fit(id, record)));
+        if let Some(addr) = record.map(|record| record.addr.socket_addr()) {
+            let role =
+                Role::PushPull { purpose: ExchangePurpose::Difference, sent: UserState::Nothing };
+            self.streams.dial(&mut self.cx, addr, role, Vec::new());
+        }
+    }
+
+    /// Composes the request for a difference.
+    pub(super) fn difference_request(&mut self, form: UserState) -> Vec<u8> {
+        let salt = self.cx.rngs.push_pull.next_u64();
+        let live = self.table.iter().filter(|(_, record)| record.state.is_live());
+        let fingerprints = live.map(|(_, record)| record.fingerprint(salt));
+        let inventory =
+            encoded(|bytes| Inventory::put(bytes, salt, self.table.live(), fingerprints));
+        self.compose_half(false, &[self.me.id], &inventory, form)
+    }
+
+    /// Answers a request for a difference. If the peer knows something that this node does not, the peer becomes the
+    /// partner of the next exchange.
+    pub(super) fn serve_difference(
+        &mut self,
+        id: StreamId,
+        peer: SocketAddr,
+        request: &PushPull<'_>,
+        inventory: Inventory<'_>,
+    ) -> Result<(), StreamError> {
+        let initiator = request.nodes().next();
+        let find_initiator = |node: &Self| node.table.find(&initiator.as_ref()?.alive.node);
+        let (members, has_news) = self.compare(inventory, find_initiator(self));
+        let has_state = request.user_state.starts_with(&sections::MAGIC);
+        let form = if has_state { UserState::Sections } else { UserState::Nothing };
+        let half = self.compose_half(false, &members, &[], form);
+        self.write_answer(id, half)?;
+        // A conflict keeps tables different. Only periodic exchanges report it again and again.
+        if has_state || !initiator.as_ref().is_some_and(|node| self.is_conflicting(node)) {
+            self.merge(super::StateExchange::served(peer), request)
+                .inspect_err(|_| self.cx.stats.streams_failed += 1)?;
+        }
+        self.cx.stats.differences_served += 1;
+        self.cx.stats.push_pulls_served += u64::from(has_state);
+        // A peer must not direct our requests at another host.
+        let is_peer = |&id: &MemberId| {
+            let record = self.table.get(id);
+            record.is_some_and(|record| record.addr.socket_addr().ip() == peer.ip().to_canonical())
+        };
+        if let Some(member) = find_initiator(self).filter(|id| has_news && is_peer(id)) {
+            self.anti_entropy.partner = Some(Partner { member, digest: None });
+        }
+        Ok(())
+    }
+
+    /// Returns the members to list in the answer to an inventory, and whether the inventory has a statement that this
+    /// table lacks. The records of both ends are always listed: by them the initiator learns that it is suspected, and
+    /// that its name is known.
+    fn compare(
+        &mut self,
+        inventory: Inventory<'_>,
+        initiator: Option<MemberId>,
+    ) -> (Vec<MemberId>, bool) {
+        let fingerprints = inventory.fingerprints().take(self.cx.params.members_max);
+        // The peer chooses the keys, so their positions must be unpredictable.
+        let secret = self.cx.rngs.push_pull.next_u64();
+        let position = |name_key: u32| mix(secret ^ u64::from(name_key));
+        let mut theirs = HashTable::<Fingerprint>::with_capacity(fingerprints.len());
+        for new in fingerprints {
+            let is_same = |old: &Fingerprint| old.name_key == new.name_key;
+            theirs.entry(position(new.name_key), is_same, |old| position(old.name_key)).insert(new);
+        }
+        let (mut members, mut known) = (Vec::new(), 0);
+        for (id, record) in self.table.iter() {
+            let key = record.name_key;
+            let stated = theirs.find(position(key), |stated| stated.name_key == key);
+            let is_same =
+                stated.is_some_and(|stated| *stated == record.fingerprint(inventory.salt));
+            known += usize::from(is_same);
+            let differs = if record.state.is_live() { !is_same } else { stated.is_some() };
+            if differs || id == self.me.id || Some(id) == initiator {
+                members.push(id);
+            }
+        }
+        (members, known < theirs.len())
+    }
+}
