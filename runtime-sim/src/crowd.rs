@@ -1,13 +1,17 @@
 //! A large cluster on a good network: time to form, traffic, and delivery of broadcasts.
 //!
 //! All nodes are complete nodes with memberlist's defaults for a local network, and exchange real bytes. All start at
-//! once and know one address, the first node's; when every node counts all nodes, they broadcast. A plan also measures
-//! the simulator itself: the caller compares virtual time with real time.
+//! once and know one address, the first node's; when every node counts all nodes and the news has ebbed, they broadcast.
+//! A plan also measures the simulator itself: the caller compares virtual time with real time.
+
+pub mod churn;
 
 use core::ops::ControlFlow;
 use core::time::Duration;
 
-use rumormill::{Channel, Config, Event, Fact, Node, Params, Stagger};
+use rumormill::wire::encoded_len;
+use rumormill::wire::message::{Alive, NodeAddr, NodeState, WireState};
+use rumormill::{Channel, Config, Event, Fact, Member, Node, Params, Stagger};
 use serde::Serialize;
 
 use crate::network::{Latency, Network};
@@ -15,7 +19,7 @@ use crate::process::{App, Ctl, ProcessId, Spawn};
 use crate::trace::Hash;
 use crate::world::{World, WorldStats};
 
-/// Maximum number of nodes. Each node knows all nodes, so memory grows with the square: a thousand take a gigabyte.
+/// Maximum number of nodes. Each node learns of all nodes, so time grows with the square.
 pub const NODES_MAX: usize = 10_000;
 /// Maximum duration of the broadcasting, in seconds.
 pub const SECONDS_MAX: u64 = 3_600;
@@ -86,8 +90,12 @@ impl Traffic {
 pub struct Outcome {
     /// Virtual time until every node counted all nodes; `None`: they never did, and nothing was broadcast.
     pub formed: Option<Duration>,
-    /// Traffic while the cluster formed.
+    /// Traffic while the cluster formed, and until no news of members waited any more.
     pub forming: Traffic,
+    /// Bytes that a node received in that time: the mean and the maximum.
+    pub received: (u64, u64),
+    /// Bytes of the first node's list in a push/pull, at the end.
+    pub table_bytes: u64,
     /// Traffic during the broadcasts, probes included.
     pub broadcasting: Traffic,
     /// Virtual time from the last broadcast to the last copy.
@@ -160,18 +168,28 @@ pub fn run(plan: &Plan, mut on_progress: impl FnMut(Phase) -> ControlFlow<()>) -
     assert!((1..=RATE_MAX).contains(&rate), "as many broadcasts as a plan may have");
     let mut world = start(seed, nodes);
     let formed = form(&mut world, &mut on_progress)?;
+    if formed.is_some() {
+        let has_news = |node: &Node| node.updates_waiting() > 0;
+        run_while(&mut world, has_news, || on_progress(Phase::Forming(1_000)))?;
+    }
     let at_first = *world.stats();
+    let received = || world.ids().map(|id| world.bytes_received(id));
+    let received = (received().sum::<u64>() / nodes as u64, received().max().unwrap_or_default());
     let (mut broadcasts, mut settling, mut broadcasting) = <(u64, Duration, Traffic)>::default();
     if formed.is_some() {
         on_progress(Phase::Formed).continue_value()?;
         broadcasts = broadcast(&mut world, seconds, rate, &mut on_progress)?;
         broadcasting = Traffic::between(&at_first, world.stats());
-        settling = settle(&mut world, &mut on_progress)?;
+        let has_rumors = |node: &Node| node.rumors_waiting() > 0;
+        settling = run_while(&mut world, has_rumors, || on_progress(Phase::Settling))?;
     }
     let apps = || world.ids().filter_map(|id| world.app(id));
+    let first = world.node(ProcessId::new(0)).into_iter();
     Some(Outcome {
         formed,
         forming: Traffic::between(&WorldStats::default(), &at_first),
+        received,
+        table_bytes: first.flat_map(Node::members).map(record_len).sum(),
         broadcasting,
         settling,
         broadcasts,
@@ -188,14 +206,31 @@ fn network() -> Network {
     Network { latency: Latency::Uniform(ms), jitter: 5 * ms, ..Network::default() }
 }
 
+fn config() -> Config {
+    Config { stagger: Stagger::Random, ..Config::lan() }
+}
+
+/// Bytes of a member's record in a push/pull.
+fn record_len(member: Member<'_>) -> u64 {
+    let addr = NodeAddr::from(member.addr);
+    let alive = Alive {
+        incarnation: member.incarnation,
+        node: member.name.as_bytes().into(),
+        addr: addr.ip_bytes().into(),
+        port: addr.port,
+        meta: member.meta.into(),
+        vsn: member.versions.as_bytes()[..].into(),
+    };
+    let record = NodeState { alive, state: WireState::ALIVE };
+    encoded_len(|sink| record.encode(sink)) as u64
+}
+
 fn start(seed: u64, nodes: usize) -> World<Receiver> {
-    let config = Config { stagger: Stagger::Random, ..Config::lan() };
-    let params = Params::try_from(config).expect("the preset is valid");
+    let params = Params::try_from(config()).expect("the preset is valid");
     let mut world = World::new(seed, network());
-    let first = ProcessId::new(0);
-    for index in 0..nodes {
-        let id = world.spawn(Spawn::numbered(index, params.clone()), Receiver::default());
-        let seed = world.addr(first);
+    let process = |index| (Spawn::numbered(index, params.clone()), Receiver::default());
+    for id in world.spawn_sharing((0..nodes).map(process)) {
+        let seed = world.addr(ProcessId::new(0));
         world.act(id, |ctl, _| ctl.act(|node, now| node.join(now, &[seed])));
     }
     world
@@ -252,17 +287,17 @@ fn broadcast(
     Some(broadcasts)
 }
 
-/// Runs the world until no node has a rumour left to send.
-fn settle(
+/// Runs the world for as long as any node is busy. Returns the time taken.
+fn run_while(
     world: &mut World<Receiver>,
-    on_progress: &mut impl FnMut(Phase) -> ControlFlow<()>,
+    is_busy: fn(&Node) -> bool,
+    mut on_progress: impl FnMut() -> ControlFlow<()>,
 ) -> Option<Duration> {
     let begun = world.now();
-    let waiting = |world: &World<Receiver>| {
-        world.ids().filter_map(|id| world.node(id)).any(|node| node.rumors_waiting() > 0)
-    };
+    let waiting =
+        |world: &World<Receiver>| world.ids().filter_map(|id| world.node(id)).any(is_busy);
     while waiting(world) && world.now() < begun + SETTLING_MAX {
-        on_progress(Phase::Settling).continue_value()?;
+        on_progress().continue_value()?;
         world.run_for(CHECK_INTERVAL);
     }
     let settled = world.now().saturating_since(begun);
@@ -296,6 +331,14 @@ mod tests {
         assert_eq!(again, outcome);
         let other = run(&Plan { seed: 4, ..PLAN }, |_| ControlFlow::Continue(())).unwrap();
         assert_ne!(other.hash, outcome.hash);
+    }
+
+    #[test]
+    fn hundreds_meet_in_seconds_without_receiving_the_table_many_times() {
+        let plan = Plan { nodes: 400, seconds: 1, rate: 1, ..PLAN };
+        let outcome = run(&plan, |_| ControlFlow::Continue(())).unwrap();
+        assert!(outcome.formed.is_some_and(|taken| taken.as_secs() < 8), "{outcome:?}");
+        assert!(outcome.received.0 < 6 * outcome.table_bytes, "{outcome:?}");
     }
 
     #[test]

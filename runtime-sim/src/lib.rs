@@ -54,7 +54,7 @@
 // | `graphs` | regular topologies |
 // | `play` | interactive clusters, for the page or a terminal |
 // | `fields` | reproductions of failures that users have reported |
-// | `crowd` | formation and broadcasts of a large cluster |
+// | `crowd` | formation, broadcasts and churn of a large cluster |
 // | `mutants` | mutation testing |
 #[doc(hidden)]
 pub mod chance;

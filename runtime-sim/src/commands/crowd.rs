@@ -13,6 +13,7 @@ use serde::Serialize;
 use super::progress::{Pace, bar};
 use super::swarm::Format;
 use super::{EXIT_INTERRUPTED, EXIT_NO_CONVERGENCE, VALUES_AT, interruptions, screen};
+use crate::crowd::churn::{self, Churn, ChurnOutcome};
 use crate::crowd::{NODES_MAX, Outcome, Phase, Plan, RATE_MAX, SECONDS_MAX, Traffic, run};
 
 /// Exit code for a simulator slower than `--at-least`.
@@ -31,6 +32,9 @@ pub(super) struct CrowdArgs {
     #[arg(long, value_name = "R", default_value_t = 20,
           value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
     rate: u64,
+    /// Measure how a formed cluster recovers from this, in place of forming and broadcasts
+    #[arg(long, value_enum, value_name = "KIND", conflicts_with_all = ["seconds", "rate", "at_least"])]
+    churn: Option<Churn>,
     /// Seed of all random numbers
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
@@ -63,6 +67,11 @@ struct Report {
     formed_after_s: Option<f64>,
     formed_in_wall_s: f64,
     forming: Traffic,
+    /// Bytes that a node received until the news of the start had ebbed.
+    received_mean_bytes: u64,
+    received_max_bytes: u64,
+    /// Bytes of a whole list in a push/pull.
+    table_bytes: u64,
     broadcasts: u64,
     wanted: u64,
     heard: u64,
@@ -102,9 +111,15 @@ impl fmt::Display for Report {
             None => writeln!(f, "all see all     never")?,
         }
         writeln!(f, "  on the wire   {}", TrafficDisplay(self.forming))?;
+        let table = self.table_bytes;
+        let [mean, max] =
+            [self.received_mean_bytes, self.received_max_bytes].map(|bytes| quotient(bytes, table));
+        writeln!(
+            f,
+            "  received      {mean:.2} tables of {table} bytes per node, {max:.2} at most"
+        )?;
         writeln!(f, "  here          {:.1} s", self.formed_in_wall_s)?;
-        #[allow(clippy::cast_precision_loss, reason = "a figure for people")]
-        let share = self.heard as f64 * 100.0 / self.wanted.max(1) as f64;
+        let share = 100.0 * quotient(self.heard, self.wanted);
         let missing = self.wanted - self.heard;
         writeln!(f, "broadcasts      {}", self.broadcasts)?;
         writeln!(f, "  delivered     {share:.4} % of {} pairs, {missing} missing", self.wanted)?;
@@ -113,11 +128,79 @@ impl fmt::Display for Report {
         writeln!(f, "  here          {:.1} s", self.broadcasting_wall_s)?;
         writeln!(f, "  last copies   {:.1} s later", self.settling_s)?;
         writeln!(f, "speed           {:.2} virtual s per second", self.speed)?;
-        match self.peak_memory_bytes {
-            Some(bytes) => writeln!(f, "peak memory     {} MiB", bytes >> 20)?,
-            None => writeln!(f, "peak memory     unknown on this system")?,
+        write_footer(f, self.peak_memory_bytes, &self.hash)
+    }
+}
+
+#[allow(clippy::cast_precision_loss, reason = "a figure for people")]
+fn quotient(dividend: u64, divisor: u64) -> f64 {
+    dividend as f64 / divisor.max(1) as f64
+}
+
+fn write_footer(f: &mut fmt::Formatter<'_>, peak_memory: Option<u64>, hash: &str) -> fmt::Result {
+    match peak_memory {
+        Some(bytes) => writeln!(f, "peak memory     {} MiB", bytes >> 20)?,
+        None => writeln!(f, "peak memory     unknown on this system")?,
+    }
+    writeln!(f, "hash            {hash}")
+}
+
+/// Content of the report of a run with churn; [`ChurnOutcome`] explains the fields.
+#[derive(Debug, Serialize)]
+struct ChurnReport {
+    nodes: usize,
+    affected: usize,
+    seed: u64,
+    right_after_s: Option<f64>,
+    false_deaths: u64,
+    false_death_max_s: f64,
+    updates_waiting_max: usize,
+    wanted: u64,
+    heard: u64,
+    delivery_max_s: f64,
+    duration_s: f64,
+    traffic: Traffic,
+    peak_memory_bytes: Option<u64>,
+    hash: String,
+}
+
+impl ChurnReport {
+    fn new(args: &CrowdArgs, outcome: &ChurnOutcome) -> Self {
+        Self {
+            nodes: args.nodes,
+            affected: outcome.affected,
+            seed: args.seed,
+            right_after_s: outcome.right_after.map(|after| after.as_secs_f64()),
+            false_deaths: outcome.false_deaths,
+            false_death_max_s: outcome.false_death_max.as_secs_f64(),
+            updates_waiting_max: outcome.updates_waiting_max,
+            wanted: outcome.wanted,
+            heard: outcome.heard,
+            delivery_max_s: outcome.delivery_max.as_secs_f64(),
+            duration_s: outcome.duration.as_secs_f64(),
+            traffic: outcome.traffic,
+            peak_memory_bytes: peak_memory(),
+            hash: outcome.hash.to_string(),
         }
-        writeln!(f, "hash            {}", self.hash)
+    }
+}
+
+impl fmt::Display for ChurnReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { nodes, affected, seed, false_deaths, wanted, .. } = self;
+        writeln!(f, "churn           {affected} of {nodes} nodes, seed {seed}")?;
+        match self.right_after_s {
+            Some(after) => writeln!(f, "lists right     {after:.1} s after the last fault")?,
+            None => writeln!(f, "lists right     never")?,
+        }
+        let longest = self.false_death_max_s;
+        writeln!(f, "false deaths    {false_deaths}, for {longest:.1} s at most")?;
+        writeln!(f, "news waiting    {} at a node at most", self.updates_waiting_max)?;
+        let (share, slowest) = (100.0 * quotient(self.heard, *wanted), self.delivery_max_s);
+        writeln!(f, "broadcasts      {share:.4} % of {wanted} pairs, in {slowest:.1} s at most")?;
+        writeln!(f, "on the wire     {}", TrafficDisplay(self.traffic))?;
+        writeln!(f, "  in            {:.1} s", self.duration_s)?;
+        write_footer(f, self.peak_memory_bytes, &self.hash)
     }
 }
 
@@ -190,29 +273,62 @@ impl CrowdProgress {
 
 pub(super) fn crowd(args: &CrowdArgs) -> ExitCode {
     let is_over = interruptions();
+    let go_on = || match is_over.load(Ordering::Relaxed) {
+        true => ControlFlow::Break(()),
+        false => ControlFlow::Continue(()),
+    };
+    let code = match args.churn {
+        Some(churn) => run_churn(args, churn, go_on),
+        None => run_plan(args, go_on),
+    };
+    code.unwrap_or_else(|| {
+        eprintln!("sim: interrupted");
+        ExitCode::from(EXIT_INTERRUPTED)
+    })
+}
+
+fn run_churn(
+    args: &CrowdArgs,
+    churn: Churn,
+    go_on: impl Fn() -> ControlFlow<()>,
+) -> Option<ExitCode> {
+    let mut progress = CrowdProgress::start(0);
+    let outcome = churn::run(churn, args.seed, args.nodes, |elapsed| {
+        progress.show_message(format!("{:.1} virtual s", elapsed.as_secs_f64()));
+        go_on()
+    });
+    progress.finish();
+    let report = ChurnReport::new(args, &outcome?);
+    print(&report, args.format);
+    if report.right_after_s.is_none() {
+        eprintln!("sim: some lists of members stayed wrong");
+        return Some(ExitCode::from(EXIT_NO_CONVERGENCE));
+    }
+    Some(ExitCode::SUCCESS)
+}
+
+fn run_plan(args: &CrowdArgs, go_on: impl Fn() -> ControlFlow<()>) -> Option<ExitCode> {
     let plan = Plan { seed: args.seed, nodes: args.nodes, seconds: args.seconds, rate: args.rate };
     let mut progress = CrowdProgress::start(args.seconds);
     let outcome = run(&plan, |phase| {
         progress.show(phase);
-        match is_over.load(Ordering::Relaxed) {
-            true => ControlFlow::Break(()),
-            false => ControlFlow::Continue(()),
-        }
+        go_on()
     });
     let real_times = progress.finish();
-    let Some(outcome) = outcome else {
-        eprintln!("sim: interrupted");
-        return ExitCode::from(EXIT_INTERRUPTED);
-    };
+    let outcome = outcome?;
     let report = report(&plan, &outcome, real_times);
-    match args.format {
+    print(&report, args.format);
+    Some(verdict(&outcome, &report, args.at_least))
+}
+
+fn print(report: &(impl fmt::Display + Serialize), format: Format) {
+    match format {
         Format::Text => screen::print(&report.to_string(), VALUES_AT),
         Format::Json => {
             let json = serde_json::to_string_pretty(&report).expect("a report has only text keys");
             println!("{json}");
         }
     }
-    verdict(&outcome, &report, args.at_least)
 }
 
 fn report(plan: &Plan, outcome: &Outcome, real_times: (Duration, Duration)) -> Report {
@@ -228,6 +344,9 @@ fn report(plan: &Plan, outcome: &Outcome, real_times: (Duration, Duration)) -> R
         formed_after_s: outcome.formed.map(|taken| taken.as_secs_f64()),
         formed_in_wall_s: forming,
         forming: outcome.forming,
+        received_mean_bytes: outcome.received.0,
+        received_max_bytes: outcome.received.1,
+        table_bytes: outcome.table_bytes,
         broadcasts: outcome.broadcasts,
         wanted: outcome.wanted,
         heard: outcome.heard,

@@ -103,8 +103,8 @@ enum Command {
     ///
     /// All nodes are complete nodes with the defaults for a local network, delays are 1 to 6 ms, nothing is lost. The
     /// result has the time until all nodes saw all nodes, the traffic, whether every node heard every broadcast, and
-    /// the speed on one core. A quick run: `sim crowd --nodes 200 --seconds 5`. Memory grows with the square of the
-    /// nodes.
+    /// the speed on one core. A quick run: `sim crowd --nodes 200 --seconds 5`. Time grows with the square of the
+    /// nodes. With --churn, the nodes know each other from the start, and many of them fail.
     ///
     /// Exit codes: 0 all is well, 2 bad arguments, 3 some did not meet or did not hear something, 6
     /// slower than --at-least, 101 a bug of ours, 130 interrupted.

@@ -49,6 +49,7 @@ impl<A: App, W: Watch> World<A, W> {
             return;
         };
         self.tracer.record(now, to, Step::Packet(from, bytes));
+        process.bytes_received += bytes.len() as u64;
         self.watch.received(now, to, from, bytes);
         let refused = running.node.handle_packet(process.clock.read(now), from, bytes).is_err();
         self.stats.refused += u64::from(refused);
@@ -120,7 +121,10 @@ impl<A: App, W: Watch> World<A, W> {
         };
         let (step, input) = match stream_event {
             StreamEvent::Connected => (Step::Connected(stream), StreamInput::Connected),
-            StreamEvent::Bytes(bytes) => (Step::Bytes(stream, bytes), StreamInput::Bytes(bytes)),
+            StreamEvent::Bytes(bytes) => {
+                process.bytes_received += bytes.len() as u64;
+                (Step::Bytes(stream, bytes), StreamInput::Bytes(bytes))
+            }
             StreamEvent::Written => (Step::Written(stream), StreamInput::Written),
             StreamEvent::Closed => (Step::Closed(stream), StreamInput::Closed),
             StreamEvent::Failed => {

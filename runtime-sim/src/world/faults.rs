@@ -54,6 +54,8 @@ pub type Distortion = fn(&mut [u8]);
 /// Present faults of a process.
 #[derive(Debug, Default)]
 pub(super) struct ProcessFaults {
+    /// Side of the partition; links between the sides are cut.
+    is_cut_off: bool,
     /// Additional delay of all messages from and to the process.
     lag: Duration,
     /// Share of the datagrams from the process, and of the datagrams to the process, that are lost.
@@ -109,7 +111,19 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
+    /// Cuts all links between these processes and the others, without state for each pair. The previous partition ends,
+    /// and [all links open](Self::open_links) first.
+    pub fn set_partition(&mut self, cut_off: &[ProcessId]) {
+        self.processes.iter_mut().for_each(|process| process.faults.is_cut_off = false);
+        self.open_links();
+        cut_off.iter().for_each(|id| self.processes[id.index()].faults.is_cut_off = true);
+    }
+
     pub(super) fn link(&self, from: ProcessId, to: ProcessId) -> Link {
+        let side = |id: ProcessId| self.processes[id.index()].faults.is_cut_off;
+        if side(from) != side(to) {
+            return Link::Cut;
+        }
         if self.closed.is_empty() {
             return Link::Open;
         }

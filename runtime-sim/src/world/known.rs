@@ -1,6 +1,6 @@
-//! Processes that know each other from the start.
+//! Processes that share one table of members.
 
-use rumormill::{Node, Roster};
+use rumormill::{Identity, Instant, Node, Params, Roster};
 
 use super::World;
 use crate::chance::{Chance, Part};
@@ -21,6 +21,27 @@ impl<A: App, W: Watch> World<A, W> {
         &mut self,
         processes: impl IntoIterator<Item = (Spawn, A)>,
     ) -> Vec<ProcessId> {
+        self.spawn_with_roster(processes, Node::among)
+    }
+
+    /// Starts processes now that know nobody yet, but store the members that they come to know only once. See
+    /// [`Node::sharing`].
+    ///
+    /// # Panics
+    ///
+    /// If an address is taken, or two have the same name.
+    pub fn spawn_sharing(
+        &mut self,
+        processes: impl IntoIterator<Item = (Spawn, A)>,
+    ) -> Vec<ProcessId> {
+        self.spawn_with_roster(processes, Node::sharing)
+    }
+
+    fn spawn_with_roster(
+        &mut self,
+        processes: impl IntoIterator<Item = (Spawn, A)>,
+        create: fn(Instant, Identity, Params, [u8; 32], &Roster) -> Node,
+    ) -> Vec<ProcessId> {
         let mut born = Vec::new();
         for (spawn, app) in processes {
             let (id, params) = self.register(spawn);
@@ -32,7 +53,7 @@ impl<A: App, W: Watch> World<A, W> {
         let mut ids = Vec::with_capacity(born.len());
         for (id, identity, params, app) in born {
             let (now, seed) = (self.local_now(id), self.node_seed(id));
-            self.run(id, Node::among(now, identity, params, seed, &roster), app);
+            self.run(id, create(now, identity, params, seed, &roster), app);
             ids.push(id);
         }
         // Only now, so that a process that sends at once finds all processes there.

@@ -8,7 +8,7 @@
 //! | `mod` | processes, time, accessors |
 //! | `dispatch` | execution of scheduled events |
 //! | `transport` | datagrams and streams in flight |
-//! | `known` | processes that know each other from the start |
+//! | `known` | processes that share one table of members |
 //! | `faults` | closed and slow links, distortion, pauses, forgeries |
 //! | `queue` | the event queue |
 //! | `watch` | hooks for observers |
@@ -120,6 +120,8 @@ struct Process<A> {
     /// The earliest wake-up in the queue.
     armed: Option<Instant>,
     faults: ProcessFaults,
+    /// Bytes of datagrams and streams that have reached its nodes.
+    bytes_received: u64,
 }
 
 #[derive(Debug)]
@@ -241,6 +243,7 @@ impl<A: App, W: Watch> World<A, W> {
             wake: None,
             armed: None,
             faults: ProcessFaults::default(),
+            bytes_received: 0,
         });
         (id, params)
     }
@@ -455,6 +458,12 @@ impl<A: App, W: Watch> World<A, W> {
     #[must_use]
     pub fn addr(&self, id: ProcessId) -> SocketAddr {
         self.processes[id.index()].addr
+    }
+
+    /// Bytes that a process has received in datagrams and on streams, without headers, in all its boots.
+    #[must_use]
+    pub fn bytes_received(&self, id: ProcessId) -> u64 {
+        self.processes[id.index()].bytes_received
     }
 
     /// Returns whether some process, running or not, has this address.
