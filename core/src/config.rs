@@ -17,7 +17,9 @@ use crate::broadcast::epidemic::Epidemic;
 use crate::identity::Zone;
 use crate::wire::control::TREES;
 use crate::wire::keyring::Keyring;
-use crate::wire::tags::{CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
+use crate::wire::tags::{
+    CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_HUBS, CAPABILITY_LINKS,
+};
 pub use check::ConfigError;
 pub use mode::Mode;
 use mode::ModeRules;
@@ -224,8 +226,8 @@ pub struct Config {
     /// their links carry payloads from the start: all of them, or every fifth from 1500 members on.
     pub floor: bool,
     /// `matching`: number of trees, 1 to 64. Each origin's rumours take the same tree. Where members find links
-    /// automatically, each has a tree of its own, and only near members share a tree if there are more members than
-    /// trees. A single tree forms sooner, and its paths are up to twice as long. All members must agree.
+    /// automatically, each has a tree of its own; if there are more members than trees, rumours go by a hub in each
+    /// region instead. A single tree forms sooner, and its paths are up to twice as long. All members must agree.
     pub trees: u8,
     /// `matching`: whether a new rumour is forwarded at once. Otherwise it waits for the tick.
     pub immediate: bool,
@@ -455,6 +457,9 @@ impl Params {
         let broadcasts = match (self.advertise, self.has_overlay()) {
             (false, _) => 0,
             (true, false) => CAPABILITY_ENVELOPE,
+            (true, true) if self.supports_hubs() => {
+                CAPABILITY_ENVELOPE | CAPABILITY_LINKS | CAPABILITY_HUBS
+            }
             (true, true) => CAPABILITY_ENVELOPE | CAPABILITY_LINKS,
         };
         broadcasts | if self.exchanges_differences() { CAPABILITY_DIFFERENCES } else { 0 }
@@ -465,6 +470,11 @@ impl Params {
     pub(crate) fn exchanges_differences(&self) -> bool {
         let intervals = [self.push_pull_interval, self.probe_interval, self.gossip_interval];
         self.advertise && self.mode().has_envelopes && intervals.iter().all(Option::is_some)
+    }
+
+    /// Returns whether this node may send rumours to any member, and has the ticks that maintain hubs.
+    pub(crate) fn supports_hubs(&self) -> bool {
+        self.advertise && self.finds_links() && self.has_trees() && self.gossip_interval.is_some()
     }
 
     /// Returns whether rumours follow links at once.

@@ -15,6 +15,7 @@ mod gossip;
 mod graves;
 mod healing;
 mod hostile;
+mod hubs;
 mod imports;
 mod join;
 mod laws;

@@ -166,8 +166,8 @@ fn told_by_datagrams(user: &[u8], setup: Setup<'_>) {
     assert_eq!(told(&world), expected, "a rumour is told once, a message as often as it comes");
     let refused = world.node.stats().envelopes_refused;
     let is_refused = Envelope::decode(user).is_err() && !says_who(user) && !is_table_digest(user);
-    // Who is near is told in a kind of its own, which only the core can read.
-    if !user.starts_with(b"RM\x19") {
+    // Near members and hubs have kinds of their own, which only the core can read.
+    if !user.starts_with(b"RM\x19") && !user.starts_with(b"RM\x1f") {
         assert_eq!(refused, if is_refused { 2 } else { 0 });
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::classic;
 use super::links::LinkSet;
-use super::overlay::ArrivalPath;
+use super::overlay::{ArrivalPath, PullOnly};
 use super::rumor::{Arrival, Rumor, RumorId, Topic, content_key};
 use super::rumors::DELAY_MAX;
 use crate::Node;
@@ -19,6 +19,7 @@ use crate::membership::member::MemberId;
 use crate::membership::table::Record;
 use crate::outbox::{Intent, Load};
 use crate::scale::retransmit_limit;
+use crate::wire::control::HUB_TREE;
 use crate::wire::envelope::{Data, Envelope};
 use crate::wire::message::MessageType;
 use crate::wire::{encoded, serf};
@@ -48,9 +49,14 @@ impl Node {
         self.cx.params.spreads_bare() && !is_private
     }
 
-    pub(crate) fn on_rumor(&mut self, arrival: Arrival<'_>) {
+    pub(crate) fn on_rumor(&mut self, mut arrival: Arrival<'_>) {
         self.reconcile_if_stale();
-        let from = self.table.find_addr(arrival.from);
+        if self.cx.params.has_overlay() && !self.cx.params.supports_hubs() {
+            // This node has no children, so its links must carry the payload.
+            arrival.tree = arrival.tree.filter(|&tree| tree != HUB_TREE);
+        }
+        // A forged source must not make this node send to all hubs, as the origin does.
+        let from = self.table.find_addr(arrival.from).filter(|&id| id != self.me.id);
         let mut path = self.overlay.arrival_path(&self.cx.params, &arrival);
         let first = if self.cx.params.mode().has_envelopes {
             self.rumors.observe_in_either_form(self.cx.now, &arrival)
@@ -154,7 +160,7 @@ impl Node {
             hop: 0,
             age_ms: 0,
             received_at: self.cx.now,
-            tree: self.overlay.trees.own().filter(|_| self.cx.params.finds_links()),
+            tree: self.choose_tree(len),
         });
         self.cx.stats.rumors_started += 1;
         self.rumors.observe(self.cx.now, rumor.key);
@@ -166,8 +172,17 @@ impl Node {
         if self.cx.params.has_overlay() {
             self.overlay.track_broadcast(&mut self.cx, &rumor, ArrivalPath::default());
         }
-        self.spread(rumor, None);
+        self.spread(rumor, Some(self.me.id));
         Ok(id)
+    }
+
+    /// Returns the tree for a rumour of this node with a payload of `len` bytes; `None`: the tree of the node's name.
+    fn choose_tree(&self, len: usize) -> Option<u8> {
+        let header = Data::overhead(self.me.name.as_bytes().len());
+        if self.sends_by_hubs() && len <= self.cx.datagram_room(header) {
+            return Some(HUB_TREE);
+        }
+        self.overlay.trees.own().filter(|_| self.cx.params.finds_links())
     }
 
     /// Returns whether any other member understands our envelope; `true` also without other members.
@@ -193,7 +208,8 @@ impl Node {
         datagram.max(cached.min(self.user_message_max() - header))
     }
 
-    /// Disseminates a rumour: at once along links, or with the next tick.
+    /// Disseminates a rumour: at once along links, or with the next tick. `from` is the member that sent it here, or this
+    /// node if it is the origin.
     fn spread(&mut self, rumor: Arc<Rumor>, from: Option<MemberId>) {
         if self.table.live() < 2 {
             // There is no other member. Later ones get the application's state by push/pull.
@@ -201,7 +217,11 @@ impl Node {
         }
         if self.cx.params.has_trees() {
             let fetched = self.is_pull_only(&rumor);
-            self.overlay.spread(&mut self.cx, &self.table, self.me.id, &rumor, fetched);
+            if rumor.tree == Some(HUB_TREE) {
+                self.spread_by_hubs(&rumor, from, fetched);
+            } else {
+                self.overlay.spread(&mut self.cx, &self.table, self.me.id, &rumor, fetched);
+            }
             self.forward_to_clients(&rumor, from);
             self.send_to_unlinked(rumor);
             return;
@@ -224,6 +244,20 @@ impl Node {
         let copies = to.len();
         let rest = self.cx.params.gossip_interval.unwrap_or(DELAY_MAX);
         self.cx.stats.rumors_dropped += self.rumors.delay(self.cx.now + rest, rumor, copies) as u64;
+    }
+
+    /// Sends a rumour to this node's children, or from its origin to all hubs, and announces its id along links.
+    fn spread_by_hubs(&mut self, rumor: &Arc<Rumor>, from: Option<MemberId>, fetched: PullOnly) {
+        let id = rumor.key.short();
+        let off_tree = self.overlay.broadcasts.get(id).is_some_and(|broadcast| broadcast.off_tree);
+        let to = self.hub_recipients(rumor, from);
+        if !to.is_empty() && !fetched.0 {
+            self.cx.intend(Intent::Fanout { rumor: Arc::clone(rumor), to, off_tree });
+        }
+        self.overlay.announce_hub_rumor(&mut self.cx, &self.table, self.me.id, id, fetched);
+        if off_tree {
+            self.request_attachment(true);
+        }
     }
 
     /// Queues a rumour for members that use no links. If the rumour exceeds a datagram, such members could not forward

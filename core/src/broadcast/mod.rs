@@ -2,7 +2,8 @@
 //!
 //! [`gossip`] receives each rumour, hands it to the application once, and sends it on as the [`Mode`](crate::Mode)
 //! says. In `classic`, rumours go to random members at every tick. In `matching`, they go along [`links`] at once: the
-//! [`overlay`] makes trees of links and repairs losses, and [`unlinked`] serves members without links.
+//! [`overlay`] makes trees of links and repairs losses, and [`unlinked`] serves members without links. In large
+//! clusters, [`hubs`] replace the trees.
 //!
 //! | module | holds |
 //! |---|---|
@@ -15,6 +16,7 @@
 pub(crate) mod classic;
 pub(crate) mod epidemic;
 pub(crate) mod gossip;
+pub(crate) mod hubs;
 pub(crate) mod links;
 pub(crate) mod overlay;
 mod payload_cache;

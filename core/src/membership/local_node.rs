@@ -14,7 +14,7 @@ use crate::errors::MetaError;
 use crate::identity::{BootEpoch, Identity, Incarnation, NodeName, Zone};
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, Ping, Source, Versions};
-use crate::wire::tags::{Advert, write_tags};
+use crate::wire::tags::{Advert, ROLE_HUB, write_tags};
 use crate::wire::{META_LEN_MAX, PORTS_SINCE};
 
 /// Identity of the local node. Fields that change with each statement are in its record.
@@ -87,14 +87,26 @@ impl Node {
         if len > max {
             return Err(MetaError::TooLong { len, max });
         }
+        self.advertise(meta, self.my_record().is_hub());
+        Ok(())
+    }
+
+    /// Announces that this node has become a hub, or has resigned.
+    pub(crate) fn advertise_hub(&mut self, is_hub: bool) {
+        let meta = self.my_record().meta().to_vec();
+        self.advertise(&meta, is_hub);
+    }
+
+    /// Announces a meta, with our own tag if it has room.
+    fn advertise(&mut self, meta: &[u8], is_hub: bool) {
+        let role = if is_hub { ROLE_HUB } else { 0 };
         let (tagged, versions) =
-            advertised(meta, self.me.epoch, self.my_record().versions, &self.cx.params);
+            advertised(meta, self.me.epoch, role, self.my_record().versions, &self.cx.params);
         if let Some(record) = self.table.get_mut(self.me.id) {
             record.set_meta(&tagged);
             record.versions = versions;
         }
         self.bump_incarnation();
-        Ok(())
     }
 
     /// Changes the advertised address of this node, and announces the change. Members that know the node as alive
@@ -174,7 +186,7 @@ impl Node {
 
 pub(crate) fn own_record(now: Instant, identity: &Identity, params: &Params) -> Record {
     let versions = Versions::new([1, 5, params.protocol_version], params.delegate_version);
-    let (meta, versions) = advertised(&[], identity.boot_epoch, versions, params);
+    let (meta, versions) = advertised(&[], identity.boot_epoch, 0, versions, params);
     let claim = Claim {
         name: identity.name.as_bytes(),
         addr: identity.addr.into(),
@@ -190,11 +202,12 @@ pub(crate) fn own_record(now: Instant, identity: &Identity, params: &Params) -> 
 fn advertised(
     meta: &[u8],
     epoch: BootEpoch,
+    role: u16,
     versions: Versions,
     params: &Params,
 ) -> (Vec<u8>, Versions) {
     let capabilities = params.capabilities();
-    let advert = Advert { capabilities, epoch, zone: Zone::code(params.zone) };
+    let advert = Advert { capabilities: capabilities | role, epoch, zone: Zone::code(params.zone) };
     match advert.add_to(meta).filter(|_| params.advertise) {
         Some(tagged) => (tagged, versions.marked(0)),
         None => (meta.to_vec(), versions.marked(capabilities)),

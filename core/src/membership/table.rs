@@ -22,7 +22,10 @@ use crate::identity::{Incarnation, NodeName};
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, Versions};
-use crate::wire::tags::{Advert, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
+use crate::wire::tags::{
+    Advert, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_HUBS, CAPABILITY_LINKS,
+    ROLE_HUB,
+};
 use round_trips::RoundTrips;
 use slots::Slots;
 use summary::Summary;
@@ -59,6 +62,9 @@ impl Flags {
     const FOLLOWS_LINKS: u8 = 4;
     /// Capability from the member's tag, cached too.
     const TAKES_DIFFERENCES: u8 = 8;
+    /// Capability and role from the member's tag, cached too.
+    const SUPPORTS_HUBS: u8 = 0x40;
+    const IS_HUB: u8 = 0x80;
 
     const fn has(self, mark: u8) -> bool {
         self.0 & mark != 0
@@ -123,6 +129,8 @@ impl Record {
         let capabilities = self.advert().map_or(0, |advert| advert.capabilities);
         self.flags.set(Flags::TAKES_ENVELOPES, capabilities & CAPABILITY_ENVELOPE != 0);
         self.flags.set(Flags::FOLLOWS_LINKS, capabilities & CAPABILITY_LINKS != 0);
+        self.flags.set(Flags::SUPPORTS_HUBS, capabilities & CAPABILITY_HUBS != 0);
+        self.flags.set(Flags::IS_HUB, capabilities & ROLE_HUB != 0);
         self.flags.set(Flags::TAKES_DIFFERENCES, capabilities & CAPABILITY_DIFFERENCES != 0);
     }
 
@@ -186,6 +194,15 @@ impl Record {
     pub(crate) fn takes_differences(&self) -> bool {
         self.flags.has(Flags::TAKES_DIFFERENCES)
             || self.has_version_capability(CAPABILITY_DIFFERENCES)
+    }
+
+    /// Returns whether the member attaches to a hub, and can become one.
+    pub(crate) const fn supports_hubs(&self) -> bool {
+        self.flags.has(Flags::SUPPORTS_HUBS)
+    }
+
+    pub(crate) const fn is_hub(&self) -> bool {
+        self.flags.has(Flags::IS_HUB)
     }
 
     /// Returns whether a member of ours sends rumours to random members: one in mode `classic`, or of a version without

@@ -104,6 +104,7 @@ impl Node {
             Intent::Forward { rumor, to, off_tree } => {
                 self.compose_forward(rumor, to, off_tree, buf)
             }
+            Intent::Fanout { rumor, to, off_tree } => self.compose_fanout(rumor, to, off_tree, buf),
             Intent::Supply { to, rumor, off_tree } => {
                 self.compose_supply(to, &rumor, off_tree, buf)
             }

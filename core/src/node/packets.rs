@@ -148,13 +148,16 @@ impl Node {
             Ok(UserMessage::Speaker(said)) => {
                 answers.given += usize::from(self.on_speaker(from, said));
             }
-            Ok(UserMessage::Nearby(_)) if answers.given >= ANSWERS_MAX => {
+            Ok(UserMessage::Nearby(_) | UserMessage::Hub(_)) if answers.given >= ANSWERS_MAX => {
                 self.cx.stats.questions_ignored += 1;
             }
             Ok(UserMessage::Nearby(nearby)) => {
                 answers.given += usize::from(self.on_nearby(speaker, &nearby));
             }
             Ok(UserMessage::TableDigest(digest)) => answers.digest = Some(digest),
+            Ok(UserMessage::Hub(message)) => {
+                answers.given += usize::from(self.on_hub_message(speaker, message));
+            }
             Err(_) => self.cx.stats.envelopes_refused += 1,
         }
     }

@@ -175,6 +175,7 @@ impl Node {
         advance(&mut self.ticks.gossip, self.cx.params.gossip_interval, self.cx.now);
         self.run_anti_entropy();
         self.reconcile();
+        self.maintain_hubs();
         self.gossip();
         self.repeat_to_clients();
         self.overlay.repair(&mut self.cx, &self.table, self.me.id);

@@ -12,7 +12,7 @@
 //! | 7 DIGEST | 1 = answer, 2 = whole | tree, short id | 9 |
 //! | 8 PULL | 1 = later | short id | 8 |
 //!
-//! A tree is a number below [`TREES`]. PRUNE, GRAFT and IDONTWANT are Plumtree's and gossipsub's
+//! A tree is a number below [`TREES`], or beside an id [`HUB_TREE`]. PRUNE, GRAFT and IDONTWANT are Plumtree's and gossipsub's
 //! (Leitão, Pereira, Rodrigues 2007 §3; gossipsub 1.2), DIGEST and PULL anti-entropy's (Demers et al.
 //! 1987 §1.3).
 
@@ -22,6 +22,9 @@ use super::{DecodeError, Full, Reader, Sink};
 
 /// Maximum number of trees in a cluster; part of our wire format.
 pub const TREES: u8 = 64;
+
+/// Stands for the tree of a rumour that goes by hubs, beside its id. Members without hubs refuse the number.
+pub const HUB_TREE: u8 = TREES;
 
 /// IHAVE: the recipient shall confirm the rumours that it has.
 const ANSWER: u8 = 1;
@@ -151,11 +154,17 @@ impl Entry for u8 {
     }
 }
 
+/// Reads the tree beside a rumour's id.
+fn read_rumor_tree(reader: &mut Reader<'_>) -> Result<u8, DecodeError> {
+    let tree = reader.u8("tree")?;
+    if tree <= HUB_TREE { Ok(tree) } else { Err(DecodeError::OutOfRange { what: "tree" }) }
+}
+
 impl Entry for Announced {
     const LEN: usize = 10;
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (id, tree) = (u64::read(reader)?, u8::read(reader)?);
+        let (id, tree) = (u64::read(reader)?, read_rumor_tree(reader)?);
         Ok(Self { id, tree, hold_ms: reader.u8("hold time")? })
     }
 
@@ -169,7 +178,7 @@ impl Entry for Branch {
     const LEN: usize = 9;
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let tree = u8::read(reader)?;
+        let tree = read_rumor_tree(reader)?;
         Ok(Self { tree, id: u64::read(reader)? })
     }
 
@@ -378,7 +387,7 @@ mod tests {
         let out_of_range = Err(DecodeError::OutOfRange { what: "tree" });
         assert_eq!(Control::decode(4, 0, &[TREES - 1, TREES]), out_of_range);
         for kind in [3, 7] {
-            let branch = [TREES, 0, 0, 0, 0, 0, 0, 0, 0];
+            let branch = [HUB_TREE + 1, 0, 0, 0, 0, 0, 0, 0, 0];
             assert_eq!(Control::decode(kind, 0, &branch), out_of_range);
         }
     }

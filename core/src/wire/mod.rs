@@ -28,6 +28,7 @@
 pub mod control;
 pub mod difference;
 pub mod envelope;
+pub(crate) mod hub;
 pub mod keyring;
 pub mod lzw;
 pub mod message;

@@ -61,22 +61,36 @@ impl Entry for Neighbor {
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
         const WHAT: &str = "near member";
-        let (ip, port) = (reader.take(16, WHAT)?, reader.u16(WHAT)?);
-        let addr = NodeAddr::from_wire(ip, port).ok_or(DecodeError::OutOfRange { what: WHAT })?;
+        let addr = read_addr(reader, WHAT)?;
         let rtt = Duration::from_micros(reader.u32(WHAT)?.into());
-        Ok(Self { addr: addr.socket_addr(), rtt })
+        Ok(Self { addr, rtt })
     }
 
     fn put<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
-        let ip = match self.addr.ip() {
-            IpAddr::V4(ip) => ip.to_ipv6_mapped(),
-            IpAddr::V6(ip) => ip,
-        };
-        sink.put(&ip.octets())?;
-        sink.put(&self.addr.port().to_be_bytes())?;
+        put_addr(sink, self.addr)?;
         let micros = u32::try_from(self.rtt.as_micros()).unwrap_or(u32::MAX);
         sink.put(&micros.to_be_bytes())
     }
+}
+
+/// Reads an IPv6 address, mapped if it is IPv4, and a port.
+pub(super) fn read_addr(
+    reader: &mut Reader<'_>,
+    what: &'static str,
+) -> Result<SocketAddr, DecodeError> {
+    let (ip, port) = (reader.take(16, what)?, reader.u16(what)?);
+    let addr = NodeAddr::from_wire(ip, port).ok_or(DecodeError::OutOfRange { what })?;
+    Ok(addr.socket_addr())
+}
+
+/// Writes an address for [`read_addr`].
+pub(super) fn put_addr<S: Sink + ?Sized>(sink: &mut S, addr: SocketAddr) -> Result<(), Full> {
+    let ip = match addr.ip() {
+        IpAddr::V4(ip) => ip.to_ipv6_mapped(),
+        IpAddr::V6(ip) => ip,
+    };
+    sink.put(&ip.octets())?;
+    sink.put(&addr.port().to_be_bytes())
 }
 
 impl<'a> Nearby<'a> {

@@ -7,7 +7,8 @@
 //! 1-0001-65a1b2c3-0000000000000000
 //! | |    |        zone code, 16 hex digits
 //! | |    boot epoch, 8 hex digits
-//! | capabilities, 4 hex digits: 1 = understands DATA and DIRECT envelopes, 2 = follows links, 4 = exchanges differences
+//! | capabilities, 4 hex digits: 1 = understands DATA and DIRECT envelopes, 2 = follows links,
+//! | 4 = exchanges differences, 10 = supports hubs, 20 = is a hub
 //! version of this tag
 //! ```
 //!
@@ -26,6 +27,12 @@ use crate::identity::BootEpoch;
 
 /// The key of our tag.
 pub const KEY: &[u8] = b"rm";
+
+/// Capability of a member that attaches to a hub, and can become one. Stated in the tag only.
+pub const CAPABILITY_HUBS: u16 = 0x10;
+
+/// Bit among the capabilities of a member that is a hub at present.
+pub const ROLE_HUB: u16 = 0x20;
 
 const WHAT: &str = "tags";
 const MAP_MARKER: u8 = 0xff;

@@ -4,6 +4,7 @@ use super::DecodeError;
 use super::control::Control;
 use super::difference::{self, TableDigest};
 use super::envelope::{Data, Envelope, Header};
+use super::hub::{self, HubMessage};
 use super::nearby::{self, Nearby};
 use super::speaker::{self, Speaker};
 use crate::identity::Channel;
@@ -25,6 +26,8 @@ pub(crate) enum UserMessage<'a> {
     Nearby(Nearby<'a>),
     /// Digest of the sender's member table.
     TableDigest(TableDigest),
+    /// Message about hubs and their trees.
+    Hub(HubMessage),
 }
 
 impl<'a> UserMessage<'a> {
@@ -39,6 +42,7 @@ impl<'a> UserMessage<'a> {
             speaker::KIND => Self::Speaker(Speaker::read(&header)),
             nearby::KIND => Self::Nearby(Nearby::read(header)?),
             difference::KIND => Self::TableDigest(TableDigest::read(header)?),
+            hub::KIND => Self::Hub(HubMessage::read(header)?),
             _ => match Envelope::read(header)? {
                 Envelope::Data(data) => Self::Rumor(data, header.chosen_tree()),
                 Envelope::Direct { channel, payload } => Self::Direct { channel, payload },

@@ -163,9 +163,18 @@ impl<A: App, W: Watch> World<A, W> {
         self.distances = distances;
     }
 
-    fn distance(&self, from: ProcessId, to: ProcessId) -> Duration {
+    /// Adds a uniformly random delay to each of the [distances](Self::set_distances), up to this share of it.
+    pub const fn set_distance_jitter(&mut self, jitter: Ratio) {
+        self.distance_jitter = jitter;
+    }
+
+    fn distance(&mut self, from: ProcessId, to: ProcessId) -> Duration {
         let row = self.distances.get(from.index());
-        row.and_then(|row| row.get(to.index()).copied()).unwrap_or_default()
+        let distance = row.and_then(|row| row.get(to.index()).copied()).unwrap_or_default();
+        match self.distance_jitter.as_per_million() {
+            0 => distance,
+            share => distance + self.network_rng.below_duration(distance * share / 1_000_000),
+        }
     }
 
     /// Loses this share of the datagrams from a process, and of the datagrams to the process, on top of the network's

@@ -28,7 +28,7 @@ use rumormill::{BootEpoch, Identity, Incarnation, Instant, Node, NodeName, Param
 
 use self::faults::{ClosedLink, ProcessFaults};
 use self::queue::{Queue, StreamEvent, WorldEvent};
-use crate::chance::{Chance, Part};
+use crate::chance::{Chance, Part, Ratio};
 use crate::network::Network;
 use crate::trace::{Hash, Step, Tracer};
 
@@ -168,6 +168,8 @@ pub struct World<A, W = Unwatched> {
     closed: BTreeMap<Ends, ClosedLink>,
     /// Delay of a path beside the network's latency, from row to column; empty: none.
     distances: Vec<Vec<Duration>>,
+    /// Maximum random delay on top of a distance, as a share of it.
+    distance_jitter: Ratio,
     tracer: Tracer,
     watch: W,
     stats: WorldStats,
@@ -201,6 +203,7 @@ impl<A: App, W: Watch> World<A, W> {
             fault_rng: Chance::child(seed, Part::LinkFaults),
             closed: BTreeMap::new(),
             distances: Vec::new(),
+            distance_jitter: Ratio::ZERO,
             tracer: Tracer::default(),
             watch,
             stats: WorldStats::default(),

@@ -27,6 +27,7 @@ use rumormill_sim::world::HEADERS_LEN;
 use rumormill_sim::{Chance, Network, chance::Part};
 
 use crate::plan::{self, Plan};
+use crate::regions_file;
 use crate::run::{Progress, Side};
 use crate::tally::SharedTally;
 
@@ -53,6 +54,8 @@ pub struct IrohSide {
     queue: BTreeMap<(Instant, u64), (usize, InEvent<usize>)>,
     planned: u64,
     network: Network,
+    /// See [`Plan::distances`].
+    distances: Vec<Vec<Duration>>,
     rng: Chance,
     /// From whom to whom something can be sent: both directions of all connections. Who hangs up ends
     /// its own.
@@ -89,6 +92,7 @@ impl IrohSide {
             queue: BTreeMap::new(),
             planned: 0,
             network: plan.network(),
+            distances: plan.distances(),
             rng: Chance::child(plan.seed, Part::Network),
             open: BTreeMap::new(),
             tally: Rc::clone(tally),
@@ -180,7 +184,11 @@ impl IrohSide {
 
     /// How long something travels that starts now.
     fn way(&mut self, from: usize, to: usize) -> Duration {
-        self.network.latency.between(from, to) + self.rng.below_duration(self.network.jitter)
+        let delay =
+            self.network.latency.between(from, to) + self.rng.below_duration(self.network.jitter);
+        let Some(&distance) = self.distances.get(from).map(|row| &row[to]) else { return delay };
+        let jitter = distance * regions_file::JITTER.as_per_million() / 1_000_000;
+        delay + distance + self.rng.below_duration(jitter)
     }
 }
 

@@ -14,6 +14,7 @@
 mod iroh_side;
 mod our_side;
 mod plan;
+mod regions_file;
 mod run;
 mod table;
 mod tally;

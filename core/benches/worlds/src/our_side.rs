@@ -11,6 +11,7 @@ use rumormill::{
 use rumormill_sim::{App, Ctl, ProcessId, Spawn, World};
 
 use crate::plan::{self, Plan};
+use crate::regions_file;
 use crate::run::Side;
 use crate::tally::SharedTally;
 
@@ -32,6 +33,8 @@ impl OurSide {
     pub fn start(plan: &Plan, config: Config, tally: &SharedTally) -> Self {
         let params = Params::try_from(config).expect("a valid configuration");
         let mut world = World::new(plan.seed, plan.network());
+        world.set_distances(plan.distances());
+        world.set_distance_jitter(regions_file::JITTER);
         let numbers = Numbers::default();
         let processes = (0..plan.nodes).map(|index| {
             let (tally, numbers) = (Rc::clone(tally), Rc::clone(&numbers));

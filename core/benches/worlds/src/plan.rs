@@ -1,10 +1,14 @@
-//! What all sides have in common: who sends what and when, and the delays of the paths.
+//! The plan of a run, equal for every protocol that is compared: the origin and time of each message, and the delays
+//! between nodes.
 
+use std::path::Path;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use rumormill_sim::{Latency, Network, regions};
 use serde::Serialize;
+
+use crate::regions_file::RegionsFile;
 
 /// Bytes of each payload, its number included.
 pub const PAYLOAD_LEN: usize = 64;
@@ -32,12 +36,15 @@ pub struct Plan {
     /// Who sends them
     #[arg(long, value_enum, default_value_t = Origin::Turns)]
     pub origin: Origin,
-    /// Delay of a path: `regions` for cities on all continents, or `uniform:MS`
+    /// Delay of a path: `regions` for cities on all continents, `uniform:MS`, or a FILE.csv of regions
+    ///
+    /// The file's first line names the columns `latitude`, `longitude` and `machines`; nodes are spread like the
+    /// machines. A round trip takes 4 ms and 1 ms per 75 km, within a region 1 ms, and each datagram up to 15 % longer.
     #[arg(long, value_name = "DELAY", default_value = "regions")]
     pub delay: Delay,
-    /// Maximum random delay on top, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 1)]
-    pub jitter: u32,
+    /// Maximum random delay on top, in milliseconds [default: 1, and 0 with a file of regions]
+    #[arg(long, value_name = "MS")]
+    pub jitter: Option<u32>,
     /// Seconds before the first message, in which nodes may find their links
     #[arg(long, value_name = "T", default_value_t = 60)]
     pub settle: u32,
@@ -55,10 +62,11 @@ pub enum Origin {
     First,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug)]
 pub enum Delay {
     Regions,
     Uniform(Duration),
+    File(RegionsFile),
 }
 
 impl std::str::FromStr for Delay {
@@ -69,7 +77,12 @@ impl std::str::FromStr for Delay {
         match (text, millis) {
             ("regions", _) => Ok(Self::Regions),
             (_, Some(millis @ 1..=60_000)) => Ok(Self::Uniform(Duration::from_millis(millis))),
-            _ => Err("give regions, or uniform:MS with 1 to 60000 milliseconds".to_owned()),
+            _ if Path::new(text).extension().is_some_and(|end| end == "csv") => {
+                RegionsFile::read(text).map(Self::File)
+            }
+            _ => {
+                Err("give regions, uniform:MS with 1 to 60000 milliseconds, or FILE.csv".to_owned())
+            }
         }
     }
 }
@@ -78,6 +91,7 @@ impl Serialize for Delay {
     fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::Regions => serializer.serialize_str("regions"),
+            Self::File(file) => serializer.serialize_str(&file.path),
             Self::Uniform(delay) => {
                 serializer.collect_str(&format_args!("uniform:{}", delay.as_millis()))
             }
@@ -91,14 +105,42 @@ fn nodes(text: &str) -> Result<usize, String> {
 }
 
 impl Plan {
-    /// The same links for everybody.
+    /// The links between nodes, without their [distances](Self::distances).
     pub fn network(&self) -> Network {
-        let latency = match self.delay {
-            Delay::Regions => Latency::Regions { nodes: self.nodes },
-            Delay::Uniform(delay) => Latency::Uniform(delay),
+        let (latency, jitter) = match self.delay {
+            Delay::Regions => (Latency::Regions { nodes: self.nodes }, 1),
+            Delay::Uniform(delay) => (Latency::Uniform(delay), 1),
+            Delay::File(_) => (Latency::Uniform(Duration::ZERO), 0),
         };
-        let jitter = Duration::from_millis(self.jitter.into());
+        let jitter = Duration::from_millis(self.jitter.unwrap_or(jitter).into());
         Network { latency, jitter, ..Network::default() }
+    }
+
+    /// Delays from each node to each node by a file of regions, without jitter. Empty without a file.
+    pub fn distances(&self) -> Vec<Vec<Duration>> {
+        let Delay::File(_) = self.delay else { return Vec::new() };
+        let row = |from| (0..self.nodes).map(|to| self.one_way(from, to)).collect();
+        (0..self.nodes).map(row).collect()
+    }
+
+    /// Delay from one node to another, without jitter.
+    fn one_way(&self, from: usize, to: usize) -> Duration {
+        match &self.delay {
+            Delay::File(file) => file.one_way(self.region_of(from), self.region_of(to)),
+            _ => self.network().latency.between(from, to),
+        }
+    }
+
+    fn region_of(&self, node: usize) -> usize {
+        match &self.delay {
+            Delay::Regions => regions::region_of(node, self.nodes),
+            Delay::Uniform(_) => 0,
+            Delay::File(file) => file.region_of(node, self.nodes),
+        }
+    }
+
+    pub const fn has_regions(&self) -> bool {
+        !matches!(self.delay, Delay::Uniform(_))
     }
 
     /// Who sends this message.
@@ -116,15 +158,13 @@ impl Plan {
 
     /// The longest direct path from a node, without jitter: nobody can reach all sooner.
     pub fn floor(&self, origin: usize) -> Duration {
-        let latency = self.network().latency;
         let others = (0..self.nodes).filter(|&node| node != origin);
-        others.map(|node| latency.between(origin, node)).max().unwrap_or_default()
+        others.map(|node| self.one_way(origin, node)).max().unwrap_or_default()
     }
 
     /// Whether two nodes lie in different regions.
     pub fn is_far(&self, from: usize, to: usize) -> bool {
-        let [from, to] = [from, to].map(|node| regions::region_of(node, self.nodes));
-        self.delay == Delay::Regions && from != to
+        self.region_of(from) != self.region_of(to)
     }
 }
 

@@ -137,7 +137,9 @@ impl Tally {
             t_half_p50: quantile(messages.iter().map(|message| message.half.map(millis)), 0.5),
             payload_bytes: copies as f64 * PAYLOAD_LEN as f64 / per_node_and_message,
             all_bytes: bytes as f64 / per_node_and_message,
-            copies_between_regions: (self.plan.delay == crate::plan::Delay::Regions)
+            copies_between_regions: self
+                .plan
+                .has_regions()
                 .then_some(far_copies as f64 / messages.len() as f64),
         }
     }

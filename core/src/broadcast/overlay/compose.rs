@@ -1,6 +1,7 @@
 //! Datagrams of the overlay: rumours along links, and control messages.
 
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use super::controls::{Digest, Pending, Purpose};
@@ -9,6 +10,7 @@ use crate::broadcast::links::LinkSet;
 use crate::broadcast::rumor::{Form, Rumor, ShortId};
 use crate::datagram::Cause;
 use crate::membership::member::MemberId;
+use crate::membership::table::Record;
 use crate::node::compose::checksum_for;
 use crate::outbox::Intent;
 use crate::output::Output;
@@ -41,6 +43,21 @@ impl Node {
         sent.as_ref()?;
         if !to.is_empty() {
             self.cx.outbox.push_front(Intent::Forward { rumor, to, off_tree });
+        }
+        sent
+    }
+
+    /// Writes a copy for the last member of the list, and requeues the others.
+    pub(crate) fn compose_fanout(
+        &mut self,
+        rumor: Arc<Rumor>,
+        mut to: Vec<MemberId>,
+        off_tree: bool,
+        buf: &mut [u8],
+    ) -> Option<Output> {
+        let sent = self.compose_copy(to.pop()?, &rumor, off_tree, Cause::Forward, buf);
+        if !to.is_empty() {
+            self.cx.outbox.push_front(Intent::Fanout { rumor, to, off_tree });
         }
         sent
     }
@@ -108,7 +125,7 @@ impl Node {
     /// Adds the control messages that wait for a member to a datagram for that member.
     pub(crate) fn piggyback_controls(&mut self, to: SocketAddr, writer: &mut PacketWriter<'_>) {
         if let Some(mut pending) = self.overlay.controls.take(to) {
-            self.drop_redundant_announcements(to, &mut pending);
+            self.adapt_to_recipient(to, &mut pending);
             pending.write(writer, self.cx.now, &mut self.datagram);
             self.overlay.controls.restore(to, pending);
         }
@@ -119,10 +136,13 @@ impl Node {
         let Some(record) = self.table.get(target).filter(|record| record.takes_envelopes()) else {
             return;
         };
-        let to = record.addr.socket_addr();
+        let (to, supports_hubs) = (record.addr.socket_addr(), record.supports_hubs());
         self.piggyback_controls(to, writer);
         let digest = self.overlay.digest_for_probe(&self.cx, to, Digest::room(writer));
-        if let Some(digest) = digest {
+        if let Some(mut digest) = digest {
+            if !supports_hubs {
+                digest.hide_hub_tree();
+            }
             digest.write(writer);
         }
     }
@@ -136,7 +156,7 @@ impl Node {
             self.cx.stats.controls_dropped += pending.len() as u64;
             return None;
         };
-        self.drop_redundant_announcements(to, &mut pending);
+        self.adapt_to_recipient(to, &mut pending);
         if pending.is_empty() {
             return None;
         }
@@ -169,8 +189,12 @@ impl Node {
         self.finish(to, &mut writer)
     }
 
-    /// Drops announcements of rumours that the member has announced meanwhile.
-    fn drop_redundant_announcements(&self, to: SocketAddr, pending: &mut Pending) {
+    /// Drops announcements of rumours that the member has announced meanwhile, and trees that it would refuse.
+    fn adapt_to_recipient(&self, to: SocketAddr, pending: &mut Pending) {
+        let record = self.table.find_addr(to).and_then(|id| self.table.get(id));
+        if !record.is_some_and(Record::supports_hubs) {
+            pending.hide_hub_tree();
+        }
         let Some(link) = self.overlay.links.find(to) else { return };
         let is_known = |id: ShortId| {
             let broadcast = self.overlay.broadcasts.get(id);

@@ -8,7 +8,7 @@ use super::{AnnouncementSource, DigestScope, PullOnly};
 use crate::Node;
 use crate::broadcast::links::LinkId;
 use crate::broadcast::rumor::{Rumor, ShortId};
-use crate::wire::control::{Branch, Control, Entries};
+use crate::wire::control::{Branch, Control, Entries, HUB_TREE};
 
 impl Node {
     /// Returns whether a rumour is sent on request only: it exceeds a datagram, or recipients could not see that it is
@@ -72,8 +72,9 @@ impl Node {
         for Branch { tree, id } in entries.iter() {
             let rumor = self.rumors.cached_short(ShortId(id));
             let PullOnly(is_fetched) = rumor.map_or(PullOnly(false), |r| self.is_pull_only(r));
-            // Payloads that are sent only on request use no tree.
-            if let Some(link) = link.filter(|_| self.cx.params.has_trees() && !is_fetched) {
+            // Payloads that are sent only on request, or by hubs, use no tree of links.
+            let uses_tree = self.cx.params.has_trees() && !is_fetched && tree != HUB_TREE;
+            if let Some(link) = link.filter(|_| uses_tree) {
                 self.overlay.graft(tree, link);
             }
             if send {
@@ -105,6 +106,7 @@ impl Node {
             if finds_links {
                 self.overlay.trees.assign_trees(&self.table, self.me.id, self.cx.params.trees);
                 self.reconcile_nearby();
+                self.reconcile_hubs();
             }
             self.reconcile_plain_members();
             self.overlay.unlinked.reconcile(&self.table);

@@ -49,6 +49,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::hubs::Hubs;
 use super::links::floor::RINGS_MAX;
 use super::links::vicinity::Vicinity;
 use super::links::{Kind, LinkId, LinkSet, Links, floor};
@@ -94,6 +95,7 @@ pub(crate) struct Overlay {
     pub(crate) links: Links,
     pub(crate) vicinity: Vicinity,
     pub(crate) trees: Trees,
+    pub(crate) hubs: Hubs,
     pub(crate) broadcasts: BroadcastStates,
     pub(crate) missing: MissingRumors,
     pub(crate) tree_lag: TreeLagEstimator,
@@ -285,6 +287,7 @@ impl Overlay {
     pub(crate) fn check(&self) {
         self.links.check();
         self.vicinity.check();
+        self.hubs.check();
         self.broadcasts.check();
         self.missing.check();
         self.controls.check();

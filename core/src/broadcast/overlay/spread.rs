@@ -18,7 +18,7 @@ use crate::membership::member::MemberId;
 use crate::membership::table::{Record, Table};
 use crate::outbox::Intent;
 use crate::time::Instant;
-use crate::wire::control::TREES;
+use crate::wire::control::{HUB_TREE, TREES};
 
 /// Payload length in bytes above which an IDONTWANT is worth sending.
 const IDONTWANT_FROM: usize = 1_000;
@@ -76,7 +76,11 @@ impl Overlay {
     pub(crate) fn track_broadcast(&mut self, cx: &mut Context, rumor: &Rumor, path: ArrivalPath) {
         let id = rumor.key.short();
         let trees = cx.params.trees;
-        let tree = rumor.tree.map_or_else(|| Trees::of(&rumor.id, trees), |tree| tree % trees);
+        let tree = match rumor.tree {
+            Some(HUB_TREE) => HUB_TREE,
+            Some(tree) => tree % trees,
+            None => Trees::of(&rumor.id, trees),
+        };
         let mut broadcast = BroadcastState::new(cx.now, tree);
         broadcast.parent = path.link;
         broadcast.off_tree = path.off_tree;
@@ -103,7 +107,9 @@ impl Overlay {
                 self.consider_swap(cx, (tree, id), path, addr, cx.now.saturating_since(since));
             }
         }
-        if let Some(link) = path.link.filter(|_| !path.off_tree) {
+        if tree == HUB_TREE && !path.off_tree {
+            self.learn_lag(cx.now, tree, broadcast.far_since);
+        } else if let Some(link) = path.link.filter(|_| !path.off_tree) {
             self.learn_lag(cx.now, tree, broadcast.far_since);
             if cx.params.has_trees() {
                 broadcast.parent = Some(self.on_first_copy(cx, (tree, id), link));
@@ -126,6 +132,14 @@ impl Overlay {
 
     /// Handles a duplicate of a known rumour.
     pub(crate) fn on_duplicate(&mut self, cx: &mut Context, id: ShortId, path: ArrivalPath) {
+        if let Some(broadcast) = self.broadcasts.get_mut(id).filter(|state| state.tree == HUB_TREE)
+            && !path.off_tree
+            && core::mem::take(&mut broadcast.off_tree)
+        {
+            // The hubs were only slower than the pull.
+            let since = broadcast.far_since;
+            self.learn_lag(cx.now, HUB_TREE, since);
+        }
         let Some(link) = path.link else { return };
         self.on_link_payload(cx.now, link);
         let has_trees = cx.params.has_trees();
@@ -139,7 +153,7 @@ impl Overlay {
         };
         broadcast.known_by.insert(link);
         let tree = broadcast.tree;
-        if !has_trees || path.off_tree {
+        if !has_trees || path.off_tree || tree == HUB_TREE {
             return;
         }
         if broadcast.off_tree {
@@ -153,10 +167,8 @@ impl Overlay {
     /// Handles a rumour that its tree delivers, or would deliver, after repair already has: the tree was only slower.
     /// Downstream members are notified, so that they learn the tree's lag.
     pub(super) fn on_tree_caught_up(&mut self, cx: &mut Context, id: ShortId, link: LinkId) {
-        let Some(broadcast) = self.broadcasts.get_mut(id).filter(|broadcast| broadcast.off_tree)
-        else {
-            return;
-        };
+        let was_pulled = |state: &&mut BroadcastState| state.off_tree && state.tree != HUB_TREE;
+        let Some(broadcast) = self.broadcasts.get_mut(id).filter(was_pulled) else { return };
         (broadcast.parent, broadcast.off_tree) = (Some(link), false);
         let broadcast = *broadcast;
         self.learn_lag(cx.now, broadcast.tree, broadcast.far_since.or(Some(broadcast.since)));
@@ -241,6 +253,36 @@ impl Overlay {
                 broadcast.parent == Some(link) || successor == Some(link) && !is_fetched;
             let purpose = if is_awaited { Purpose::Confirm } else { lazy };
             self.announce(cx, link, id, broadcast.tree, purpose);
+        }
+    }
+
+    /// Announces a rumour that goes by hubs: to the successor in the ring while all is well. After a pull, a whole
+    /// region may lack the rumour, so all neighbours are told to pull it at once.
+    pub(crate) fn announce_hub_rumor(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        me: MemberId,
+        id: ShortId,
+        PullOnly(is_fetched): PullOnly,
+    ) {
+        let Some(&broadcast) = self.broadcasts.get(id) else { return };
+        let live = self.envelope_links(table, me);
+        let successor = self.successor().filter(|&link| live.contains(link));
+        let others = live.difference(broadcast.known_by);
+        if broadcast.is_calm && !is_fetched {
+            if let Some(broadcast) = self.broadcasts.get_mut(id) {
+                broadcast.unannounced = others.without(successor);
+            }
+            self.await_predecessor(cx, id);
+        } else {
+            let purpose = if is_fetched { Purpose::Fetch } else { Purpose::Pass };
+            others.iter().for_each(|link| self.announce(cx, link, id, HUB_TREE, purpose));
+        }
+        // The successor waits for the id even if it has the rumour.
+        let is_told = |link| (!broadcast.is_calm || is_fetched) && others.contains(link);
+        if let Some(link) = successor.filter(|&link| !is_told(link)) {
+            self.confirm(cx, id, HUB_TREE, link);
         }
     }
 

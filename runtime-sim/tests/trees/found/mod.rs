@@ -4,10 +4,12 @@
 //! |---|---|
 //! | `mod` | whom members link with |
 //! | `deaths` | crashes, churn, a region that is gone |
+//! | `hubs` | more members than trees |
 //! | `joins` | many that come at once |
 //! | `ways` | losses, delays that change, false coordinates |
 
 mod deaths;
+mod hubs;
 mod joins;
 mod ways;
 
