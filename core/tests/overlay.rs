@@ -578,21 +578,26 @@ fn a_tenth_of_the_datagrams_lost_costs_nobody_a_rumour() {
 #[test]
 fn repair_learns_to_wait_for_a_list_that_is_merely_long() {
     // A second and a half from end to end, and digests every 200 ms.
-    let graph = bus(16);
-    let mut cluster = settled(&graph, |_, _| ());
-    // The count below depends on the phases of the ticks: at some, one or two copies more are pulled.
-    cluster.run_for(Duration::from_millis(1_320));
-    cluster.latency = Duration::from_millis(100);
-    for round in 0..6_u8 {
-        say(&mut cluster, 0, &[round]);
-        cluster.run_for(8 * SECOND);
-    }
-    clear(&mut cluster);
-    say(&mut cluster, 0, b"news");
-    cluster.run_for(Duration::from_millis(1_499));
-    assert_eq!(receipts(&mut cluster)[&b"news"[..]].len(), 14, "along the list");
-    cluster.run_for(8 * SECOND);
-    assert_eq!((receipts(&mut cluster).len(), copies(&cluster)), (1, 15));
+    let copies_after = |lessons: u8, phase: u32| {
+        let mut cluster = settled(&bus(16), |_, _| ());
+        cluster.run_for(SECOND / 3 * phase);
+        cluster.latency = Duration::from_millis(100);
+        for round in 0..lessons {
+            say(&mut cluster, 0, &[round]);
+            cluster.run_for(8 * SECOND);
+        }
+        clear(&mut cluster);
+        say(&mut cluster, 0, b"news");
+        cluster.run_for(10 * SECOND);
+        assert_eq!(receipts(&mut cluster)[&b"news"[..]].len(), 15);
+        copies(&cluster)
+    };
+    // The phase of the ticks decides whether one or two members still pull a copy.
+    let [first, later] =
+        [0, 6].map(|lessons| (0..10).map(|phase| copies_after(lessons, phase)).collect::<Vec<_>>());
+    assert!(first.iter().all(|&copies| copies > 20), "{first:?}");
+    assert!(later.iter().all(|&copies| copies <= 17), "{later:?}");
+    assert!(later.iter().filter(|&&copies| copies == 15).count() > 5, "{later:?}");
 }
 
 #[test]
