@@ -71,9 +71,13 @@ impl Suspicion {
         true
     }
 
-    /// Sets the timeout to its minimum. Returns `false` if it was no longer.
-    pub(super) fn shorten(&mut self) -> bool {
-        core::mem::replace(&mut self.max, self.min) != self.min && self.lacks_confirmations()
+    /// Ends the suspicion after the shortest timeout, or at `latest` if that is sooner. Returns whether the deadline
+    /// has moved.
+    pub(super) fn shorten(&mut self, latest: Instant) -> bool {
+        let before = self.deadline();
+        self.min = self.min.min(latest.saturating_since(self.started_at));
+        self.max = self.min;
+        self.deadline() < before
     }
 
     /// Extends the timeout after a pause of the local process.
@@ -121,6 +125,18 @@ mod tests {
 
     fn millis(suspicion: &Suspicion) -> u64 {
         suspicion.deadline().as_micros() / 1_000
+    }
+
+    #[test]
+    fn a_verdict_of_another_member_only_ever_shortens() {
+        let bounds =
+            Bounds { min: Duration::from_millis(500), max: Duration::from_secs(2), expected: 3 };
+        let mut suspicion = Suspicion::start(Instant::ZERO, bounds, None);
+        let shortened = [900, 300, 400].map(|latest| {
+            let has_moved = suspicion.shorten(Instant::ZERO + Duration::from_millis(latest));
+            (has_moved, millis(&suspicion))
+        });
+        assert_eq!(shortened, [(true, 500), (true, 300), (false, 300)]);
     }
 
     #[test]

@@ -143,11 +143,15 @@ impl Node {
         }
     }
 
-    /// Gives a suspect only the shortest time to refute, because another member has declared it dead. After a pause of
-    /// the local process that verdict may be stale.
+    /// Shortens a suspicion, because another member has declared the suspect dead. After a pause of the local process
+    /// that verdict may be stale.
+    ///
+    /// The shortest timeout lets gossip carry an accusation to the suspect, and a refutation back. Only the second half
+    /// is left here, but no less than the timeout of the smallest cluster.
     pub(crate) fn shorten_suspicion(&mut self, id: MemberId) {
+        let rest = (self.suspicion_bounds().min / 2).max(Bounds::new(&self.cx.params, 1).min);
         let Some(suspicion) = self.table.suspicion_mut(id) else { return };
-        if !self.prober.is_catching_up && suspicion.shorten() {
+        if !self.prober.is_catching_up && suspicion.shorten(self.cx.now + rest) {
             let deadline = suspicion.deadline();
             self.suspicions.schedule(&self.table, deadline, id);
         }
