@@ -8,7 +8,7 @@ use std::io::Write as _;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
-use rumormill_redis::data::{Context, Dataset, Wait, parse_wait};
+use rumormill_redis::data::{Context, Dataset, PREFETCHED_MAX, Wait, parse_wait};
 use rumormill_redis::reply::{Fault, Protocol, Reply};
 use rumormill_redis::request::{COMMAND_LEN_MAX, WORDS_MAX};
 
@@ -102,6 +102,13 @@ pub enum BatchStep {
     },
 }
 
+impl BatchStep {
+    /// First argument of a command, which is a key for most commands.
+    pub(crate) fn likely_key(&self) -> Option<&[u8]> {
+        if let Self::Run(words) = self { words.get(1).map(AsRef::as_ref) } else { None }
+    }
+}
+
 /// A watched key, with its version at the time of `WATCH`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Watched {
@@ -182,6 +189,11 @@ impl Batch {
         // Remaining steps of the present transaction.
         let mut to_come = 0_usize;
         while let Some(step) = steps.next() {
+            let index = self.steps.len() - steps.len() - 1;
+            if index.is_multiple_of(PREFETCHED_MAX) && steps.len() > 0 {
+                let next = self.steps[index..].iter().take(PREFETCHED_MAX);
+                dataset.prefetch(ctx.db, next.filter_map(BatchStep::likely_key));
+            }
             to_come = to_come.saturating_sub(1);
             match step {
                 BatchStep::Say(answer) => out.extend_from_slice(answer),

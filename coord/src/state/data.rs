@@ -49,7 +49,7 @@ impl State {
             let parts = core::mem::take(&mut data.parts);
             match executed {
                 Some(executed) => data.dataset = executed,
-                None => read_writes(parts).for_each(|write| data.dataset.apply(&write)),
+                None => data.dataset.apply_all(read_writes(parts)),
             }
         }
         for (ticket, batch_reply) in &writes.answers {

@@ -278,8 +278,9 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn change_in(&mut self, db: u8, key: &Bytes, change: Change) {
-        let old = self.dataset.dbs[usize::from(db)].get(key);
-        let is_expired = old.is_some_and(|entry| entry.is_expired(self.ctx.now_ms));
+        let (all, now_ms) = (&self.dataset.dbs[usize::from(db)], self.ctx.now_ms);
+        let is_expired =
+            !all.expiries.is_empty() && all.get(key).is_some_and(|entry| entry.is_expired(now_ms));
         if is_expired && change != Change::Delete {
             self.write(Write::Key { db, key: key.clone(), change: Change::Delete });
         }
@@ -343,7 +344,9 @@ impl<'a> Call<'a> {
 
     /// Sets a key to a string. `None`: the key does not expire.
     pub(super) fn set_text(&mut self, key: &Bytes, value: Bytes, expires_at: Option<u64>) {
-        let before = self.entry(key).map_or(0, |entry| entry.expires_at);
+        let may_expire = !self.db().expiries.is_empty();
+        let before = may_expire.then(|| self.entry(key)).flatten();
+        let before = before.map_or(0, |entry| entry.expires_at);
         self.change(key, Change::Put(value));
         if expires_at.unwrap_or(0) != before {
             self.set_expiry(key, expires_at);

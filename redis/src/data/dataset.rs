@@ -7,24 +7,46 @@ use triomphe::Arc;
 
 use super::encoding::in_batches;
 use super::fields;
-use super::text::{HashedName, Text};
+use super::text::{Text, name_hash};
 use super::tree::{Item, Tree};
-use super::value::{self, Field, Member, Type, Value, bytes_of, get, put, remove};
+use super::value::{self, Field, Member, Named, Type, Value, bytes_of, get, put, remove};
 use super::write::{Change, LIBRARIES, Write};
 
+/// Maximum number of keys that [`Dataset::prefetch`] loads: about as many as a processor can wait for at once.
+pub const PREFETCHED_MAX: usize = 16;
+/// Minimum number of keys of a database for prefetching. A smaller one is in the processor's cache anyway.
+const PREFETCHED_FROM: usize = 1_000;
+
 /// Sixteen databases, and the libraries of functions. A clone is cheap, and is not affected by later changes.
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug)]
 pub struct Dataset {
     pub(super) dbs: Arc<[Database; LIBRARIES as usize + 1]>,
     /// Number of writes so far, from which changed keys take a new version.
     write_count: u64,
     /// Whether the dataset has the [second format](super::upgrade). The default is the first, with which a log begins.
     pub(super) is_upgraded: bool,
+    /// Sum of the sizes of `dbs`, which each command compares with the memory limit.
+    bytes: usize,
+}
+
+impl Default for Dataset {
+    fn default() -> Self {
+        let dbs = Arc::<[Database; LIBRARIES as usize + 1]>::default();
+        let bytes = dbs.iter().map(Database::bytes).sum();
+        Self { dbs, write_count: 0, is_upgraded: false, bytes }
+    }
+}
+
+impl PartialEq for Dataset {
+    fn eq(&self, other: &Self) -> bool {
+        (self.write_count, self.is_upgraded) == (other.write_count, other.is_upgraded)
+            && self.dbs == other.dbs
+    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Database {
-    /// Keys in the order of [`HashedName`].
+    /// Keys, sorted by [name](Text::name_order).
     pub(super) keys: Tree<KeyEntry>,
     /// Keys that expire, by expiry time.
     pub(super) expiries: Tree<Expiry>,
@@ -41,14 +63,12 @@ pub(super) struct KeyEntry {
     pub(super) version: u64,
 }
 
-impl Item for KeyEntry {
-    type Key = Text;
-
-    fn key(&self) -> &Text {
+impl Named for KeyEntry {
+    fn name(&self) -> &Text {
         &self.key
     }
 
-    fn heap_bytes(&self) -> usize {
+    fn owned_bytes(&self) -> usize {
         self.key.heap_bytes() + self.value.heap_bytes()
     }
 }
@@ -92,6 +112,42 @@ impl Dataset {
 
     /// Applies a write.
     pub fn apply(&mut self, write: &Write) {
+        let (&Write::Key { db, .. } | &Write::Flush { db }) = write else {
+            return self.change(write);
+        };
+        self.bytes -= self.dbs[usize::from(db)].bytes();
+        self.change(write);
+        self.bytes += self.dbs[usize::from(db)].bytes();
+    }
+
+    /// Applies writes in order. That is faster than one by one, as their keys are [prefetched](Self::prefetch).
+    pub fn apply_all(&mut self, writes: impl IntoIterator<Item = Write>) {
+        let (mut writes, mut next) = (writes.into_iter().fuse(), Vec::new());
+        loop {
+            next.extend(writes.by_ref().take(PREFETCHED_MAX));
+            let keys = next.iter().filter_map(|write| match write {
+                Write::Key { db, key, .. } => Some((*db, &key[..])),
+                _ => None,
+            });
+            if let Some((db, _)) = keys.clone().next() {
+                self.prefetch(db, keys.map(|(_, key)| key));
+            } else if next.is_empty() {
+                return;
+            }
+            next.drain(..).for_each(|write| self.apply(&write));
+        }
+    }
+
+    /// Loads the first [`PREFETCHED_MAX`] of some keys into the processor's cache, for the next commands. In a large
+    /// database, waiting for memory is most of the cost of a lookup, and here the waits overlap.
+    pub fn prefetch<'a>(&self, db: u8, keys: impl IntoIterator<Item = &'a [u8]>) {
+        let db = self.dbs.get(usize::from(db));
+        if let Some(db) = db.filter(|db| db.keys.len() >= PREFETCHED_FROM) {
+            db.keys.prefetch(keys.into_iter().take(PREFETCHED_MAX).map(name_hash));
+        }
+    }
+
+    fn change(&mut self, write: &Write) {
         self.write_count += 1;
         let dbs = Arc::make_mut(&mut self.dbs);
         match write {
@@ -160,8 +216,8 @@ impl Dataset {
 
     /// Approximate size in bytes. Equal datasets may differ a little.
     #[must_use]
-    pub fn bytes(&self) -> usize {
-        self.dbs.iter().map(|db| db.keys.bytes() + db.expiries.bytes()).sum()
+    pub const fn bytes(&self) -> usize {
+        self.bytes
     }
 
     /// Number of keys of a database. Expired keys count until they are deleted.
@@ -224,6 +280,10 @@ impl KeyEntry {
 }
 
 impl Database {
+    fn bytes(&self) -> usize {
+        self.keys.bytes() + self.expiries.bytes()
+    }
+
     pub(super) fn get(&self, key: &[u8]) -> Option<&KeyEntry> {
         get(&self.keys, key)
     }
@@ -437,7 +497,7 @@ impl Value {
 fn add_members(set: &mut Tree<Member>, members: &[Bytes]) {
     if set.is_empty() {
         let mut all: Vec<Text> = members.iter().map(|member| Text::name(member)).collect();
-        all.sort_unstable_by(|a, b| HashedName::of(b).order(a));
+        all.sort_unstable_by(Text::name_order);
         all.dedup();
         *set = all.into_iter().map(Member).collect();
         return;

@@ -2,7 +2,7 @@
 //! A larger one is sorted like a set. Only the number of fields tells which is which, so replicas with the same fields
 //! in the same order continue alike, however each came by them.
 
-use super::text::{HashedName, Text};
+use super::text::Text;
 use super::tree::Tree;
 use super::value::{self, Field};
 
@@ -54,10 +54,10 @@ pub(super) fn scan(hash: &Tree<Field>, cursor: u64, count: usize) -> (Vec<&Field
     if is_small(hash) { (hash.iter().collect(), 0) } else { value::scan(hash, cursor, count) }
 }
 
-/// The same fields in the order of [`HashedName`].
+/// The same fields sorted by [name](Text::name_order).
 fn sorted(hash: &Tree<Field>) -> Tree<Field> {
     let mut fields: Vec<Field> = hash.iter().cloned().collect();
-    fields.sort_by(|a, b| HashedName::of(&b.name).order(&a.name));
+    fields.sort_by(|a, b| a.name.name_order(&b.name));
     fields.into_iter().collect()
 }
 

@@ -69,7 +69,7 @@ pub use backup::{KeyVersion, restore_key};
 use call::Call;
 pub use collection::{Collection, ElementValue};
 pub use connection::{Connection, ServerCommands};
-pub use dataset::Dataset;
+pub use dataset::{Dataset, PREFETCHED_MAX};
 pub use encoding::{DecodeWriteError, TEXT_LEN_MAX};
 pub use evict::{
     AccessStats, AccessTracker, EvictionOrder, EvictionPool, EvictionScope, Memory, POLICIES,

@@ -49,7 +49,8 @@ pub(super) fn set(call: &mut Call<'_>, words: &[Bytes]) -> Outcome {
     let (key, options) = (&words[1], SetOptions::read(&words[3..], true)?);
     let end = options.end(&words[0], call.now())?;
     let before = if options.wants_old { Some(old_value(call, key)?) } else { None };
-    let found = call.find_key(key);
+    let needs_key = options.only_if_there.is_some() || options.keeps_end;
+    let found = needs_key.then(|| call.find_key(key)).flatten();
     if options.only_if_there.is_some_and(|is_there| is_there != found.is_some()) {
         return Ok(before.unwrap_or(Reply::Nothing));
     }

@@ -7,7 +7,7 @@ use core::ops::Deref;
 use bytes::Bytes;
 use triomphe::ThinArc;
 
-use super::tree::PIECE_OVERHEAD;
+use super::tree::{HASH_BITS, PIECE_OVERHEAD};
 
 /// Maximum length of a text that is stored inline, in bytes.
 const INLINE_LEN_MAX: usize = 14;
@@ -73,6 +73,12 @@ impl Text {
         }
     }
 
+    /// Compares names in the order of a dataset: by hash, then by bytes. `SCAN` follows this order, so that an insertion
+    /// or a removal does not move the other names.
+    pub(super) fn name_order(&self, other: &Self) -> Ordering {
+        self.name_hash().cmp(&other.name_hash()).then_with(|| (**self).cmp(other))
+    }
+
     /// Approximate size of the allocation in bytes, without `size_of::<Text>()`.
     pub(super) fn heap_bytes(&self) -> usize {
         match &self.0 {
@@ -129,33 +135,9 @@ impl fmt::Debug for Text {
     }
 }
 
-/// Name to search for. A dataset sorts names by hash, then by bytes: `SCAN` follows this order, so that an insertion or
-/// a removal does not move the other names.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct HashedName<'a> {
-    name_hash: u64,
-    bytes: &'a [u8],
-}
-
-impl<'a> HashedName<'a> {
-    pub(super) fn new(bytes: &'a [u8]) -> Self {
-        Self { name_hash: name_hash(bytes), bytes }
-    }
-
-    /// Reuses the hash that a stored name has.
-    pub(super) fn of(text: &'a Text) -> Self {
-        Self { name_hash: text.name_hash(), bytes: text }
-    }
-
-    /// Compares a stored name with this name.
-    pub(super) fn order(&self, other: &Text) -> Ordering {
-        other.name_hash().cmp(&self.name_hash).then_with(|| (**other).cmp(self.bytes))
-    }
-}
-
 /// Length of a hash in bytes. Hashes are also the cursors of `SCAN`, and some clients read cursors as floating-point
 /// numbers, with exact integers only up to 53 bits.
-const HASH_LEN: usize = 6;
+const HASH_LEN: usize = HASH_BITS / 8;
 
 /// Hashes a name. The result is never 0. No protection against collisions on purpose is needed: the only effect is that
 /// the same step of `SCAN` returns all names with equal hashes.
@@ -168,13 +150,12 @@ pub(super) fn name_hash(name: &[u8]) -> u64 {
         u64::try_from(high ^ low).unwrap_or_default()
     };
     let (words, rest) = name.as_chunks::<8>();
-    let mut last = [0; 8];
-    last[..rest.len()].copy_from_slice(rest);
+    let last = rest.iter().rev().fold(0, |word, &byte| word << 8 | u64::from(byte));
     let sum = words.iter().fold(name.len() as u64 ^ 0x5bd1_e995_2bb1_0f47, |sum, word| {
         mix(sum, u64::from_le_bytes(*word))
     });
-    let sum = mix(mix(sum, u64::from_le_bytes(last)), 0x2545_f491_4f6c_dd1d);
-    (sum >> (64 - 8 * HASH_LEN)).max(1)
+    let sum = mix(mix(sum, last), 0x2545_f491_4f6c_dd1d);
+    (sum >> (64 - HASH_BITS)).max(1)
 }
 
 #[cfg(test)]
@@ -192,12 +173,19 @@ mod tests {
         }
     }
 
+    /// Clients carry cursors of `SCAN` from servers of one release to those of another.
+    #[test]
+    fn hashes_are_those_of_earlier_releases() {
+        let names: [&[u8]; 4] = [b"", b"user:1", b"12345678", b"key:000000012345:\xff"];
+        assert_eq!(names.map(name_hash), [0x8bcf_ddf6_3a21, 0x638d_ec5b_b66f, 0xeb55_b200_fa0f, 0x9582_0355_028a]);
+    }
+
     #[test]
     fn hashes_of_similar_names_are_spread_evenly() {
         let mut counts = [0_u32; 64];
         for number in 0..64_000 {
             let name_hash = name_hash(format!("user:{number}").as_bytes());
-            counts[usize::try_from(name_hash >> (8 * HASH_LEN - 6)).unwrap()] += 1;
+            counts[usize::try_from(name_hash >> (HASH_BITS - 6)).unwrap()] += 1;
         }
         assert!(counts.iter().all(|&count| (800..1_200).contains(&count)), "{counts:?}");
     }

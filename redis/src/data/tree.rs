@@ -1,21 +1,32 @@
 //! Copy-on-write B-tree: a sequence whose copies share all unchanged nodes. Items are found by index or, in a sorted
-//! sequence, by key, in logarithmic time.
+//! sequence, by key or by hash, in logarithmic time.
 //!
 //! A node is either a leaf with items, or a branch with child nodes. A change copies the shared nodes on the path to
 //! the item, and is made in place in all others. Searching by key goes straight to the item; finding the index as well
 //! also adds up the lengths of all previous nodes.
 
+mod position;
+
 use core::cmp::Ordering;
+use core::hint::black_box;
 use core::ops::{Bound, Range, RangeBounds};
 use core::{fmt, iter, mem, slice};
 
 use triomphe::{Arc, ThinArc};
+
+use self::position::{AtIndex, BeforeIndex, ByKey};
+pub(super) use self::position::{ByHash, HASH_BITS, Position};
 
 pub(super) trait Item: Clone + Default {
     /// Sort key in a sorted sequence.
     type Key: Clone;
 
     fn key(&self) -> &Self::Key;
+
+    /// Hash of [`HASH_BITS`] bits, in a sequence that is searched [`ByHash`].
+    fn name_hash(&self) -> u64 {
+        0
+    }
 
     /// Approximate size of all allocations of the item in bytes, without `size_of::<Self>()`.
     fn heap_bytes(&self) -> usize;
@@ -37,79 +48,6 @@ struct Header<T: Item> {
     len: usize,
 }
 
-/// Position of an item, or of the gap where an item would be, to be found from the root down.
-trait Position<T: Item>: Copy {
-    /// Chooses a child of a branch. Returns the index of the child, and the position within the child.
-    fn descend(self, children: &[Child<T>]) -> (usize, Self);
-
-    /// Finds the item in a leaf. `Err`: index for inserting an item here.
-    fn locate(self, items: &[T]) -> Result<usize, usize>;
-}
-
-/// Position of the item with an index.
-#[derive(Clone, Copy)]
-struct AtIndex(usize);
-
-/// Position of the gap before an index.
-#[derive(Clone, Copy)]
-struct BeforeIndex(usize);
-
-/// Position of the item with a key. The function compares other keys with this key.
-#[derive(Clone, Copy)]
-struct ByKey<F>(F);
-
-fn find_child<T: Item>(
-    children: &[Child<T>],
-    mut index: usize,
-    fits: fn(&usize, &usize) -> bool,
-) -> (usize, usize) {
-    for (child_index, child) in children.iter().enumerate() {
-        if fits(&index, &child.len) || child_index + 1 == children.len() {
-            return (child_index, index);
-        }
-        index -= child.len;
-    }
-    (0, index)
-}
-
-impl<T: Item> Position<T> for AtIndex {
-    fn descend(self, children: &[Child<T>]) -> (usize, Self) {
-        let (child, index) = find_child(children, self.0, usize::lt);
-        (child, Self(index))
-    }
-
-    fn locate(self, _: &[T]) -> Result<usize, usize> {
-        Ok(self.0)
-    }
-}
-
-impl<T: Item> Position<T> for BeforeIndex {
-    fn descend(self, children: &[Child<T>]) -> (usize, Self) {
-        let (child, index) = find_child(children, self.0, usize::le);
-        (child, Self(index))
-    }
-
-    fn locate(self, _: &[T]) -> Result<usize, usize> {
-        Err(self.0)
-    }
-}
-
-impl<T: Item, F: Fn(&T::Key) -> Ordering + Copy> Position<T> for ByKey<F> {
-    fn descend(self, children: &[Child<T>]) -> (usize, Self) {
-        let next = children.partition_point(|child| self.0(&child.key) != Ordering::Greater);
-        (next.saturating_sub(1), self)
-    }
-
-    fn locate(self, items: &[T]) -> Result<usize, usize> {
-        // A linear search: neighbours are in the same cache lines, while each step of a binary search would wait for
-        // memory.
-        let at = items.iter().position(|item| self.0(item.key()) != Ordering::Less);
-        let at = at.unwrap_or(items.len());
-        let is_it = items.get(at).is_some_and(|item| self.0(item.key()) == Ordering::Equal);
-        if is_it { Ok(at) } else { Err(at) }
-    }
-}
-
 /// Reason why a node can be changed in place.
 const UNSHARED: &str = "the node is unshared";
 
@@ -124,9 +62,11 @@ struct Insertion<T: Item> {
     rest: Option<Tree<T>>,
 }
 
-struct Child<T: Item> {
+pub(super) struct Child<T: Item> {
     /// Key of the first item.
     key: T::Key,
+    /// Hash of the first item.
+    name_hash: u64,
     /// Number of items.
     len: usize,
     /// Approximate size in bytes.
@@ -211,14 +151,15 @@ impl<T: Item> Tree<T> {
 
     /// This node as a child of a branch. Must not be empty.
     fn as_child(&self) -> Child<T> {
-        let key = self.first_key().expect("the node is not empty").clone();
-        Child { key, len: self.len(), bytes: self.bytes(), node: self.clone() }
+        let (key, name_hash) = self.first_key().expect("the node is not empty");
+        Child { key, name_hash, len: self.len(), bytes: self.bytes(), node: self.clone() }
     }
 
-    fn first_key(&self) -> Option<&T::Key> {
+    /// Key and hash of the first item.
+    fn first_key(&self) -> Option<(T::Key, u64)> {
         match self.children() {
-            [] => self.items().first().map(Item::key),
-            [first, ..] => Some(&first.key),
+            [] => self.items().first().map(|first| (first.key().clone(), first.name_hash())),
+            [first, ..] => Some((first.key.clone(), first.name_hash)),
         }
     }
 
@@ -247,19 +188,51 @@ impl<T: Item> Tree<T> {
 
     /// Finds an item by key. `order` compares other keys with this key.
     pub(super) fn get_by(&self, order: impl Fn(&T::Key) -> Ordering + Copy) -> Option<&T> {
-        let (items, position) = self.find_leaf(ByKey(order));
+        self.get_at(ByKey(order))
+    }
+
+    pub(super) fn get_at(&self, position: impl Position<T>) -> Option<&T> {
+        let (items, position) = self.find_leaf(position);
         items.get(position.locate(items).ok()?)
+    }
+
+    /// Loads the items with some hashes into the processor's cache. A single search waits for memory at each level.
+    /// Here all searches descend together, so that their waits overlap.
+    pub(super) fn prefetch(&self, hashes: impl Iterator<Item = u64>) {
+        let any = |_: &T| Ordering::Equal;
+        let mut paths: Vec<_> = hashes.map(|hash| (self, ByHash::new(hash, any))).collect();
+        // All leaves have the same depth.
+        while paths.first().is_some_and(|(node, _)| !node.children().is_empty()) {
+            for (node, position) in &mut paths {
+                let children = node.children();
+                let (child, within) = position.descend(children);
+                (*node, *position) = (&children[child].node, within);
+            }
+            for (node, position) in &paths {
+                black_box(match (node.children(), node.items()) {
+                    ([], items) => items.get(position.estimate(items.len())).map(Item::name_hash),
+                    (all, _) => all.get(position.estimate(all.len())).map(|child| child.name_hash),
+                });
+            }
+        }
+        for (leaf, position) in paths {
+            black_box(leaf.get_at(position).map(Item::heap_bytes));
+        }
     }
 
     /// Finds the index of an item by key. `Err`: index for inserting such an item.
     pub(super) fn find(&self, order: impl Fn(&T::Key) -> Ordering + Copy) -> Result<usize, usize> {
+        self.index_of(ByKey(order))
+    }
+
+    pub(super) fn index_of(&self, mut position: impl Position<T>) -> Result<usize, usize> {
         let (mut node, mut before) = (self, 0);
         while let children @ [_, ..] = node.children() {
-            let (next, _) = ByKey(order).descend(children);
+            let (next, within) = position.descend(children);
             before += children[..next].iter().map(|child| child.len).sum::<usize>();
-            node = &children[next].node;
+            (node, position) = (&children[next].node, within);
         }
-        let found = ByKey(order).locate(node.items());
+        let found = position.locate(node.items());
         found.map(|index| before + index).map_err(|index| before + index)
     }
 
@@ -289,11 +262,19 @@ impl<T: Item> Tree<T> {
     /// Copies this node if another sequence shares the node, so that changes can be made in place.
     fn make_unshared(&mut self) {
         if ThinArc::strong_count(&self.0) > 1 {
+            self.prefetch_counts();
             *self = match self.children() {
                 [] => Self::leaf(self.items().iter().cloned()),
                 children => Self::branch(children.iter().cloned()),
             };
         }
+    }
+
+    /// Loads the reference counts that a copy of this node raises into the processor's cache. Plain reads wait for
+    /// memory together, while atomic increments would wait one after the other.
+    fn prefetch_counts(&self) {
+        let items = self.items().iter().map(Item::heap_bytes);
+        black_box(items.chain(self.children().iter().map(|child| child.node.len())).max());
     }
 
     /// Changes a child, then updates key, length and size of the child in this node. The flag that `change` returns,
@@ -310,8 +291,8 @@ impl<T: Item> Tree<T> {
             children.with_arc_mut(|children| {
                 let child = &mut Arc::get_mut(children).expect(UNSHARED).slice_mut()[child_index];
                 let (changed, is_first) = change(&mut child.node);
-                if is_first && let Some(key) = child.node.first_key() {
-                    child.key = key.clone();
+                if is_first && let Some(first) = child.node.first_key() {
+                    (child.key, child.name_hash) = first;
                 }
                 head.len += child.node.len();
                 head.len -= mem::replace(&mut child.len, child.node.len());
@@ -324,26 +305,26 @@ impl<T: Item> Tree<T> {
 
     /// Changes an item in place. The key must not change.
     pub(super) fn change<R>(&mut self, index: usize, change: impl FnOnce(&mut T) -> R) -> R {
-        self.change_at(AtIndex(index), change).0.expect("the index is below the length")
+        self.change_at(AtIndex(index), change).expect("the index is below the length")
     }
 
-    /// Changes the item with a key in place, if there is one. The key must not change.
-    pub(super) fn change_by<R>(
+    /// Changes the item at a position in place, if there is one. The key must not change.
+    pub(super) fn change_at<R>(
         &mut self,
-        order: impl Fn(&T::Key) -> Ordering + Copy,
+        position: impl Position<T>,
         change: impl FnOnce(&mut T) -> R,
     ) -> Option<R> {
-        self.change_at(ByKey(order), change).0
+        self.change_below(position, change).0
     }
 
-    fn change_at<R>(
+    fn change_below<R>(
         &mut self,
         position: impl Position<T>,
         change: impl FnOnce(&mut T) -> R,
     ) -> (Option<R>, bool) {
         if let children @ [_, ..] = self.children() {
             let (child_index, position) = position.descend(children);
-            return self.change_child(child_index, |child| child.change_at(position, change));
+            return self.change_child(child_index, |child| child.change_below(position, change));
         }
         let Ok(index) = position.locate(self.items()) else { return (None, false) };
         self.make_unshared();
@@ -373,7 +354,7 @@ impl<T: Item> Tree<T> {
 
     /// Inserts an item at an index.
     pub(super) fn insert(&mut self, index: usize, item: T) {
-        self.insert_by(BeforeIndex(index), item);
+        self.set_at(BeforeIndex(index), item);
     }
 
     /// Inserts an item by key. Returns the replaced item, if any.
@@ -382,10 +363,10 @@ impl<T: Item> Tree<T> {
         order: impl Fn(&T::Key) -> Ordering + Copy,
         item: T,
     ) -> Option<T> {
-        self.insert_by(ByKey(order), item)
+        self.set_at(ByKey(order), item)
     }
 
-    fn insert_by(&mut self, position: impl Position<T>, item: T) -> Option<T> {
+    pub(super) fn set_at(&mut self, position: impl Position<T>, item: T) -> Option<T> {
         let (Insertion { old, rest }, _) = self.insert_below(position, item);
         if let Some(rest) = rest {
             *self = Self::branch([self.as_child(), rest.as_child()].into_iter());
@@ -408,7 +389,7 @@ impl<T: Item> Tree<T> {
         let len = self.items().len();
         let index = match position.locate(self.items()) {
             Ok(index) => {
-                let (old, is_first) = self.change_at(AtIndex(index), |old| mem::replace(old, item));
+                let (old, is_first) = self.change_below(AtIndex(index), |old| mem::replace(old, item));
                 return (Insertion { old, rest: None }, is_first);
             }
             Err(index) => index,
@@ -441,6 +422,7 @@ impl<T: Item> Tree<T> {
     fn reserve_one(&mut self) {
         let (items, room) = (self.items(), self.0.slice.len());
         if items.len() == room || ThinArc::strong_count(&self.0) > 1 {
+            self.prefetch_counts();
             let len = items.len();
             // Many sequences stay small, so the capacity grows by a quarter only.
             let capacity = (len + 1 + len / 4).min(Self::ITEMS_MAX);
@@ -481,7 +463,7 @@ impl<T: Item> Tree<T> {
         self.remove_at(ByKey(order))
     }
 
-    fn remove_at(&mut self, position: impl Position<T>) -> Option<T> {
+    pub(super) fn remove_at(&mut self, position: impl Position<T>) -> Option<T> {
         let (taken, _) = self.remove_below(position);
         while let [only] = self.children() {
             *self = only.node.clone();

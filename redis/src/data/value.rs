@@ -7,8 +7,8 @@ use bytes::Bytes;
 use triomphe::Arc;
 
 use super::stream::Stream;
-use super::text::{HashedName, Text};
-use super::tree::{Item, Tree};
+use super::text::{Text, name_hash};
+use super::tree::{ByHash, Item, Position, Tree};
 
 /// Value of any type. Collections are never empty, except streams: a key is deleted with the last element.
 #[derive(Clone, Debug, PartialEq)]
@@ -128,18 +128,41 @@ impl Item for Text {
     }
 }
 
-/// Member of a set, in the order of [`HashedName`].
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Member(pub(super) Text);
+/// Item of a tree that is sorted by [name](Text::name_order).
+pub(super) trait Named: Clone + Default {
+    fn name(&self) -> &Text;
 
-impl Item for Member {
-    type Key = Text;
+    /// See [`Item::heap_bytes`].
+    fn owned_bytes(&self) -> usize;
+}
 
-    fn key(&self) -> &Text {
-        &self.0
+/// Branches hold only hashes of names, which are compared and copied without access to other memory.
+impl<T: Named> Item for T {
+    type Key = ();
+
+    fn key(&self) -> &() {
+        &()
+    }
+
+    fn name_hash(&self) -> u64 {
+        self.name().name_hash()
     }
 
     fn heap_bytes(&self) -> usize {
+        self.owned_bytes()
+    }
+}
+
+/// Member of a set.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Member(pub(super) Text);
+
+impl Named for Member {
+    fn name(&self) -> &Text {
+        &self.0
+    }
+
+    fn owned_bytes(&self) -> usize {
         self.0.heap_bytes()
     }
 }
@@ -151,50 +174,48 @@ pub(super) struct Field {
     pub(super) value: Text,
 }
 
-impl Item for Field {
-    type Key = Text;
-
-    fn key(&self) -> &Text {
+impl Named for Field {
+    fn name(&self) -> &Text {
         &self.name
     }
 
-    fn heap_bytes(&self) -> usize {
+    fn owned_bytes(&self) -> usize {
         self.name.heap_bytes() + self.value.heap_bytes()
     }
 }
 
+fn by_name<T: Named>(name_hash: u64, name: &[u8]) -> impl Position<T> {
+    ByHash::new(name_hash, move |other: &T| (**other.name()).cmp(name))
+}
+
 /// Finds the item with a name.
-pub(super) fn get<'a, T: Item<Key = Text>>(tree: &'a Tree<T>, name: &[u8]) -> Option<&'a T> {
-    let name = HashedName::new(name);
-    tree.get_by(|other| name.order(other))
+pub(super) fn get<'a, T: Named>(tree: &'a Tree<T>, name: &[u8]) -> Option<&'a T> {
+    tree.get_at(by_name(name_hash(name), name))
 }
 
 /// Changes the item with a name in place, if there is one. The name must not change.
-pub(super) fn change<T: Item<Key = Text>, R>(
+pub(super) fn change<T: Named, R>(
     tree: &mut Tree<T>,
     name: &[u8],
     change: impl FnOnce(&mut T) -> R,
 ) -> Option<R> {
-    let name = HashedName::new(name);
-    tree.change_by(|other| name.order(other), change)
+    tree.change_at(by_name(name_hash(name), name), change)
 }
 
 /// Inserts an item. Returns the replaced item with the same name, if any.
-pub(super) fn put<T: Item<Key = Text>>(tree: &mut Tree<T>, item: T) -> Option<T> {
-    let text = item.key().clone();
-    let name = HashedName::of(&text);
-    tree.set_by(|other| name.order(other), item)
+pub(super) fn put<T: Named>(tree: &mut Tree<T>, item: T) -> Option<T> {
+    let name = item.name().clone();
+    tree.set_at(by_name(name.name_hash(), &name), item)
 }
 
 /// Removes and returns the item with a name.
-pub(super) fn remove<T: Item<Key = Text>>(tree: &mut Tree<T>, name: &[u8]) -> Option<T> {
-    let name = HashedName::new(name);
-    tree.remove_by(|other| name.order(other))
+pub(super) fn remove<T: Named>(tree: &mut Tree<T>, name: &[u8]) -> Option<T> {
+    tree.remove_at(by_name(name_hash(name), name))
 }
 
 /// Index of the first item that a scan returns for a cursor.
-pub(super) fn from_cursor<T: Item<Key = Text>>(tree: &Tree<T>, cursor: u64) -> usize {
-    let found = tree.find(|other| other.name_hash().cmp(&cursor).then(Ordering::Greater));
+fn from_cursor<T: Named>(tree: &Tree<T>, cursor: u64) -> usize {
+    let found = tree.index_of(ByHash::new(cursor, |_: &T| Ordering::Greater));
     found.unwrap_or_else(|index| index)
 }
 
@@ -238,15 +259,13 @@ impl Item for ScoredMember {
 #[derive(Clone, Debug, Default)]
 pub(super) struct IndexedMember(ScoredMember);
 
-impl Item for IndexedMember {
-    type Key = Text;
-
-    fn key(&self) -> &Text {
+impl Named for IndexedMember {
+    fn name(&self) -> &Text {
         &self.0.member
     }
 
     /// The entry in `by_score` shares the bytes, and counts them.
-    fn heap_bytes(&self) -> usize {
+    fn owned_bytes(&self) -> usize {
         0
     }
 }
@@ -305,7 +324,7 @@ impl SortedSet {
         self.by_score.set_by(|other| other.order(score, member), scored);
         if self.by_member.is_none() && self.by_score.len() > UNINDEXED_MAX {
             let mut members: Vec<_> = self.by_score.iter().cloned().map(IndexedMember).collect();
-            members.sort_by(|a, b| HashedName::of(&b.0.member).order(&a.0.member));
+            members.sort_by(|a, b| a.name().name_order(b.name()));
             self.by_member = Some(members.into_iter().collect());
         }
     }
@@ -336,14 +355,14 @@ impl SortedSet {
 }
 
 /// Returns about `count` items of a set or a hash from a cursor on, and the next cursor; 0: no items are left.
-pub(super) fn scan<T: Item<Key = Text>>(
+pub(super) fn scan<T: Named>(
     tree: &Tree<T>,
     cursor: u64,
     count: usize,
 ) -> (Vec<&T>, u64) {
     let (mut found, mut last) = (Vec::new(), None);
     for item in tree.range(from_cursor(tree, cursor)..) {
-        let hash = item.key().name_hash();
+        let hash = item.name_hash();
         // A cursor is the hash of a name, so items with equal hashes are returned together.
         if found.len() >= count && last != Some(hash) {
             return (found, hash);

@@ -52,7 +52,7 @@ proptest! {
                 0 | 1 => prop_assert_eq!(is(tree.set_by(order, Pair(key, value))), map.insert(key, value)),
                 2 => prop_assert_eq!(is(tree.remove_by(order)), map.remove(&key)),
                 3 => {
-                    let changed = tree.change_by(order, |pair| change(&mut pair.1));
+                    let changed = tree.change_at(ByKey(order), |pair| change(&mut pair.1));
                     prop_assert_eq!(changed, map.get_mut(&key).map(change));
                 }
                 _ if value == 0 => copies.push((tree.clone(), map.clone())),
