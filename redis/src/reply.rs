@@ -1,7 +1,6 @@
 //! Replies to clients, and the encoding in both versions of the protocol.
 
 use std::borrow::Cow;
-use std::io::Write as _;
 
 use crate::float;
 use crate::request::Malformed;
@@ -265,8 +264,17 @@ fn put_len(out: &mut Vec<u8>, kind: u8, len: usize) {
 
 fn put_header(out: &mut Vec<u8>, kind: u8, number: i64) {
     out.push(kind);
-    // Writing to a vector cannot fail.
-    let _ = write!(out, "{number}\r\n");
+    if number < 0 {
+        out.push(b'-');
+    }
+    // Nearly every reply has a header, and `write!` takes several times as long.
+    let (start, mut rest) = (out.len(), number.unsigned_abs());
+    while rest > 0 || out.len() == start {
+        out.push(b'0' + (rest % 10) as u8);
+        rest /= 10;
+    }
+    out[start..].reverse();
+    out.extend_from_slice(b"\r\n");
 }
 
 #[cfg(test)]
@@ -293,6 +301,13 @@ mod tests {
             text(&all, Protocol::Resp3),
             "%1\r\n$1\r\na\r\n_\r\n>2\r\n+OK\r\n:-7\r\n*0\r\n=5\r\ntxt:b\r\n"
         );
+    }
+
+    #[test]
+    fn numbers_are_written_in_decimal() {
+        for number in [0, 9, 10, -1, -10, 1_203, i64::MAX, i64::MIN] {
+            assert_eq!(text(&Reply::Number(number), Protocol::Resp2), format!(":{number}\r\n"));
+        }
     }
 
     #[test]

@@ -167,6 +167,12 @@ impl Requests {
 
     /// Reads a line with a length, such as `$12`. The length of an array may be negative, which means an empty array.
     fn length(&mut self, kind: u8) -> Result<Option<usize>, Malformed> {
+        // The usual form is decoded in one pass. A line of this length has no number beyond `i64`.
+        let start = &self.bytes[..self.bytes.len().min(16)];
+        if let Some((len, rest)) = decode_length(start, kind) {
+            self.bytes.advance(start.len() - rest.len());
+            return Ok(Some(len));
+        }
         if let Some(&other) = self.bytes.first().filter(|&&first| first != kind) {
             return Err(Malformed::NoLength(char::from(other)));
         }
@@ -239,6 +245,7 @@ fn decode_short_command(bytes: &[u8]) -> Option<([&[u8]; AHEAD_WORDS], &[u8])> {
 /// Decodes a line with a length. Returns the rest of the bytes, too.
 fn decode_length(bytes: &[u8], kind: u8) -> Option<(usize, &[u8])> {
     let (_, mut rest) = bytes.split_first().filter(|(first, _)| **first == kind)?;
+    rest.first().filter(|first| first.is_ascii_digit())?;
     let mut len = 0_usize;
     while let Some((digit @ b'0'..=b'9', behind)) = rest.split_first() {
         len = len.checked_mul(10)?.checked_add(usize::from(digit - b'0'))?;

@@ -57,8 +57,6 @@ pub struct Command<R> {
     /// Number of words in the name, and maximum number of keys. Every call needs both, so the table stores the results.
     name_words: usize,
     keys_max: usize,
-    /// First letters of the name as a number, for faster comparisons.
-    prefix: u64,
     /// Number of words, including the name. If negative, it is the minimum.
     arity: i64,
     summary: &'static str,
@@ -72,7 +70,7 @@ impl<R> Command<R> {
         let usage = Usage::read(rest);
         let (least, has_more) = usage.words();
         let name_words = name.split('|').count();
-        let (keys_max, prefix) = (usage.keys_max(), prefix(name.as_bytes()));
+        let keys_max = usage.keys_max();
         let arity = i64::try_from(least + name_words).unwrap_or(i64::MAX);
         let arity = if has_more { -arity } else { arity };
         let CommandSpec { kind, needs_memory, summary, .. } = *spec;
@@ -85,7 +83,6 @@ impl<R> Command<R> {
             usage,
             name_words,
             keys_max,
-            prefix,
             arity,
             summary,
             has_subcommands: false,
@@ -94,7 +91,7 @@ impl<R> Command<R> {
 
     /// Keys among the words of a call, according to the positions in the reply to `COMMAND`.
     pub fn keys<'a>(&self, words: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a, R> {
-        let (first, last, step) = self.usage.keys(if self.name.contains('|') { 2 } else { 1 });
+        let (first, last, step) = self.usage.keys(if self.name_words > 1 { 2 } else { 1 });
         let index = |at: i64| usize::try_from(at).unwrap_or(words.len().saturating_sub(1));
         let keys =
             if first == 0 { &[] } else { words.get(index(first)..=index(last)).unwrap_or(&[]) };
@@ -120,20 +117,25 @@ impl<R> Command<R> {
     }
 }
 
-/// First letters of a name as a number.
-fn prefix(name: &[u8]) -> u64 {
-    let mut letters = [0; 8];
-    let len = name.len().min(letters.len());
-    letters[..len].copy_from_slice(&name[..len]);
-    u64::from_be_bytes(letters)
-}
-
+/// Number of slots of the index by name, which is more than twice the number of Redis' commands.
+const SLOTS: usize = 1 << 10;
 /// Maximum length of a name such as `client|setname`, in bytes.
 const NAME_LEN_MAX: usize = 40;
 
-/// Commands of a server, sorted by name.
+/// Slot at which the search for a name starts, whatever the case of its letters.
+fn first_slot(name: &[u8]) -> usize {
+    let add = |sum: usize, byte: &u8| sum.wrapping_mul(31).wrapping_add(usize::from(byte | 0x20));
+    name.iter().take(NAME_LEN_MAX).fold(0, add) % SLOTS
+}
+
+/// Commands of a server.
 #[derive(Debug)]
-pub struct Commands<R>(Vec<Command<R>>);
+pub struct Commands<R> {
+    /// Sorted by name.
+    all: Vec<Command<R>>,
+    /// Hash table of indices into `all`. A command has the first slot from [`first_slot`] on that was free.
+    slots: Vec<Option<u16>>,
+}
 
 impl<R: Copy + CommandHandler> Commands<R> {
     /// Creates the table of the commands in `handlers`, with specifications from Redis or from the server's `own`
@@ -159,12 +161,17 @@ impl<R: Copy + CommandHandler> Commands<R> {
         all.iter_mut()
             .for_each(|command| command.has_subcommands = subcommands.contains(&command.name));
         all.sort_unstable_by_key(|command| command.name);
-        Self(all)
+        let mut slots = vec![None; SLOTS + all.len()];
+        for (index, command) in all.iter().enumerate() {
+            let free = slots[first_slot(command.name.as_bytes())..].iter_mut().find(|it| it.is_none());
+            *free.expect("there is a spare slot for each command") = u16::try_from(index).ok();
+        }
+        Self { all, slots }
     }
 
     /// All commands, including subcommands.
     pub fn iter(&self) -> impl Iterator<Item = &Command<R>> {
-        self.0.iter()
+        self.all.iter()
     }
 
     /// All commands that are not subcommands.
@@ -184,14 +191,9 @@ impl<R: Copy + CommandHandler> Commands<R> {
     /// Finds a command by its name, or a subcommand by `name|subcommand`. Case does not matter.
     #[must_use]
     pub fn named(&self, name: &[u8]) -> Option<&Command<R>> {
-        let mut buffer = [0; NAME_LEN_MAX];
-        let lowercase = buffer.get_mut(..name.len())?;
-        lowercase.copy_from_slice(name);
-        lowercase.make_ascii_lowercase();
-        let key = (prefix(lowercase), &*lowercase);
-        let found =
-            self.0.binary_search_by(|command| (command.prefix, command.name.as_bytes()).cmp(&key));
-        found.ok().map(|index| &self.0[index])
+        let indices = self.slots[first_slot(name)..].iter().map_while(|slot| *slot);
+        let mut candidates = indices.map(|index| &self.all[usize::from(index)]);
+        candidates.find(|command| command.name.as_bytes().eq_ignore_ascii_case(name))
     }
 
     /// Finds the command of a call, and checks the number of its words.
@@ -201,7 +203,7 @@ impl<R: Copy + CommandHandler> Commands<R> {
     /// The command is unknown or has a wrong number of arguments. The text is that of Redis.
     pub fn find(&self, words: &[Bytes]) -> Result<&Command<R>, Fault> {
         let name = words.first().map_or(&b""[..], AsRef::as_ref);
-        let command = self.named(name).filter(|command| !command.name.contains('|'));
+        let command = self.named(name).filter(|command| command.name_words == 1);
         let mut command = command.ok_or_else(|| unknown(words))?;
         let is_help =
             words.get(1).is_some_and(|subcommand| subcommand.eq_ignore_ascii_case(b"help"));
@@ -273,7 +275,7 @@ mod tests {
         let specs = table::REDIS.iter().flat_map(|(_, specs)| *specs);
         let names = specs.map(|spec| (spec.usage.split(' ').next().unwrap(), NoHandler));
         let all = Commands::new(&[], &names.collect::<Vec<_>>());
-        assert!(all.0.is_sorted_by(|a, b| a.name < b.name));
+        assert!(all.all.is_sorted_by(|a, b| a.name < b.name));
         for command in all.iter() {
             let name = command.name.to_ascii_uppercase();
             assert_eq!(all.named(name.as_bytes()).unwrap().name, command.name);
