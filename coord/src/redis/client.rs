@@ -335,7 +335,7 @@ impl<'a> Client<'a> {
 
     async fn run_at_leader(&self, batch: &Arc<Batch>) -> Result<BatchReply, reply::Fault> {
         self.check_redis_supported().await.map_err(read_error)?;
-        self.shared.handle.run_batch(Arc::clone(batch)).await.map_err(write_error)
+        self.shared.relay.run_batch(Arc::clone(batch)).await.map_err(write_error)
     }
 
     /// Checks that all servers support Redis commands: a leader of an older release would not reply.
@@ -354,7 +354,7 @@ impl<'a> Client<'a> {
 
     pub(super) async fn read_dataset(&self) -> Result<(Dataset, u64), RequestError> {
         let data = match self.freshness() {
-            Freshness::Agreed => self.shared.reads.read().await,
+            Freshness::Agreed => self.shared.relay.read().await,
             Freshness::Local => self.shared.handle.read(Freshness::Local, None, Cell::data).await,
         };
         data?.ok_or(RequestError::Refused(UPGRADE_PENDING))

@@ -6,7 +6,7 @@
 //! | `connection` | I/O between a client's socket and its session |
 //! | `commands` | the command table, and commands that need no data |
 //! | `errors` | error replies for requests that the cell could not serve |
-//! | `shared_reads` | one quorum check for many concurrent reads |
+//! | `relay` | passes the requests of all clients to the server's task together |
 //! | `blocking` | blocking commands, such as `BLPOP` |
 //! | `message_queue` | published messages that a subscriber has not read yet |
 //! | `subscriptions` | `SUBSCRIBE`, and delivery from the log to subscribers |
@@ -26,8 +26,8 @@ mod errors;
 mod failover;
 mod introspection;
 mod message_queue;
+mod relay;
 mod scripts;
-mod shared_reads;
 mod subscriptions;
 
 use core::time::Duration;
@@ -62,7 +62,7 @@ use tokio_rustls::TlsAcceptor;
 use self::client::Client;
 use self::connection::{Connection, Stream};
 use self::message_queue::MessageSender;
-use self::shared_reads::SharedReads;
+use self::relay::Relay;
 use crate::consensus::ServerId;
 use crate::disk::Fsync;
 use crate::serve::{CommandStats, Handle, PubSub, Server};
@@ -129,7 +129,7 @@ pub type Door = RedisPort;
 struct SharedState {
     me: ServerId,
     handle: Handle,
-    reads: SharedReads,
+    relay: Relay,
     cluster: Cluster,
     pubsub: Arc<PubSub>,
     password: Option<Password>,
@@ -265,11 +265,11 @@ pub fn serve_with_sentinel(
         socket::set_server_options(listener);
         listener.set_nonblocking(true)?;
     }
-    let (reads, read_requests) = SharedReads::new();
+    let (relay, relay_task) = Relay::new(server.handle());
     let shared = Arc::new(SharedState {
         me: server.id(),
         handle: server.handle(),
-        reads,
+        relay,
         cluster: server.cluster().clone(),
         pubsub: Arc::clone(server.pubsub()),
         password,
@@ -292,7 +292,7 @@ pub fn serve_with_sentinel(
         runtime.block_on(async {
             tokio::spawn(subscriptions::deliver_messages(Arc::clone(&shared), writes));
             tokio::spawn(failover::announce_failovers(Arc::clone(&shared)));
-            tokio::spawn(shared_reads::serve_reads(shared.handle.clone(), read_requests));
+            tokio::spawn(relay_task);
             tokio::spawn(Arc::clone(&shared.stats).measure_rate());
             if let Some(sentinel) = sentinel {
                 tokio::spawn(accept_clients(sentinel, true, Arc::clone(&shared), closing.clone()));

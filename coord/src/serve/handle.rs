@@ -146,18 +146,27 @@ impl Handle {
         read: impl FnOnce(ClientResponse, &Cell) -> Option<R> + Send + 'static,
     ) -> Result<R, RequestError> {
         let (sender, receiver) = oneshot::channel();
-        let reply = Box::new(move |response: Result<ClientResponse, RequestError>, cell: &Cell| {
-            let result =
-                response.and_then(|response| read(response, cell).ok_or(RequestError::Stopped));
-            // The caller may have stopped waiting.
-            let _ = sender.send(result);
-        });
-        let input = Input::ClientRequest(PendingRequest { request, timeout, reply });
-        self.0.send(input).await.map_err(|_| RequestError::Stopped)?;
+        // The caller may have stopped waiting.
+        self.submit(request, timeout, read, |result| drop(sender.send(result))).await;
         receiver.await.unwrap_or(Err(RequestError::Stopped))
+    }
+
+    /// Queues a request. The server's task passes the response through `read` to `on_reply`, which is dropped instead
+    /// if the server stops.
+    pub(crate) async fn submit<R>(
+        &self,
+        request: ClientRequest,
+        timeout: Duration,
+        read: impl FnOnce(ClientResponse, &Cell) -> Option<R> + Send + 'static,
+        on_reply: impl FnOnce(Result<R, RequestError>) + Send + 'static,
+    ) {
+        let reply = Box::new(move |response: Result<ClientResponse, RequestError>, cell: &Cell| {
+            on_reply(response.and_then(|it| read(it, cell).ok_or(RequestError::Stopped)));
+        });
+        let _ = self.0.send(Input::ClientRequest(PendingRequest { request, timeout, reply })).await;
     }
 }
 
-fn batch_reply(response: ClientResponse, _: &Cell) -> Option<BatchReply> {
+pub(crate) fn batch_reply(response: ClientResponse, _: &Cell) -> Option<BatchReply> {
     if let ClientResponse::BatchReply(reply) = response { Some(reply) } else { None }
 }

@@ -54,6 +54,7 @@ use self::driver::Driver;
 use self::gossip::ServerAdvert;
 pub use self::gossip::{HTTP, REDIS};
 pub(crate) use self::gossip::{memory_limits, peer_addresses, redis_addresses};
+pub(crate) use self::handle::batch_reply;
 #[doc(hidden)]
 pub use self::handle::{Handle, REQUEST_TIMEOUT};
 use self::input::Input;
