@@ -7,7 +7,6 @@ use rumormill_redis::session::Session;
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf, split,
 };
-use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::message_queue::{MessageReceiver, ReceivedMessage};
@@ -26,7 +25,6 @@ pub(super) struct Connection<'a> {
     reader: ReadHalf<Box<dyn Stream>>,
     writer: WriteHalf<Box<dyn Stream>>,
     messages: MessageReceiver,
-    closing: watch::Receiver<()>,
     buffer: Vec<u8>,
     /// Set while the TLS layer may hold bytes that still need a flush.
     has_unsent: bool,
@@ -41,7 +39,6 @@ impl<'a> Connection<'a> {
         stream: Box<dyn Stream>,
         messages: MessageReceiver,
         shared: &'a SharedState,
-        closing: watch::Receiver<()>,
     ) -> Self {
         let (reader, writer) = split(stream);
         let buffer = vec![0; READ_LEN];
@@ -50,7 +47,6 @@ impl<'a> Connection<'a> {
             reader,
             writer,
             messages,
-            closing,
             buffer,
             has_unsent: false,
             in_flight_len: 0,
@@ -96,7 +92,6 @@ impl<'a> Connection<'a> {
                 None => return false,
             },
             () = self.shared.sleep_until(timer.unwrap_or_default()), if timer.is_some() => {}
-            _ = self.closing.changed() => return false,
         }
         true
     }

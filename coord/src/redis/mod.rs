@@ -348,10 +348,10 @@ async fn accept_clients(
         drop(clients);
         shared.message_queues().insert(id, queue);
         shared.memory().add(id);
-        let (shared, closing) = (Arc::clone(&shared), closing.clone());
+        let shared = Arc::clone(&shared);
         tokio::spawn(async move {
             if let Some(stream) = accept_tls(stream, shared.tls.clone()).await {
-                let connection = Connection::new(stream, messages, &shared, closing);
+                let connection = Connection::new(stream, messages, &shared);
                 Client::new(session, &shared, connection, is_sentinel.then_some(local.port()))
                     .run()
                     .await;
@@ -360,6 +360,8 @@ async fn accept_clients(
         });
     }
     drop(listener);
+    // Closes the connections.
+    shared.message_queues().clear();
     let start = Instant::now();
     while !shared.clients().is_empty() && start.elapsed() < LINGER_TIMEOUT {
         sleep(Duration::from_millis(10)).await;
