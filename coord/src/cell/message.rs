@@ -206,8 +206,8 @@ impl Cell {
                 }
             }
             MessageBody::Propose(mut entries) => {
-                entries.retain(|bytes| self.is_readable_by_all(bytes));
-                self.consensus.propose(entries);
+                entries.retain(|bytes| self.consensus.leads() && self.is_readable_by_all(bytes));
+                self.pending_entries.append(&mut entries);
             }
             MessageBody::RunBatches { term, batches } => {
                 if self.consensus.leads() && self.consensus.term() == term {

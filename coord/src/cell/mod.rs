@@ -127,6 +127,10 @@ pub struct Cell {
     writes: PendingWrites,
     blocking_commands: BlockingCommands,
     reads: PendingReads,
+    /// Entries for this server to propose as the leader.
+    pending_entries: Vec<Bytes>,
+    /// Time until which `pending_entries` and `pending_batches` may wait for the previous proposal.
+    group_until: Instant,
     /// Redis commands for this server to execute as the leader, each with the sending server.
     pending_batches: Vec<(ServerId, BatchRequest)>,
     /// Present whenever `leases` is.
@@ -193,6 +197,8 @@ impl Cell {
             writes: PendingWrites::new(first_client),
             blocking_commands: BlockingCommands::new(first_client | 0x8000),
             reads: PendingReads::new(first_number),
+            pending_entries: Vec::new(),
+            group_until: now,
             pending_batches: Vec::new(),
             speculation: None,
             runner: Runner::default(),
@@ -332,8 +338,7 @@ impl Cell {
             let Unsent { entries, mut batches } = self.writes.take_unsent(self.now, term);
             batches.extend(self.blocking_commands.take_unsent(self.now, term));
             if leader == self.settings.id {
-                // A rejected proposal is sent again later.
-                self.consensus.propose(entries);
+                self.pending_entries.extend(entries);
                 self.pending_batches.extend(batches.into_iter().map(|batch| (leader, batch)));
             } else {
                 for entries in entries.chunks(message::FORWARDED_MAX) {
@@ -347,10 +352,23 @@ impl Cell {
                 }
             }
         }
-        self.execute_pending();
+        self.propose_pending();
         if let Some(number) = self.reads.start_confirmation(self.now) {
             self.consensus.request_read_index(number);
         }
+    }
+
+    /// Proposes the requests of all servers' clients as a group (group commit). While the previous group is neither on
+    /// this server's disk nor committed, the disks are busy with it. New requests could not be saved sooner then, and
+    /// each proposal of their own would cost messages and a copy of the changed data.
+    fn propose_pending(&mut self) {
+        if self.now < self.group_until && self.consensus.is_saving_last_entry() {
+            return;
+        }
+        self.group_until = self.now + TICK;
+        // A rejected proposal is sent again later.
+        self.consensus.propose(core::mem::take(&mut self.pending_entries));
+        self.execute_pending();
     }
 
     /// Reacts to an election: requests sent to the previous leader may be lost.
@@ -359,6 +377,7 @@ impl Cell {
         if term_and_leader != self.term_and_leader {
             self.term_and_leader = term_and_leader;
             (self.leases, self.speculation) = (None, None);
+            self.pending_entries.clear();
             self.pending_batches.clear();
             if term_and_leader.1.is_some() {
                 self.writes.send_all_again();

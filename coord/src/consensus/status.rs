@@ -49,6 +49,12 @@ impl Consensus {
         log.persisted < log.committed
     }
 
+    /// Returns whether the last entry is neither on this server's disk nor committed.
+    pub(crate) fn is_saving_last_entry(&self) -> bool {
+        let log = &self.node.raft.raft_log;
+        log.persisted.max(log.committed) < log.last_index()
+    }
+
     /// Term and index of the last entry.
     pub(crate) fn log_end(&self) -> (u64, u64) {
         let log = &self.node.raft.raft_log;
