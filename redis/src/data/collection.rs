@@ -6,7 +6,6 @@ use core::ops::Range;
 use bytes::Bytes;
 
 use super::fields;
-use super::tree::Tree;
 use super::value::{self, ScoredMember, Type, Value};
 use crate::reply::Reply;
 
@@ -123,6 +122,7 @@ impl Collection for Value {
         match self {
             Self::Hash(hash) => hash.len(),
             Self::Set(set) => set.len(),
+            Self::Packed(packed) => packed.iter().count(),
             Self::Sorted(sorted) => sorted.by_score.len(),
             Self::Text(_) | Self::Long(_) | Self::List(_) | Self::Stream(_) => 0,
         }
@@ -138,6 +138,10 @@ impl Collection for Value {
                 fields::get(hash, name).map(|field| ElementValue::Text((&field.value).into()))
             }
             Self::Set(set) => value::get(set, name).map(|_| ElementValue::Member),
+            Self::Packed(packed) => {
+                let found = packed.iter().find(|(_, member)| *member == name);
+                found.map(|(score, _)| ElementValue::Score(score))
+            }
             Self::Sorted(sorted) => sorted.score(name).map(ElementValue::Score),
             Self::Text(_) | Self::Long(_) | Self::List(_) | Self::Stream(_) => None,
         }
@@ -169,6 +173,10 @@ impl Collection for Value {
                 found.into_iter().for_each(|member| each(&member.0, ElementValue::Member));
                 next
             }
+            Self::Packed(_) => {
+                self.each(0..usize::MAX, each);
+                0
+            }
             Self::Sorted(sorted) => {
                 let (found, next) = sorted.scan(cursor, count);
                 let score = |scored: &ScoredMember| ElementValue::Score(scored.score);
@@ -180,23 +188,22 @@ impl Collection for Value {
     }
 
     fn members(&self, ranks: Range<usize>, each: &mut dyn FnMut(&[u8], f64)) {
-        let by_score = self.by_score().into_iter();
-        by_score.flat_map(|all| all.range(ranks.clone())).for_each(|it| each(&it.member, it.score));
+        self.scored(ranks).for_each(|(score, member)| each(member, score));
     }
 
     fn rank(&self, member: &[u8]) -> Option<usize> {
-        if let Self::Sorted(sorted) = self { sorted.rank(member) } else { None }
+        match self {
+            Self::Sorted(sorted) => sorted.rank(member),
+            _ => self.scored(0..usize::MAX).position(|(_, other)| other == member),
+        }
     }
 
     fn count_before(&self, order: &dyn Fn(f64, &[u8]) -> Ordering) -> usize {
-        let found =
-            |all: &Tree<ScoredMember>| all.find(|scored| order(scored.score, &scored.member));
-        self.by_score().map_or(0, |all| found(all).unwrap_or_else(|rank| rank))
-    }
-}
-
-impl Value {
-    fn by_score(&self) -> Option<&Tree<ScoredMember>> {
-        if let Self::Sorted(sorted) = self { Some(&sorted.by_score) } else { None }
+        let Self::Sorted(sorted) = self else {
+            let all = self.scored(0..usize::MAX);
+            return all.take_while(|&(score, member)| order(score, member).is_lt()).count();
+        };
+        let found = sorted.by_score.find(|scored| order(scored.score, &scored.member));
+        found.unwrap_or_else(|rank| rank)
     }
 }

@@ -411,12 +411,11 @@ impl Value {
                 add_members(set, members);
             }
             Change::Scores(scores) => {
-                if !matches!(self, Self::Sorted(_)) {
-                    *self = Self::Sorted(Arc::default());
+                // Without scores, too, a value of another type is replaced.
+                if self.kind() != Type::Sorted {
+                    *self = Self::missing();
                 }
-                let Self::Sorted(sorted) = self else { return };
-                let sorted = Arc::make_mut(sorted);
-                scores.iter().for_each(|(score, member)| sorted.set(*score, member));
+                scores.iter().for_each(|(score, member)| self.set_score(*score, member));
             }
             Change::Stream(change) => {
                 if !matches!(self, Self::Stream(_)) {
@@ -435,6 +434,7 @@ impl Value {
         match self {
             Self::Set(set) => drop(remove(set, name)),
             Self::Hash(hash) => fields::remove(hash, name),
+            Self::Packed(packed) => _ = packed.remove(name),
             Self::Sorted(sorted) => Arc::make_mut(sorted).remove(name),
             Self::Text(_) | Self::Long(_) | Self::List(_) | Self::Stream(_) => {}
         }
@@ -478,17 +478,14 @@ impl Value {
                 }))
             }
             Self::Stream(stream) => Box::new(stream.to_changes().map(Change::Stream)),
-            Self::Sorted(sorted) => {
-                let all = sorted.by_score.iter();
-                Box::new(in_batches(
-                    all,
-                    |scored| scored.member.len(),
-                    |part| {
-                        let pairs = part.into_iter();
-                        Change::Scores(pairs.map(|one| (one.score, (&one.member).into())).collect())
-                    },
-                ))
-            }
+            Self::Packed(_) | Self::Sorted(_) => Box::new(in_batches(
+                self.scored(0..usize::MAX),
+                |(_, member)| member.len(),
+                |part| {
+                    let own = |(score, member)| (score, Bytes::copy_from_slice(member));
+                    Change::Scores(part.into_iter().map(own).collect())
+                },
+            )),
         }
     }
 }

@@ -5,7 +5,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `text`, `tree`, `value`, `long`, `fields` | values of keys, in memory that copies of a dataset share |
+//! | `text`, `tree`, `value`, `long`, `fields`, `packed_set` | values of keys, in memory that copies of a dataset share |
 //! | `stream` | streams as values, and changes to streams |
 //! | `libraries` | libraries of functions as data |
 //! | `encoding`, `write`, `dataset` | writes, the encoding of writes, and how to apply them |
@@ -41,6 +41,7 @@ pub(crate) mod libraries;
 mod lists;
 mod long;
 mod messages;
+mod packed_set;
 mod ranges;
 mod scan;
 mod sets;

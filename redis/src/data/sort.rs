@@ -117,8 +117,8 @@ pub(super) fn sort(call: &mut Call<'_>, words: &[Bytes]) -> Outcome {
         None => Vec::new(),
         Some(Value::List(list)) => list.iter().map(Bytes::from).collect(),
         Some(Value::Set(set)) => set.iter().map(|member| (&member.0).into()).collect(),
-        Some(Value::Sorted(sorted)) => {
-            sorted.by_score.iter().map(|scored| (&scored.member).into()).collect()
+        Some(sorted @ (Value::Packed(_) | Value::Sorted(_))) => {
+            sorted.scored(0..usize::MAX).map(|(_, member)| Bytes::copy_from_slice(member)).collect()
         }
         Some(_) => return Err(wrong_type()),
     };

@@ -2,16 +2,18 @@
 
 use core::cmp::Ordering;
 use core::mem;
+use core::ops::Range;
 
 use bytes::Bytes;
 use triomphe::Arc;
 
+use super::packed_set::{PackedSet, score_order};
 use super::stream::Stream;
 use super::text::{Text, name_hash};
 use super::tree::{ByHash, Item, Position, Tree};
 
 /// Value of any type. Collections are never empty, except streams: a key is deleted with the last element.
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug)]
 pub(super) enum Value {
     Text(Text),
     /// Long string in pieces, so that a change copies only the affected pieces. All pieces but the last have the same
@@ -20,11 +22,33 @@ pub(super) enum Value {
     List(Tree<Text>),
     Set(Tree<Member>),
     Hash(Tree<Field>),
+    /// Sorted set that has always been small.
+    Packed(PackedSet),
     Sorted(Arc<SortedSet>),
     Stream(Arc<Stream>),
 }
 
 const _: () = assert!(size_of::<Value>() == 16);
+
+/// Equal sorted sets may be stored differently, depending on their history.
+impl PartialEq for Value {
+    fn eq(&self, other: &Self) -> bool {
+        let members = |value| {
+            Self::scored(value, 0..usize::MAX).map(|(score, member)| (score.to_bits(), member))
+        };
+        match (self, other) {
+            (Self::Text(a), Self::Text(b)) => a == b,
+            (Self::Long(a), Self::Long(b)) | (Self::List(a), Self::List(b)) => a == b,
+            (Self::Set(a), Self::Set(b)) => a == b,
+            (Self::Hash(a), Self::Hash(b)) => a == b,
+            (Self::Packed(_) | Self::Sorted(_), Self::Packed(_) | Self::Sorted(_)) => {
+                members(self).eq(members(other))
+            }
+            (Self::Stream(a), Self::Stream(b)) => a == b,
+            _ => false,
+        }
+    }
+}
 
 impl Default for Value {
     fn default() -> Self {
@@ -64,7 +88,7 @@ impl Value {
             Self::List(_) => Type::List,
             Self::Set(_) => Type::Set,
             Self::Hash(_) => Type::Hash,
-            Self::Sorted(_) => Type::Sorted,
+            Self::Packed(_) | Self::Sorted(_) => Type::Sorted,
             Self::Stream(_) => Type::Stream,
         }
     }
@@ -76,9 +100,10 @@ impl Value {
             Self::Long(list) | Self::List(list) => list.bytes(),
             Self::Set(set) => set.bytes(),
             Self::Hash(hash) => hash.bytes(),
+            Self::Packed(packed) => packed.heap_bytes(),
             Self::Sorted(sorted) => {
-                let members = sorted.by_member.as_ref().map_or(0, Tree::bytes);
-                size_of::<SortedSet>() + 2 * size_of::<usize>() + sorted.by_score.bytes() + members
+                let trees = sorted.by_score.bytes() + sorted.by_member.bytes();
+                size_of::<SortedSet>() + 2 * size_of::<usize>() + trees
             }
             Self::Stream(stream) => {
                 size_of::<Stream>() + 2 * size_of::<usize>() + stream.heap_bytes()
@@ -93,6 +118,7 @@ impl Value {
             Self::List(list) => list.is_empty(),
             Self::Set(set) => set.is_empty(),
             Self::Hash(hash) => hash.is_empty(),
+            Self::Packed(packed) => packed.is_empty(),
             Self::Sorted(sorted) => sorted.by_score.is_empty(),
         }
     }
@@ -232,14 +258,7 @@ pub(super) struct ScoredMember {
 impl ScoredMember {
     /// Compares by score, then by the bytes of the member.
     pub(super) fn order(&self, score: f64, member: &[u8]) -> Ordering {
-        let by_score = self.score.partial_cmp(&score).unwrap_or(Ordering::Equal);
-        by_score.then_with(|| (*self.member).cmp(member))
-    }
-}
-
-impl PartialEq for ScoredMember {
-    fn eq(&self, other: &Self) -> bool {
-        self.score.to_bits() == other.score.to_bits() && self.member == other.member
+        score_order((self.score, &self.member), (score, member))
     }
 }
 
@@ -270,32 +289,16 @@ impl Named for IndexedMember {
     }
 }
 
-/// Sorted set.
+/// Sorted set with an index by member.
 #[derive(Clone, Debug, Default)]
 pub(super) struct SortedSet {
     pub(super) by_score: Tree<ScoredMember>,
-    /// Index by member. `None` for a small set, where a linear search is fast enough.
-    by_member: Option<Tree<IndexedMember>>,
-}
-
-/// Maximum number of members of a sorted set without an index by member.
-const UNINDEXED_MAX: usize = 32;
-
-impl PartialEq for SortedSet {
-    fn eq(&self, other: &Self) -> bool {
-        self.by_score == other.by_score
-    }
+    by_member: Tree<IndexedMember>,
 }
 
 impl SortedSet {
     pub(super) fn score(&self, member: &[u8]) -> Option<f64> {
-        match &self.by_member {
-            Some(members) => Some(get(members, member)?.0.score),
-            None => {
-                let found = self.by_score.iter().find(|scored| *scored.member == *member);
-                found.map(|scored| scored.score)
-            }
-        }
+        Some(get(&self.by_member, member)?.0.score)
     }
 
     /// Rank of a member, from the lowest score on.
@@ -304,52 +307,59 @@ impl SortedSet {
         self.by_score.find(|other| other.order(score, member)).ok()
     }
 
-    pub(super) fn set(&mut self, score: f64, member: &[u8]) {
-        let old = match &mut self.by_member {
-            Some(members) => {
-                change(members, member, |found| mem::replace(&mut found.0.score, score))
-            }
-            None => self.score(member),
-        };
+    fn set(&mut self, score: f64, member: &[u8]) {
+        let replace = |found: &mut IndexedMember| mem::replace(&mut found.0.score, score);
+        let old = change(&mut self.by_member, member, replace);
         let old = old.and_then(|old| self.by_score.remove_by(|other| other.order(old, member)));
         let scored = if let Some(old) = old {
             ScoredMember { score, ..old }
         } else {
             let new = ScoredMember { score, member: Text::name(member) };
-            if let Some(members) = &mut self.by_member {
-                put(members, IndexedMember(new.clone()));
-            }
+            put(&mut self.by_member, IndexedMember(new.clone()));
             new
         };
         self.by_score.set_by(|other| other.order(score, member), scored);
-        if self.by_member.is_none() && self.by_score.len() > UNINDEXED_MAX {
-            let mut members: Vec<_> = self.by_score.iter().cloned().map(IndexedMember).collect();
-            members.sort_by(|a, b| a.name().name_order(b.name()));
-            self.by_member = Some(members.into_iter().collect());
-        }
     }
 
     pub(super) fn remove(&mut self, member: &[u8]) {
-        let old = match &mut self.by_member {
-            Some(members) => remove(members, member).map(|old| old.0.score),
-            None => self.score(member),
-        };
-        if let Some(old) = old {
-            self.by_score.remove_by(|other| other.order(old, member));
-        }
-        if self.by_score.len() <= UNINDEXED_MAX / 2 {
-            self.by_member = None;
+        if let Some(IndexedMember(old)) = remove(&mut self.by_member, member) {
+            self.by_score.remove_by(|other| other.order(old.score, member));
         }
     }
 
     /// Returns about `count` members from a cursor on, and the next cursor; 0: no members are left.
     pub(super) fn scan(&self, cursor: u64, count: usize) -> (Vec<&ScoredMember>, u64) {
-        match &self.by_member {
-            None => (self.by_score.iter().collect(), 0),
-            Some(members) => {
-                let (found, next) = scan(members, cursor, count);
-                (found.into_iter().map(|found| &found.0).collect(), next)
-            }
+        let (found, next) = scan(&self.by_member, cursor, count);
+        (found.into_iter().map(|found| &found.0).collect(), next)
+    }
+}
+
+impl Value {
+    /// Scores and members of a sorted set with some ranks, from the lowest score on. Other types have none.
+    pub(super) fn scored(&self, ranks: Range<usize>) -> impl Iterator<Item = (f64, &[u8])> {
+        let (packed, indexed) = match self {
+            Self::Packed(packed) => (Some(packed.iter().take(ranks.end).skip(ranks.start)), None),
+            Self::Sorted(sorted) => (None, Some(sorted.by_score.range(ranks))),
+            _ => (None, None),
+        };
+        let indexed = indexed.into_iter().flatten().map(|it| (it.score, &*it.member));
+        packed.into_iter().flatten().chain(indexed)
+    }
+
+    /// Sets the score of a member of a sorted set. A value of another type is replaced.
+    pub(super) fn set_score(&mut self, score: f64, member: &[u8]) {
+        if self.kind() != Type::Sorted {
+            *self = Self::Packed(PackedSet::default());
+        }
+        if let Self::Packed(packed) = self
+            && !packed.set(score, member)
+        {
+            let mut sorted = SortedSet::default();
+            packed.iter().for_each(|(score, member)| sorted.set(score, member));
+            *self = Self::Sorted(Arc::new(sorted));
+        }
+        if let Self::Sorted(sorted) = self {
+            Arc::make_mut(sorted).set(score, member);
         }
     }
 }

@@ -344,6 +344,30 @@ fn hyperloglogs_have_the_same_bytes_as_in_redis() {
     assert_no_difference(&mut server, lines);
 }
 
+/// Random commands leave all sorted sets packed. These outgrow that by their number of members, and by a long member.
+#[test]
+fn sorted_sets_keep_their_members_when_they_grow_and_shrink() {
+    let Some(mut server) = Server::start() else { return };
+    let mut random = Draw::new(1).random;
+    let lines = (0..1_200).flat_map(|round| {
+        let (member, score) = (random.below(200), random.below(30));
+        let (key, member) = match round % 4 {
+            0 => ("long", "m".repeat(1 + member * round / 1_500)),
+            _ => ("many", member.to_string()),
+        };
+        [
+            match round {
+                ..700 => format!("ZADD {key} {score} {member}"),
+                _ => format!("ZREM {key} {member}"),
+            },
+            format!("ZRANK {key} {member}"),
+            format!("ZCOUNT {key} ({score} 20"),
+            format!("ZRANGE {key} {score} -3 WITHSCORES"),
+        ]
+    });
+    assert_no_difference(&mut server, lines);
+}
+
 /// Random commands leave all sets small. This one has positions all over the map.
 #[test]
 fn searches_find_the_same_members_as_in_redis() {

@@ -86,6 +86,23 @@ fn fields_have_the_same_order_after_a_snapshot() {
     }
 }
 
+/// A replica that came by a snapshot packs a sorted set that has become small again.
+#[test]
+fn small_sorted_sets_are_packed_and_equal_to_large_ones_that_have_shrunk() {
+    let (mut dataset, mut ctx) = (Dataset::upgraded(), Context::default());
+    for number in 0..200 {
+        run(&mut dataset, &mut ctx, &words(&format!("zadd z {number} member-{number:03}")));
+    }
+    run(&mut dataset, &mut ctx, &words("zremrangebyrank z 100 -1"));
+    let mut copy = Dataset::default();
+    copy.apply_all(dataset.to_writes());
+    assert_eq!(copy, dataset);
+    // Redis' listpack takes 22 bytes for such a member with the score of a position.
+    assert!(copy.bytes() - Dataset::default().bytes() < 100 * 22, "{}", copy.bytes());
+    run(&mut dataset, &mut ctx, &words("flushall"));
+    assert_eq!(dataset.bytes(), Dataset::default().bytes());
+}
+
 /// Replicas of the last release sort all fields, and know no times of consumers' deliveries.
 #[test]
 fn the_first_format_keeps_nothing_that_an_earlier_replica_would_lose() {

@@ -2,6 +2,7 @@
 
 use bytes::{BufMut as _, Bytes};
 
+use super::super::collection::Collection as _;
 use super::super::stream::{Group, Id, Stream};
 use super::super::value::Value;
 use super::packs::ListpackWriter;
@@ -37,12 +38,12 @@ pub(super) fn write(value: &Value, out: &mut Vec<u8>) {
                 write_text(out, &field.value);
             }
         }
-        Value::Sorted(sorted) => {
+        Value::Packed(_) | Value::Sorted(_) => {
             out.push(kind::SORTED);
-            write_len(out, sorted.by_score.len() as u64);
-            for scored in sorted.by_score.iter() {
-                write_text(out, &scored.member);
-                out.put_f64_le(scored.score);
+            write_len(out, value.len() as u64);
+            for (score, member) in value.scored(0..value.len()) {
+                write_text(out, member);
+                out.put_f64_le(score);
             }
         }
         Value::Stream(all) => {
