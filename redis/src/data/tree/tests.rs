@@ -1,6 +1,6 @@
 //! Trees beside the collections of the standard library, under random changes.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::prelude::*;
 
@@ -30,6 +30,23 @@ impl Item for Pair {
 
     fn heap_bytes(&self) -> usize {
         self.1
+    }
+}
+
+/// A name with its hash.
+impl Item for (u64, u32) {
+    type Key = ();
+
+    fn key(&self) -> &() {
+        &()
+    }
+
+    fn name_hash(&self) -> u64 {
+        self.0
+    }
+
+    fn heap_bytes(&self) -> usize {
+        0
     }
 }
 
@@ -67,6 +84,32 @@ proptest! {
                 prop_assert_eq!(tree.find(|other| other.cmp(key)), Ok(index));
             }
         }
+    }
+
+    /// The hashes are spread evenly, crowded at the low end, or equal across many nodes.
+    #[test]
+    fn items_are_found_by_hash_however_the_hashes_are_spread(
+        distinct in prop::sample::select(&[1_u32, 7, 300, 9_000][..]),
+        distance in prop::sample::select(&[1_u64, (1 << HASH_BITS) / 9_000][..]),
+        steps in prop::collection::vec((0_u8..4, 0_u32..9_000), 0..8_000),
+    ) {
+        let item = |name: u32| (u64::from(name % distinct) * distance, name);
+        let at = |name: u32| ByHash::new(item(name).0, move |other: &(u64, u32)| other.1.cmp(&name));
+        let (mut tree, mut set) = (Tree::default(), BTreeSet::new());
+        for (step, name) in steps {
+            match step {
+                0 => prop_assert_eq!(tree.remove_at(at(name)), set.take(&item(name))),
+                _ => prop_assert_eq!(tree.set_at(at(name), item(name)), set.replace(item(name))),
+            }
+        }
+        prop_assert!(tree.iter().eq(&set));
+        let all: Vec<_> = set.into_iter().collect();
+        tree.prefetch((0..9_000).step_by(500).map(|name| item(name).0));
+        for name in (0..9_000).step_by(7) {
+            prop_assert_eq!(tree.index_of(at(name)), all.binary_search(&item(name)));
+        }
+        let beyond = ByHash::new(u64::MAX, |_: &(u64, u32)| Ordering::Greater);
+        prop_assert_eq!(tree.index_of(beyond), Err(all.len()));
     }
 
     #[test]
