@@ -78,5 +78,6 @@ for (what, kind), rows in sorted(found.items()):
     print(f"| {what} | {kind} | {rate:.0f} | {median:.2f} | {late:.2f} | {failed:.0f} |")
 for what in ("put", "get"):
     rate = lambda kind: statistics.median(row[0] for row in found[what, kind])
-    print(f"{what}: {rate('cell') / rate('etcd'):.2f} x etcd")
+    each = " ".join(f"{cell[0] / etcd[0]:.2f}" for cell, etcd in zip(found[what, "cell"], found[what, "etcd"]))
+    print(f"{what}: {rate('cell') / rate('etcd'):.2f} x etcd; in each turn: {each}")
 END

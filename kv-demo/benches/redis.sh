@@ -43,7 +43,7 @@ measure() { # PORT TEST PIPELINE
 }
 for pipeline in 1 16; do
     echo "-P $pipeline: requests per second and how they compare, medians of $turns turns"
-    printf '%-6s%10s%10s%8s\n' "" kv-demo Redis ratio
+    printf '%-6s%10s%10s%8s   %s\n' "" kv-demo Redis ratio "ratio of each turn"
     for test in ping_mbulk set get incr sadd hset zadd mset; do
         # One right after the other: other work on the machine comes and goes.
         for _ in $(seq "$turns"); do
@@ -53,6 +53,7 @@ import statistics, sys
 turns = [[float(rate) for rate in line.split()] for line in sys.stdin]
 ours, theirs = map(statistics.median, zip(*turns))
 ratio = statistics.median(ours / theirs for ours, theirs in turns)
-print(f"{sys.argv[1]:6}{ours:10.0f}{theirs:10.0f}{ratio:8.2f}")' "${test%%_*}"
+each = " ".join(f"{ours / theirs:.2f}" for ours, theirs in turns)
+print(f"{sys.argv[1]:6}{ours:10.0f}{theirs:10.0f}{ratio:8.2f}   {each}", flush=True)' "${test%%_*}"
     done
 done

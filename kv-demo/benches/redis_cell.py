@@ -58,19 +58,20 @@ def compare(cell, theirs, args):
         role: Server(cell.redis[name], pids[name], [pid for other, pid in pids.items() if other != name])
         for role, name in (("leader", leader), ("follower", follower))
     }
-    print(f"{'':18}{'cell':>9}{'Redis':>9}{'ratio':>7}   µs of processor: cell, Redis")
+    print(f"{'':18}{'cell':>9}{'Redis':>9}{'ratio':>7}   {'µs: cell, Redis':21}ratio of each turn")
     for pipeline in PIPELINES:
         for test, role, least in TESTS:
             both = (ours[role], theirs)
             for server in both:
                 server.measure(test, pipeline, 0.5)
             turns = [[server.measure(test, pipeline, args.seconds) for server in both] for _ in range(args.turns)]
-            ratio = statistics.median(cell[0] / redis[0] for cell, redis in turns)
+            ratios = [cell[0] / redis[0] for cell, redis in turns]
+            ratio, each = statistics.median(ratios), " ".join(f"{ratio:.2f}" for ratio in ratios)
             middle = [[statistics.median(column) for column in zip(*side)] for side in zip(*turns)]
             (rate, own, rest), (their_rate, their_own, _) = middle
             name = f"{test.upper()} {role}" + (f" -P {pipeline}" if pipeline > 1 else "")
             costs = f"{own:5.1f} / {rest:.1f}, {their_own:.1f}"
-            print(f"{name:18}{rate:9.0f}{their_rate:9.0f}{ratio:7.2f}   {costs}", flush=True)
+            print(f"{name:18}{rate:9.0f}{their_rate:9.0f}{ratio:7.2f}   {costs:21}{each}", flush=True)
             if pipeline == 1 and least and ratio < least:
                 missed.append(f"{name}: {ratio:.2f} of Redis, not {least}")
     if cell.leader() != leader:
