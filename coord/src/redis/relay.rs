@@ -61,7 +61,9 @@ impl Relay {
             for input in inputs.drain(..) {
                 match input {
                     RelayInput::Read(client) => readers.push(client),
-                    RelayInput::Batch(batch, client) => self.submit_batch(&handle, batch, client).await,
+                    RelayInput::Batch(batch, client) => {
+                        self.submit_batch(&handle, batch, client).await;
+                    }
                     RelayInput::ReadDone(clients, result) => {
                         clients.into_iter().for_each(|client| drop(client.send(result.clone())));
                     }

@@ -163,7 +163,8 @@ impl<R: Copy + CommandHandler> Commands<R> {
         all.sort_unstable_by_key(|command| command.name);
         let mut slots = vec![None; SLOTS + all.len()];
         for (index, command) in all.iter().enumerate() {
-            let free = slots[first_slot(command.name.as_bytes())..].iter_mut().find(|it| it.is_none());
+            let free =
+                slots[first_slot(command.name.as_bytes())..].iter_mut().find(|it| it.is_none());
             *free.expect("there is a spare slot for each command") = u16::try_from(index).ok();
         }
         Self { all, slots }

@@ -167,9 +167,9 @@ impl<'a> Call<'a> {
     /// Hash, set or sorted set of a key. `None`: there is no such key.
     pub(super) fn collection(&self, key: &[u8]) -> Result<Option<Elements<'a>>, Fault> {
         let found: Elements<'a> = match self.value(key) {
-            Some(value @ (Value::Hash(_) | Value::Set(_) | Value::Packed(_) | Value::Sorted(_))) => {
-                Box::new(value.clone())
-            }
+            Some(
+                value @ (Value::Hash(_) | Value::Set(_) | Value::Packed(_) | Value::Sorted(_)),
+            ) => Box::new(value.clone()),
             Some(_) => return Err(wrong_type()),
             None => match self.stored_collection(key) {
                 Some((found, _)) => found,

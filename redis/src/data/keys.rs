@@ -215,7 +215,9 @@ fn value_encoding(value: &Value) -> &'static str {
         },
         Value::List(_) => "quicklist",
         Value::Stream(_) => "stream",
-        Value::Set(_) | Value::Hash(_) | Value::Packed(_) | Value::Sorted(_) => collection_encoding(value),
+        Value::Set(_) | Value::Hash(_) | Value::Packed(_) | Value::Sorted(_) => {
+            collection_encoding(value)
+        }
     }
 }
 

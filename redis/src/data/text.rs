@@ -177,7 +177,10 @@ mod tests {
     #[test]
     fn hashes_are_those_of_earlier_releases() {
         let names: [&[u8]; 4] = [b"", b"user:1", b"12345678", b"key:000000012345:\xff"];
-        assert_eq!(names.map(name_hash), [0x8bcf_ddf6_3a21, 0x638d_ec5b_b66f, 0xeb55_b200_fa0f, 0x9582_0355_028a]);
+        assert_eq!(
+            names.map(name_hash),
+            [0x8bcf_ddf6_3a21, 0x638d_ec5b_b66f, 0xeb55_b200_fa0f, 0x9582_0355_028a]
+        );
     }
 
     #[test]

@@ -389,7 +389,8 @@ impl<T: Item> Tree<T> {
         let len = self.items().len();
         let index = match position.locate(self.items()) {
             Ok(index) => {
-                let (old, is_first) = self.change_below(AtIndex(index), |old| mem::replace(old, item));
+                let (old, is_first) =
+                    self.change_below(AtIndex(index), |old| mem::replace(old, item));
                 return (Insertion { old, rest: None }, is_first);
             }
             Err(index) => index,

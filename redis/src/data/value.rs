@@ -365,11 +365,7 @@ impl Value {
 }
 
 /// Returns about `count` items of a set or a hash from a cursor on, and the next cursor; 0: no items are left.
-pub(super) fn scan<T: Named>(
-    tree: &Tree<T>,
-    cursor: u64,
-    count: usize,
-) -> (Vec<&T>, u64) {
+pub(super) fn scan<T: Named>(tree: &Tree<T>, cursor: u64, count: usize) -> (Vec<&T>, u64) {
     let (mut found, mut last) = (Vec::new(), None);
     for item in tree.range(from_cursor(tree, cursor)..) {
         let hash = item.name_hash();
