@@ -4,7 +4,8 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
 
-use rumormill_coord::cell::request::Operation;
+use rumormill_coord::cell::Cell as CellState;
+use rumormill_coord::cell::request::{Freshness, Operation};
 use rumormill_coord::redis::{self, Password, RedisPort, RedisPortError};
 use rumormill_coord::serve::{Options, REDIS, Server};
 use tokio::runtime::Runtime;
@@ -136,6 +137,25 @@ fn idle_keys_expire_and_long_values_come_back_whole() {
     let command = format!("*3\n$3\nset\n$1\na\n${}\n{long}", long.len());
     assert_eq!(client.ask(&command, 1), "+OK ");
     assert_eq!(client.ask("get a", 2), format!("${} {long} ", long.len()));
+}
+
+#[test]
+fn the_clock_of_a_new_cell_does_not_lag_by_the_wait_of_its_first_command() {
+    let cell = Cell::start("clock", None);
+    let (handle, mut client) = (cell.servers[0].0.handle(), cell.connect());
+    cell.runtime.block_on(async {
+        while handle.read(Freshness::Local, None, CellState::leader).await.unwrap().is_none() {}
+        // The read is queued first, so the command waits at least as long for the leader to be confirmed.
+        let (ready_at, reply) = tokio::join!(
+            biased;
+            handle.read(Freshness::Agreed, None, |_| rumormill_mio::wall_clock()),
+            async { client.ask("set a 1", 1) },
+        );
+        assert_eq!(reply, "+OK ");
+        let data = handle.read(Freshness::Agreed, None, CellState::data).await;
+        let (_, now_ms) = data.unwrap().unwrap();
+        assert!(u128::from(now_ms) >= ready_at.unwrap().as_millis());
+    });
 }
 
 #[test]

@@ -302,8 +302,11 @@ impl<'a> Client<'a> {
             // The client was just evicted for its memory use, and gets that error instead of the replies.
             return;
         }
+        let supported = if may_write { self.check_redis_supported().await } else { Ok(()) };
         let batch = self.batch(steps);
-        let result = if !needs_data {
+        let result = if let Err(error) = supported {
+            Err(read_error(error))
+        } else if !needs_data {
             Ok(batch.run(&mut Runner::default(), &mut Dataset::default(), &mut Context::default()))
         } else if may_write {
             self.run_at_leader(&batch).await
@@ -334,11 +337,11 @@ impl<'a> Client<'a> {
     }
 
     async fn run_at_leader(&self, batch: &Arc<Batch>) -> Result<BatchReply, reply::Fault> {
-        self.check_redis_supported().await.map_err(read_error)?;
         self.shared.relay.run_batch(Arc::clone(batch)).await.map_err(write_error)
     }
 
-    /// Checks that all servers support Redis commands: a leader of an older release would not reply.
+    /// Checks that all servers support Redis commands: a leader of an older release would not reply. Call it before
+    /// [`batch`](Self::batch): it waits until a new cell is ready, whose clock starts at the time of its first batch.
     pub(super) async fn check_redis_supported(&self) -> Result<(), RequestError> {
         if !self.shared.is_redis_supported.load(Ordering::Relaxed) {
             self.read_dataset().await?;

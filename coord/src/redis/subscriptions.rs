@@ -142,6 +142,9 @@ impl Client<'_> {
     /// that.
     async fn await_notifications(&self, names: &[Bytes]) {
         for name in names.iter().filter(|name| name.starts_with(ABOUT_KEYS)) {
+            if self.check_redis_supported().await.is_err() {
+                return;
+            }
             let query = self.batch(vec![BatchStep::Run(vec![
                 Bytes::from_static(COUNT_SUBSCRIBERS),
                 name.clone(),
