@@ -169,7 +169,7 @@ impl<M: Machine> MachineDriver<M> {
     /// Carries out the machine's outputs, up to the next event.
     pub fn poll(&mut self, node: &mut Node, now: Instant) -> Option<M::Event> {
         if core::mem::take(&mut self.is_stale) {
-            self.look_around(node, now);
+            self.update_members(node, now);
         }
         if self.wake_at.is_some_and(|at| at <= now) {
             self.wake_at = None;
@@ -189,20 +189,25 @@ impl<M: Machine> MachineDriver<M> {
     }
 
     /// Updates the machine's members, if changed.
-    fn look_around(&mut self, node: &Node, now: Instant) {
+    fn update_members(&mut self, node: &Node, now: Instant) {
         let group = || node.members().filter(|member| (self.belongs)(member));
         let dead = group().filter(|member| member.state == MemberState::Dead);
         let dead: BTreeSet<NodeName> = dead.map(|member| member.name.clone()).collect();
         let live = group().filter(|member| member.state.is_live());
         let mut live: BTreeSet<Peer> = live.map(|member| peer(&member)).collect();
         live.insert(self.own.clone());
-        if dead != self.dead {
-            self.dead = dead;
+        // A member that dies or returns is in both sets meanwhile. In neither, it would lower the quorum.
+        if !dead.is_subset(&self.dead) {
+            self.dead.extend(dead.iter().cloned());
             self.machine.handle_dead(now, &self.dead);
         }
         if live != self.members {
             self.members = live;
             self.machine.handle_members(now, &self.members);
+        }
+        if dead != self.dead {
+            self.dead = dead;
+            self.machine.handle_dead(now, &self.dead);
         }
     }
 

@@ -67,8 +67,8 @@ pub trait Machine {
     /// Event of the machine for its application.
     type Event;
 
-    /// Sets the dead members of the group, as far as gossip remembers: each may come back. Called after a change,
-    /// before [`handle_members`](Self::handle_members).
+    /// Sets the dead members of the group, as far as gossip remembers: each may come back. A member is added
+    /// before [`handle_members`](Self::handle_members) drops it, and removed after that has listed it again.
     fn handle_dead(&mut self, now: Instant, dead: &BTreeSet<NodeName>) {
         let _ = (now, dead);
     }

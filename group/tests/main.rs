@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 #![allow(clippy::cast_possible_truncation, reason = "tests cast numbers that they chose")]
 
+mod driver;
 mod election;
 mod fuzzed;
 mod multicast;

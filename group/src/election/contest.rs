@@ -17,7 +17,7 @@ pub(super) struct GroupView {
     pub(super) own: Peer,
     /// This member included.
     pub(super) live: BTreeSet<Peer>,
-    /// Dead members that may come back. They are reported before `live` changes, so one may be in both sets.
+    /// Dead members that may come back. One that dies or returns is in `live` too for a moment.
     pub(super) dead: BTreeSet<NodeName>,
     /// Expected number of members; 0 if unknown.
     pub(super) expected: usize,
