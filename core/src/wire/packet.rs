@@ -50,12 +50,16 @@ pub const fn label_overhead(label: &[u8]) -> usize {
     if label.is_empty() { 0 } else { LABEL_OVERHEAD + label.len() }
 }
 
-/// Largest membership message: an alive message with the longest name and meta, a 16-byte address
-/// and all integers at their longest.
-const MEMBERSHIP_MESSAGE_MAX: usize = 880;
-const LAYERS_MAX: usize =
-    LABEL_OVERHEAD + LABEL_LEN_MAX + Version::Padded.overhead() + CRC_OVERHEAD + COMPOUND_OVERHEAD;
-const _: () = assert!(MEMBERSHIP_MESSAGE_MAX + LAYERS_MAX <= PACKET_SIZES.0);
+const _: () = {
+    let layers_max = LABEL_OVERHEAD
+        + LABEL_LEN_MAX
+        + Version::Padded.overhead()
+        + CRC_OVERHEAD
+        + COMPOUND_OVERHEAD;
+    // An alive message with the longest name and meta, a 16-byte address and all integers at their longest.
+    let membership_message_max = 880;
+    assert!(membership_message_max + layers_max <= PACKET_SIZES.0);
+};
 
 /// Reason for which a datagram was refused as a whole. The sender is at fault, and nothing was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
