@@ -43,10 +43,25 @@ impl Node {
             ("rumor_duplicates", "Duplicate messages received.", stats.rumor_duplicates),
             ("rumors_dropped", "Messages for which the queue had no room.", stats.rumors_dropped),
             ("streams_failed", "Failed streams.", stats.streams_failed),
+            (
+                "differences_pulled",
+                "Exchanges of member list differences.",
+                stats.differences_pulled,
+            ),
         ];
         for (name, help, value) in counters {
             add(&mut out, &format!("{name}_total"), "counter", help, value);
         }
+        let hubs =
+            self.table.iter().filter(|(_, record)| record.state.is_live() && record.is_hub());
+        add(&mut out, "hubs", "gauge", "Live hubs, this node included.", hubs.count() as u64);
+        add(
+            &mut out,
+            "is_hub",
+            "gauge",
+            "1 if this node is a hub.",
+            self.my_record().is_hub().into(),
+        );
         let health = self.health().into();
         add(&mut out, "health_score", "gauge", "0 is healthy; higher is slower.", health);
         out

@@ -61,6 +61,8 @@ fn time_to_all(cast: &Cast, number: usize) -> Duration {
 fn assert_direct(cast: &mut Cast) {
     let regions: Vec<usize> = hubs(cast).iter().map(|hub| hub / REGION).collect();
     assert_eq!(regions, Vec::from_iter(0..REGIONS));
+    let metrics = cast.node(hubs(cast)[0]).figures();
+    assert!(metrics.contains("\nrumormill_hubs 2\n") && metrics.contains("\nrumormill_is_hub 1\n"));
     let said = all_write(cast);
     cast.run(SECOND);
     cast.assert_heard(said.clone(), "by hubs");
