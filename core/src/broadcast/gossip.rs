@@ -325,7 +325,7 @@ impl Node {
         let follows_links = self.cx.params.mode().follows_links;
         let has_rumors = !self.rumors.queue.is_empty();
         let random = if follows_links { Load::Updates } else { Load::Both };
-        if !self.updates.0.is_empty() || (has_rumors && !follows_links) {
+        if !self.updates.queue.is_empty() || (has_rumors && !follows_links) {
             let all = self.table.order();
             let targets = classic::targets(all, &self.table, self.me.id, &mut self.cx);
             self.gossip_to(targets, random);

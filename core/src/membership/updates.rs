@@ -73,9 +73,14 @@ pub(crate) fn accusation_of<'a>(record: &'a Record, from: &'a NodeName) -> Accus
     }
 }
 
-/// The newest statement about each member, as long as it has to be sent; and the batch of a running merge.
+/// Membership updates that wait for gossip.
 #[derive(Debug)]
-pub(crate) struct Updates(pub(crate) TransmitQueue<Update>, Option<Batch>);
+pub(crate) struct Updates {
+    /// The newest statement about each member, as long as it has to be sent.
+    pub(crate) queue: TransmitQueue<Update>,
+    /// Present while a peer's list is being merged.
+    batch: Option<Batch>,
+}
 
 /// Changes by the list that is being merged.
 #[derive(Debug, Default)]
@@ -87,29 +92,29 @@ struct Batch {
 
 impl Updates {
     pub(crate) fn new() -> Self {
-        Self(TransmitQueue::new(UPDATES_BYTES_MAX), None)
+        Self { queue: TransmitQueue::new(UPDATES_BYTES_MAX), batch: None }
     }
 
     /// Queues a statement, replacing any older statement about the member.
     pub(crate) fn add(&mut self, cx: &mut Context, table: &Table, update: Update) {
         let len = encoded_len(|sink| update.encode(table, sink));
         let key = update.member().as_u64();
-        cx.stats.updates_dropped += self.0.insert(Some(key), len, update, 0) as u64;
+        cx.stats.updates_dropped += self.queue.insert(Some(key), len, update, 0) as u64;
     }
 
     /// Queues a statement of this node before all other news.
     pub(super) fn add_urgent(&mut self, cx: &mut Context, table: &Table, update: Update) {
         let len = encoded_len(|sink| update.encode(table, sink));
         let key = update.member().as_u64();
-        cx.stats.updates_dropped += self.0.insert_urgent(key, len, update) as u64;
+        cx.stats.updates_dropped += self.queue.insert_urgent(key, len, update) as u64;
     }
 
     pub(crate) fn has(&self, member: MemberId) -> bool {
-        self.0.contains(member.as_u64())
+        self.queue.contains(member.as_u64())
     }
 
     pub(crate) fn remove(&mut self, member: MemberId) {
-        self.0.remove(member.as_u64());
+        self.queue.remove(member.as_u64());
     }
 }
 
@@ -123,12 +128,12 @@ impl Node {
             // No other node can make up for a refutation.
             return updates.add_urgent(cx, table, update);
         }
-        if let Some(batch) = &mut updates.1 {
+        if let Some(batch) = &mut updates.batch {
             batch.changes += 1;
             batch.held.retain(|held| held.member() != update.member());
             if may_shed {
                 // An older update would be sent with the fields of the new one.
-                updates.0.remove(update.member().as_u64());
+                updates.queue.remove(update.member().as_u64());
                 batch.held.push(update);
                 if batch.changes >= BULK_MIN {
                     cx.stats.updates_shed += batch.held.len() as u64;
@@ -139,15 +144,15 @@ impl Node {
         }
         updates.add(cx, table, update);
         if may_shed {
-            cx.stats.updates_shed += updates.0.truncate(BACKLOG_MAX) as u64;
+            cx.stats.updates_shed += updates.queue.truncate(BACKLOG_MAX) as u64;
         }
     }
 
     /// Runs the merge of a list. A few changes are gossiped; a bulk of them starts fast exchanges of differences.
     pub(crate) fn merge_as_batch(&mut self, merge: impl FnOnce(&mut Self)) {
-        self.updates.1 = Some(Batch::default());
+        self.updates.batch = Some(Batch::default());
         merge(self);
-        let Batch { changes, held } = self.updates.1.take().unwrap_or_default();
+        let Batch { changes, held } = self.updates.batch.take().unwrap_or_default();
         for update in held {
             // A tombstone may have made room for a later record of the list.
             if self.table.get(update.member()).is_some() {

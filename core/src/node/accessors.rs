@@ -109,7 +109,7 @@ impl Node {
     /// Number of membership updates that wait to be sent.
     #[must_use]
     pub fn updates_waiting(&self) -> usize {
-        self.updates.0.len()
+        self.updates.queue.len()
     }
 
     /// Bytes of the rumours that wait to be sent, rest before they are repeated, or are repeated to plain

@@ -292,7 +292,7 @@ impl Node {
 
     /// Fills a datagram with news: members first, then rumours.
     fn fill(&mut self, writer: &mut PacketWriter<'_>, load: Load, recipient: Recipient) {
-        if self.updates.0.is_empty()
+        if self.updates.queue.is_empty()
             && self.rumors.waiting() == 0
             && self.datagram.cause != Cause::Tick
         {
@@ -313,9 +313,9 @@ impl Node {
             let queue = &self.rumors.queue;
             budget -= (queue.bytes() + PART_OVERHEAD * queue.len()).min(share);
         }
-        if load != Load::Rumors && !self.updates.0.is_empty() {
+        if load != Load::Rumors && !self.updates.queue.is_empty() {
             let (table, limit) = (&self.table, self.update_limit());
-            self.updates.0.collect(budget, PART_OVERHEAD, limit, recipient.account, |update| {
+            self.updates.queue.collect(budget, PART_OVERHEAD, limit, recipient.account, |update| {
                 offer(writer.part(|out| update.encode(table, out)).is_ok(), writer)
             });
         }

@@ -14,7 +14,7 @@ impl Node {
     /// If anything is inconsistent: a bug of ours, whatever peers sent.
     pub fn check_invariants(&self) {
         self.check_table();
-        self.updates.0.check();
+        self.updates.queue.check();
         self.rumors.check();
         self.overlay.check();
         self.cx.outbox.check();
