@@ -82,8 +82,11 @@ impl MessageSender {
 
 impl MessageReceiver {
     /// Waits for the next message, or only for the sender's end unless `is_wanted`. Returns `None` once the sender is
-    /// dropped.
+    /// dropped, also on later calls.
     pub(super) async fn recv(&mut self, is_wanted: bool) -> Option<ReceivedMessage> {
+        if self.closed.is_terminated() {
+            return None;
+        }
         let next = tokio::select! {
             biased;
             _ = &mut self.closed => None,
@@ -105,5 +108,19 @@ impl MessageReceiver {
         self.size.len.fetch_sub(len, Ordering::Relaxed);
         let before = self.size.memory.fetch_sub(memory_share, Ordering::Relaxed);
         ReceivedMessage { message, memory: [before, before - memory_share] }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A killed client that was blocked, and has unsent replies, asks a second time.
+    #[tokio::test]
+    async fn the_end_of_the_sender_is_reported_any_number_of_times() {
+        let (_, mut receiver) = MessageSender::new();
+        for is_wanted in [false, false, true] {
+            assert!(receiver.recv(is_wanted).await.is_none());
+        }
     }
 }
