@@ -1,8 +1,8 @@
 -- Environment of libraries. Their functions keep the globals with which they were compiled, so all libraries share one
 -- read-only table, which shows `redis.register_function` during a load and the globals of scripts during a call.
 local new_globals, sealed, missing, redis, flag_names, forward = ...
-local error, ipairs, pairs, select, setfenv, setmetatable, type =
-    error, ipairs, pairs, select, setfenv, setmetatable, type
+local error, ipairs, pairs, select, setfenv, setmetatable, type, unpack =
+    error, ipairs, pairs, select, setfenv, setmetatable, type, unpack
 
 local is_flag = {}
 for _, name in ipairs(flag_names) do
@@ -102,7 +102,10 @@ local loading = setmetatable({ redis = for_loads, server = for_loads }, { __inde
 
 -- A function may keep `redis.call` in a variable for later calls, so it gets one that stays valid.
 local present = {}
-local running = new_globals(nil, nil, forward(present, "call"), forward(present, "pcall"))
+local function call_unpacked(target, arguments, count)
+    return (target(unpack(arguments, 1, count)))
+end
+local running = new_globals(nil, nil, forward(present, "call", call_unpacked), forward(present, "pcall", call_unpacked))
 
 local phase = {}
 local globals = sealed(setmetatable({}, phase))

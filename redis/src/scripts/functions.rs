@@ -20,6 +20,8 @@ const NO_WRITES: u8 = 1;
 const ALLOW_OOM: u8 = 2;
 /// Maximum number of libraries. `FCALL` searches them one by one.
 const LIBRARIES_MAX: usize = 1_024;
+/// Maximum number of arguments that [`forward`] copies on the stack, whose frames hold 8 000 values.
+const COPIED_ARGUMENTS_MAX: usize = 3_000;
 
 /// Library in the interpreter.
 #[derive(Debug)]
@@ -59,9 +61,18 @@ fn read_first_line(code: &[u8]) -> Result<(Bytes, &[u8]), Fault> {
 
 /// Creates a function that calls whichever function a table has under a name. One in Lua would not do: a tail call to it
 /// removes the caller from the stack, and errors would lack their line.
-pub(super) fn forward(lua: &Lua, (table, name): (Table, LuaString)) -> mlua::Result<Function> {
-    lua.create_function(move |_, words: MultiValue| {
-        table.raw_get::<Function>(&name)?.call::<Value>(words)
+///
+/// Many arguments go in a table to `call_unpacked`, because one frame of the stack has no room for two copies of them.
+pub(super) fn forward(
+    lua: &Lua,
+    (table, name, call_unpacked): (Table, LuaString, Function),
+) -> mlua::Result<Function> {
+    lua.create_function(move |lua, words: MultiValue| {
+        let (target, count) = (table.raw_get::<Function>(&name)?, words.len());
+        if count <= COPIED_ARGUMENTS_MAX {
+            return target.call::<Value>(words);
+        }
+        call_unpacked.call((target, lua.create_sequence_from(words)?, count))
     })
 }
 
