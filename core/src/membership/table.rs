@@ -18,7 +18,7 @@ use super::claim::Claim;
 use super::detection::suspicion::Suspicion;
 use super::member::{Member, MemberId, MemberState, Reach};
 use crate::hash::{Keyed, KeyedAddr, ring_position};
-use crate::identity::{Incarnation, NodeName};
+use crate::identity::{Incarnation, NodeName, Zone};
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, Versions};
@@ -194,6 +194,16 @@ impl Record {
     pub(crate) fn takes_differences(&self) -> bool {
         self.flags.has(Flags::TAKES_DIFFERENCES)
             || self.has_version_capability(CAPABILITY_DIFFERENCES)
+    }
+
+    /// Code of the zone that the member names.
+    pub(crate) fn zone(&self) -> Option<u64> {
+        self.advert().map(|advert| advert.zone).filter(|&code| code != 0)
+    }
+
+    /// Returns whether a `zone` is given, and the member names another.
+    pub(crate) fn is_outside(&self, zone: Option<Zone>) -> bool {
+        zone.is_some() && self.zone().is_some_and(|code| code != Zone::code(zone))
     }
 
     /// Returns whether the member attaches to a hub, and can become one.

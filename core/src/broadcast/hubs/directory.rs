@@ -1,12 +1,13 @@
 //! The hubs of the cluster with their round trips, and the rules by which this node becomes a hub or resigns.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::{ANSWER_TIMEOUT, TRIES};
-use crate::identity::SeqNo;
+use crate::identity::{SeqNo, Zone};
 use crate::membership::member::MemberId;
-use crate::membership::table::Table;
+use crate::membership::table::{Record, Table};
 use crate::rng::Rng;
 use crate::time::Instant;
 
@@ -20,9 +21,12 @@ const RADIUS: Duration = Duration::from_millis(8);
 const RESIGN_WITHIN: Duration = Duration::from_millis(6);
 
 /// Number of hubs from which the radius grows, and the number of further hubs for each doubling. Otherwise every member
-/// of a scattered cluster would be a hub.
+/// of a scattered cluster would be a hub. The first hub of each named zone does not count.
 const RADIUS_GROWS_FROM: usize = 24;
 const HUBS_PER_DOUBLING: usize = 4;
+
+/// Number of hubs from which a zone elects none if another zone has one nearby. The rest is left for regions.
+const ZONE_HUBS_MAX: usize = 40;
 
 /// Minimum gain for which a member changes its hub, besides half of the round trip.
 const NEARER_BY: Duration = Duration::from_millis(2);
@@ -36,6 +40,8 @@ struct Hub {
     member: MemberId,
     /// Whether its name sorts before this node's.
     has_precedence: bool,
+    /// Whether it names another zone than this node does.
+    is_in_other_zone: bool,
     /// Random number that spreads members over equally near hubs.
     tie_breaker: u32,
     /// Shortest measured round trip.
@@ -60,11 +66,31 @@ pub(super) struct Directory {
     hubs: Vec<Hub>,
     /// Position of the hub that was measured again last.
     turn: usize,
+    /// Number of different zones that the hubs name.
+    zones: usize,
 }
 
 impl Directory {
     /// Reads the hubs from the member table, and keeps known round trips. Returns whether the set has changed.
-    pub(super) fn reconcile(&mut self, table: &Table, me: MemberId, rng: &mut Rng) -> bool {
+    pub(super) fn reconcile(
+        &mut self,
+        table: &Table,
+        me: MemberId,
+        zone: Option<Zone>,
+        rng: &mut Rng,
+    ) -> bool {
+        let has_changed = self.read_hubs(table, me, rng);
+        let mut zones = BTreeSet::new();
+        for hub in &mut self.hubs {
+            let record = table.get(hub.member);
+            hub.is_in_other_zone = record.is_some_and(|record| record.is_outside(zone));
+            zones.extend(record.and_then(Record::zone));
+        }
+        self.zones = zones.len();
+        has_changed
+    }
+
+    fn read_hubs(&mut self, table: &Table, me: MemberId, rng: &mut Rng) -> bool {
         let hubs = table
             .iter()
             .filter(|&(id, record)| id != me && record.is_hub() && record.state.is_live());
@@ -79,6 +105,7 @@ impl Directory {
             self.find(member).copied().unwrap_or_else(|| Hub {
                 member,
                 has_precedence: Some(name) < my_name,
+                is_in_other_zone: false,
                 tie_breaker: rng.next_u32(),
                 rtt: None,
                 ping: None,
@@ -137,32 +164,42 @@ impl Directory {
     }
 
     fn radius(&self) -> Duration {
-        let doublings = (self.hubs.len() + HUBS_PER_DOUBLING).saturating_sub(RADIUS_GROWS_FROM)
+        let doublings = (self.hubs.len() - self.zones + HUBS_PER_DOUBLING)
+            .saturating_sub(RADIUS_GROWS_FROM)
             / HUBS_PER_DOUBLING;
         RADIUS * (1 << doublings)
     }
 
-    /// Returns the nearest hub within the radius, and its round trip.
-    fn nearest(&self) -> Option<(MemberId, Duration)> {
-        let measured =
-            self.hubs.iter().filter_map(|hub| Some((hub.rtt?, hub.tie_breaker, hub.member)));
-        let (rtt, _, member) = measured.min()?;
-        (rtt <= self.radius()).then_some((member, rtt))
+    /// Returns the nearest hub within the radius, and its round trip. Hubs of other zones come last.
+    fn nearest(&self) -> Option<(&Hub, Duration)> {
+        let radius = self.radius();
+        let measured = self.hubs.iter().filter_map(|hub| Some((hub, hub.rtt?)));
+        measured
+            .filter(|&(_, rtt)| rtt <= radius)
+            .min_by_key(|&(hub, rtt)| (hub.is_in_other_zone, rtt, hub.tie_breaker, hub.member))
     }
 
-    /// Returns whether a hub is near enough to serve this node.
+    /// Returns whether a hub is near enough to serve this node for good.
     pub(super) fn has_near_hub(&self) -> bool {
-        self.nearest().is_some()
+        let is_crowded = self.hubs.len() >= ZONE_HUBS_MAX;
+        self.nearest().is_some_and(|(hub, _)| !hub.is_in_other_zone || is_crowded)
     }
 
-    /// Returns the hub to attach to. The `current` one stays unless it is gone, or another is clearly nearer.
+    /// Returns the hub to attach to. The `current` one stays unless it is gone, or another is clearly nearer, or only
+    /// another is in this node's zone.
     pub(super) fn choose(&self, current: Option<MemberId>) -> Option<MemberId> {
-        let current_rtt = current.and_then(|member| self.find(member)?.rtt);
-        let is_better = |&(_, rtt): &(MemberId, Duration)| {
-            current_rtt.is_none_or(|current| rtt * 2 + NEARER_BY < current)
+        let current = current.and_then(|member| self.find(member));
+        let current = current.and_then(|hub| Some((hub, hub.rtt?)));
+        let is_better = |&(hub, rtt): &(&Hub, Duration)| {
+            current.is_none_or(|(current, current_rtt)| {
+                if hub.is_in_other_zone == current.is_in_other_zone {
+                    rtt * 2 + NEARER_BY < current_rtt
+                } else {
+                    current.is_in_other_zone
+                }
+            })
         };
-        let better = self.nearest().filter(is_better).map(|(member, _)| member);
-        better.or(current_rtt.and(current))
+        self.nearest().filter(is_better).or(current).map(|(hub, _)| hub.member)
     }
 
     /// Returns whether another hub may be elected: there is room, and no hub may still turn out to be near.
@@ -173,7 +210,8 @@ impl Directory {
     /// Returns whether hubs with precedence make this node superfluous as a hub.
     pub(super) fn supersedes_me(&self) -> bool {
         let earlier = || self.hubs.iter().filter(|hub| hub.has_precedence);
+        let in_zone = || earlier().filter(|hub| !hub.is_in_other_zone);
         earlier().count() >= HUBS_MAX
-            || earlier().any(|hub| hub.rtt.is_some_and(|rtt| rtt <= RESIGN_WITHIN))
+            || in_zone().any(|hub| hub.rtt.is_some_and(|rtt| rtt <= RESIGN_WITHIN))
     }
 }

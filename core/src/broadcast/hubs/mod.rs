@@ -1,6 +1,6 @@
 //! Hubs: the path of rumours in clusters with more members than trees (`docs/design/overlay.md#hubs`).
 //!
-//! Each region elects one member as its *hub*, which says so in its tag. The other members of the region form a shallow
+//! Each region, or named zone, elects one member as its *hub*, which says so in its tag. The other members of the region form a shallow
 //! tree below it. An origin sends a rumour to every hub, and each member forwards it to its children. So a rumour
 //! crosses once to each region, on the direct path, and no state depends on its origin.
 //!
@@ -74,7 +74,8 @@ impl Node {
             .iter()
             .filter(|(_, record)| record.state.is_live() && record.follows_links());
         hubs.is_supported = linked.all(|(_, record)| record.supports_hubs());
-        if hubs.directory.reconcile(&self.table, self.me.id, &mut self.cx.rngs.gossip) {
+        let (zone, rng) = (self.cx.params.zone, &mut self.cx.rngs.gossip);
+        if hubs.directory.reconcile(&self.table, self.me.id, zone, rng) {
             hubs.quiet_ticks = 0;
         }
     }

@@ -12,7 +12,7 @@ use core::time::Duration;
 use super::Kind;
 use super::vicinity::Measured;
 use crate::Node;
-use crate::identity::{SeqNo, Zone};
+use crate::identity::SeqNo;
 use crate::membership::coordinates::vivaldi::Coordinate;
 use crate::membership::detection::ring::{Sampling, sample};
 use crate::membership::member::MemberId;
@@ -53,10 +53,7 @@ impl Node {
 
     /// Returns whether a member advertises a different zone than this node.
     fn is_in_other_zone(&self, member: MemberId) -> bool {
-        let Some(mine) = self.cx.params.zone else { return false };
-        let advert = self.table.get(member).and_then(Record::advert);
-        let theirs = advert.map_or(0, |advert| advert.zone);
-        theirs != 0 && theirs != Zone::code(Some(mine))
+        self.table.get(member).is_some_and(|record| record.is_outside(self.cx.params.zone))
     }
 
     fn send_nearby_query(&mut self) {

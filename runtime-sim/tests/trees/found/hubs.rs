@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rumormill::wire::tags::ROLE_HUB;
-use rumormill::{Config, Mode};
+use rumormill::{Config, Mode, Zone};
 use rumormill_sim::{Latency, Link, Network, Ratio};
 
 use super::super::cast::{CHANNEL, Cast, MS, SECOND, id, seeds};
@@ -179,6 +179,27 @@ fn members_of_mode_classic_and_large_payloads_do_without_hubs() {
     let last = cast.say_long(0, CHANNEL, 10_000);
     cast.assert_repaired_within(5 * SECOND, first..last + 1);
     cast.assert_sound();
+}
+
+#[test]
+fn a_rumour_crosses_once_into_each_zone_of_a_region() {
+    const ZONES: usize = 2 * REGIONS;
+    let zone = |index: usize| index / (SIZE / ZONES);
+    for seed in seeds() {
+        let mut cast = elected(seed, MS, |index, config| {
+            config.zone = Some(Zone::named(&format!("zone-{}", zone(index))));
+        });
+        assert_eq!(Vec::from_iter(hubs(&cast).into_iter().map(zone)), Vec::from_iter(0..ZONES));
+        let said = all_write(&mut cast);
+        cast.run(SECOND);
+        cast.assert_heard(said.clone(), "by hubs");
+        for number in said {
+            let crossings = |from| {
+                cast.children(number, from).into_iter().filter(|&to| zone(to) != zone(from)).count()
+            };
+            assert_eq!((0..SIZE).map(crossings).sum::<usize>(), ZONES - 1, "seed {seed}");
+        }
+    }
 }
 
 #[test]
