@@ -7,6 +7,7 @@ use kv_config::answers::{Change, ChangeKind};
 use kv_config::names::text;
 use kv_config::port_diagnosis::why_not_joined;
 use kv_config::tag::{Tags, tags_of};
+use rumormill::wire::tags::{Advert, ROLE_HUB};
 use rumormill::{Fact, Member, NodeName, Reach};
 
 /// Maximum number of changes kept; older changes are dropped.
@@ -97,6 +98,15 @@ pub(crate) const fn subject(fact: &Fact) -> Option<&NodeName> {
     }
 }
 
+fn describe_update(before: &[u8], after: &[u8]) -> String {
+    let is_hub = |meta| Advert::find(meta).is_some_and(|it| it.capabilities & ROLE_HUB != 0);
+    match (is_hub(before), is_hub(after)) {
+        (false, true) => "it has become a hub for broadcasts".to_owned(),
+        (true, false) => "it is no longer a hub for broadcasts".to_owned(),
+        _ => format!("its meta went from {} to {} bytes", before.len(), after.len()),
+    }
+}
+
 fn describe(fact: &Fact, own: &NodeName) -> Option<(ChangeKind, String, String)> {
     let (what, member, cause) = match fact {
         Fact::Joined { name, addr, .. } => {
@@ -104,8 +114,7 @@ fn describe(fact: &Fact, own: &NodeName) -> Option<(ChangeKind, String, String)>
             (ChangeKind::Joined, text(name), format!("{cause}, at {addr}"))
         }
         Fact::Updated { name, before, meta } => {
-            let cause = format!("its meta went from {} to {} bytes", before.len(), meta.len());
-            (ChangeKind::Updated, text(name), cause)
+            (ChangeKind::Updated, text(name), describe_update(before, meta))
         }
         Fact::Restarted { name, .. } => {
             (ChangeKind::Restarted, text(name), "its boot epoch changed".to_owned())
