@@ -24,15 +24,17 @@ pub struct RegionsFile {
 
 impl RegionsFile {
     pub fn read(path: &str) -> Result<Self, String> {
-        let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-        let mut lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
-        let header = lines.next().map_or("", |(_, line)| line);
+        let reader = csv::ReaderBuilder::new().trim(csv::Trim::All).flexible(true).from_path(path);
+        let mut reader = reader.map_err(|error| error.to_string())?;
+        let header = reader.headers().map_err(|error| error.to_string())?.clone();
         let (mut places, mut machines_up_to, mut total) = (Vec::new(), Vec::new(), 0);
-        for (number, line) in lines {
+        for row in reader.records() {
+            let row = row.map_err(|error| error.to_string())?;
+            let number = row.position().map_or(0, csv::Position::line);
             let field = |name: &str| {
-                let column = header.split(',').position(|column| column.trim() == name);
+                let column = header.iter().position(|column| column.eq_ignore_ascii_case(name));
                 let column = column.ok_or(format!("the first line must name a column `{name}`"))?;
-                Ok::<_, String>(line.split(',').nth(column).unwrap_or_default().trim())
+                Ok::<_, String>(row.get(column).unwrap_or_default())
             };
             let radians = |name: &str, max: f64| {
                 let degrees =
