@@ -358,9 +358,9 @@ impl Cell {
         }
     }
 
-    /// Proposes the requests of all servers' clients as a group (group commit). While the previous group is neither on
-    /// this server's disk nor committed, the disks are busy with it. New requests could not be saved sooner then, and
-    /// each proposal of their own would cost messages and a copy of the changed data.
+    /// Proposes the requests of all servers' clients as a group (group commit). Requests wait while the
+    /// previous group is neither on this server's disk nor committed: the busy disks could not save them any sooner, and
+    /// every proposal costs messages and a copy of the changed data.
     fn propose_pending(&mut self) {
         if self.now < self.group_until && self.consensus.is_saving_last_entry() {
             return;

@@ -340,8 +340,10 @@ impl<'a> Client<'a> {
         self.shared.relay.run_batch(Arc::clone(batch)).await.map_err(write_error)
     }
 
-    /// Checks that all servers support Redis commands: a leader of an older release would not reply. Call it before
-    /// [`batch`](Self::batch): it waits until a new cell is ready, whose clock starts at the time of its first batch.
+    /// Checks that all servers support Redis commands: a leader of an older release would not reply.
+    ///
+    /// The check waits for a new cell's leader, so it must precede [`batch`](Self::batch): the cell's clock starts at
+    /// the timestamp of the first batch.
     pub(super) async fn check_redis_supported(&self) -> Result<(), RequestError> {
         if !self.shared.is_redis_supported.load(Ordering::Relaxed) {
             self.read_dataset().await?;

@@ -16,9 +16,11 @@ pub(crate) const BULK_MIN: usize = 32;
 /// Number of exchanges without a pause after a bulk of changes.
 const FAST_ROUNDS: u8 = 4;
 
-/// Longest pause in probe intervals after an exchange that changed something, and after one that did not. Tables can
-/// differ for good: if members refuse different newcomers, or are full.
-const PAUSE_MAX: (u32, u32) = (4, 16);
+/// Longest pause in probe intervals. Tables can differ for good: if members refuse different newcomers, or are full.
+const PAUSE_MAX: u32 = 16;
+
+/// Longest pause in probe intervals after an exchange that changed the table.
+const PAUSE_AFTER_CHANGE_MAX: u32 = 4;
 
 /// A member whose table is known to differ.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,9 +49,9 @@ impl AntiEntropy {
 
     /// Records the start of an exchange. The pause is that for a failure, until an answer shortens it.
     pub(crate) fn on_started(&mut self, now: Instant, probe_interval: Duration) {
-        let was_idle = self.paused_until.is_none_or(|at| at + probe_interval * PAUSE_MAX.1 < now);
+        let was_idle = self.paused_until.is_none_or(|at| at + probe_interval * PAUSE_MAX < now);
         let is_first = was_idle || self.fast_rounds > 0;
-        self.pause = if is_first { 1 } else { (2 * self.pause).clamp(1, PAUSE_MAX.1) };
+        self.pause = if is_first { 1 } else { (2 * self.pause).clamp(1, PAUSE_MAX) };
         self.fast_rounds = self.fast_rounds.saturating_sub(1);
         self.paused_until = Some(now + probe_interval * self.pause);
     }
@@ -62,7 +64,7 @@ impl AntiEntropy {
         if self.fast_rounds > 0 {
             self.paused_until = None;
         } else if changes > 0 {
-            self.pause = self.pause.min(PAUSE_MAX.0);
+            self.pause = self.pause.min(PAUSE_AFTER_CHANGE_MAX);
             let latest = now + probe_interval * self.pause;
             self.paused_until = self.paused_until.map(|until| until.min(latest));
         }

@@ -29,9 +29,12 @@ use crate::wire::{Full, Sink, encoded, sections};
 /// Maximum length of a refusal's text that is kept, in bytes.
 const REFUSAL_LEN_MAX: usize = 256;
 
-/// Maximum number of members that are told of a suspicion because of one difference, and of one whole list. After a
-/// partition, differences accuse whole sides again and again; the few whole lists must leave room in the outbox.
-const ACCUSATIONS_MAX: (usize, usize) = (2 * BULK_MIN, DATAGRAMS_MAX * 7 / 8);
+/// Maximum number of members that are told of a suspicion because of one difference. After a partition, differences
+/// accuse whole sides again and again.
+const DIFFERENCE_ACCUSATIONS_MAX: usize = 2 * BULK_MIN;
+
+/// Maximum number of members that are told of a suspicion because of one whole list; leaves room in the outbox.
+const LIST_ACCUSATIONS_MAX: usize = DATAGRAMS_MAX * 7 / 8;
 
 impl Node {
     /// Handles the half of a seed or another member. Returns `Some` if it has to wait for a verdict.
@@ -319,7 +322,8 @@ impl Node {
     fn merge_members(&mut self, exchange: StateExchange, list: &PushPull<'_>) {
         let is_difference =
             matches!(exchange.side, Side::Us { purpose: ExchangePurpose::Difference, .. });
-        let mut accusations = if is_difference { ACCUSATIONS_MAX.0 } else { ACCUSATIONS_MAX.1 };
+        let mut accusations =
+            if is_difference { DIFFERENCE_ACCUSATIONS_MAX } else { LIST_ACCUSATIONS_MAX };
         let gives_notice = self.cx.params.exchanges_differences();
         // A conflict keeps tables different. Only periodic exchanges report it again and again.
         let skips_conflicts = is_difference && list.user_state.is_empty();

@@ -133,7 +133,7 @@ fn first_slot(name: &[u8]) -> usize {
 pub struct Commands<R> {
     /// Sorted by name.
     all: Vec<Command<R>>,
-    /// Hash table of indices into `all`. A command has the first slot from [`first_slot`] on that was free.
+    /// Hash table of indices into `all`. Collisions are resolved by linear probing from [`first_slot`].
     slots: Vec<Option<u16>>,
 }
 

@@ -62,9 +62,9 @@ impl PackedSet {
         PIECE_OVERHEAD + size_of::<usize>() * 2 + self.0.slice.len()
     }
 
-    /// Splits the bytes before the first member for which `is_it` holds, or at the end.
-    fn split_at(&self, is_it: impl Fn((f64, &[u8])) -> bool) -> (&[u8], &[u8]) {
-        let before = self.iter().take_while(|scored| !is_it(*scored));
+    /// Splits the bytes before the first member for which `predicate` holds, or at the end.
+    fn split_at(&self, predicate: impl Fn((f64, &[u8])) -> bool) -> (&[u8], &[u8]) {
+        let before = self.iter().take_while(|scored| !predicate(*scored));
         self.0.slice.split_at(before.map(|(_, member)| HEAD_LEN + member.len()).sum())
     }
 
