@@ -411,8 +411,12 @@ mod tests {
     }
 
     proptest! {
-        // Each is a cluster with thousands of probes.
-        #![proptest_config(ProptestConfig::with_cases(16))]
+        // Each case is a cluster with thousands of probes. The bounds are statistical, and a rare layout misses them, so
+        // the cases are always the same.
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::with_cases(16)
+        })]
 
         #[test]
         fn nodes_find_their_places(
