@@ -430,7 +430,6 @@ SMALL = {
     r"experiment election$": "experiment election --runs 1 --members 3",
     r"experiment multicast$": "experiment multicast --members 3 --rate 1 --loss 0%",
     r"experiment plumtree$": "experiment plumtree --nodes 50 --cycles 2 --deaths 50 --runs 1",
-    r"sim crowd$": "sim crowd --nodes 10 --seconds 1",
     r"target/release/": "",
 }
 MEASUREMENTS = [
