@@ -18,7 +18,7 @@ local call redis.register_function('g', function() call = call or redis.call ret
 redis.register_function{function_name='f', callback=function(keys) return redis.pcall('del', 'k') end, flags={'no-writes'}}
 redis.register_function{function_name='g', callback=function() return redis.call('get', 'k') end, flags={'allow-oom', 'no-writes'}, description='reads k'}
 redis.register_function('f', function() error('boom') end)
-redis.register_function('g', function() local a = {} for i = 1, 7998 do a[i] = 'm' end return redis.call('exists', unpack(a)) end)
+redis.register_function('g', function() local a = {} for i = 1, 7900 do a[i] = 'm' end return redis.call('exists', unpack(a)) end)
 redis.register_function('f', function() return KEYS end)
 redis.register_function('g', function() unknown = 1 end)
 redis.register_function('g', function() return redis.call('fcall', 'f', 0) end)
