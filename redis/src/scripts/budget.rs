@@ -7,7 +7,7 @@ use core::fmt;
 use core::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::sync::Arc;
 
-use mlua::{Error, HookTriggers, Lua, Result, VmState};
+use mlua::{Error, HookTriggers, Lua, LuaString, Result, VmState};
 
 /// Maximum memory of all scripts, in bytes.
 pub(super) const MEMORY_MAX: usize = 64 << 20;
@@ -17,6 +17,9 @@ const STEPS_MAX: usize = 2_048;
 /// can take about a nanosecond per byte in use, as when it adds two long strings of digits: so this limits the time
 /// between two checks to about 0.15 s.
 const STEP_BYTES: usize = 1 << 27;
+/// Maximum growth of memory since the last collection with which a script starts. Garbage that is freed during a script
+/// hides as much of the script's own memory, and the clock would be checked too rarely.
+const GARBAGE_MAX: usize = 1 << 20;
 /// Steps of [`Work`] between two checks of the clock.
 const WORK: usize = 10_000;
 /// Number of checks that always succeed for a script that starts at the same moment as one that was aborted.
@@ -42,6 +45,8 @@ pub(super) struct Budget {
     has_ended: AtomicBool,
     /// Memory in use when the script began, in bytes.
     memory_before: AtomicUsize,
+    /// Memory in use after the last collection between two scripts, in bytes.
+    memory_collected: AtomicUsize,
     /// Instructions between two calls of the hook, in the running coroutine.
     steps: AtomicU32,
 }
@@ -62,6 +67,7 @@ impl Budget {
             is_running: AtomicBool::new(false),
             has_ended: AtomicBool::new(false),
             memory_before: AtomicUsize::new(0),
+            memory_collected: AtomicUsize::new(0),
             steps: AtomicU32::new(0),
         }
     }
@@ -69,6 +75,7 @@ impl Budget {
     /// Starts the time of a script. Scripts of the same moment run in sequence before the server does anything else. So
     /// after an aborted script, the rest share the expired time, and only short scripts still run.
     pub(super) fn begin(self: &Arc<Self>, lua: &Lua, now_ms: u64) -> Result<()> {
+        self.collect_garbage(lua)?;
         self.moment.store(now_ms, Relaxed);
         self.questions.store(0, Relaxed);
         self.has_ended.store(false, Relaxed);
@@ -76,6 +83,15 @@ impl Budget {
         self.memory_before.store(lua.used_memory(), Relaxed);
         self.set_hook(lua)?;
         self.ask();
+        Ok(())
+    }
+
+    fn collect_garbage(&self, lua: &Lua) -> Result<()> {
+        let used = lua.used_memory();
+        if used > self.memory_collected.fetch_min(used, Relaxed) + GARBAGE_MAX {
+            lua.gc_collect()?;
+            self.memory_collected.store(lua.used_memory(), Relaxed);
+        }
         Ok(())
     }
 
@@ -178,6 +194,16 @@ impl Work<'_> {
         }
         self.add(steps)
     }
+}
+
+/// Creates a string for a script. Lua considers a collection only before an allocation, and only a collection adapts
+/// the hook to the memory in use, so an empty string follows a long one.
+pub(super) fn create_string(lua: &Lua, bytes: impl AsRef<[u8]>) -> Result<LuaString> {
+    let string = lua.create_string(bytes.as_ref())?;
+    if bytes.as_ref().len() > STEP_BYTES / STEPS_MAX {
+        lua.create_string("")?;
+    }
+    Ok(string)
 }
 
 /// Lua's own error for exhausted memory.

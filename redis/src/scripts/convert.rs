@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use mlua::{IntoLua as _, Lua, LuaString, MultiValue, Table, Value};
 
-use super::budget::Work;
+use super::budget::{Work, create_string};
 use crate::float::show;
 use crate::reply::{DECIMAL, Fault, Protocol, Reply};
 
@@ -77,7 +77,7 @@ pub(super) fn to_lua(
         }
         Reply::Float(number) if is_new => one("double", Value::Number(*number)),
         Reply::Float(number) => show(*number).into_lua(lua),
-        Reply::Bytes(bytes) => Ok(Value::String(lua.create_string(bytes)?)),
+        Reply::Bytes(bytes) => Ok(Value::String(create_string(lua, bytes)?)),
         Reply::Page(text) => match text.strip_prefix(DECIMAL) {
             Some(digits) if is_new => one("double", Value::Number(digits.parse().unwrap_or(0.0))),
             digits => digits.unwrap_or(text).into_lua(lua),

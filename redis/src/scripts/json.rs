@@ -11,7 +11,7 @@ use mlua::{
 };
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use super::budget::{Budget, Work};
+use super::budget::{Budget, Work, create_string};
 use crate::float::show_digits;
 
 /// Maximum nesting depth that can be set, as in Redis.
@@ -308,7 +308,7 @@ impl<'de> Visitor<'de> for Decoder<'_> {
     }
 
     fn visit_bytes<E: de::Error>(self, text: &[u8]) -> StdResult<Value, E> {
-        self.check(self.lua().create_string(text).map(Value::String))
+        self.check(create_string(self.lua(), text).map(Value::String))
     }
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> StdResult<Value, A::Error> {
@@ -353,7 +353,7 @@ pub(super) fn library(lua: &Lua, budget: &Arc<Budget>) -> Result<Table> {
     let encode = lua.create_function(move |lua, value: Value| {
         let mut out = Vec::new();
         encode(&mut out, &value, &settings(lua), 0, &mut own.work())?;
-        lua.create_string(out)
+        create_string(lua, out)
     })?;
     library.set("encode", encode)?;
     let own = Arc::clone(budget);

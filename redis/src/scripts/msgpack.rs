@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
-use super::budget::{Budget, VALUES_MAX, Work};
+use super::budget::{Budget, VALUES_MAX, Work, create_string};
 
 /// Deepest table that is packed or read; what lies below is nil.
 const DEPTH_MAX: usize = 16;
@@ -144,7 +144,7 @@ fn unpack(lua: &Lua, from: &mut &[u8], depth: usize, work: &mut Work<'_>) -> Res
         }
         0xa0..0xc0 | 0xc4..=0xc6 | 0xd9..=0xdb => {
             let len = read_len(from, kind)?;
-            Value::String(lua.create_string(take(from, len)?)?)
+            Value::String(create_string(lua, take(from, len)?)?)
         }
         0xc0 => Value::Nil,
         0xc2 | 0xc3 => Value::Boolean(kind == 0xc3),
@@ -224,7 +224,7 @@ pub(super) fn library(lua: &Lua, budget: &Arc<Budget>) -> Result<Table> {
         }
         let (mut out, mut work) = (Vec::new(), own.work());
         values.iter().try_for_each(|value| pack(&mut out, value, 0, &mut work))?;
-        lua.create_string(out)
+        create_string(lua, out)
     })?;
     library.set("pack", pack)?;
     let own = Arc::clone(budget);

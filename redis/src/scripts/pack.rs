@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mlua::{Error, Lua, LuaString, MultiValue, Result, Table, Value};
 
-use super::budget::{Budget, VALUES_MAX};
+use super::budget::{Budget, VALUES_MAX, create_string};
 
 /// One item of a format.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -199,10 +199,10 @@ fn read_value(
                 _ => 0.0,
             }))
         }
-        FormatItem::Text(_) => Some(Value::String(lua.create_string(bytes)?)),
+        FormatItem::Text(_) => Some(Value::String(create_string(lua, bytes)?)),
         FormatItem::CString => {
             *from = &from[1..];
-            Some(Value::String(lua.create_string(bytes)?))
+            Some(Value::String(create_string(lua, bytes)?))
         }
     })
 }
@@ -213,7 +213,7 @@ fn pack(lua: &Lua, budget: &Budget, format: &[u8], values: MultiValue) -> Result
         work.add_to(&out, 10)?;
         write_value(&mut out, item?, &mut values, lua)?;
     }
-    lua.create_string(out)
+    create_string(lua, out)
 }
 
 fn unpack(

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use mlua::{Lua, LuaString, MultiValue, Result, Table, Value};
 
-use super::budget::{Budget, MEMORY_MAX, no_memory};
+use super::budget::{Budget, MEMORY_MAX, create_string, no_memory};
 use super::current_line;
 use super::patterns::{CaptureValue, Search, find_plain};
 
@@ -92,7 +92,7 @@ fn push_captures(
     for number in 0..count {
         values.push_back(match search.captured(number, found)? {
             CaptureValue::Index(at) => index(at),
-            CaptureValue::Text(range) => Value::String(lua.create_string(&text[range])?),
+            CaptureValue::Text(range) => Value::String(create_string(lua, &text[range])?),
         });
     }
     Ok(())
@@ -217,7 +217,7 @@ fn gsub(lua: &Lua, budget: &Budget, values: MultiValue) -> Result<(LuaString, us
         }
     }
     out.extend(text.get(from..).unwrap_or_default());
-    Ok((lua.create_string(out)?, count))
+    Ok((create_string(lua, out)?, count))
 }
 
 /// Implements `string.rep`. The original fills memory before it fails, and repeats an empty string for seconds.
@@ -230,7 +230,7 @@ fn rep(lua: &Lua, values: MultiValue) -> Result<LuaString> {
     if text.len().saturating_mul(count) > room {
         return Err(no_memory());
     }
-    lua.create_string(if text.is_empty() { Vec::new() } else { text.repeat(count) })
+    create_string(lua, if text.is_empty() { Vec::new() } else { text.repeat(count) })
 }
 
 pub(super) fn library(lua: &Lua, budget: &Arc<Budget>) -> Result<Table> {

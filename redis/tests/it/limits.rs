@@ -1,5 +1,7 @@
 //! Limits of scripts, and replacements for functions of Lua.
 
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -123,6 +125,26 @@ fn endless_scripts_are_aborted() {
             server.run_endless(script) || script.contains("append") || script.contains("return t"),
             "{script}: was not ended"
         );
+    }
+}
+
+#[test]
+fn a_script_with_a_long_string_is_checked_after_every_few_instructions() {
+    let mut server = Server::new(LONG);
+    let questions = Arc::new(AtomicU32::new(0));
+    let counted = Arc::clone(&questions);
+    server.scripts = Scripts::new(move |asked| {
+        counted.store(asked, Ordering::Relaxed);
+        true
+    })
+    .unwrap();
+    // Each script finds the garbage of the one before.
+    server.eval("redis.call('set', 'k', ('1'):rep(1e7))", &[]);
+    for long in ["('1'):rep(1e7)", "redis.call('get', 'k')", "collectgarbage() and ('2'):rep(1e7)"]
+    {
+        let script = format!("local s = {long} for i = 1, 10000 do end return #s");
+        assert_eq!(server.eval(&script, &[]), Reply::Number(10_000_000));
+        assert!(questions.load(Ordering::Relaxed) > 500, "{long}: {questions:?}");
     }
 }
 
