@@ -20,6 +20,9 @@ const STEP_BYTES: usize = 1 << 27;
 /// Maximum growth of memory since the last collection with which a script starts. Garbage that is freed during a script
 /// hides as much of the script's own memory, and the clock would be checked too rarely.
 const GARBAGE_MAX: usize = 1 << 20;
+/// Maximum memory at the start of a script that does not count as the script's own: room for compiled scripts. More may
+/// be a string that a library keeps, or a buffer that Lua frees only over several collections.
+const UNCOUNTED_MAX: usize = 4 << 20;
 /// Steps of [`Work`] between two checks of the clock.
 const WORK: usize = 10_000;
 /// Number of checks that always succeed for a script that starts at the same moment as one that was aborted.
@@ -43,10 +46,12 @@ pub(super) struct Budget {
     ended_moment: AtomicU64,
     is_running: AtomicBool,
     has_ended: AtomicBool,
-    /// Memory in use when the script began, in bytes.
+    /// Memory in use when the script began, in bytes, up to [`UNCOUNTED_MAX`].
     memory_before: AtomicUsize,
     /// Memory in use after the last collection between two scripts, in bytes.
     memory_collected: AtomicUsize,
+    /// Length of the longest string that Rust has created for the script, in bytes.
+    longest_string: AtomicUsize,
     /// Instructions between two calls of the hook, in the running coroutine.
     steps: AtomicU32,
 }
@@ -68,6 +73,7 @@ impl Budget {
             has_ended: AtomicBool::new(false),
             memory_before: AtomicUsize::new(0),
             memory_collected: AtomicUsize::new(0),
+            longest_string: AtomicUsize::new(0),
             steps: AtomicU32::new(0),
         }
     }
@@ -78,9 +84,10 @@ impl Budget {
         self.collect_garbage(lua)?;
         self.moment.store(now_ms, Relaxed);
         self.questions.store(0, Relaxed);
+        self.longest_string.store(0, Relaxed);
         self.has_ended.store(false, Relaxed);
         self.is_running.store(true, Relaxed);
-        self.memory_before.store(lua.used_memory(), Relaxed);
+        self.memory_before.store(lua.used_memory().min(UNCOUNTED_MAX), Relaxed);
         self.set_hook(lua)?;
         self.ask();
         Ok(())
@@ -146,6 +153,7 @@ impl Budget {
             return 1;
         }
         let used = lua.used_memory().saturating_sub(self.memory_before.load(Relaxed));
+        let used = used.max(self.longest_string.load(Relaxed));
         let steps = (STEP_BYTES / used.max(1)).clamp(2, STEPS_MAX);
         1 << steps.ilog2()
     }
@@ -196,12 +204,16 @@ impl Work<'_> {
     }
 }
 
-/// Creates a string for a script. Lua considers a collection only before an allocation, and only a collection adapts
-/// the hook to the memory in use, so an empty string follows a long one.
+/// Creates a string for a script. A long one shortens the interval of the hook at once: no collection may follow that
+/// would do so, and memory freed meanwhile may hide the string.
 pub(super) fn create_string(lua: &Lua, bytes: impl AsRef<[u8]>) -> Result<LuaString> {
     let string = lua.create_string(bytes.as_ref())?;
-    if bytes.as_ref().len() > STEP_BYTES / STEPS_MAX {
-        lua.create_string("")?;
+    let len = bytes.as_ref().len();
+    if len > STEP_BYTES / STEPS_MAX
+        && let Some(budget) = lua.app_data_ref::<Arc<Budget>>().map(|budget| Arc::clone(&budget))
+        && budget.longest_string.fetch_max(len, Relaxed) < len
+    {
+        budget.pace(lua)?;
     }
     Ok(string)
 }

@@ -178,6 +178,7 @@ impl Scripts {
         let budget = Arc::new(Budget::new(may_go_on));
         let chunk = |source: &str, name: &str| lua.load(source).set_name(name).into_function();
         let pace = Arc::clone(&budget);
+        lua.set_app_data(Arc::clone(&budget));
         let pace = lua.create_function(move |lua, ()| pace.pace(lua))?;
         let text = lua.create_function(error_text)?;
         let place = lua.create_function(|lua, ()| Ok(current_line(lua)))?;
