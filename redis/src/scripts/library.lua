@@ -9,8 +9,14 @@ local base = {}
 -- Makes the garbage collector call `pace` after each cycle, which is when memory has grown by half or doubled: a single
 -- instruction can then take longer than before. Cycles are not interrupted, so that `pace` always runs between two of
 -- them.
-getmetatable(newproxy(true)).__gc = function(last)
-    newproxy(last)
+--
+-- Each finalizer creates the next sentinel. It cannot run while the stack is full, so each script calls `arm` as well.
+local prototype, sentinel = newproxy(true), setmetatable({}, { __mode = "v" })
+local function arm()
+    sentinel[1] = sentinel[1] or newproxy(prototype)
+end
+getmetatable(prototype).__gc = function()
+    arm()
     collectgarbage("setpause", collectgarbage("count") > 16384 and 130 or 200)
     pace()
 end
@@ -251,4 +257,4 @@ function string.gsub(source, pattern, with, most)
     return concat(pieces), count
 end
 
-return base, plain
+return base, plain, arm

@@ -184,12 +184,12 @@ impl Scripts {
         let place = lua.create_function(|lua, ()| Ok(current_line(lua)))?;
         let searches = strings::library(&lua, &budget)?;
         let library = chunk(include_str!("library.lua"), "=library")?;
-        let (base, plain): (Table, Function) =
+        let (base, plain, arm): (Table, Function, Function) =
             library.call((searches, include_str!("sort.lua"), pace, &place, &text))?;
         let compile = base.get("loadstring")?;
         let prelude = chunk(include_str!("prelude.lua"), "=prelude")?;
         let (globals, call, sealed, missing, redis): (Function, _, Function, Function, Table) =
-            prelude.call((libraries::all(&lua, &budget)?, place, text, base, plain))?;
+            prelude.call((libraries::all(&lua, &budget)?, place, text, base, plain, arm))?;
         let (load_library, bind_call) =
             chunk(include_str!("functions.lua"), "=functions")?.call((
                 &globals,

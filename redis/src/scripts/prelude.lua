@@ -1,6 +1,6 @@
 -- Environment of scripts. No script can change it for others: each gets tables of its own, which refer to the shared
 -- ones.
-local libraries, where, text, base, plain = ...
+local libraries, where, text, base, plain, arm = ...
 local error, getmetatable, pairs, rawset, setfenv, setmetatable, tostring, type, xpcall =
     error, getmetatable, pairs, rawset, setfenv, setmetatable, tostring, type, xpcall
 
@@ -108,5 +108,6 @@ return function(keys, arguments, call, pcall)
     end
     return own._G
 end, function(script)
+    arm()
     return xpcall(script, explain)
 end, sealed, missing, redis
