@@ -83,7 +83,7 @@ impl Node {
     /// Creates a node that knows nobody yet, like [`new`](Self::new), but stores no copy of a member that it comes to
     /// know as the roster has it. Nodes of a simulated world then need 4 bytes for each member, not 180.
     ///
-    /// Two things differ: such members are listed in the order of the roster, and their
+    /// Unlike with `new`, such members are listed in the order of the roster, and their
     /// [`since`](crate::Member::since) is the roster's time.
     #[must_use]
     pub fn sharing(

@@ -109,8 +109,8 @@ impl Node {
     }
 
     /// Returns the members to list in the answer to an inventory, and whether the inventory has a statement that this
-    /// table lacks. The records of both ends are always listed: by them the initiator learns that it is suspected, and
-    /// that its name is known.
+    /// table lacks. The records of both ends are always listed, so the initiator learns whether the peer knows its name
+    /// and suspects it.
     fn compare(
         &mut self,
         inventory: Inventory<'_>,

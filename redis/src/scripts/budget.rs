@@ -17,10 +17,10 @@ const STEPS_MAX: usize = 2_048;
 /// can take about a nanosecond per byte in use, as when it adds two long strings of digits: so this limits the time
 /// between two checks to about 0.15 s.
 const STEP_BYTES: usize = 1 << 27;
-/// Maximum growth of memory since the last collection with which a script starts. Garbage that is freed during a script
-/// hides as much of the script's own memory, and the clock would be checked too rarely.
+/// Bytes allocated since the last collection above which garbage is collected before a script starts. Garbage freed
+/// during the script would hide as much of the script's own memory, and the clock would be checked too rarely.
 const GARBAGE_MAX: usize = 1 << 20;
-/// Maximum memory at the start of a script that does not count as the script's own: room for compiled scripts. More may
+/// Maximum bytes at the start of a script that do not count as the script's own: room for compiled scripts. More may
 /// be a string that a library keeps, or a buffer that Lua frees only over several collections.
 const UNCOUNTED_MAX: usize = 4 << 20;
 /// Steps of [`Work`] between two checks of the clock.
@@ -204,8 +204,8 @@ impl Work<'_> {
     }
 }
 
-/// Creates a string for a script. A long one shortens the interval of the hook at once: no collection may follow that
-/// would do so, and memory freed meanwhile may hide the string.
+/// Creates a string for a script. A long string shortens the hook's interval at once, because the next garbage
+/// collection, which normally does that, may never come.
 pub(super) fn create_string(lua: &Lua, bytes: impl AsRef<[u8]>) -> Result<LuaString> {
     let string = lua.create_string(bytes.as_ref())?;
     let len = bytes.as_ref().len();

@@ -111,8 +111,8 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// Cuts all links between these processes and the others, without state for each pair. The previous partition ends,
-    /// and [all links open](Self::open_links) first.
+    /// Cuts all links between these processes and the others, without state for each pair. First ends the previous
+    /// partition and [opens all links](Self::open_links).
     pub fn set_partition(&mut self, cut_off: &[ProcessId]) {
         self.processes.iter_mut().for_each(|process| process.faults.is_cut_off = false);
         self.open_links();

@@ -143,8 +143,8 @@ impl Node {
         }
     }
 
-    /// Shortens a suspicion, because another member has declared the suspect dead. After a pause of the local process
-    /// that verdict may be stale.
+    /// Shortens a suspicion, because another member has declared the suspect dead. Does nothing after a pause of the
+    /// local process, when the verdict may be stale.
     ///
     /// The shortest timeout lets gossip carry an accusation to the suspect, and a refutation back. Only the second half
     /// is left here, but no less than the timeout of the smallest cluster.
