@@ -5,7 +5,26 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::Rtt;
+/// A smoothed round trip in microseconds; 0 while nothing was measured.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rtt(u32);
+
+impl Rtt {
+    /// Takes a measurement into account: an eighth of the difference, rounded, as TCP's estimate
+    /// does (RFC 6298 §2).
+    pub(crate) fn measure(&mut self, sample: Duration) {
+        let sample = u32::try_from(sample.as_micros()).unwrap_or(u32::MAX).max(1);
+        let smoothed = match self.0 {
+            0 => sample.into(),
+            old => (u64::from(old) * 7 + u64::from(sample) + 4) / 8,
+        };
+        self.0 = u32::try_from(smoothed).unwrap_or(u32::MAX);
+    }
+
+    pub(crate) fn get(self) -> Option<Duration> {
+        (self.0 > 0).then(|| Duration::from_micros(self.0.into()))
+    }
+}
 
 /// Members in a piece.
 const PIECE_LEN: usize = 64;

@@ -10,7 +10,7 @@ use core::time::Duration;
 
 use alloc::vec::Vec;
 
-use super::{Flags, MEMBERS_PER_ADDR_MAX, Table};
+use super::{MEMBERS_PER_ADDR_MAX, Table};
 use crate::identity::NodeName;
 use crate::membership::member::MemberId;
 use crate::rng::Rng;
@@ -63,7 +63,7 @@ impl Table {
 
     fn make_tombstone(&mut self, id: MemberId) {
         let Some(record) = self.get_mut(id) else { return };
-        record.flags.set(Flags::TOMBSTONE, true);
+        record.set_tombstone(true);
         self.tombstones.push_back(id.index);
     }
 
@@ -98,7 +98,7 @@ impl Table {
     /// Makes a tombstone part of the cluster again.
     pub(super) fn revive(&mut self, id: MemberId) {
         let Some(record) = self.get_mut(id).filter(|record| record.is_tombstone()) else { return };
-        record.flags.set(Flags::TOMBSTONE, false);
+        record.set_tombstone(false);
         self.tombstones.retain(|&index| index != id.index);
         self.append_to_order(id.index);
     }

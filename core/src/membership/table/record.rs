@@ -1,0 +1,192 @@
+//! Record of one member in the table.
+
+use alloc::boxed::Box;
+
+use crate::hash::ring_position;
+use crate::identity::{Incarnation, NodeName, Zone};
+use crate::membership::claim::Claim;
+use crate::membership::member::{Member, MemberState, Reach};
+use crate::time::Instant;
+use crate::wire::message::{NodeAddr, Versions};
+use crate::wire::tags::{
+    Advert, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_HUBS, CAPABILITY_LINKS,
+    ROLE_HUB,
+};
+
+/// Stored data of a member. Thousands may be in memory, so each byte counts; rarely needed data is kept elsewhere in
+/// the table.
+#[derive(Clone, Debug)]
+pub(crate) struct Record {
+    pub(crate) name: NodeName,
+    /// The first 16 bits of the name's positions in both rings of the floor: a hash that all nodes agree on.
+    pub(crate) name_key: u32,
+    pub(crate) addr: NodeAddr,
+    meta: Box<[u8]>,
+    pub(crate) versions: Versions,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) state: MemberState,
+    pub(crate) since: Instant,
+    flags: Flags,
+    /// Generation of the slot, from the table.
+    pub(super) generation: u32,
+}
+
+/// Flags in a byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Flags(u8);
+
+impl Flags {
+    /// Capability from the member's tag, cached so that the meta need not be parsed for each message.
+    const TAKES_ENVELOPES: u8 = 1;
+    /// The record is a tombstone: the member has been gone for so long that the cluster no longer counts it.
+    const TOMBSTONE: u8 = 2;
+    /// Capability from the member's tag, cached too.
+    const FOLLOWS_LINKS: u8 = 4;
+    /// Capability from the member's tag, cached too.
+    const TAKES_DIFFERENCES: u8 = 8;
+    /// Capability and role from the member's tag, cached too.
+    const SUPPORTS_HUBS: u8 = 0x40;
+    const IS_HUB: u8 = 0x80;
+
+    const fn has(self, mark: u8) -> bool {
+        self.0 & mark != 0
+    }
+
+    fn set(&mut self, mark: u8, is_true: bool) {
+        self.0 = if is_true { self.0 | mark } else { self.0 & !mark };
+    }
+}
+
+impl Record {
+    /// Record of a newcomer by its own statement, alive since `now`.
+    pub(crate) fn alive(name: NodeName, claim: &Claim<'_>, now: Instant) -> Self {
+        let prefix = |ring| (ring_position(ring, name.as_bytes()) >> 112) as u32;
+        let mut record = Self {
+            name_key: prefix(0) << 16 | prefix(1),
+            name,
+            addr: claim.addr,
+            meta: Box::default(),
+            versions: claim.versions,
+            incarnation: claim.incarnation,
+            state: MemberState::Alive,
+            since: now,
+            flags: Flags(0),
+            generation: 0,
+        };
+        record.set_meta(claim.meta);
+        record
+    }
+
+    pub(crate) const fn is_tombstone(&self) -> bool {
+        self.flags.has(Flags::TOMBSTONE)
+    }
+
+    pub(super) fn set_tombstone(&mut self, is_tombstone: bool) {
+        self.flags.set(Flags::TOMBSTONE, is_tombstone);
+    }
+
+    pub(crate) fn meta(&self) -> &[u8] {
+        &self.meta
+    }
+
+    pub(crate) fn set_meta(&mut self, meta: &[u8]) {
+        self.meta = meta.into();
+        let capabilities = self.advert().map_or(0, |advert| advert.capabilities);
+        self.flags.set(Flags::TAKES_ENVELOPES, capabilities & CAPABILITY_ENVELOPE != 0);
+        self.flags.set(Flags::FOLLOWS_LINKS, capabilities & CAPABILITY_LINKS != 0);
+        self.flags.set(Flags::SUPPORTS_HUBS, capabilities & CAPABILITY_HUBS != 0);
+        self.flags.set(Flags::IS_HUB, capabilities & ROLE_HUB != 0);
+        self.flags.set(Flags::TAKES_DIFFERENCES, capabilities & CAPABILITY_DIFFERENCES != 0);
+    }
+
+    /// The first 16 bits of the member's position in ring 0 or 1 of the floor.
+    pub(crate) const fn ring_prefix(&self, ring: usize) -> u16 {
+        let bytes = self.name_key.to_be_bytes();
+        u16::from_be_bytes([bytes[2 * ring], bytes[2 * ring + 1]])
+    }
+
+    /// Our tag in the member's meta, parsed at each call.
+    pub(crate) fn advert(&self) -> Option<Advert> {
+        Advert::find(&self.meta)
+    }
+
+    /// Returns whether both records hold the same statement about the same member, regardless of time.
+    pub(crate) fn states_the_same(&self, other: &Self) -> bool {
+        let statement = |record: &Self| (record.addr, record.incarnation, record.versions);
+        self.name == other.name && statement(self) == statement(other) && self.meta == other.meta
+    }
+
+    pub(crate) fn view(&self) -> Member<'_> {
+        Member {
+            name: &self.name,
+            addr: self.addr.socket_addr(),
+            state: self.state,
+            since: self.since,
+            incarnation: self.incarnation,
+            meta: &self.meta,
+            versions: self.versions,
+            advert: self.advert(),
+            // The record has no such fields: the node adds the values.
+            reach: Reach::default(),
+            rtt: None,
+        }
+    }
+
+    /// An alive member at `10.0.0.1:port`, for tests.
+    #[cfg(test)]
+    pub(crate) fn sample(name: &str, port: u16) -> Self {
+        let claim = Claim {
+            name: name.as_bytes(),
+            addr: NodeAddr::from_wire(&[10, 0, 0, 1], port).unwrap(),
+            incarnation: Incarnation(1),
+            meta: b"",
+            versions: Versions::new([1, 5, 2], [0; 3]),
+        };
+        Self::alive(NodeName::new(name).unwrap(), &claim, Instant::ZERO)
+    }
+
+    /// Returns whether the member understands our envelope.
+    pub(crate) fn takes_envelopes(&self) -> bool {
+        self.flags.has(Flags::TAKES_ENVELOPES) || self.has_version_capability(CAPABILITY_ENVELOPE)
+    }
+
+    /// Returns whether the member sends rumours along links.
+    pub(crate) fn follows_links(&self) -> bool {
+        self.flags.has(Flags::FOLLOWS_LINKS) || self.has_version_capability(CAPABILITY_LINKS)
+    }
+
+    /// Returns whether the member compares digests of tables, and exchanges their differences.
+    pub(crate) fn takes_differences(&self) -> bool {
+        self.flags.has(Flags::TAKES_DIFFERENCES)
+            || self.has_version_capability(CAPABILITY_DIFFERENCES)
+    }
+
+    /// Code of the zone that the member names.
+    pub(crate) fn zone(&self) -> Option<u64> {
+        self.advert().map(|advert| advert.zone).filter(|&code| code != 0)
+    }
+
+    /// Returns whether a `zone` is given, and the member names another.
+    pub(crate) fn is_outside(&self, zone: Option<Zone>) -> bool {
+        zone.is_some() && self.zone().is_some_and(|code| code != Zone::code(zone))
+    }
+
+    /// Returns whether the member attaches to a hub, and can become one.
+    pub(crate) const fn supports_hubs(&self) -> bool {
+        self.flags.has(Flags::SUPPORTS_HUBS)
+    }
+
+    pub(crate) const fn is_hub(&self) -> bool {
+        self.flags.has(Flags::IS_HUB)
+    }
+
+    /// Returns whether a member of ours sends rumours to random members: one in mode `classic`, or of a version without
+    /// the capability to follow links.
+    pub(crate) fn is_unlinked(&self) -> bool {
+        self.takes_envelopes() && !self.follows_links()
+    }
+
+    fn has_version_capability(&self, capability: u16) -> bool {
+        self.versions.capabilities() & capability != 0
+    }
+}
