@@ -7,6 +7,7 @@
 //! A firewall may drop datagrams of a live member, in one direction or both, at any time. So each message in a datagram
 //! requests a reply, and a stream repeats the request if none arrives.
 
+mod early_requests;
 mod fetch;
 mod handoff;
 mod initial_sync;
@@ -15,6 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use early_requests::EarlyRequest;
 use fetch::Fetch;
 use handoff::Handoff;
 use initial_sync::InitialSync;
@@ -83,6 +85,7 @@ pub struct Replica {
     seed: [u8; 16],
     draws: u64,
     fetch: Option<Fetch>,
+    early_requests: VecDeque<EarlyRequest>,
     /// Number of batches requested so far.
     exchanges: u64,
     full_until: u64,
@@ -111,6 +114,7 @@ impl Replica {
             seed,
             draws: 0,
             fetch: None,
+            early_requests: VecDeque::new(),
             exchanges: 0,
             full_until: 0,
             departed: BTreeMap::new(),
@@ -155,6 +159,7 @@ impl Replica {
         self.fetch.take_if(|fetch| !peers.contains_key(&fetch.from));
         // A member that does not know this node yet ignores its status, but replies to a request.
         met.iter().for_each(|name| self.request_status(now, name));
+        self.answer_early_requests(now);
     }
 
     /// The next message to send.
@@ -392,7 +397,12 @@ impl Replica {
                 self.check_times(&records)?;
                 self.store.merge_records(records);
             }
-            Message::Direct(from, message) => self.on_direct_message(now, &from, message)?,
+            Message::Direct(from, direct) => {
+                if direct.is_fetch_request() && !self.peers.contains_key(&*from) {
+                    self.keep_early_request(now, &from, message);
+                }
+                self.on_direct_message(now, &from, direct)?;
+            }
         }
         Ok(())
     }

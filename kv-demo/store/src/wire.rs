@@ -100,6 +100,13 @@ pub(crate) enum DirectMessage {
     CurrentWrites(CurrentWrites),
 }
 
+impl DirectMessage {
+    /// Returns whether a fetch waits for the reply to this message.
+    pub(crate) const fn is_fetch_request(&self) -> bool {
+        matches!(self, Self::BatchRequest(_) | Self::CurrentWritesRequest { .. })
+    }
+}
+
 /// Status of a replica: the writes that it has, and its clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReplicaStatus {

@@ -120,3 +120,22 @@ fn who_hears_of_news_before_it_knows_the_sender_fetches_them_as_soon_as_they_mee
     while carry(3, &mut b, &mut a) + carry(3, &mut a, &mut b) > 0 {}
     assert_eq!(b.store().len(), 1);
 }
+
+#[test]
+fn a_fetch_that_starts_before_the_other_node_knows_the_sender_is_answered_when_they_meet() {
+    for (met_at, keys) in [(3, 1), (6_000, 0)] {
+        let [mut a, mut b] = two();
+        write(&mut a, 1);
+        // A stream that was opened during a partition delivers its status afterwards.
+        a.request_statuses(at(1));
+        let status = letters(&mut a).remove(0);
+        a.set_members(at(1), []);
+        deliver(2, &OutgoingMessage { by_stream: true, ..status }, &mut b);
+        carry(2, &mut b, &mut a);
+        // No message can be sent to a node that is no member.
+        letters(&mut a);
+        a.set_members(at(met_at), [&b"b"[..]]);
+        carry(met_at, &mut a, &mut b);
+        assert_eq!(b.store().len(), keys, "answered only while the sender waits: {met_at} ms");
+    }
+}

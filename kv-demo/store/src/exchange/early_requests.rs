@@ -1,0 +1,54 @@
+//! Requests for writes from nodes that are no members here yet.
+//!
+//! After a partition one node sees the other again first, and may start a fetch. No reply can be sent until the other
+//! node knows it too. Without a second reply then, the fetch would block all others until its timeout.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+
+use super::{Replica, STREAM_REPLY_TIMEOUT_MS};
+use crate::store::Now;
+
+/// Maximum number of requests that are kept. Beyond that, the oldest is dropped.
+const EARLY_REQUESTS_MAX: usize = 16;
+
+/// Last request of a node that was no member when the request arrived.
+#[derive(Debug)]
+pub(super) struct EarlyRequest {
+    from: Box<[u8]>,
+    message: Bytes,
+    is_by_stream: bool,
+    /// Time on the steady clock at which the sender has given up.
+    expires_at: u64,
+}
+
+impl Replica {
+    pub(super) fn keep_early_request(&mut self, now: Now, from: &[u8], message: &Bytes) {
+        self.early_requests.retain(|request| *request.from != *from);
+        if self.early_requests.len() == EARLY_REQUESTS_MAX {
+            self.early_requests.pop_front();
+        }
+        self.early_requests.push_back(EarlyRequest {
+            from: from.into(),
+            message: message.clone(),
+            is_by_stream: self.by_stream,
+            expires_at: now.steady_ms + STREAM_REPLY_TIMEOUT_MS,
+        });
+    }
+
+    /// Answers the requests of nodes that have become members.
+    pub(super) fn answer_early_requests(&mut self, now: Now) {
+        let requests = core::mem::take(&mut self.early_requests).into_iter();
+        let awaited = requests.filter(|request| now.steady_ms < request.expires_at);
+        let due: VecDeque<_>;
+        (due, self.early_requests) =
+            awaited.partition(|request| self.peers.contains_key(&request.from));
+        for request in due {
+            self.by_stream = request.is_by_stream;
+            // The message was valid when it arrived.
+            let _ = self.receive(now, &request.message);
+        }
+        self.by_stream = false;
+    }
+}
