@@ -188,7 +188,7 @@ pub enum EventKind {
     },
     /// This node refuted an accusation, or a false statement about itself, with a higher incarnation.
     Refuted {
-        /// The accuser, if the message named one.
+        /// The accuser, if the message named one. This node itself for a leave message, or a peer's member list.
         accuser: Option<NodeName>,
         /// Incarnation of the refutation.
         incarnation: Incarnation,

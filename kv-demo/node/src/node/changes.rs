@@ -150,8 +150,9 @@ fn describe(fact: &Fact, own: &NodeName) -> Option<(ChangeKind, String, String)>
         Fact::NameTaken { by } => (ChangeKind::Conflict, text(own), describe_name_taken(*by)),
         Fact::Refuted { accuser, incarnation } => {
             let why = match accuser {
+                // The core names this node itself for a leave message, and for what a peer's member list says.
                 Some(accuser) if accuser == own => {
-                    "others had received a leave message for this node, perhaps from its last run"
+                    "others listed this node as left, dead or suspect, as after a restart or a partition"
                 }
                 Some(accuser) => &*format!("{} said that this node does not answer", text(accuser)),
                 None => "others knew something else about this node, perhaps from its last run",
@@ -267,7 +268,7 @@ mod tests {
             };
             describe(&fact, &name("b")).unwrap().2
         };
-        assert!(cause(Some("b")).contains("leave message"), "{}", cause(Some("b")));
+        assert!(cause(Some("b")).starts_with("others listed"), "{}", cause(Some("b")));
         assert!(cause(Some("c")).starts_with("c said"), "{}", cause(Some("c")));
         assert!(cause(None).ends_with("; it answered with incarnation 7"), "{}", cause(None));
     }
