@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::keys::find_keys;
 use super::{Command, CommandHandler, Commands};
 use crate::reply::{Fault, Reply};
 use crate::words::SYNTAX;
@@ -24,10 +25,28 @@ impl<R: Copy + CommandHandler> Commands<R> {
             Some(b"list") => {
                 Ok(Reply::List(self.top_level().map(|all| Reply::word(all.name)).collect()))
             }
+            Some(b"getkeys") => self.keys_of_call(&words[2..]),
             Some(b"info") => Ok(self.info(&words[2..])),
             Some(b"docs") => Ok(self.docs(&words[2..])),
             _ => Ok(self.help(&words[0])),
         }
+    }
+
+    /// `COMMAND GETKEYS`, with the error texts of Redis.
+    fn keys_of_call(&self, words: &[Bytes]) -> Result<Reply, Fault> {
+        let command = self.find(words).map_err(|fault| {
+            if fault.text().starts_with("ERR wrong number") {
+                "Invalid number of arguments specified for command"
+            } else {
+                "Invalid command specified"
+            }
+        })?;
+        if command.keys_max == 0 {
+            return Err("The command has no key arguments".into());
+        }
+        let keys = find_keys(&command.usage.0, &words[command.name_words..]);
+        let keys = keys.ok_or("Invalid arguments specified for command")?;
+        Ok(Reply::List(keys.into_iter().cloned().map(Reply::Bytes).collect()))
     }
 
     /// Lists the subcommands of a command.

@@ -1,6 +1,7 @@
 //! Specifications of commands, and the table of the commands that a server supports.
 
 mod help;
+mod keys;
 mod table;
 pub mod usage;
 
@@ -8,6 +9,7 @@ use bytes::Bytes;
 
 use crate::reply::Fault;
 use crate::words::{SHOWN_MAX, shown};
+use keys::find_keys;
 use usage::Usage;
 
 pub use table::{CommandKind, CommandSpec, Groups};
@@ -35,6 +37,7 @@ pub const EXPLAINED: &[&str] = &[
     "command",
     "command|count",
     "command|docs",
+    "command|getkeys",
     "command|info",
     "command|list",
     "config",
@@ -89,13 +92,14 @@ impl<R> Command<R> {
         }
     }
 
-    /// Keys among the words of a call, according to the positions in the reply to `COMMAND`.
+    /// Keys among the words of a call, as `COMMAND GETKEYS` reports them.
     pub fn keys<'a>(&self, words: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a, R> {
-        let (first, last, step) = self.usage.keys(if self.name_words > 1 { 2 } else { 1 });
-        let index = |at: i64| usize::try_from(at).unwrap_or(words.len().saturating_sub(1));
-        let keys =
-            if first == 0 { &[] } else { words.get(index(first)..=index(last)).unwrap_or(&[]) };
-        keys.iter().step_by(usize::try_from(step).unwrap_or(1).max(1))
+        // Most commands have one key, and need no search and no allocation.
+        let (single, several) = match self.may_be_keys(words) {
+            single if self.keys_max <= 1 => (single, None),
+            arguments => (&[][..], find_keys(&self.usage.0, arguments)),
+        };
+        single.iter().chain(several.into_iter().flatten())
     }
 
     /// Words of a call that may be keys: for most commands one, for some all words behind the name.
@@ -258,24 +262,37 @@ mod tests {
     struct NoHandler;
     impl CommandHandler for NoHandler {}
 
+    fn all_commands() -> Commands<NoHandler> {
+        let specs = table::REDIS.iter().flat_map(|(_, specs)| *specs);
+        let names = specs.map(|spec| (spec.usage.split(' ').next().unwrap(), NoHandler));
+        Commands::new(&[], &names.collect::<Vec<_>>())
+    }
+
     #[test]
-    fn keys_have_the_positions_that_clients_are_told() {
-        let commands =
-            Commands::new(&[], &[("mset", NoHandler), ("get", NoHandler), ("ping", NoHandler)]);
-        let keys = |line: &str| {
+    fn keys_are_found_wherever_the_usage_line_has_them() {
+        let commands = all_commands();
+        for (line, expected) in [
+            ("ping a", ""),
+            ("get a", "a"),
+            ("mset a 1 b 2", "a b"),
+            ("blpop a b 0", "a b"),
+            ("bitop and and a", "and a"),
+            ("eval script 1 a b c", "a"),
+            ("fcall f 0 a", ""),
+            ("fcall f 2 a", ""),
+            ("zunionstore a 2 b c weights 1 2", "a b c"),
+            ("xreadgroup noack group g streams count 1 streams a b > >", "a b"),
+            ("sort a store b get store limit 0 1 store c", "a c"),
+        ] {
             let words = words(line);
             let keys = commands.find(&words).unwrap().keys(&words).cloned().collect::<Vec<_>>();
-            String::from_utf8(keys.join(&b' ')).unwrap()
-        };
-        assert_eq!(keys("mset a 1 b 2"), "a b");
-        assert_eq!((keys("get a"), keys("ping a")), ("a".to_owned(), String::new()));
+            assert_eq!(keys.join(&b' '), expected.as_bytes(), "{line}");
+        }
     }
 
     #[test]
     fn commands_are_found_in_upper_and_lower_case() {
-        let specs = table::REDIS.iter().flat_map(|(_, specs)| *specs);
-        let names = specs.map(|spec| (spec.usage.split(' ').next().unwrap(), NoHandler));
-        let all = Commands::new(&[], &names.collect::<Vec<_>>());
+        let all = all_commands();
         assert!(all.all.is_sorted_by(|a, b| a.name < b.name));
         for command in all.iter() {
             let name = command.name.to_ascii_uppercase();

@@ -354,6 +354,7 @@ pub(super) static REDIS: Groups = &[
         other("command [subcommand...]", "Describes all commands."),
         other("command|count", "Counts the commands."),
         other("command|docs [command-name...]", "Returns the documentation of commands."),
+        other("command|getkeys command [argument...]", "Returns the keys among the arguments of a command."),
         other("command|info [command-name...]", "Describes commands."),
         other("command|list [argument...]", "Lists the names of commands."),
         other("config subcommand...", "Reads and changes settings."),

@@ -7,14 +7,14 @@ use crate::reply::Reply;
 
 /// One argument, or a group of several.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Term {
-    kind: TermKind,
-    is_optional: bool,
-    is_repeated: bool,
+pub(super) struct Term {
+    pub(super) kind: TermKind,
+    pub(super) is_optional: bool,
+    pub(super) is_repeated: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum TermKind {
+pub(super) enum TermKind {
     /// Literal word.
     Token(&'static str),
     /// Name of a value.
@@ -24,7 +24,7 @@ enum TermKind {
 
 /// Arguments of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Usage(Vec<Term>);
+pub(crate) struct Usage(pub(super) Vec<Term>);
 
 impl Usage {
     pub(crate) fn read(mut line: &'static str) -> Self {
@@ -94,7 +94,8 @@ fn parse_terms(rest: &mut &'static str) -> Vec<Term> {
     }
 }
 
-fn count_words(terms: &[Term]) -> (usize, bool) {
+/// Minimum number of words, and whether there may be more.
+pub(super) fn count_words(terms: &[Term]) -> (usize, bool) {
     terms.iter().fold((0, false), |(sum, may_have_more), term| {
         let (min, has_more) = match &term.kind {
             TermKind::Token(_) | TermKind::Value(_) => (1, false),
@@ -109,14 +110,15 @@ fn count_words(terms: &[Term]) -> (usize, bool) {
     })
 }
 
+pub(super) fn is_key_name(name: &str) -> bool {
+    name.contains("key") || matches!(name, "source" | "destination")
+}
+
 fn keys_max(terms: &[Term]) -> usize {
     terms.iter().fold(0, |sum, term| {
         let here = match &term.kind {
             TermKind::Token(_) | TermKind::Value("numkeys") => 0,
-            TermKind::Value(name) => {
-                let is_key = name.contains("key") || matches!(*name, "source" | "destination");
-                usize::from(is_key)
-            }
+            TermKind::Value(name) => usize::from(is_key_name(name)),
             TermKind::Choice(choices) => choices.iter().map(|terms| keys_max(terms)).sum(),
         };
         sum + if term.is_repeated { 2 * here } else { here }

@@ -8,6 +8,7 @@ mod dumps;
 mod full;
 #[cfg(feature = "scripts")]
 mod functions;
+mod keys;
 #[cfg(feature = "scripts")]
 mod limits;
 mod memory;
