@@ -76,7 +76,10 @@ impl Replica {
         let deadline = now.steady_ms + PROGRESS_TIMEOUT_MS;
         let deadline = *self.initial_sync.deadline.get_or_insert(deadline);
         self.initial_sync.is_incomplete = !self.store.vector().covers(&self.initial_sync.target);
-        let have_reported = self.peers.keys().all(|name| self.initial_sync.reported.contains(name));
+        // This runs for each message, so the numbers are compared first.
+        let reported = &self.initial_sync.reported;
+        let have_reported = reported.len() >= self.peers.len()
+            && self.peers.keys().all(|name| reported.contains(name));
         if have_reported && !self.initial_sync.is_incomplete || now.steady_ms >= deadline {
             self.finish_initial_sync();
         }
