@@ -90,6 +90,7 @@ pub(super) async fn exchange(cluster: Cluster, pubsub: Weak<PubSub>) {
     let mut events = cluster.events();
     let mut ticks = interval(REPORT_INTERVAL);
     let mut reporter = CountReporter::default();
+    reporter.request_first_report();
     let Some(subscriptions_changed) =
         pubsub.upgrade().map(|pubsub| Arc::clone(&pubsub.subscriptions_changed))
     else {

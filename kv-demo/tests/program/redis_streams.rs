@@ -39,6 +39,31 @@ fn a_client_may_send_its_whole_pipeline_before_it_reads() {
     assert!(why.starts_with("-ERR Protocol error") && why.contains("a command has"), "{why}");
 }
 
+/// The number of subscribers of the channel `news`, as a line of the reply.
+fn numsub(client: &mut Client) -> String {
+    client.ask("PUBSUB NUMSUB news");
+    (0..3).map(|_| client.line()).last().unwrap()
+}
+
+#[test]
+fn subscribers_of_a_node_are_not_counted_after_its_unnoticed_restart() {
+    let dir = Dir::new("reminded");
+    // The node is back long before it could be declared dead.
+    let (a, resp_a) = start(&dir, "a", &[]);
+    let [bind, resp] = [free_ports(1), free_ports(1)].map(|port| format!("127.0.0.1:{port}"));
+    let node_args = ["node", "--bind", &bind, "--http", "127.0.0.1:0", "--resp", &resp];
+    let seed = a.join();
+    let arguments =
+        [&node_args[..], &["--preset", "local", "--name", "b", "--join", &seed]].concat();
+    let mut b = Node::start_with(&dir, "b", &arguments);
+    let (mut here, mut there) = (Client::new(resp_a), Client::new(resp.parse().unwrap()));
+    assert_eq!(there.ask("SUBSCRIBE news"), "*3");
+    wait_for("the subscriber is counted", || (numsub(&mut here) == ":1").then_some(()));
+    b.kill();
+    let _b = Node::start_with(&dir, "b", &arguments);
+    wait_for("the subscriber is gone", || (numsub(&mut here) == ":0").then_some(()));
+}
+
 #[test]
 fn subscribers_at_other_nodes_are_counted() {
     let dir = Dir::new("audience");
@@ -46,10 +71,6 @@ fn subscribers_at_other_nodes_are_counted() {
     let (_b, resp_b) = start(&dir, "b", &["--join", &a.join()]);
     let (mut here, mut there) = (Client::new(resp_a), Client::new(resp_b));
     assert_eq!(there.ask("SUBSCRIBE news"), "*3");
-    let numsub = |client: &mut Client| {
-        client.ask("PUBSUB NUMSUB news");
-        (0..3).map(|_| client.line()).last().unwrap()
-    };
     wait_for("the listener is counted", || (numsub(&mut here) == ":1").then_some(()));
     assert_eq!(here.ask("PUBLISH news hello"), ":1");
     // A node that joins later gets the counts, too.

@@ -50,6 +50,12 @@ impl RemoteListeners {
         gone.iter().for_each(|name| self.forget(name));
     }
 
+    /// Returns whether the last report of a server has any subscribers.
+    #[must_use]
+    pub fn has_subscribers_at(&self, server: &[u8]) -> bool {
+        self.servers.get(server).is_some_and(|(_, counts)| !counts.is_empty())
+    }
+
     /// Returns whether anyone there is subscribed to a channel or a pattern with a prefix.
     #[must_use]
     pub fn is_any_about(&self, prefix: &'static [u8]) -> bool {
@@ -67,7 +73,8 @@ impl RemoteListeners {
 /// server until its next restart.
 #[derive(Debug)]
 pub struct CountReporter<P> {
-    /// Value of [`Topics::changes`](super::Topics::changes) at the last report to all servers.
+    /// Value of [`Topics::changes`](super::Topics::changes) that all servers know. `None`: they may still have the
+    /// counts from before a restart.
     reported_changes: Option<u64>,
     last_at_ms: u64,
     /// The other servers at the last poll.
@@ -87,7 +94,7 @@ pub struct DueReport<P> {
 
 impl<P> Default for CountReporter<P> {
     fn default() -> Self {
-        Self { reported_changes: None, last_at_ms: 0, peers: BTreeSet::new() }
+        Self { reported_changes: Some(0), last_at_ms: 0, peers: BTreeSet::new() }
     }
 }
 
@@ -98,8 +105,15 @@ impl<P: Clone + Ord> CountReporter<P> {
         &self.peers
     }
 
-    /// Returns whether the subscriptions have changed since the last report.
-    /// The first report is always due, because other servers may still have the counts from before a restart.
+    /// Makes a report due even without subscribers, to replace the counts from before a restart. Does nothing once a
+    /// report has been sent.
+    pub const fn request_first_report(&mut self) {
+        if self.last_at_ms == 0 {
+            self.reported_changes = None;
+        }
+    }
+
+    /// Returns whether a report to all servers is due.
     #[must_use]
     pub fn is_outdated(&self, changes: u64) -> bool {
         self.reported_changes != Some(changes)
@@ -129,6 +143,8 @@ mod tests {
     #[test]
     fn changes_are_reported_to_all_and_the_rest_to_new_servers() {
         let mut reporter = CountReporter::default();
+        assert!(!reporter.is_outdated(0), "a server without subscribers has nothing to report");
+        reporter.request_first_report();
         let mut poll = |changes, peers: &str, wall_ms| {
             let due = reporter.poll(changes, peers.chars().collect(), wall_ms)?;
             Some((due.at_ms, String::from_iter(due.recipients), due.is_for_all))
@@ -139,6 +155,8 @@ mod tests {
         assert_eq!(poll(1, "ab", 5), Some((21, "ab".into(), true)), "the clock was set back");
         assert_eq!(poll(1, "ab", 40), None);
         assert_eq!(poll(1, "bc", 50), Some((50, "c".into(), false)));
+        reporter.request_first_report();
+        assert!(!reporter.is_outdated(1));
     }
 
     #[test]

@@ -438,7 +438,11 @@ impl Clients {
                 self.shared.topics.deliver_from(at_ms, channel, message);
             }
             if let Some(stamp) = stamp.filter(|_| messages.is_empty()) {
-                self.shared.topics.elsewhere.hear(stamp.sender, stamp.wall_ms, counts);
+                if *stamp.sender == *replica.store().own().name {
+                    self.announcer.on_own_report();
+                } else {
+                    self.shared.topics.elsewhere.hear(stamp.sender, stamp.wall_ms, counts);
+                }
             }
             self.deliver_pushes(ctl);
         }

@@ -13,7 +13,8 @@ use std::collections::BTreeSet;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kv_config::member_role::is_node;
-use rumormill::{BootEpoch, Delivery, Node, NodeName};
+use rumormill::wire::tags::{CAPABILITY_DIFFERENCES, capabilities};
+use rumormill::{BootEpoch, Delivery, Member, Node, NodeName};
 use rumormill_mio::{Ctl, NodeKey};
 use rumormill_redis::topics::{Counts, Topic, TopicKind};
 
@@ -42,8 +43,19 @@ pub(super) struct Payload {
     pub(super) counts: Counts,
 }
 
-/// Returns the other live nodes, each with its boot epoch.
-pub(super) fn other_nodes(node: &Node) -> BTreeSet<(NodeName, Option<BootEpoch>)> {
+/// Name and boot epoch of another node. A restarted node is another peer.
+pub(super) type Peer = (NodeName, Option<BootEpoch>);
+
+/// Returns whether a live node may be of 1d04a009 or before, which cannot exchange differences of member lists.
+pub(super) fn has_older_nodes(node: &Node) -> bool {
+    let is_older = |member: &Member<'_>| {
+        capabilities(member.meta, member.versions) & CAPABILITY_DIFFERENCES == 0
+    };
+    node.members().live().any(|member| is_older(&member) && is_node(&member))
+}
+
+/// Returns the other live nodes.
+pub(super) fn other_nodes(node: &Node) -> BTreeSet<Peer> {
     let own = node.local().name;
     let others = node
         .members()

@@ -1,13 +1,17 @@
 //! Announces the number of local subscribers per topic: to all nodes after a change, and to each node that joins.
+//!
+//! A node without subscribers is silent, as a report from each of N starting nodes would cost N² deliveries. If others
+//! still have its counts from before a restart, they send it a report under its own name, and it reports to all.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill::{BootEpoch, Instant, NodeName};
+use rumormill::Instant;
 use rumormill_mio::{Ctl, NodeKey};
 use rumormill_redis::topics::{CountReporter, Topics};
 
-use super::fanout::{self, Stamp};
+use super::fanout::{self, Peer, Stamp};
 
 /// Interval between checks for nodes that joined or left.
 const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -19,8 +23,7 @@ const BYTES_PER_SECOND: u64 = 64_000;
 /// Decides when to announce the local subscriber counts, and to which nodes.
 #[derive(Debug, Default)]
 pub(super) struct CountAnnouncer {
-    /// Identifies the other nodes by name and boot epoch, so that a restarted node counts as new.
-    reporter: CountReporter<(NodeName, Option<BootEpoch>)>,
+    reporter: CountReporter<Peer>,
     announce_at: Instant,
     check_peers_at: Instant,
 }
@@ -32,6 +35,11 @@ impl CountAnnouncer {
         } else {
             self.check_peers_at
         }
+    }
+
+    /// Handles a report under this node's own name: other nodes have counts from before its restart.
+    pub(super) const fn on_own_report(&mut self) {
+        self.reporter.request_first_report();
     }
 
     pub(super) fn on_turn(
@@ -47,7 +55,13 @@ impl CountAnnouncer {
         }
         self.check_peers_at = now + PEER_CHECK_INTERVAL;
         let peers = fanout::other_nodes(ctl.node(node));
-        topics.elsewhere.keep(|name| peers.iter().any(|(other, _)| other.as_bytes() == name));
+        let names: BTreeSet<_> = peers.iter().map(|(name, _)| name.as_bytes()).collect();
+        topics.elsewhere.keep(|name| names.contains(name));
+        self.remind_new_peers(ctl, node, topics, &peers);
+        if fanout::has_older_nodes(ctl.node(node)) {
+            // They send no reminders.
+            self.reporter.request_first_report();
+        }
         let Some(due) = self.reporter.poll(topics.changes(), peers, wall_ms) else {
             if self.reporter.peers().is_empty() {
                 self.announce_at = self.check_peers_at;
@@ -64,5 +78,23 @@ impl CountAnnouncer {
         }
         let pause = Duration::from_millis(payload.len() as u64 * 1_000 / BYTES_PER_SECOND);
         self.announce_at = now + MIN_INTERVAL.max(pause);
+    }
+
+    /// Sends an empty report under its own name to each new peer whose subscribers are counted here already: they may be
+    /// those of its last boot. A node that has reported since its start ignores that.
+    fn remind_new_peers(
+        &self,
+        ctl: &mut Ctl<'_>,
+        node: NodeKey,
+        topics: &Topics,
+        peers: &BTreeSet<Peer>,
+    ) {
+        for (name, _) in peers.difference(self.reporter.peers()) {
+            if topics.elsewhere.has_subscribers_at(name.as_bytes()) {
+                let stamp = Stamp { wall_ms: 0, sender: Bytes::copy_from_slice(name.as_bytes()) };
+                let payload = fanout::pack_counts(&stamp, core::iter::empty());
+                fanout::send_to(ctl, node, &payload, [name.clone()]);
+            }
+        }
     }
 }
