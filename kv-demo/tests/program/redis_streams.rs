@@ -48,17 +48,19 @@ fn numsub(client: &mut Client) -> String {
 #[test]
 fn subscribers_of_a_node_are_not_counted_after_its_unnoticed_restart() {
     let dir = Dir::new("reminded");
-    // The node is back long before it could be declared dead.
-    let (a, resp_a) = start(&dir, "a", &[]);
+    // In this mode no repair brings a node its own earlier report, which would do as a reminder.
+    let classic = ["--mode", "classic"];
+    let (a, resp_a) = start(&dir, "a", &classic);
     let [bind, resp] = [free_ports(1), free_ports(1)].map(|port| format!("127.0.0.1:{port}"));
     let node_args = ["node", "--bind", &bind, "--http", "127.0.0.1:0", "--resp", &resp];
     let seed = a.join();
     let arguments =
-        [&node_args[..], &["--preset", "local", "--name", "b", "--join", &seed]].concat();
+        [&node_args[..], &classic, &["--preset", "local", "--name", "b", "--join", &seed]].concat();
     let mut b = Node::start_with(&dir, "b", &arguments);
     let (mut here, mut there) = (Client::new(resp_a), Client::new(resp.parse().unwrap()));
     assert_eq!(there.ask("SUBSCRIBE news"), "*3");
     wait_for("the subscriber is counted", || (numsub(&mut here) == ":1").then_some(()));
+    // The node is back long before it could be declared dead.
     b.kill();
     let _b = Node::start_with(&dir, "b", &arguments);
     wait_for("the subscriber is gone", || (numsub(&mut here) == ":0").then_some(()));

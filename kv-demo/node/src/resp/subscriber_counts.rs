@@ -1,17 +1,18 @@
 //! Announces the number of local subscribers per topic: to all nodes after a change, and to each node that joins.
 //!
 //! A node without subscribers is silent, as a report from each of N starting nodes would cost N² deliveries. If others
-//! still have its counts from before a restart, they send it a report under its own name, and it reports to all.
+//! still have its counts from before a restart, they remind it with a report in that node's name, and it reports to all.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill::Instant;
+use rumormill::{Delivery, Instant};
 use rumormill_mio::{Ctl, NodeKey};
 use rumormill_redis::topics::{CountReporter, Topics};
 
 use super::fanout::{self, Peer, Stamp};
+use crate::channels::PUBLISHED;
 
 /// Interval between checks for nodes that joined or left.
 const PEER_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -37,7 +38,7 @@ impl CountAnnouncer {
         }
     }
 
-    /// Handles a report under this node's own name: other nodes have counts from before its restart.
+    /// Handles a reminder, a report in this node's name: other nodes have counts from before its restart.
     pub(super) const fn on_own_report(&mut self) {
         self.reporter.request_first_report();
     }
@@ -80,8 +81,8 @@ impl CountAnnouncer {
         self.announce_at = now + MIN_INTERVAL.max(pause);
     }
 
-    /// Sends an empty report under its own name to each new peer whose subscribers are counted here already: they may be
-    /// those of its last boot. A node that has reported since its start ignores that.
+    /// Sends a reminder to each new peer whose subscribers are counted here already: they may be those of its last boot.
+    /// A node that has reported since its start ignores reminders.
     fn remind_new_peers(
         &self,
         ctl: &mut Ctl<'_>,
@@ -93,7 +94,11 @@ impl CountAnnouncer {
             if topics.elsewhere.has_subscribers_at(name.as_bytes()) {
                 let stamp = Stamp { wall_ms: 0, sender: Bytes::copy_from_slice(name.as_bytes()) };
                 let payload = fanout::pack_counts(&stamp, core::iter::empty());
-                fanout::send_to(ctl, node, &payload, [name.clone()]);
+                // There is no second attempt, and a firewall may block either protocol.
+                for delivery in [Delivery::BestEffort, Delivery::Reliable] {
+                    let _ = ctl
+                        .act(node, |node, now| node.send(now, name, PUBLISHED, &payload, delivery));
+                }
             }
         }
     }
