@@ -1,7 +1,7 @@
 //! Requests for writes from nodes that are no members here yet.
 //!
-//! After a partition one node sees the other again first, and may start a fetch. No reply can be sent until the other
-//! node knows it too. Without a second reply then, the fetch would block all others until its timeout.
+//! After a partition one node sees the other again first, and may start a fetch. The other node cannot send a reply
+//! until it knows the sender too. It must reply then, or the fetch would block all others until its timeout.
 
 use std::collections::VecDeque;
 
