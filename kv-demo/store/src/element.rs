@@ -1,5 +1,5 @@
 //! Elements of hashes, sets and sorted sets. Each is an item of its own, under a key that names the collection and the
-//! element. So single elements are replicated, merged, saved and forgotten, and nodes of the last release carry them
+//! element. So single elements are replicated, merged, saved and forgotten, and nodes of older releases carry them
 //! like any other key.
 
 use bytes::Bytes;

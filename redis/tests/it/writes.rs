@@ -103,7 +103,7 @@ fn small_sorted_sets_are_packed_and_equal_to_large_ones_that_have_shrunk() {
     assert_eq!(dataset.bytes(), Dataset::default().bytes());
 }
 
-/// Replicas of the last release sort all fields, and know no times of consumers' deliveries.
+/// Replicas of older releases sort all fields, and know no times of consumers' deliveries.
 #[test]
 fn the_first_format_keeps_nothing_that_an_earlier_replica_would_lose() {
     let replies = |mut dataset: Dataset, fields: &str| {

@@ -54,7 +54,7 @@ pub(super) const fn versions([min, max, current]: [u8; 3]) -> [u8; 3] {
     [min, max.saturating_add(1), current]
 }
 
-/// Returns whether a member has a store with sequence numbers. Nodes of the last release in a thesis mode do not.
+/// Returns whether a member has a store with sequence numbers. Nodes of older releases in a thesis mode do not.
 fn has_store(member: &Member<'_>, own: &Member<'_>) -> bool {
     let highest = |member: &Member<'_>| member.versions.delegate()[1];
     is_node(member) && highest(member) >= highest(own)

@@ -326,7 +326,7 @@ fn elements_are_no_keys_of_their_own() {
     assert_eq!(refused, Err(WriteError::KeyReserved));
 }
 
-/// Stores of the last release may have any.
+/// Stores of older releases may have any.
 #[test]
 fn a_key_that_only_begins_like_that_of_an_element_is_a_key() {
     let mut world = World::new(1, 1);
