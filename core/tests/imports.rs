@@ -162,7 +162,7 @@ fn read_sources(folder: &Path, module: &str, sources: &mut BTreeMap<String, Stri
             if ["lib", "mod"].contains(&name) { module.into() } else { join(module, name) };
         let text = fs::read_to_string(&path).unwrap();
         let text = text.replace("pub(crate) mod tests", "mod tests");
-        let code = text.split("#[cfg(test)]\nmod tests").next().unwrap();
+        let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
         let lines = code.lines().map(|line| line.split("//").next().unwrap());
         sources.insert(module, lines.collect::<Vec<_>>().join("\n"));
     }
