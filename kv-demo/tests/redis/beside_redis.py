@@ -180,6 +180,9 @@ def is_sent(words):
     # Redis has WITHSCORE from 7.2 on, Debian's is older.
     if name in ("zrank", "zrevrank") and len(words) > 3:
         return False
+    # Before 7.2 Redis does not describe a call without arguments.
+    if name == "command getkeys" and len(words) == 3:
+        return False
     # Redis drops the sign of a score of -0 in small sets, and keeps it in large ones.
     if name in ("zadd", "zincrby", "zunionstore", "zinterstore") and b"-0" in words[2:]:
         return False
