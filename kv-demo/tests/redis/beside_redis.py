@@ -169,7 +169,8 @@ def is_sent(words):
     if name in LEFT_OUT:
         return False
     # A node has no empty keys.
-    if b"" in (words[1:] if name == "mset" else words[1:2]) and name not in ("echo", "ping", "scan"):
+    has_more_keys = name in ("mset", "rename", "renamenx")
+    if b"" in (words[1:] if has_more_keys else words[1:2]) and name not in ("echo", "ping", "scan"):
         return False
     # A node has one database.
     if name == "copy" and b"DB" in capitals:
@@ -182,6 +183,9 @@ def is_sent(words):
         return False
     # Before 7.2 Redis does not describe a call without arguments.
     if name == "command getkeys" and len(words) == 3:
+        return False
+    # Redis reads the options of ZADD here, too, and so has another error.
+    if name == "zincrby" and {b"NX", b"XX", b"GT", b"LT"} & set(capitals[2:3]):
         return False
     # Redis drops the sign of a score of -0 in small sets, and keeps it in large ones.
     if name in ("zadd", "zincrby", "zunionstore", "zinterstore") and b"-0" in words[2:]:
@@ -433,6 +437,22 @@ def first_difference(talk, node, redis):
     return None
 
 
+def is_missed_by_watch(talk, found, redis):
+    """Whether only Redis aborted a transaction with a watched key that was missing both at WATCH and at EXEC: a node does
+    not notice that such a key existed in between."""
+
+    def is_missing(key, place):
+        redis.clear()
+        reader = Reader(redis.say([*talk[:place], [b"RESET"], [b"EXISTS", key], [b"QUIT"]]))
+        return reader.answers[1] == (":", b"0")
+
+    end, words, ours, theirs = found
+    if name_of(words) != "exec" or ours[0] != "*" or theirs != ("_", None):
+        return False
+    watched = [(key, place) for place in range(end) if name_of(talk[place]) == "watch" for key in talk[place][1:]]
+    return any(is_missing(key, place) and is_missing(key, end) for key, place in watched)
+
+
 def shorten(talk, node, redis):
     """Leaves out the commands that a difference does not need."""
 
@@ -530,8 +550,10 @@ def report(talk, found, shown, node, redis):
 
     if kind(found) in shown:
         return
-    shown[kind(found)] = True
     talk, again = shorten(talk, node, redis)
+    if again and is_missed_by_watch(talk, again, redis):
+        return
+    shown[kind(found)] = True
     if not again:
         print("this did not happen a second time:")
     _, words, ours, theirs = again or found
