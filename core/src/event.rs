@@ -188,7 +188,8 @@ pub enum EventKind {
     },
     /// This node refuted an accusation, or a false statement about itself, with a higher incarnation.
     Refuted {
-        /// The accuser, if the message named one. This node itself for a leave message, or a peer's member list.
+        /// The accuser, if the message named one. For a leave message or an entry of a peer's member list, this is the
+        /// local node's name.
         accuser: Option<NodeName>,
         /// Incarnation of the refutation.
         incarnation: Incarnation,

@@ -109,8 +109,8 @@ impl Node {
     }
 
     /// Returns the members to list in the answer to an inventory, and whether the inventory has a statement that this
-    /// table lacks. The records of both ends are always listed, so the initiator learns whether the peer knows its name
-    /// and suspects it.
+    /// table lacks. The records of both ends are always listed. From its own record the initiator learns that its name
+    /// is known here, or that it is suspected.
     fn compare(
         &mut self,
         inventory: Inventory<'_>,

@@ -13,9 +13,11 @@ pub(super) fn find_keys<'a>(terms: &[Term], arguments: &'a [Bytes]) -> Option<Ve
     Some(search.keys)
 }
 
+/// Position in the arguments of a call, and the keys found before that position.
 struct KeySearch<'a> {
     /// Arguments that have not been read yet.
     rest: &'a [Bytes],
+    /// Value of the argument `numkeys`, until the keys that it counts are read.
     numkeys: Option<usize>,
     keys: Vec<&'a Bytes>,
 }
@@ -70,7 +72,7 @@ impl<'a> KeySearch<'a> {
     /// Number of words of a repeated value, given the terms after it.
     fn repeats(&mut self, later: &[Term]) -> usize {
         self.numkeys.take().unwrap_or_else(|| match later.first() {
-            // As many ids as keys.
+            // `STREAMS key... id...` has as many ids as keys.
             Some(next) if next.is_repeated => self.rest.len() / 2,
             _ => self.rest.len().saturating_sub(count_words(later).0),
         })

@@ -150,7 +150,7 @@ fn describe(fact: &Fact, own: &NodeName) -> Option<(ChangeKind, String, String)>
         Fact::NameTaken { by } => (ChangeKind::Conflict, text(own), describe_name_taken(*by)),
         Fact::Refuted { accuser, incarnation } => {
             let why = match accuser {
-                // The core names this node itself for a leave message, and for what a peer's member list says.
+                // The accuser is the local node after a leave message, and after an entry of a peer's member list.
                 Some(accuser) if accuser == own => {
                     "others listed this node as left, dead or suspect, as after a restart or a partition"
                 }

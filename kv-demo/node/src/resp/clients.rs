@@ -439,7 +439,7 @@ impl Clients {
             }
             if let Some(stamp) = stamp.filter(|_| messages.is_empty()) {
                 if *stamp.sender == *replica.store().own().name {
-                    self.announcer.on_own_report();
+                    self.announcer.on_reminder();
                 } else {
                     self.shared.topics.elsewhere.hear(stamp.sender, stamp.wall_ms, counts);
                 }

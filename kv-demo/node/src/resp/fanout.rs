@@ -46,7 +46,8 @@ pub(super) struct Payload {
 /// Name and boot epoch of another node. A restarted node is another peer.
 pub(super) type Peer = (NodeName, Option<BootEpoch>);
 
-/// Returns whether a live node may be of 1d04a009 or before, which cannot exchange differences of member lists.
+/// Returns whether a live node may run release 1d04a009 or an earlier one. Members advertise no release, so the test is
+/// a capability that those releases lack.
 pub(super) fn has_older_nodes(node: &Node) -> bool {
     let is_older = |member: &Member<'_>| {
         capabilities(member.meta, member.versions) & CAPABILITY_DIFFERENCES == 0

@@ -1,7 +1,8 @@
 //! Announces the number of local subscribers per topic: to all nodes after a change, and to each node that joins.
 //!
-//! A node without subscribers is silent, as a report from each of N starting nodes would cost N² deliveries. If others
-//! still have its counts from before a restart, they remind it with a report in that node's name, and it reports to all.
+//! A node that starts without subscribers sends no report: one from each of N starting nodes would cost N² deliveries.
+//! After a restart, other nodes may still have its old counts. They send it a reminder, an empty report that carries the
+//! recipient's name, and the restarted node then reports to all.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -38,8 +39,8 @@ impl CountAnnouncer {
         }
     }
 
-    /// Handles a reminder, a report in this node's name: other nodes have counts from before its restart.
-    pub(super) const fn on_own_report(&mut self) {
+    /// Handles a reminder: other nodes have counts from before its restart.
+    pub(super) const fn on_reminder(&mut self) {
         self.reporter.request_first_report();
     }
 
@@ -60,7 +61,7 @@ impl CountAnnouncer {
         topics.elsewhere.keep(|name| names.contains(name));
         self.remind_new_peers(ctl, node, topics, &peers);
         if fanout::has_older_nodes(ctl.node(node)) {
-            // They send no reminders.
+            // Older nodes send no reminders.
             self.reporter.request_first_report();
         }
         let Some(due) = self.reporter.poll(topics.changes(), peers, wall_ms) else {

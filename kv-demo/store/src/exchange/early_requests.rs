@@ -1,7 +1,7 @@
-//! Requests for writes from nodes that are no members here yet.
+//! Requests for writes from nodes that are not members here yet.
 //!
 //! After a partition one node sees the other again first, and may start a fetch. The other node cannot send a reply
-//! until it knows the sender too. It must reply then, or the fetch would block all others until its timeout.
+//! until it knows the sender too. It must reply then: a node runs one fetch at a time, and would wait for the timeout.
 
 use std::collections::VecDeque;
 
@@ -13,7 +13,7 @@ use crate::store::Now;
 /// Maximum number of requests that are kept. Beyond that, the oldest is dropped.
 const EARLY_REQUESTS_MAX: usize = 16;
 
-/// Last request of a node that was no member when the request arrived.
+/// Last request of a node that was not a member when the request arrived.
 #[derive(Debug)]
 pub(super) struct EarlyRequest {
     from: Box<[u8]>,
@@ -46,7 +46,7 @@ impl Replica {
             awaited.partition(|request| self.peers.contains_key(&request.from));
         for request in due {
             self.by_stream = request.is_by_stream;
-            // The message was valid when it arrived.
+            // Errors were reported when the message arrived.
             let _ = self.receive(now, &request.message);
         }
         self.by_stream = false;

@@ -76,7 +76,7 @@ impl Replica {
         let deadline = now.steady_ms + PROGRESS_TIMEOUT_MS;
         let deadline = *self.initial_sync.deadline.get_or_insert(deadline);
         self.initial_sync.is_incomplete = !self.store.vector().covers(&self.initial_sync.target);
-        // This runs for each message, so the numbers are compared first.
+        // This runs for each message: comparing the lengths first avoids most passes over all members.
         let reported = &self.initial_sync.reported;
         let have_reported = reported.len() >= self.peers.len()
             && self.peers.keys().all(|name| reported.contains(name));
