@@ -125,3 +125,22 @@ impl Runner {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn eviction_sees_the_keys_of_a_read_and_no_other_argument() {
+        let tracker = Arc::new(AccessTracker::new("allkeys-lfu".parse().unwrap()));
+        let mut runner = Runner::default().with_memory_limit(Memory::default(), tracker.clone());
+        let mut ctx = Context { now_ms: 1_000, ..Context::default() };
+        for line in ["xread count 1 streams a 0", "zunion 2 b c", "sismember d member"] {
+            let words: Vec<Bytes> = line.split(' ').map(Bytes::from).collect();
+            runner.run(&mut Dataset::default(), &mut ctx, &words);
+        }
+        let words = ["a", "b", "c", "d", "count", "streams", "0", "1", "2", "member"];
+        let accesses = words.map(|word| tracker.of(0, word.as_bytes(), ctx.now_ms).often);
+        assert_eq!(accesses, [1, 1, 1, 1, 0, 0, 0, 0, 0, 0]);
+    }
+}
