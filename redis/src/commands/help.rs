@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::keys::find_keys;
+use super::keys::{KeyPositions, find_keys};
 use super::{Command, CommandHandler, Commands};
 use crate::reply::{Fault, Reply};
 use crate::words::SYNTAX;
@@ -41,11 +41,14 @@ impl<R: Copy + CommandHandler> Commands<R> {
                 "Invalid command specified"
             }
         })?;
-        if command.keys_max == 0 {
-            return Err("The command has no key arguments".into());
-        }
-        let keys = find_keys(&command.usage.0, &words[command.name_words..]);
-        let keys = keys.ok_or("Invalid arguments specified for command")?;
+        let keys = match command.key_positions {
+            KeyPositions { has_movable: true, .. } => {
+                find_keys(&command.usage.0, command.may_be_keys(words))
+                    .ok_or("Invalid arguments specified for command")?
+            }
+            KeyPositions { first: 0, .. } => return Err("The command has no key arguments".into()),
+            _ => command.keys(words).collect(),
+        };
         Ok(Reply::List(keys.into_iter().cloned().map(Reply::Bytes).collect()))
     }
 
@@ -72,16 +75,16 @@ impl<R: Copy + CommandHandler> Commands<R> {
     }
 
     fn describe(&self, command: &Command<R>) -> Reply {
-        let name_len = if command.name.contains('|') { 2 } else { 1 };
-        let (first, last, step) = command.usage.keys(name_len);
+        let KeyPositions { first, last, step, has_movable } = command.key_positions;
         let flags = command.kind.flags().iter().chain(command.needs_memory.then_some(&"denyoom"));
+        let flags = flags.chain(has_movable.then_some(&"movablekeys"));
         Reply::List(vec![
             Reply::word(command.name),
             Reply::Number(command.arity),
             Reply::List(flags.map(|&flag| Reply::Word(flag)).collect()),
-            Reply::Number(first),
-            Reply::Number(last),
-            Reply::Number(step),
+            Reply::count(first),
+            Reply::Number(last as i64),
+            Reply::count(step),
             // ACL categories, tips and key specifications: clients work without.
             Reply::List(Vec::new()),
             Reply::List(Vec::new()),

@@ -1,9 +1,78 @@
-//! Search for the keys among the arguments of a call, guided by the command's usage line.
+//! Keys among the words of a call, derived from the command's usage line.
+
+use core::slice;
 
 use bytes::Bytes;
 
-use super::usage::{Term, TermKind, count_words, is_key_name};
+use super::usage::{Term, TermKind, count_words};
 use crate::words::whole;
+
+/// Positions at which all calls of a command have keys, as `COMMAND INFO` reports them. The command's name is word 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct KeyPositions {
+    /// Position of the first key. 0: no key has a fixed position.
+    pub(super) first: usize,
+    /// Position of the last key. If negative, it counts from the end: -1 is the last word.
+    pub(super) last: isize,
+    /// Distance from one key to the next.
+    pub(super) step: usize,
+    /// Whether there are further keys, which only [`find_keys`] finds: Redis' flag `movablekeys`.
+    pub(super) has_movable: bool,
+}
+
+impl KeyPositions {
+    pub(super) fn new(terms: &[Term], name_words: usize) -> Self {
+        let mut positions = Self::default();
+        for (index, term) in terms.iter().enumerate() {
+            let position = name_words + index;
+            let is_one_word = count_words(slice::from_ref(term)) == (1, false);
+            if let Some(step) = repeated_key_step(term) {
+                let (words_after, _) = count_words(&terms[index + 1..]);
+                positions.extend(position, -1 - words_after.cast_signed(), step);
+                break;
+            } else if !is_one_word || term.kind == TermKind::Value("numkeys") {
+                positions.has_movable = terms[index..].iter().any(has_key);
+                break;
+            } else if has_key(term) {
+                positions.extend(position, position.cast_signed(), 1);
+            }
+        }
+        positions
+    }
+
+    const fn extend(&mut self, first: usize, last: isize, step: usize) {
+        if self.first == 0 {
+            self.first = first;
+        }
+        (self.last, self.step) = (last, step);
+    }
+
+    /// Words of a call from the first key to the last one.
+    pub(super) fn span<'a>(&self, words: &'a [Bytes]) -> &'a [Bytes] {
+        let last = usize::try_from(self.last).ok();
+        let last = last.or_else(|| words.len().checked_add_signed(self.last));
+        last.filter(|_| self.first > 0).and_then(|last| words.get(self.first..=last)).unwrap_or(&[])
+    }
+}
+
+/// Distance between the keys of a term such as `key...` or `(key value)...`. `None` for any other term.
+fn repeated_key_step(term: &Term) -> Option<usize> {
+    let group = match &term.kind {
+        TermKind::Choice(choices) => &choices[0],
+        _ => slice::from_ref(term),
+    };
+    ((term.is_repeated || group[0].is_repeated) && has_key(&group[0])).then_some(group.len())
+}
+
+fn has_key(term: &Term) -> bool {
+    match &term.kind {
+        TermKind::Token(_) => false,
+        TermKind::Value(name) => {
+            name.contains("key") && *name != "numkeys" || matches!(*name, "source" | "destination")
+        }
+        TermKind::Choice(choices) => choices.iter().flatten().any(has_key),
+    }
+}
 
 /// Keys among the arguments that follow the name. `None` if `numkeys` is invalid. Other invalid arguments end the
 /// search or are skipped: the command reports them when it runs.
@@ -40,11 +109,11 @@ impl<'a> KeySearch<'a> {
                     let count = usize::try_from(whole(self.take(1).first()?)?).ok();
                     self.numkeys = Some(count.filter(|&count| count <= self.rest.len())?);
                 }
-                TermKind::Value(name) => {
+                TermKind::Value(_) => {
                     let count =
                         if term.is_repeated { self.repeats(&terms[index + 1..]) } else { 1 };
                     let words = self.take(count);
-                    self.keys.extend(words.iter().filter(|_| is_key_name(name)));
+                    self.keys.extend(words.iter().filter(|_| has_key(term)));
                 }
                 TermKind::Token(token) => {
                     // Options may come before a keyword, also where the usage line has them after it.
@@ -55,9 +124,6 @@ impl<'a> KeySearch<'a> {
                 }
                 TermKind::Choice(choices) if matches!(choices[0][0].kind, TermKind::Value(_)) => {
                     self.read_terms(&choices[0])?;
-                    while term.is_repeated && !self.rest.is_empty() {
-                        self.read_terms(&choices[0])?;
-                    }
                 }
                 TermKind::Choice(_) if term.is_optional => self.read_options(terms)?,
                 TermKind::Choice(_) => match self.alternative(term) {

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use crate::reply::Fault;
 use crate::words::{SHOWN_MAX, shown};
-use keys::find_keys;
+use keys::{KeyPositions, find_keys};
 use usage::Usage;
 
 pub use table::{CommandKind, CommandSpec, Groups};
@@ -57,9 +57,9 @@ pub struct Command<R> {
     pub run: R,
     group: &'static str,
     usage: Usage,
-    /// Number of words in the name, and maximum number of keys. Every call needs both, so the table stores the results.
+    /// Number of words in the name.
     name_words: usize,
-    keys_max: usize,
+    key_positions: KeyPositions,
     /// Number of words, including the name. If negative, it is the minimum.
     arity: i64,
     summary: &'static str,
@@ -73,7 +73,7 @@ impl<R> Command<R> {
         let usage = Usage::read(rest);
         let (least, has_more) = usage.words();
         let name_words = name.split('|').count();
-        let keys_max = usage.keys_max();
+        let key_positions = KeyPositions::new(&usage.0, name_words);
         let arity = i64::try_from(least + name_words).unwrap_or(i64::MAX);
         let arity = if has_more { -arity } else { arity };
         let CommandSpec { kind, needs_memory, summary, .. } = *spec;
@@ -85,7 +85,7 @@ impl<R> Command<R> {
             group,
             usage,
             name_words,
-            keys_max,
+            key_positions,
             arity,
             summary,
             has_subcommands: false,
@@ -94,22 +94,22 @@ impl<R> Command<R> {
 
     /// Keys among the words of a call, as `COMMAND GETKEYS` reports them.
     pub fn keys<'a>(&self, words: &'a [Bytes]) -> impl Iterator<Item = &'a Bytes> + use<'a, R> {
-        // Most commands have one key, and need no search and no allocation.
-        let (single, several) = match self.may_be_keys(words) {
-            single if self.keys_max <= 1 => (single, None),
-            arguments => (&[][..], find_keys(&self.usage.0, arguments)),
+        let (fixed, found) = match self.may_be_keys(words) {
+            arguments if self.key_positions.has_movable => {
+                (&[][..], find_keys(&self.usage.0, arguments))
+            }
+            span => (span, None),
         };
-        single.iter().chain(several.into_iter().flatten())
+        fixed.iter().step_by(self.key_positions.step.max(1)).chain(found.into_iter().flatten())
     }
 
-    /// Words of a call that may be keys: for most commands one, for some all words behind the name.
+    /// Words of a call that may be keys: all [keys](Self::keys), and perhaps other arguments. Needs no search.
     #[must_use]
     pub fn may_be_keys<'a>(&self, words: &'a [Bytes]) -> &'a [Bytes] {
-        let rest = words.get(self.name_words..).unwrap_or_default();
-        match self.keys_max {
-            0 => &[],
-            1 => rest.get(..1).unwrap_or_default(),
-            _ => rest,
+        if self.key_positions.has_movable {
+            words.get(self.name_words..).unwrap_or_default()
+        } else {
+            self.key_positions.span(words)
         }
     }
 
@@ -276,6 +276,9 @@ mod tests {
             ("get a", "a"),
             ("mset a 1 b 2", "a b"),
             ("blpop a b 0", "a b"),
+            ("smove a b member", "a b"),
+            ("object encoding a", "a"),
+            ("pfmerge a", "a"),
             ("bitop and and a", "and a"),
             ("eval script 1 a b c", "a"),
             ("fcall f 0 a", ""),

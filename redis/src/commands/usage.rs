@@ -36,27 +36,6 @@ impl Usage {
         count_words(&self.0)
     }
 
-    /// Positions of the first and the last key and the step between keys, as `COMMAND` reports them. The name takes
-    /// `before` words.
-    pub(crate) fn keys(&self, before: i64) -> (i64, i64, i64) {
-        let (key, step) = match self.0.first() {
-            Some(Term { kind: TermKind::Choice(choices), is_repeated, .. }) => {
-                (choices[0].first().map(|term| (&term.kind, *is_repeated)), choices[0].len())
-            }
-            term => (term.map(|term| (&term.kind, term.is_repeated)), 1),
-        };
-        match key {
-            Some((TermKind::Value("key"), true)) => (before, -1, i64::try_from(step).unwrap_or(1)),
-            Some((TermKind::Value("key"), false)) => (before, before, 1),
-            _ => (0, 0, 0),
-        }
-    }
-
-    /// Maximum number of keys. A single key is always the first argument.
-    pub(crate) fn keys_max(&self) -> usize {
-        keys_max(&self.0)
-    }
-
     /// Description of the arguments for `COMMAND DOCS`.
     pub(crate) fn arguments(&self) -> Reply {
         Reply::List(self.0.iter().map(describe).collect())
@@ -110,21 +89,6 @@ pub(super) fn count_words(terms: &[Term]) -> (usize, bool) {
     })
 }
 
-pub(super) fn is_key_name(name: &str) -> bool {
-    name.contains("key") || matches!(name, "source" | "destination")
-}
-
-fn keys_max(terms: &[Term]) -> usize {
-    terms.iter().fold(0, |sum, term| {
-        let here = match &term.kind {
-            TermKind::Token(_) | TermKind::Value("numkeys") => 0,
-            TermKind::Value(name) => usize::from(is_key_name(name)),
-            TermKind::Choice(choices) => choices.iter().map(|terms| keys_max(terms)).sum(),
-        };
-        sum + if term.is_repeated { 2 * here } else { here }
-    })
-}
-
 fn describe(term: &Term) -> Reply {
     let mut fields = match &term.kind {
         TermKind::Value("key") => named("key", "key"),
@@ -168,26 +132,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_and_keys_are_derived_from_the_usage_line() {
-        for (line, words, keys) in [
-            ("", (0, false), (0, 0, 0)),
-            ("key value", (2, false), (1, 1, 1)),
-            ("key...", (1, true), (1, -1, 1)),
-            ("(key value)...", (2, true), (1, -1, 2)),
-            ("key value [NX|XX] [EX seconds|KEEPTTL]", (2, true), (1, 1, 1)),
-            ("(A|B c) message", (2, true), (0, 0, 0)),
+    fn number_of_words_is_derived_from_the_usage_line() {
+        for (line, words) in [
+            ("", (0, false)),
+            ("key value", (2, false)),
+            ("key...", (1, true)),
+            ("(key value)...", (2, true)),
+            ("key value [NX|XX] [EX seconds|KEEPTTL]", (2, true)),
+            ("(A|B c) message", (2, true)),
         ] {
-            let usage = Usage::read(line);
-            assert_eq!((usage.words(), usage.keys(1)), (words, keys), "{line}");
-        }
-        for (line, keys_max) in [
-            ("cursor [MATCH pattern]", 0),
-            ("key field value", 1),
-            ("source destination member", 2),
-            ("key [STORE destination]", 2),
-            ("numkeys key... [LIMIT limit]", 2),
-        ] {
-            assert_eq!(Usage::read(line).keys_max(), keys_max, "{line}");
+            assert_eq!(Usage::read(line).words(), words, "{line}");
         }
     }
 }

@@ -1,12 +1,44 @@
-//! `COMMAND GETKEYS` beside a real `redis-server`.
+//! `COMMAND GETKEYS` and the key positions of `COMMAND INFO`, beside a real `redis-server`.
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use rumormill_redis::data::{COMMANDS, Context, Dataset, run};
 use rumormill_redis::reply::{Protocol, Reply};
 
 use super::draw::Draw;
-use super::server::{Server, read, words};
+use super::server::{Answer, Server, read, words};
+
+fn explain(question: &[Bytes]) -> Answer {
+    let mut encoded = Vec::new();
+    COMMANDS
+        .explain(question)
+        .unwrap_or_else(Reply::Fault)
+        .encode(Protocol::default(), &mut encoded);
+    read(&encoded).unwrap().0
+}
+
+/// First key, last key and step in a reply to `COMMAND INFO`, and whether it has the flag `movablekeys`.
+fn key_positions(info: &Answer) -> (&[Answer], bool) {
+    let Answer::Many(_, commands) = info else { panic!("{info:?}") };
+    let Answer::Many(_, fields) = &commands[0] else { panic!("{info:?}") };
+    let Answer::Many(_, flags) = &fields[2] else { panic!("{info:?}") };
+    (&fields[3..6], flags.contains(&Answer::One(b'+', "movablekeys".into())))
+}
+
+#[test]
+fn commands_have_the_same_key_positions_as_in_redis() {
+    let Some(mut server) = Server::start() else {
+        eprintln!("skipped: there is no redis-server");
+        return;
+    };
+    let differing = COMMANDS.iter().map(|command| command.name).filter(|name| {
+        let question = words(&format!("command info {name}"));
+        key_positions(&explain(&question)) != key_positions(&server.ask(&[question])[0])
+    });
+    // Redis counts shard channels as keys, and the patterns of `SORT_RO` as movable keys.
+    assert_eq!(differing.collect::<Vec<_>>(), ["sort_ro", "spublish"]);
+}
 
 #[test]
 fn valid_commands_have_the_same_keys_as_in_redis() {
@@ -29,12 +61,7 @@ fn valid_commands_have_the_same_keys_as_in_redis() {
             continue;
         }
         let question = [words("command getkeys"), command.clone()].concat();
-        let mut ours = Vec::new();
-        COMMANDS
-            .explain(&question)
-            .unwrap_or_else(Reply::Fault)
-            .encode(Protocol::default(), &mut ours);
-        let (ours, theirs) = (read(&ours).unwrap().0, server.ask(&[question]).remove(0));
+        let (ours, theirs) = (explain(&question), server.ask(&[question]).remove(0));
         assert_eq!(ours, theirs, "{command:?}");
         compared.insert(command[0].to_ascii_lowercase());
     }

@@ -93,7 +93,7 @@ fn execute(
     eviction::evict_if_full(env, command.needs_memory || command.name.starts_with("eval"));
     if env.shared.access_tracker.are_noted() {
         let now_ms = env.replica.store().clock_ms();
-        eviction::record_access(&env.shared.access_tracker, command.may_be_keys(words), now_ms);
+        eviction::record_access(&env.shared.access_tracker, command.keys(words), now_ms);
     }
     let outcome = run_handler(command, words, session, env);
     if command.kind == CommandKind::Write {
