@@ -135,7 +135,17 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
     };
     let extra = args.extra_settings();
     start_log(&extra.server);
+    disable_huge_pages();
     Ok(kv_cell::serve::run_with(&setup, &extra)?)
+}
+
+/// Turns off transparent huge pages, as Redis does. mimalloc asks for them, which costs a cell's server some 20 MiB of
+/// half-used pages and gains it no measurable speed. Nodes keep them: their pipelined writes are faster with them.
+fn disable_huge_pages() {
+    #[cfg(target_os = "linux")]
+    if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
+        tracing::debug!("transparent huge pages stay on: {error}");
+    }
 }
 
 /// Exit code if others hold the lock. `sendmail` uses it for temporary failures.
