@@ -5,6 +5,7 @@
 //! Related changes are written in one transaction, so a crash leaves the file at a transaction boundary. A second file,
 //! `store.watermark`, records the last commit, so that lost transactions are detected.
 
+mod sort;
 mod writer;
 
 use std::borrow::Cow;

@@ -14,6 +14,7 @@ use redb::Database;
 use rumormill_host::storage::{self, StorageError};
 use rumormill_host::watermark::{Position, Watermark};
 
+use super::sort::last_changes_by_key;
 use super::{
     ABOUT, BALLOT_KEY, CLOSED_KEY, Fsync, ITEMS, MEMBERS_KEY, ORIGIN_STATE_KEY, POSITION_KEY,
     creation_time,
@@ -98,27 +99,6 @@ impl PendingChanges {
             }
         }
     }
-
-    /// Keeps only the last change of each key and sorts by key: the file is a B-tree, so sorted inserts touch fewer
-    /// pages.
-    fn sort_and_dedup(&mut self) {
-        self.keys.sort_by_cached_key(|(key, _)| (sort_prefix(key), key.clone()));
-        self.keys.dedup_by(|later, kept| {
-            let is_same = later.0 == kept.0;
-            if is_same {
-                core::mem::swap(later, kept);
-            }
-            is_same
-        });
-    }
-}
-
-/// Returns the first 16 bytes of a key as a number, which orders most keys faster than comparing their bytes.
-fn sort_prefix(key: &[u8]) -> u128 {
-    let mut bytes = [0; 16];
-    let len = key.len().min(bytes.len());
-    bytes[..len].copy_from_slice(&key[..len]);
-    u128::from_be_bytes(bytes)
 }
 
 /// The open files.
@@ -246,7 +226,8 @@ impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
     }
 
     fn write(&mut self) -> io::Result<()> {
-        self.pending.sort_and_dedup();
+        // The file is a B-tree, so sorted inserts touch fewer pages.
+        self.pending.keys = last_changes_by_key(core::mem::take(&mut self.pending.keys));
         // redb rejects all writes after a failure, so an error drops the database, to be reopened.
         let database = match self.database.take() {
             Some(database) => database,
