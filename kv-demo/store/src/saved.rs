@@ -10,6 +10,9 @@ use crate::origin::{Origin, OriginIndex};
 use crate::store::{Limits, Store};
 use crate::wire::{self, Message, RecordEncoder, WireError};
 
+/// Number of changed cells that are read from memory at the same time, before they are encoded.
+const PREFETCHED_CELLS: usize = 64;
+
 /// Changes since the last call.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
@@ -63,7 +66,9 @@ impl Store {
         changed.dedup();
         // All records share one allocation: an allocation for each would take longer than its encoding.
         let (mut all, mut ends, mut record) = (Vec::new(), Vec::new(), RecordEncoder::default());
-        for id in changed.drain(..) {
+        let batches =
+            changed.chunks(PREFETCHED_CELLS).inspect(|ids| self.table.prefetch_cells(ids));
+        for &id in batches.flatten() {
             let (Some(key), Some(item)) = (self.table.key(id), self.table.item(id)) else {
                 continue;
             };
@@ -75,6 +80,7 @@ impl Store {
             ends.push((key_end, all.len()));
         }
         // The next call will need as much memory.
+        changed.clear();
         self.changed = changed;
         let (all, mut start) = (Bytes::from(all), 0);
         let written = ends.into_iter().map(|(key_end, end)| {

@@ -140,8 +140,12 @@ impl Table {
     pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
         let hashes: Vec<u32> = keys.map(|key| self.hash(key)).collect();
         let found = hashes.into_iter().filter_map(|hash| self.index.find(hash, |_| true));
-        let ids: Vec<CellId> = found.collect();
-        let cells = ids.into_iter().filter_map(|id| self.cell(id));
+        self.prefetch_cells(&found.collect::<Vec<_>>());
+    }
+
+    /// Reads the memory of all these cells at the same time, like [`prefetch`](Self::prefetch).
+    pub(crate) fn prefetch_cells(&self, ids: &[CellId]) {
+        let cells = ids.iter().filter_map(|&id| self.cell(id));
         let data: Vec<&[u8]> = cells.map(|cell| &*cell.data).collect();
         hint::black_box(data.into_iter().filter_map(|data| data.first()).fold(0, BitXor::bitxor));
     }
