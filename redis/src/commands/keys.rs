@@ -16,7 +16,7 @@ pub(super) struct KeyPositions {
     pub(super) last: isize,
     /// Distance from one key to the next.
     pub(super) step: usize,
-    /// Whether there are further keys, which only [`find_keys`] finds: Redis' flag `movablekeys`.
+    /// Whether calls may have keys outside these positions, which [`find_keys`] finds: Redis' flag `movablekeys`.
     pub(super) has_movable: bool,
 }
 
@@ -28,19 +28,20 @@ impl KeyPositions {
             let is_one_word = count_words(slice::from_ref(term)) == (1, false);
             if let Some(step) = repeated_key_step(term) {
                 let (words_after, _) = count_words(&terms[index + 1..]);
-                positions.extend(position, -1 - words_after.cast_signed(), step);
+                positions.add_keys(position, -1 - words_after.cast_signed(), step);
                 break;
             } else if !is_one_word || term.kind == TermKind::Value("numkeys") {
                 positions.has_movable = terms[index..].iter().any(has_key);
                 break;
             } else if has_key(term) {
-                positions.extend(position, position.cast_signed(), 1);
+                positions.add_keys(position, position.cast_signed(), 1);
             }
         }
         positions
     }
 
-    const fn extend(&mut self, first: usize, last: isize, step: usize) {
+    /// Adds keys that follow the earlier ones.
+    const fn add_keys(&mut self, first: usize, last: isize, step: usize) {
         if self.first == 0 {
             self.first = first;
         }
@@ -124,6 +125,9 @@ impl<'a> KeySearch<'a> {
                 }
                 TermKind::Choice(choices) if matches!(choices[0][0].kind, TermKind::Value(_)) => {
                     self.read_terms(&choices[0])?;
+                    while term.is_repeated && !self.rest.is_empty() {
+                        self.read_terms(&choices[0])?;
+                    }
                 }
                 TermKind::Choice(_) if term.is_optional => self.read_options(terms)?,
                 TermKind::Choice(_) => match self.alternative(term) {
