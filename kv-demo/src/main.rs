@@ -139,8 +139,8 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
     Ok(kv_cell::serve::run_with(&setup, &extra)?)
 }
 
-/// Turns off transparent huge pages, as Redis does. mimalloc asks for them, which costs a cell's server some 20 MiB of
-/// half-used pages and gains it no measurable speed. Nodes keep them: their pipelined writes are faster with them.
+/// Turns off the transparent huge pages that mimalloc asks for. Half-used pages cost a cell's server some 20 MiB, and
+/// gain no measurable speed. Nodes keep huge pages, which make their pipelined writes faster.
 fn disable_huge_pages() {
     #[cfg(target_os = "linux")]
     if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
