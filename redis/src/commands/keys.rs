@@ -40,7 +40,7 @@ impl KeyPositions {
         positions
     }
 
-    /// Adds keys that follow the earlier ones.
+    /// Extends the positions up to `last`. `first` counts only if there are no keys yet.
     const fn add_keys(&mut self, first: usize, last: isize, step: usize) {
         if self.first == 0 {
             self.first = first;
@@ -124,10 +124,8 @@ impl<'a> KeySearch<'a> {
                     self.take(1);
                 }
                 TermKind::Choice(choices) if matches!(choices[0][0].kind, TermKind::Value(_)) => {
+                    // Read once: groups that repeat, as in `MSET`, have fixed positions and need no search.
                     self.read_terms(&choices[0])?;
-                    while term.is_repeated && !self.rest.is_empty() {
-                        self.read_terms(&choices[0])?;
-                    }
                 }
                 TermKind::Choice(_) if term.is_optional => self.read_options(terms)?,
                 TermKind::Choice(_) => match self.alternative(term) {
