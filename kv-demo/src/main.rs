@@ -139,8 +139,8 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
     Ok(kv_cell::serve::run_with(&setup, &extra)?)
 }
 
-/// Turns off the transparent huge pages that mimalloc asks for. Half-used pages cost a cell's server some 20 MiB, and
-/// gain no measurable speed. Nodes keep huge pages, which make their pipelined writes faster.
+/// Turns off the transparent huge pages that mimalloc asks for. They cost a cell's server some 20 MiB, since many
+/// stay half used, and do not make it faster. Nodes keep huge pages, which speed up their pipelined writes.
 fn disable_huge_pages() {
     #[cfg(target_os = "linux")]
     if let Err(error) = nix::sys::prctl::set_thp_disable(true) {

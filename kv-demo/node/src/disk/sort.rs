@@ -7,17 +7,18 @@ use bytes::Bytes;
 
 /// Number of bytes of a key in one digit.
 const DIGIT_LEN: usize = 7;
-/// Last byte of a digit after which the key goes on.
+/// Last byte of a digit if the key goes on. Greater than [`DIGIT_LEN`], so that a key comes after its prefixes.
 const CONTINUES: u8 = 8;
 
 /// Returns the last change of each key, in the order of the keys.
 pub(super) fn last_changes_by_key<V: Default>(mut changes: Vec<(Bytes, V)>) -> Vec<(Bytes, V)> {
     // The current digit and the index of each change. The index keeps the changes of one key in their order.
     let mut order: Vec<(u64, usize)> = (0..changes.len()).map(|index| (0, index)).collect();
-    // Ranges of `order` that are still to be sorted, each with the length of its keys' common prefix. The first is on top.
-    let mut unsorted = vec![(0..order.len(), Some(0))];
+    // Stack of ranges of `order`, with the lowest keys on top, and the length of each range's common prefix. `None`: the
+    // range holds the changes of a single key.
+    let mut ranges = vec![(0..order.len(), Some(0))];
     let mut sorted = Vec::new();
-    while let Some((range, prefix_len)) = unsorted.pop() {
+    while let Some((range, prefix_len)) = ranges.pop() {
         let Some(prefix_len) = prefix_len else {
             sorted.push(core::mem::take(&mut changes[order[range.end - 1].1]));
             continue;
@@ -29,14 +30,15 @@ pub(super) fn last_changes_by_key<V: Default>(mut changes: Vec<(Bytes, V)>) -> V
         part.sort_unstable();
         for run in part.chunk_by(|a, b| a.0 == b.0).rev() {
             let may_differ = run.len() > 1 && run[0].0.to_be_bytes()[DIGIT_LEN] == CONTINUES;
-            unsorted.push((end - run.len()..end, may_differ.then_some(prefix_len + DIGIT_LEN)));
+            ranges.push((end - run.len()..end, may_differ.then_some(prefix_len + DIGIT_LEN)));
             end -= run.len();
         }
     }
     sorted
 }
 
-/// Returns the first bytes, padded with zeros, followed by their number or [`CONTINUES`]. Digits order as the bytes do.
+/// Returns the first [`DIGIT_LEN`] bytes, padded with zeros, followed by the length, or by [`CONTINUES`] if there are
+/// more. Digits have the same order as the bytes.
 fn read_digit(bytes: &[u8]) -> u64 {
     let mut digit = [0; DIGIT_LEN + 1];
     if let Some(first) = bytes.first_chunk() {
