@@ -16,7 +16,7 @@ pub(super) struct KeyPositions {
     pub(super) last: isize,
     /// Distance from one key to the next.
     pub(super) step: usize,
-    /// Whether calls may have keys outside these positions, which [`find_keys`] finds: Redis' flag `movablekeys`.
+    /// Whether a call may have keys at other positions, so that it needs [`find_keys`]: Redis' flag `movablekeys`.
     pub(super) has_movable: bool,
 }
 
@@ -40,7 +40,7 @@ impl KeyPositions {
         positions
     }
 
-    /// Extends the positions up to `last`. `first` counts only if there are no keys yet.
+    /// Extends the positions up to `last`. The position of an earlier first key is kept.
     const fn add_keys(&mut self, first: usize, last: isize, step: usize) {
         if self.first == 0 {
             self.first = first;

@@ -1,7 +1,7 @@
 //! Radix sort of pending changes by key.
 //!
 //! Keys often share long prefixes, and the elements of a collection always do. A comparison sort would read these
-//! prefixes again for each comparison, which takes longer than the write to the file.
+//! prefixes again for each comparison.
 
 use bytes::Bytes;
 

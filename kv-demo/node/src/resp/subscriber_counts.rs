@@ -39,7 +39,7 @@ impl CountAnnouncer {
         }
     }
 
-    /// Handles a reminder: other nodes have counts from before its restart.
+    /// Handles a reminder: other nodes still have the local node's counts from before a restart.
     pub(super) const fn on_reminder(&mut self) {
         self.reporter.request_first_report();
     }
