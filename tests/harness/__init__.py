@@ -1,0 +1,43 @@
+"""The harness of the tests that start real processes. `tests/README.md` shows how to write such a test."""
+
+from .cell import Cell
+from .checks import TIMEOUT_S, Failure, expect, wait_until
+from .commands import Output, run
+from .http_client import HttpConnection, Response, request
+from .metrics import Metrics
+from .namespaces import enter_namespaces
+from .node import Node, Server
+from .ports import free_port, free_ports
+from .process import Process
+from .redis_client import Redis, RedisError
+from .scenarios import Context, main
+from .skipping import SKIPPED, require, require_programs, require_root, skip
+
+__all__ = [
+    "SKIPPED",
+    "TIMEOUT_S",
+    "Cell",
+    "Context",
+    "Failure",
+    "HttpConnection",
+    "Metrics",
+    "Node",
+    "Output",
+    "Process",
+    "Redis",
+    "RedisError",
+    "Response",
+    "Server",
+    "enter_namespaces",
+    "expect",
+    "free_port",
+    "free_ports",
+    "main",
+    "request",
+    "require",
+    "require_programs",
+    "require_root",
+    "run",
+    "skip",
+    "wait_until",
+]
