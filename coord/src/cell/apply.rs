@@ -1,7 +1,5 @@
 //! Handles Raft's output: sends messages, starts disk writes and applies committed entries.
 
-use core::time::Duration;
-
 use raft::eraftpb::EntryType;
 
 use super::message::MessageBody;
@@ -11,9 +9,6 @@ use super::{Cell, Output, storage};
 use crate::codec::Malformed;
 use crate::command::{Command, Entry, Outcome, RedisWrites};
 use crate::consensus::{self, ConsensusOutput, ServerId};
-
-/// Timeout of a sent snapshot, plus one second per 10 MB.
-const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cell {
     pub(super) fn handle_consensus_output(&mut self, output: ConsensusOutput) {
@@ -32,11 +27,15 @@ impl Cell {
         }
         for mut message in output.messages {
             self.consensus.add_acked_index_to_vote_request(&mut message);
+            self.consensus.add_electorate_to_vote_request(&mut message);
+            self.consensus.add_commit_to_heartbeat(&mut message);
             let to = ServerId(message.to);
             if !message.get_snapshot().is_empty() {
-                let seconds = self.state.bytes() as u64 / 10_000_000;
-                let until = self.now + SNAPSHOT_TIMEOUT + Duration::from_secs(seconds);
-                self.sent_snapshots.insert(to, until);
+                self.start_snapshot_timeout(to);
+            }
+            if self.leads() && self.is_only_voter() && !self.is_cleared(to) {
+                self.doubt_snapshot(to);
+                continue;
             }
             let payload = self.consensus.payload(message.get_snapshot());
             self.send_to_cell(to, MessageBody::Raft(message.into(), payload));

@@ -20,9 +20,24 @@ impl Cell {
             ClientRequest::Read { freshness: Freshness::Local, until: None } => {
                 return self.reply(caller.id, Ok(ClientResponse::ReadAllowed));
             }
+            ClientRequest::Change(..)
+            | ClientRequest::RunBatch(_)
+            | ClientRequest::RunBlocking(..)
+                if self.saves.is_disk_full =>
+            {
+                Some(self.saves.refusal())
+            }
+            ClientRequest::Change(..)
+            | ClientRequest::RunBatch(_)
+            | ClientRequest::RunBlocking(..)
+            | ClientRequest::Read { freshness: Freshness::Agreed, .. }
+                if self.is_left_behind() =>
+            {
+                Some(self.saves.refusal())
+            }
             _ if !self.serves_cell() => Some(RequestError::NotFounded),
             ClientRequest::Read { freshness: Freshness::Local, until: Some(change) } => {
-                if !self.reads.watch(&self.state, caller, change) {
+                if !self.reads.watch(&self.state, caller, change, Freshness::Local) {
                     self.reply(caller.id, Ok(ClientResponse::ReadAllowed));
                 }
                 None

@@ -15,7 +15,7 @@ use rumormill::Instant;
 
 use super::message::MessageBody;
 use super::roster::{DiscoveredServer, JoinedCell};
-use super::saves::AfterSave;
+use super::saves::{AfterSave, PendingSave};
 use super::{Cell, Settings, seed_half, storage};
 use crate::consensus::{Consensus, ServerId};
 use crate::state::State;
@@ -106,8 +106,8 @@ impl Cell {
         if let Some(JoinedCell { cell, founder }) = self.joined {
             // Accepts again, as the founder may have restarted and would then withdraw. But not before the acceptance
             // is on disk.
-            let is_unsaved = |(_, after): &_| matches!(after, AfterSave::Accept(_));
-            if !self.unsaved.iter().any(is_unsaved) {
+            let is_unsaved = |save: &PendingSave| matches!(save.after, AfterSave::Accept(_));
+            if !self.saves.pending.iter().any(is_unsaved) {
                 self.send(founder, cell, MessageBody::Accept);
             }
             return;
@@ -153,7 +153,7 @@ impl Cell {
         self.consensus =
             Consensus::bootstrap(self.settings.id, log, self.settings.seed, &self.roster.names);
         // Confirmations of earlier disk writes do not concern the new log.
-        self.unsaved.iter_mut().for_each(|(_, after)| *after = AfterSave::Nothing);
+        self.saves.pending.iter_mut().for_each(|save| save.after = AfterSave::Nothing);
         self.save(save, AfterSave::Raft(0));
     }
 
@@ -191,7 +191,7 @@ impl Cell {
 
     /// Returns whether this server has the start of a cell's log, or has received it and will process it next. An old
     /// invitation that arrives at the same time must not change the cell.
-    fn has_received_log(&self) -> bool {
+    pub(super) fn has_received_log(&self) -> bool {
         self.serves_cell() || self.consensus.has_received_voters()
     }
 
@@ -211,7 +211,17 @@ mod tests {
 
     fn discovered(cell: Option<u128>, is_alive: bool) -> DiscoveredServer {
         let name = bytes::Bytes::from_static(b"other");
-        DiscoveredServer { name, is_alive, has_left: false, cell, expect: 1, level: 0 }
+        let health = crate::cell::Health::NoLeader;
+        DiscoveredServer {
+            name,
+            is_alive,
+            has_left: false,
+            cell,
+            expect: 1,
+            level: 0,
+            health,
+            reports_log: true,
+        }
     }
 
     #[test]

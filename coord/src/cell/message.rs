@@ -1,9 +1,10 @@
 //! Messages between servers of a cell.
 
 use bytes::Bytes;
-use raft::eraftpb::Message as RaftMessage;
+use raft::eraftpb::{Message as RaftMessage, MessageType};
 use rumormill::Instant;
 
+use super::forks::LogReport;
 use super::reads::PendingRead;
 use super::request::Operation;
 use super::{Cell, Output, storage};
@@ -58,6 +59,11 @@ pub(super) enum MessageBody {
     BatchReply { term: u64, replies: Vec<(RequestId, BatchReply)> },
     /// From the leader of this term: confirmation that the clients with these requests are blocked.
     Blocked { term: u64, ids: Vec<RequestId> },
+    /// A request for a report on the receiver's log, with the sender's own report. Only servers that announce
+    /// [`reports_log`](super::DiscoveredServer::reports_log) can read it.
+    AskForLog(LogReport),
+    /// The answer to [`AskForLog`](Self::AskForLog).
+    Log(LogReport),
 }
 
 form!(
@@ -81,6 +87,8 @@ form!(impl enum MessageBody {
     9 => RunBatches { term: u64, batches: List<BatchRequest, FORWARDED_MAX> },
     10 => BatchReply { term: u64, replies: List<(RequestId, BatchReply), FORWARDED_MAX> },
     11 => Blocked { term: u64, ids: List<RequestId, FORWARDED_MAX> },
+    12 => AskForLog(report: LogReport),
+    13 => Log(report: LogReport),
 });
 
 /// Encodes nothing: a payload may be very long, and follows after the whole message.
@@ -186,25 +194,15 @@ impl Cell {
                     self.roster.mark_removed(self.settings.id);
                 }
             }
+            // A question about logs must not make a server without a cell join that of the sender.
+            MessageBody::AskForLog(_) | MessageBody::Log(_)
+                if self.joined.is_none_or(|joined| joined.cell != cell) => {}
             _ if !self.accepts_cell(cell, from) => {}
             _ if self.roster.is_removed(from) => self.send(from, cell, MessageBody::Removed),
             MessageBody::Raft(..) if needs_newer_program => self.failure = Some(NEWER),
-            MessageBody::Raft(mut message, payload) => {
-                if self.consensus.has_member(from) {
-                    self.roster.heard_at.insert(from, self.now);
-                }
-                if self.accepts_message(&mut message) {
-                    let received = self.consensus.receive(*message, payload);
-                    if received == Err(CONTRADICTS) {
-                        // The states have diverged, so this server must stop.
-                        self.failure = Some(CONTRADICTS);
-                    }
-                    received?;
-                }
-                if self.consensus.leader() == Some(from) {
-                    self.leader_heard_at = self.now;
-                }
-            }
+            MessageBody::Raft(message, payload) => self.on_raft_message(from, *message, payload)?,
+            MessageBody::AskForLog(report) => self.on_log_question(from, report),
+            MessageBody::Log(report) => self.on_log_report(from, report),
             MessageBody::Propose(mut entries) => {
                 entries.retain(|bytes| self.consensus.leads() && self.is_readable_by_all(bytes));
                 self.pending_entries.append(&mut entries);
@@ -231,6 +229,40 @@ impl Cell {
                     let _ = self.operate(operation);
                 }
             }
+        }
+        Ok(())
+    }
+
+    fn on_raft_message(
+        &mut self,
+        from: ServerId,
+        mut message: RaftMessage,
+        payload: Option<SnapshotPayload>,
+    ) -> Result<(), Malformed> {
+        let is_vote_request = consensus::is_vote_request(&message);
+        // A server that campaigns does not follow this leader, and must not count as one that responds.
+        if self.consensus.has_member(from) && !(is_vote_request && self.leads()) {
+            self.roster.heard_at.insert(from, self.now);
+        }
+        if is_vote_request && message.commit_term > 0 {
+            self.check_sole_voter(from, (message.commit_term, message.commit));
+        }
+        // Entries would pile up in memory while the disk hangs. The leader sends them again later.
+        let has_data =
+            matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgSnapshot);
+        let is_dropped = has_data && self.saves.overdue_ticks(self.ticks).is_some();
+        let leader_commit = consensus::leader_commit(&message);
+        if !is_dropped && self.accepts_message(&mut message) {
+            let received = self.consensus.receive(message, payload);
+            if received == Err(CONTRADICTS) {
+                // The states have diverged, so this server must stop.
+                self.failure = Some(CONTRADICTS);
+            }
+            received?;
+        }
+        if self.consensus.leader() == Some(from) {
+            self.leader_heard_at = self.now;
+            self.leader_commit = leader_commit.unwrap_or(self.leader_commit);
         }
         Ok(())
     }

@@ -6,7 +6,9 @@
 //! | [`request`] | requests of clients, and responses |
 //! | `dispatch` | handling of each request |
 //! | `status` | accessors for monitoring |
+//! | `health` | health of this server and of the others |
 //! | `recovery` | log recovery: whether a restarted server may vote |
+//! | `forks` | checks that keep a sole voter with an old disk from leading |
 //! | `founding` | foundation of a cell by its first servers |
 //! | `roster` | members of the cell, and automatic changes of them |
 //! | `operation` | changes of the members by operators |
@@ -21,6 +23,7 @@
 //! | `apply` | handling of Raft's output: committed entries, messages, disk writes |
 //! | `message` | messages between servers |
 //! | `saves` | disk writes in progress, and compaction of the log |
+//! | `transfers` | snapshots on their way to followers |
 //! | `storage` | encoding of the persistent state |
 //! | `remains` | disaster recovery: a new cell from the last server of a lost one |
 
@@ -28,7 +31,9 @@ mod apply;
 mod blocked_clients;
 mod blocking_commands;
 mod dispatch;
+mod forks;
 mod founding;
+mod health;
 mod leases;
 mod message;
 mod operation;
@@ -43,6 +48,7 @@ mod sessions;
 mod speculation;
 mod status;
 mod storage;
+mod transfers;
 mod writes;
 
 use core::time::Duration;
@@ -54,7 +60,10 @@ use rumormill::Instant;
 use rumormill_redis::data::Audience;
 
 use self::blocking_commands::BlockingCommands;
+use self::forks::ForkCheck;
 use self::founding::Founding;
+use self::health::Lag;
+pub use self::health::{Health, VoterCounts};
 use self::leases::Leases;
 use self::message::MessageBody;
 pub use self::message::PeerMessage;
@@ -64,7 +73,7 @@ pub use self::remains::Remains;
 use self::request::{CallId, ClientResponse, RequestError};
 pub use self::roster::DiscoveredServer;
 use self::roster::{JoinedCell, Roster};
-use self::saves::AfterSave;
+use self::saves::Saves;
 use self::sessions::Renewal;
 use self::speculation::SpeculativeState;
 use self::writes::{PendingWrites, Unsent};
@@ -118,6 +127,7 @@ pub struct Cell {
     consensus: Consensus,
     /// `None` once the log is known to contain everything that this server has acknowledged.
     recovery: Option<LogRecovery>,
+    forks: ForkCheck,
     state: State,
     applied: u64,
     roster: Roster,
@@ -145,7 +155,13 @@ pub struct Cell {
     leases: Option<Leases>,
     /// Term and leader as of the last check, to notice elections.
     term_and_leader: (u64, Option<ServerId>),
+    /// Number of elected leaders that this server has learned of since its start.
+    leader_changes: u64,
     leader_heard_at: Instant,
+    /// The highest commit index that a leader has told this server.
+    leader_commit: u64,
+    /// Who keeps up with the log: at the leader the followers that respond, and at a follower the server itself.
+    lags: BTreeMap<ServerId, Lag>,
     /// Snapshots being sent, with the time of the timeout.
     sent_snapshots: BTreeMap<ServerId, Instant>,
     /// Size in bytes of the entries applied since the last snapshot.
@@ -157,9 +173,10 @@ pub struct Cell {
     saved_level: usize,
     /// Reason why this server must stop: an entry is unreadable, or the states have diverged.
     failure: Option<Malformed>,
-    unsaved: VecDeque<(u64, AfterSave)>,
-    last_save: u64,
+    saves: Saves,
     now: Instant,
+    /// Number of ticks since the start. Unlike the time, it hardly advances while the process is paused.
+    ticks: u64,
     tick_at: Instant,
     check_members_at: Instant,
     outputs: VecDeque<Output>,
@@ -172,8 +189,7 @@ impl Cell {
     ///
     /// Returns an error if the content is inconsistent: a part was lost or modified.
     pub fn open(now: Instant, settings: Settings, saved: Saved) -> Result<Self, Malformed> {
-        let mut stored = storage::open(saved)?;
-        recovery::enter_own_term(&settings, &mut stored.log);
+        let stored = storage::open(saved)?;
         let applied = stored.log.newest_snapshot().get_metadata().index;
         let (roster, state) =
             stored.payload.as_ref().map(storage::unpack_payload).unwrap_or_default();
@@ -189,6 +205,7 @@ impl Cell {
             founding: None,
             consensus: Consensus::new(settings.id, stored.log, settings.seed, &roster.names),
             recovery: None,
+            forks: ForkCheck::new(now),
             state,
             applied,
             roster,
@@ -208,18 +225,21 @@ impl Cell {
             last_renewal: first_number,
             leases: None,
             term_and_leader: (0, None),
+            leader_changes: 0,
             leader_heard_at: now,
+            leader_commit: 0,
+            lags: BTreeMap::new(),
             sent_snapshots: BTreeMap::new(),
             bytes_since_snapshot: 0,
             bytes_since_disk_snapshot: 0,
-            unsaved: VecDeque::new(),
-            last_save: 0,
+            saves: Saves::default(),
             now,
+            ticks: 0,
             tick_at: now + TICK,
             check_members_at: now,
             outputs: VecDeque::new(),
         };
-        if cell.serves_cell() {
+        if cell.serves_cell() || cell.has_loss() {
             cell.begin_recovery();
         }
         Ok(cell)
@@ -258,6 +278,7 @@ impl Cell {
                 break;
             }
             self.tick_at += TICK;
+            self.ticks += 1;
             if !self.awaits_leader() {
                 self.consensus.tick();
             }
@@ -270,16 +291,13 @@ impl Cell {
         let (unconfirmed, unchanged) = self.reads.on_tick(self.now);
         unconfirmed.into_iter().for_each(|id| self.reply(id, Err(RequestError::NoMajority)));
         unchanged.into_iter().for_each(|id| self.reply(id, Ok(ClientResponse::ReadAllowed)));
+        self.watch_lags();
+        self.watch_disk();
+        self.ask_for_log_reports();
         self.send_renewals();
         self.expire_timers();
         self.log_time();
-        self.sent_snapshots.retain(|&server, until| {
-            let is_lost = *until <= self.now;
-            if is_lost {
-                self.consensus.report_lost_snapshot(server);
-            }
-            !is_lost
-        });
+        self.expire_snapshots();
         if self.check_members_at <= self.now {
             self.check_members_at = self.now + CHECK_MEMBERS_EVERY;
             if self.consensus.is_caught_up() {
@@ -294,9 +312,7 @@ impl Cell {
     pub fn handle_unreachable(&mut self, now: Instant, server: ServerId) {
         self.now = self.now.max(now);
         self.consensus.report_unreachable(server);
-        if self.sent_snapshots.remove(&server).is_some() {
-            self.consensus.report_lost_snapshot(server);
-        }
+        self.doubt_snapshot(server);
         if let Some(speculation) = &mut self.speculation {
             speculation.queue.remove_server(server);
         }
@@ -380,6 +396,7 @@ impl Cell {
             self.pending_entries.clear();
             self.pending_batches.clear();
             if term_and_leader.1.is_some() {
+                self.leader_changes += 1;
                 self.writes.send_all_again();
                 self.blocking_commands.send_all_again();
                 self.reads.restart_confirmation();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use rumormill::Instant;
 
 use super::Cell;
-use super::request::{AwaitedChange, CallId, Caller, ClientResponse, Topic};
+use super::request::{AwaitedChange, CallId, Caller, ClientResponse, Freshness, Topic};
 use crate::command::{Event, RequestId, SessionId};
 use crate::consensus::ServerId;
 use crate::state::State;
@@ -40,6 +40,8 @@ pub(super) struct PendingReads {
     /// Confirmed reads, by the index of the entry that must be applied first.
     unapplied: Vec<(u64, Vec<PendingRead>)>,
     watches: BTreeMap<CallId, (Caller, AwaitedChange)>,
+    /// The watches that began with a linearizable read.
+    agreed: BTreeSet<CallId>,
     /// Calls that wait for a change of a key.
     keys: BTreeMap<Bytes, BTreeSet<CallId>>,
     prefixes: BTreeMap<usize, BTreeMap<Bytes, BTreeSet<CallId>>>,
@@ -96,6 +98,19 @@ impl PendingReads {
         ready.flat_map(|(_, reads)| reads).collect()
     }
 
+    /// Removes and returns the clients' reads that are confirmed, and wait for entries to be applied.
+    pub(super) fn take_unapplied_calls(&mut self) -> Vec<CallId> {
+        let mut calls = Vec::new();
+        for (_, reads) in &mut self.unapplied {
+            reads.retain(|read| {
+                let PendingRead::Client(caller, _) = read else { return true };
+                calls.push(caller.id);
+                false
+            });
+        }
+        calls
+    }
+
     /// Queues the reads of the current confirmation again, as a new leader does not know about it.
     pub(super) fn restart_confirmation(&mut self) {
         if let Some((_, _, reads)) = self.confirming.take() {
@@ -106,7 +121,13 @@ impl PendingReads {
     // ── Watches ──────────────────────────────────────────────────────────────────────────────────
 
     /// Waits for a change. Returns `false` if the change has already happened.
-    pub(super) fn watch(&mut self, state: &State, caller: Caller, change: AwaitedChange) -> bool {
+    pub(super) fn watch(
+        &mut self,
+        state: &State,
+        caller: Caller,
+        change: AwaitedChange,
+        freshness: Freshness,
+    ) -> bool {
         if change.has_happened(state) {
             return false;
         }
@@ -121,6 +142,9 @@ impl PendingReads {
                 self.lock_waits.entry(*session).or_default().insert(caller.id)
             }
         };
+        if freshness == Freshness::Agreed {
+            self.agreed.insert(caller.id);
+        }
         self.watches.insert(caller.id, (caller, change));
         true
     }
@@ -159,7 +183,13 @@ impl PendingReads {
         watches.into_iter().inspect(|&id| self.end_watch(id)).collect()
     }
 
+    /// Removes and returns the calls that wait for changes, except for those that accept a stale state.
+    pub(super) fn end_agreed_watches(&mut self) -> Vec<CallId> {
+        core::mem::take(&mut self.agreed).into_iter().inspect(|&id| self.end_watch(id)).collect()
+    }
+
     fn end_watch(&mut self, id: CallId) {
+        self.agreed.remove(&id);
         let Some((_, change)) = self.watches.remove(&id) else { return };
         match &change.topic {
             Topic::Key(key) => remove(&mut self.keys, key, id),
@@ -223,7 +253,7 @@ impl Cell {
                     self.reply(caller.id, Ok(ClientResponse::ReadAllowed));
                 }
                 PendingRead::Client(caller, Some(change)) => {
-                    if !self.reads.watch(&self.state, caller, change) {
+                    if !self.reads.watch(&self.state, caller, change, Freshness::Agreed) {
                         self.reply(caller.id, Ok(ClientResponse::ReadAllowed));
                     }
                 }

@@ -20,22 +20,24 @@
 //! every other voter's log, and then votes for the best. The best log may be that of the server with the loss. So that
 //! server does become a candidate if a quorum of others would vote for it: then it has every committed entry.
 //!
-//! The only known voter elects itself. But it may have forgotten that others have become voters. So a server that has
-//! ever seen others waits for a message of their leader first, and a server that has lost entries never becomes leader
-//! by itself.
+//! "Other voters" are those that the candidate names, because the lost entries may have changed the voters.
+//!
+//! The only known voter elects itself. But it may have forgotten that others have become voters. So it first waits for a
+//! message of their leader, and [asks the servers that it sees](super::forks). A server that has lost entries never
+//! becomes leader by itself.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use raft::eraftpb::{HardState, Message, MessageType};
+use raft::eraftpb::{Message, MessageType};
 use rumormill::Instant;
 
 use super::message::MessageBody;
 use super::saves::AfterSave;
-use super::{Cell, Settings, encode_entry, seed_half, storage};
+use super::{Cell, encode_entry, seed_half, storage};
 use crate::command::{Command, Ending, SessionId};
-use crate::consensus::{self, Log, LossKind, ServerId};
+use crate::consensus::{self, LossKind, ServerId};
 
 /// Time without a leader after which a recovering server votes, and for which the logs of candidates are remembered. In
 /// this time, every server without a leader becomes a candidate once.
@@ -43,6 +45,9 @@ const LEADERLESS_FOR: Duration = Duration::from_millis(1_500);
 /// Time without a leader after which an only voter elects itself. Longer, as no other server would prevent the
 /// election.
 const ALONE_FOR: Duration = Duration::from_secs(3);
+/// The same time for a server that has no seeds and has never seen another server. It covers a few heartbeats of a leader
+/// that knows this server's address.
+const ALONE_WITHOUT_SEEDS_FOR: Duration = Duration::from_millis(600);
 /// Upper limit of the random number that an only voter adds to its term at each start.
 const OWN_TERMS: u128 = 1 << 20;
 /// Interval between proposals of the marker, as messages may be lost.
@@ -55,6 +60,8 @@ pub(super) struct LogRecovery {
     marker: Bytes,
     propose_at: Instant,
     vote_at: Instant,
+    /// Time from which this server may elect itself if it is the only voter.
+    alone_at: Instant,
     /// Term and index at the end of the best log among other candidates, and the time until which the pair counts.
     best: ((u64, u64), Instant),
     /// Set if everything acknowledged was synced to the disk. Then a shorter log is not explained by a lost last
@@ -114,43 +121,32 @@ impl Loss {
     }
 }
 
-/// Starts a new term if this server is the only voter, as it then leads without asking others. If other voters exist
-/// after all, the entries of both sides have different terms, so that both notice the divergence.
-pub(super) fn enter_own_term(settings: &Settings, log: &mut Log) {
-    if log.conf_state().voters == [settings.id.0] {
-        let hard_state = log.hard_state();
-        let term = hard_state.term + (seed_half(settings.seed, 0) % OWN_TERMS) as u64;
-        log.set_hard_state(HardState { term, vote: 0, ..hard_state.clone() });
-    }
-}
-
 impl Cell {
     /// Starts recovery.
     pub(super) fn begin_recovery(&mut self) {
         let unused_session = seed_half(self.settings.seed, 0) ^ u128::from(self.now.as_micros());
         let marker = encode_entry(Command::EndSession(SessionId(unused_session), Ending::Closed));
-        let vote_at = self.now + if self.is_only_voter() { ALONE_FOR } else { LEADERLESS_FOR };
         self.recovery = Some(LogRecovery {
             marker,
             propose_at: self.now,
-            vote_at,
+            vote_at: self.now + LEADERLESS_FOR,
+            alone_at: self.now + ALONE_FOR,
             best: ((0, 0), self.now),
             is_synced: false,
             loss: self.consensus.loss().map(|kind| Loss::begin(kind, self.now)),
         });
     }
 
-    /// Describes the ends of both logs if this server has committed other entries than the leader.
+    /// Describes the ends of both logs if this server has committed other entries than another server.
     #[must_use]
     pub fn divergence(&self) -> Option<String> {
         let (leader, (their_term, their_index)) = self.consensus.diverging_leader()?;
         let (term, index) = self.consensus.log_end();
-        let names = self.servers().into_iter();
-        let name = names.filter(|(server, ..)| *server == leader).map(|(_, name, _)| name).next();
-        let name = String::from_utf8_lossy(&name.unwrap_or_default()).escape_debug().to_string();
+        let name = self.roster.discovered.get(&leader).map(|info| &info.name);
+        let name = name.or(self.roster.names.get(&leader)).cloned().unwrap_or_default();
+        let name = String::from_utf8_lossy(&name).escape_debug().to_string();
         Some(format!(
-            "the log ends with entry {index} of term {term} here, and with entry {their_index} of term {their_term} at the \
-             leader, {name}"
+            "the log ends with entry {index} of term {term} here, while {name} has entry {their_index} of term {their_term}"
         ))
     }
 
@@ -165,14 +161,21 @@ impl Cell {
         self.consensus.voters() == [self.settings.id]
     }
 
-    /// Returns whether this only voter still waits for a message of an unknown leader.
+    /// Returns whether this server is an only voter that has not been elected since its start. Raft's election timeout
+    /// must not run then, because [`propose_marker`](Self::propose_marker) decides when the server elects itself.
     pub(super) fn awaits_leader(&self) -> bool {
-        let awaits =
-            |recovery: &LogRecovery| recovery.loss.is_some() || self.now < recovery.vote_at;
-        self.is_only_voter() && self.recovery.as_ref().is_some_and(awaits)
+        self.recovery.is_some() && !self.leads() && self.is_only_voter()
     }
 
-    /// Stops waiting for a leader: the caller guarantees that everything acknowledged was synced to the disk, unless
+    /// Shortens the time for which an only voter waits for other servers. Call it only if the server has no seeds and has
+    /// never seen another server.
+    pub fn expect_no_peers(&mut self) {
+        if let Some(recovery) = &mut self.recovery {
+            recovery.alone_at = self.now + ALONE_WITHOUT_SEEDS_FOR;
+        }
+    }
+
+    /// Lets the server vote at once: the caller guarantees that everything acknowledged was synced to the disk, unless
     /// the disk is an old copy.
     pub fn trust_disk(&mut self) {
         if let Some(recovery) = &mut self.recovery {
@@ -192,6 +195,10 @@ impl Cell {
             self.begin_recovery();
         }
         self.find_loss(message);
+        let is_from_leader = is_heartbeat || kind == MessageType::MsgAppend;
+        if let Some(recovery) = self.recovery.as_mut().filter(|_| is_from_leader) {
+            recovery.alone_at = recovery.alone_at.max(self.now + ALONE_FOR);
+        }
         if let Some(accepts) = self.accepts_after_loss(message) {
             return accepts;
         }
@@ -227,14 +234,25 @@ impl Cell {
         if acknowledged <= last {
             return;
         }
-        let is_new = |recovery: &&mut LogRecovery| recovery.is_synced && recovery.loss.is_none();
+        // The start of a log is always synced before it is acknowledged, so a server without a log has lost it.
+        let is_synced = self.recovery.as_ref().is_some_and(|recovery| recovery.is_synced);
+        if is_synced || !self.has_received_log() {
+            self.record_loss(&format!(
+                "the log ends with entry {last}, but this server has acknowledged entry {acknowledged}: the disk is an old copy"
+            ));
+        }
+    }
+
+    /// Records that acknowledged entries are missing, unless that is known already.
+    pub(super) fn record_loss(&mut self, reason: &str) {
+        if self.recovery.is_none() {
+            self.begin_recovery();
+        }
+        let is_new = |recovery: &&mut LogRecovery| recovery.loss.is_none();
         let Some(recovery) = self.recovery.as_mut().filter(is_new) else { return };
         recovery.loss = Some(Loss::begin(LossKind::Damage, self.now));
         self.consensus.set_loss(Some(LossKind::Damage));
-        let reason = format!(
-            "the log ends with entry {last}, but this server has acknowledged entry {acknowledged}: the disk is an old copy"
-        );
-        self.save(storage::loss(&reason), AfterSave::Nothing);
+        self.save(storage::loss(reason), AfterSave::Nothing);
     }
 
     /// Returns whether a server with a loss processes a message. `None` leaves the decision to the caller.
@@ -254,7 +272,8 @@ impl Cell {
         if self.now < loss.listen_at {
             return Some(false);
         }
-        let (voters, me) = (self.consensus.voters(), self.settings.id);
+        let voters = consensus::electorate(message).unwrap_or_else(|| self.consensus.voters());
+        let me = self.settings.id;
         // A rejection has the current term, which this server may have lost.
         if message.get_msg_type() == MessageType::MsgRequestPreVoteResponse
             && (message.reject || loss.add_supporter(ServerId(message.from), &voters, me))
@@ -266,22 +285,25 @@ impl Cell {
 
     /// Has the leader append the marker, again and again until it is received.
     pub(super) fn propose_marker(&mut self) {
-        let is_alone = self.is_only_voter();
         let due = self.recovery.as_mut().filter(|recovery| recovery.propose_at <= self.now);
         let Some(recovery) = due else { return };
         recovery.propose_at = self.now + PROPOSE_AGAIN;
         let marker = vec![recovery.marker.clone()];
+        let (has_loss, vote_at) = (recovery.loss.is_some(), recovery.vote_at);
+        let may_lead_alone = !has_loss && recovery.alone_at <= self.now;
         match self.consensus.leader() {
             // A rejected marker is proposed again.
             Some(me) if me == self.settings.id => _ = self.consensus.propose(marker),
             Some(leader) => self.send_to_cell(leader, MessageBody::Propose(marker)),
-            // An only voter would win at once, so it waits until no message of a leader can be expected.
-            None if is_alone && (recovery.loss.is_some() || self.now < recovery.vote_at) => {}
-            None if is_alone => self.consensus.campaign(),
-            // The campaign shows the end of this server's log to the other voters.
-            None if recovery.loss.is_some() || self.now < recovery.vote_at => {
-                self.consensus.campaign();
+            // An only voter would win at once, so it waits until no other server can be expected to object.
+            None if self.is_only_voter() => {
+                if may_lead_alone && self.has_applied_all() && self.uncleared_servers().is_empty() {
+                    let skipped_terms = seed_half(self.settings.seed, 0) % OWN_TERMS;
+                    self.consensus.campaign_alone(skipped_terms as u64);
+                }
             }
+            // The campaign shows the end of this server's log to the other voters.
+            None if has_loss || self.now < vote_at => self.consensus.campaign(),
             None => {}
         }
     }

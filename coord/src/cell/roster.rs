@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use rumormill::Instant;
 
-use super::{Cell, Settings, encode_entry};
+use super::{Cell, Health, Settings, encode_entry};
 use crate::codec::{Malformed, Reader, Write};
 use crate::command::{Command, LEVEL, NAME_MAX};
 use crate::consensus::{Consensus, MembershipChange, PEERS_MAX, ServerId};
 use crate::form::form;
 
-/// Time for which a learner must have nearly the whole log before the promotion to a voter.
+/// Time for which a learner must be healthy and have nearly the whole log before the promotion to a voter.
 const STABLE_FOR: Duration = Duration::from_secs(2);
 /// Maximum number of entries that a learner may lack meanwhile.
 const LAG_MAX: u64 = 1_000;
@@ -53,6 +53,18 @@ pub struct DiscoveredServer {
     pub expect: usize,
     /// Newest level of the log that the server can read.
     pub level: usize,
+    /// The health that the server announces. [`Health::Unreachable`] if the member is dead or has left.
+    pub health: Health,
+    /// Set if the server answers questions about its log. Servers of earlier versions cannot read such questions.
+    pub reports_log: bool,
+}
+
+/// The leader's judgement of the servers, on which changes of members depend.
+struct LeaderView {
+    /// Members that are [`Health::Healthy`].
+    healthy: BTreeSet<ServerId>,
+    /// Discovered servers whose logs do not differ from the leader's.
+    cleared: BTreeSet<ServerId>,
 }
 
 /// Replicated data about the members, and local observations.
@@ -147,6 +159,10 @@ impl Roster {
         self.discovered.get(&server).is_some_and(|info| info.is_alive)
     }
 
+    pub(super) fn announced_health(&self, server: ServerId) -> Health {
+        self.discovered.get(&server).map_or(Health::Unreachable, |info| info.health)
+    }
+
     /// Newest level of the log that all of `servers` can read. A dead server counts as the oldest version, as it may
     /// return with an older program.
     pub(super) fn common_level(&self, me: ServerId, servers: &[ServerId]) -> usize {
@@ -168,16 +184,17 @@ impl Roster {
 
     /// Returns the next change that the leader should propose; only one can be in progress. `level` is the level of the
     /// log.
-    pub(super) fn next_change(
+    fn next_change(
         &mut self,
         now: Instant,
         cell: u128,
         me: ServerId,
         level: usize,
         consensus: &Consensus,
+        LeaderView { healthy, cleared }: &LeaderView,
     ) -> Option<MembershipChange> {
         let (voters, learners) = (consensus.voters(), consensus.learners());
-        self.update_health(now, me, &voters, &learners, consensus);
+        self.update_health(now, me, healthy, consensus);
         let for_long = |since: Option<&Instant>, long| since.is_some_and(|&at| at + long <= now);
         let fit = learners.iter().find(|server| for_long(self.fit_since.get(server), STABLE_FOR));
         // An even number of voters tolerates no more failures than one voter less. So with an odd number, a dead voter
@@ -194,10 +211,10 @@ impl Roster {
         };
         let has_left =
             |server: &ServerId| self.discovered.get(server).is_some_and(|info| info.has_left);
-        let is_responsive = |server| server == me || self.is_responsive(now, server);
+        let is_healthy = |server| healthy.contains(&server);
         let is_removable = |server: &&ServerId| {
             let is_replaced = has_left(server) || fit.is_some() || !is_odd;
-            is_replaced && is_gone(**server) && can_spare(&voters, **server, is_responsive)
+            is_replaced && is_gone(**server) && can_spare(&voters, **server, is_healthy)
         };
         let removable = voters.iter().find(is_removable);
         let removable = removable.or_else(|| learners.iter().find(|&&server| is_gone(server)));
@@ -212,7 +229,11 @@ impl Roster {
         };
         let newcomers = self.discovered.iter().filter(|(server, info)| {
             let is_free = info.cell.is_none_or(|theirs| theirs == cell);
-            info.is_alive && is_free && info.level >= level && is_new(server)
+            info.is_alive
+                && is_free
+                && info.level >= level
+                && is_new(server)
+                && cleared.contains(server)
         });
         newcomers.map(|(&server, _)| MembershipChange::AddLearner(server)).next()
     }
@@ -221,13 +242,14 @@ impl Roster {
         &mut self,
         now: Instant,
         me: ServerId,
-        voters: &[ServerId],
-        learners: &[ServerId],
+        healthy: &BTreeSet<ServerId>,
         consensus: &Consensus,
     ) {
+        let (voters, learners) = (consensus.voters(), consensus.learners());
         let is_fit = |server: ServerId| {
             let matched = consensus.matched(server).unwrap_or_default();
-            self.is_alive(server) && matched > 0 && matched + LAG_MAX >= consensus.committed()
+            let has_log = matched > 0 && matched + LAG_MAX >= consensus.committed();
+            self.is_alive(server) && healthy.contains(&server) && has_log
         };
         let fit: Vec<_> = learners.iter().copied().filter(|&server| is_fit(server)).collect();
         let silent =
@@ -250,19 +272,19 @@ impl Roster {
     }
 }
 
-/// Returns whether the other voters have a majority that responds.
+/// Returns whether the other voters have a healthy majority.
 pub(super) fn can_spare(
     voters: &[ServerId],
     server: ServerId,
-    is_responsive: impl Fn(ServerId) -> bool,
+    is_healthy: impl Fn(ServerId) -> bool,
 ) -> bool {
     let rest: Vec<_> = voters.iter().copied().filter(|&voter| voter != server).collect();
-    is_majority(&rest, is_responsive)
+    is_majority(&rest, is_healthy)
 }
 
-/// Returns whether a majority of `voters` responds.
-pub(super) fn is_majority(voters: &[ServerId], is_responsive: impl Fn(ServerId) -> bool) -> bool {
-    2 * voters.iter().filter(|&&voter| is_responsive(voter)).count() > voters.len()
+/// Returns whether a majority of `voters` is healthy.
+pub(super) fn is_majority(voters: &[ServerId], is_healthy: impl Fn(ServerId) -> bool) -> bool {
+    2 * voters.iter().filter(|&&voter| is_healthy(voter)).count() > voters.len()
 }
 
 impl Cell {
@@ -282,7 +304,13 @@ impl Cell {
             self.consensus.propose(vec![encode_entry(Command::RaiseVersion(common))]);
             return;
         }
-        if let Some(change) = self.roster.next_change(self.now, cell, id, level, &self.consensus) {
+        let discovered = self.roster.discovered.keys().copied();
+        let view = LeaderView {
+            healthy: servers.into_iter().filter(|&server| self.is_healthy(server)).collect(),
+            cleared: discovered.filter(|&server| self.is_cleared(server)).collect(),
+        };
+        let change = self.roster.next_change(self.now, cell, id, level, &self.consensus, &view);
+        if let Some(change) = change {
             self.propose_change(change, false);
         }
     }

@@ -88,6 +88,10 @@ impl Cell {
 
     /// Proposes commands for all timers that have expired by the leader's clock.
     pub(super) fn expire_timers(&mut self) {
+        // Renewals wait until this server has applied the log, so they may be stuck behind the disk.
+        if self.saves.is_stalled(self.ticks) {
+            return;
+        }
         let Some(leases) = &mut self.leases else { return };
         let expired = leases.take_expired(self.now);
         let entries =

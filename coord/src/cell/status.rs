@@ -89,6 +89,31 @@ impl Cell {
         self.applied
     }
 
+    /// Index of the last entry that this server knows to be committed.
+    #[must_use]
+    pub fn committed(&self) -> u64 {
+        self.consensus.committed()
+    }
+
+    /// Number of elected leaders that this server has learned of since its start.
+    #[must_use]
+    pub const fn leader_changes(&self) -> u64 {
+        self.leader_changes
+    }
+
+    /// Number of committed entries that a follower has not acknowledged. `None` unless this server leads.
+    #[must_use]
+    pub fn lag_of(&self, server: ServerId) -> Option<u64> {
+        let matched = self.consensus.matched(server).filter(|_| server != self.settings.id)?;
+        Some(self.committed().saturating_sub(matched))
+    }
+
+    /// Number of writes of this server's clients that wait for their result.
+    #[must_use]
+    pub fn pending_writes(&self) -> usize {
+        self.writes.len()
+    }
+
     /// All members of the cell: ID, name, and whether the server has a vote.
     #[must_use]
     pub fn servers(&self) -> Vec<(ServerId, Bytes, bool)> {
@@ -129,7 +154,14 @@ impl Cell {
 
     /// Returns whether committed entries have not been applied yet, as after a start.
     pub(super) fn is_behind(&self) -> bool {
-        self.recovery.is_some() || self.applied < self.consensus.committed()
+        self.recovery.is_some() || !self.has_applied_all()
+    }
+
+    /// Returns whether all entries that are known to be committed have been applied. Until then, the list of voters may
+    /// be outdated.
+    #[must_use]
+    pub fn has_applied_all(&self) -> bool {
+        self.applied >= self.consensus.committed()
     }
 
     pub(super) fn serves_cell(&self) -> bool {

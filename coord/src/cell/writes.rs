@@ -99,6 +99,10 @@ impl PendingWrites {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        self.pending.len()
+    }
+
     fn has_room(&self) -> bool {
         self.pending.len() < WRITES_MAX
     }

@@ -59,7 +59,7 @@ impl AckTable {
     }
 }
 
-fn is_vote_request(message: &Message) -> bool {
+pub(crate) fn is_vote_request(message: &Message) -> bool {
     matches!(message.msg_type, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
 }
 

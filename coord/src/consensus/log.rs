@@ -137,6 +137,16 @@ impl Log {
         self.entry_at(index).map(|entry| entry.term)
     }
 
+    /// The entries behind this index that have not been compacted.
+    pub(super) fn entries_after(&self, index: u64) -> impl Iterator<Item = &Entry> {
+        self.entries.range(self.entries.partition_point(|entry| entry.index <= index)..)
+    }
+
+    /// Term of the last compacted entry. No compacted entry has a later term.
+    pub(super) const fn compacted_term(&self) -> u64 {
+        self.before_first.1
+    }
+
     fn entry_at(&self, index: u64) -> Option<&Entry> {
         let position = index.checked_sub(self.before_first.0 + 1)?;
         self.entries.get(usize::try_from(position).ok()?)

@@ -17,6 +17,33 @@ pub(crate) enum MembershipChange {
     Remove(ServerId),
 }
 
+impl MembershipChange {
+    const fn to_raft(self) -> (ConfChangeType, ServerId) {
+        match self {
+            Self::AddLearner(server) => (ConfChangeType::AddLearnerNode, server),
+            Self::AddVoter(server) => (ConfChangeType::AddNode, server),
+            Self::Remove(server) => (ConfChangeType::RemoveNode, server),
+        }
+    }
+}
+
+/// Decodes the change of members in an entry, with the `context_suffix` of its proposal. `None` for other entries.
+pub(super) fn read_change(entry: &Entry) -> Result<Option<(MembershipChange, Bytes)>, Malformed> {
+    if entry.get_entry_type() == EntryType::EntryNormal {
+        return Ok(None);
+    }
+    let mut reader = Reader::new(&entry.context);
+    let kind = reader.u8("change")?;
+    let server = ServerId(reader.u64("server")?);
+    let change = match kind {
+        0 => MembershipChange::AddVoter(server),
+        1 => MembershipChange::Remove(server),
+        2 => MembershipChange::AddLearner(server),
+        _ => return Err(Malformed("change of members")),
+    };
+    Ok(Some((change, entry.context.slice(entry.context.len() - reader.len()..))))
+}
+
 impl Consensus {
     /// Proposes a change of members. Returns `false` if another change is in progress, or this server does not lead.
     pub(crate) fn propose_change(
@@ -27,11 +54,7 @@ impl Consensus {
         if !self.leads() || self.node.raft.has_pending_conf() {
             return false;
         }
-        let (kind, server) = match change {
-            MembershipChange::AddLearner(server) => (ConfChangeType::AddLearnerNode, server),
-            MembershipChange::AddVoter(server) => (ConfChangeType::AddNode, server),
-            MembershipChange::Remove(server) => (ConfChangeType::RemoveNode, server),
-        };
+        let (kind, server) = change.to_raft();
         let mut proposed = ConfChange { node_id: server.0, ..ConfChange::default() };
         proposed.set_change_type(kind);
         // The context repeats the change in the cell's own encoding, for the followers.
@@ -51,18 +74,8 @@ impl Consensus {
         &mut self,
         entry: &Entry,
     ) -> Result<Option<(MembershipChange, Bytes)>, Malformed> {
-        if entry.get_entry_type() == EntryType::EntryNormal {
-            return Ok(None);
-        }
-        let mut reader = Reader::new(&entry.context);
-        let kind = reader.u8("change")?;
-        let server = ServerId(reader.u64("server")?);
-        let (kind, change) = match kind {
-            0 => (ConfChangeType::AddNode, MembershipChange::AddVoter(server)),
-            1 => (ConfChangeType::RemoveNode, MembershipChange::Remove(server)),
-            2 => (ConfChangeType::AddLearnerNode, MembershipChange::AddLearner(server)),
-            _ => return Err(Malformed("change of members")),
-        };
+        let Some((change, context_suffix)) = read_change(entry)? else { return Ok(None) };
+        let (kind, server) = change.to_raft();
         let mut committed = ConfChange { node_id: server.0, ..ConfChange::default() };
         committed.set_change_type(kind);
         let Ok(peers) = self.node.apply_conf_change(&committed) else { return Ok(None) };
@@ -72,7 +85,6 @@ impl Consensus {
             // This server was removed before the election. `raft` would look for it among the voters, and panic.
             self.node.raft.become_follower(self.term(), raft::INVALID_ID);
         }
-        let context_suffix = entry.context.slice(entry.context.len() - reader.len()..);
         Ok(Some((change, context_suffix)))
     }
 }

@@ -2,6 +2,7 @@
 //! that would cause a panic are rejected, and [`ConsensusOutput`] lists the work in the order in which to do it.
 
 mod acks;
+mod electorate;
 mod guard;
 mod log;
 mod membership;
@@ -19,12 +20,14 @@ use raft::eraftpb::{ConfState, Entry, HardState, Message, MessageType, Snapshot}
 use raft::{RawNode, StateRole};
 
 use crate::codec::Malformed;
-pub(crate) use acks::acknowledged_index;
+pub(crate) use acks::{acknowledged_index, is_vote_request};
+pub(crate) use electorate::electorate;
 pub(crate) use guard::CONTRADICTS;
 pub(crate) use log::{Log, LossKind, size};
 pub(crate) use membership::MembershipChange;
 pub(crate) use message::{ENTRY_MAX, MessageWithSnapshot, is_peer_message};
 pub(crate) use payload::SnapshotPayload;
+pub(crate) use status::LogRelation;
 
 /// Maximum number of servers in a cell, including learners.
 pub(crate) const PEERS_MAX: usize = 64;
@@ -43,6 +46,9 @@ const MESSAGE_BYTES: u64 = 1 << 20;
 const IN_FLIGHT: usize = 256;
 /// Maximum size in bytes of uncommitted entries. Beyond this limit, the leader rejects proposals.
 const UNCOMMITTED_BYTES: u64 = 64 << 20;
+/// Maximum number of messages that wait for the disk although they have no write of their own. Older ones are dropped:
+/// a server whose disk hangs would otherwise collect a response to every heartbeat.
+const HELD_MESSAGES_MAX: usize = 256;
 
 /// Raft's state machine of one server.
 pub(crate) struct Consensus {
@@ -230,6 +236,15 @@ impl Consensus {
         }
     }
 
+    /// Elects the only voter, after skipping this many terms. If other voters exist after all, the entries of both sides
+    /// then have different terms, so that the divergence can be noticed.
+    pub(crate) fn campaign_alone(&mut self, skipped_terms: u64) {
+        if self.has_all_saved() {
+            self.node.raft.become_follower(self.term() + skipped_terms, raft::INVALID_ID);
+            self.campaign();
+        }
+    }
+
     /// Processes a message of another server, with the payload of its snapshot.
     ///
     /// # Errors
@@ -302,6 +317,14 @@ impl Consensus {
     /// Adds the receiver's acknowledged index to a vote request.
     pub(crate) fn add_acked_index_to_vote_request(&self, message: &mut Message) {
         self.node.store().acks().add_to(message);
+    }
+
+    /// Adds the leader's commit index to a heartbeat, in a field that Raft leaves unused. Raft's own field is capped at
+    /// what the follower has, so a follower could not tell from it that it lags.
+    pub(crate) fn add_commit_to_heartbeat(&self, message: &mut Message) {
+        if message.get_msg_type() == MessageType::MsgHeartbeat {
+            message.index = self.committed();
+        }
     }
 
     /// Asks a quorum to confirm that this server knows all committed entries. The result is in
@@ -424,13 +447,25 @@ impl Consensus {
             .partition(|m| can_send && m.get_msg_type() == MessageType::MsgHeartbeatResponse);
         output.messages.extend(heartbeats);
         messages.extend(persisted_messages);
-        self.unsaved.push_back(Unsaved { number, is_empty, is_promise, covered, messages });
+        self.hold(Unsaved { number, is_empty, is_promise, covered, messages });
         if !is_empty {
             output.save = Some(save);
         }
         // Releases the messages at once if no write is in progress.
         self.release(None);
         Some(output)
+    }
+
+    /// Queues a write with its messages. Successive outputs without a write are merged, so that the queue stays short.
+    fn hold(&mut self, next: Unsaved) {
+        match self.unsaved.back_mut().filter(|last| last.is_empty && next.is_empty) {
+            Some(last) => {
+                (last.number, last.is_promise) = (next.number, last.is_promise || next.is_promise);
+                last.messages.extend(next.messages);
+                last.messages.drain(..last.messages.len().saturating_sub(HELD_MESSAGES_MAX));
+            }
+            None => self.unsaved.push_back(next),
+        }
     }
 
     /// Reports that all entries up to this index were applied.
@@ -472,6 +507,15 @@ impl Consensus {
     /// Reports that a message was lost.
     pub(crate) fn report_unreachable(&mut self, server: ServerId) {
         self.node.report_unreachable(server.0);
+    }
+}
+
+/// Returns the leader's commit index if the message tells it.
+pub(crate) fn leader_commit(message: &Message) -> Option<u64> {
+    match message.get_msg_type() {
+        MessageType::MsgHeartbeat => Some(message.index.max(message.commit)),
+        MessageType::MsgAppend => Some(message.commit),
+        _ => None,
     }
 }
 

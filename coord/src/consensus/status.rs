@@ -5,6 +5,17 @@ use raft::eraftpb::HardState;
 
 use super::{Consensus, LossKind, ServerId};
 
+/// How this server's log relates to an entry that another server has committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum LogRelation {
+    /// The log has the entry, or has compacted an entry that may be the same.
+    Contains,
+    /// The log does not have the entry, and a leader could still restore it.
+    Lacks,
+    /// This server has committed entries that cannot be in one log with the entry.
+    Contradicts,
+}
+
 impl Consensus {
     /// Reason why the disk may lack entries that this server had acknowledged. `None` once a leader has restored them.
     pub(crate) fn loss(&self) -> Option<LossKind> {
@@ -41,6 +52,32 @@ impl Consensus {
     /// The leader with a different log, and term and index of its last known entry.
     pub(crate) const fn diverging_leader(&self) -> Option<(ServerId, (u64, u64))> {
         self.diverging_leader
+    }
+
+    /// Records the server whose committed entries differ from this server's, with term and index of one such entry.
+    pub(crate) const fn note_divergence(&mut self, server: ServerId, entry: (u64, u64)) {
+        self.diverging_leader = Some((server, entry));
+    }
+
+    /// Term and index of the last committed entry.
+    pub(crate) fn last_committed(&self) -> (u64, u64) {
+        let log = &self.node.raft.raft_log;
+        (log.term(log.committed).unwrap_or_default(), log.committed)
+    }
+
+    /// Compares the log with term and index of an entry that another server has committed.
+    pub(crate) fn relation_to(&self, (term, index): (u64, u64)) -> LogRelation {
+        let (own_term, own_index) = self.last_committed();
+        // `raft` reports the term 0 for entries that the log does not contain.
+        let here = self.node.raft.raft_log.term(index).unwrap_or_default();
+        let is_compacted = here == 0 && index <= own_index;
+        if here == term || is_compacted && term <= self.node.store().compacted_term() {
+            LogRelation::Contains
+        } else if index <= own_index || term < own_term {
+            LogRelation::Contradicts
+        } else {
+            LogRelation::Lacks
+        }
     }
 
     /// Returns whether the cell has committed entries that are not on this server's disk yet.
@@ -94,6 +131,13 @@ impl Consensus {
     /// Learners, which receive the log without a vote, sorted by ID.
     pub(crate) fn learners(&self) -> Vec<ServerId> {
         sorted(&self.node.store().conf_state().learners)
+    }
+
+    /// The other members, each with the index up to which it has the log. Empty unless this server leads.
+    pub(crate) fn followers(&self) -> impl Iterator<Item = (ServerId, u64)> {
+        let members = self.voters().into_iter().chain(self.learners());
+        let others = members.filter(|server| server.0 != self.node.raft.id);
+        others.filter_map(|server| Some((server, self.matched(server)?)))
     }
 
     /// Index up to which a server has the log. `None` unless this server leads.

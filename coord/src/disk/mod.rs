@@ -186,11 +186,6 @@ impl Disk {
     pub fn is_full(&self) -> bool {
         self.is_full.load(Ordering::Relaxed)
     }
-
-    /// Shared flag behind [`is_full`](Self::is_full).
-    pub(crate) fn full_flag(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.is_full)
-    }
 }
 
 /// Files and data of a folder.

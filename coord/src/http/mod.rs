@@ -5,7 +5,7 @@
 // |---|---|
 // | `keys`, `sessions`, `txn`, `agent`, `operator`, `autopilot`, `locks` | routes under `/v1`, each with a function `handle` |
 // | `redis_data`, `redis_stats`, `redis_queues` | routes about Redis' data: backups, statistics, lists |
-// | `page`, `probes` | the status page; `/healthz` and `/readyz` |
+// | `page`, `probes`, `metrics` | the status page; `/healthz` and `/readyz`; `/metrics` |
 // | `guard` | access control |
 // | `request`, `params`, `json_body` | a request, its query parameters and its body |
 // | `response`, `kv_pair` | common responses; keys as JSON |
@@ -26,6 +26,7 @@ mod kv_pair;
 mod list_ages;
 mod lock_queue;
 mod locks;
+mod metrics;
 mod operator;
 mod page;
 mod params;
@@ -225,6 +226,7 @@ pub fn serve_with_session_ttl_min(
         index_ages,
         list_ages,
         stats,
+        write_metrics: Arc::clone(&server.write_metrics),
     });
     drop(entered);
     let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
@@ -311,7 +313,7 @@ impl ApiState {
             return self.forward(&other, head, body).await;
         }
         if head.method == Method::GET && head.uri.path() == "/metrics" {
-            return redis_stats::metrics(self).await;
+            return metrics::handle(self).await;
         }
         let request = ApiRequest { api: self, head: &head, body };
         match request.route().1[0] {

@@ -29,6 +29,8 @@ struct RaftServer {
     voter: bool,
     /// Set if the server responds to the leader. Consul reports this only in `autopilot/health`.
     alive: bool,
+    /// Name of the server's [`Health`](crate::cell::Health). Consul has no such field.
+    health: &'static str,
 }
 
 #[derive(Debug, Serialize)]
@@ -84,23 +86,20 @@ async fn list_servers(
     ApiState { handle, cluster, .. }: &ApiState,
     freshness: Freshness,
 ) -> Result<Response, HttpError> {
-    let read = |cell: &Cell| {
-        let servers = cell.servers().into_iter();
-        let servers =
-            servers.map(|server| (cell.is_responsive(server.0), server)).collect::<Vec<_>>();
-        (servers, cell.leader(), cell.applied())
+    let addresses = peer_addresses(cluster);
+    let read = move |cell: &Cell| {
+        let servers = cell.servers().into_iter().map(|(id, name, voter)| RaftServer {
+            id: format!("{:x}", id.0),
+            node: String::from_utf8_lossy(&name).into_owned(),
+            address: addresses.get(&id).map(ToString::to_string).unwrap_or_default(),
+            leader: cell.leader() == Some(id),
+            voter,
+            alive: cell.is_responsive(id),
+            health: cell.health_of(id).name(),
+        });
+        RaftConfiguration { servers: servers.collect(), index: cell.applied() }
     };
-    let (servers, leader, index) = handle.read(freshness, None, read).await?;
-    let live = peer_addresses(cluster);
-    let entry = |(alive, (id, name, voter)): (bool, (ServerId, bytes::Bytes, bool))| RaftServer {
-        id: format!("{:x}", id.0),
-        node: String::from_utf8_lossy(&name).into_owned(),
-        address: live.get(&id).map(ToString::to_string).unwrap_or_default(),
-        leader: leader == Some(id),
-        voter,
-        alive,
-    };
-    Ok(json(&RaftConfiguration { servers: servers.into_iter().map(entry).collect(), index }))
+    Ok(json(&handle.read(freshness, None, read).await?))
 }
 
 /// Hash of a server's whole state: keys, locks, sessions and Redis' data.

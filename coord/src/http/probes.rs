@@ -22,12 +22,12 @@ pub(super) async fn handle(server: &Handle, head: &Parts) -> Result<Option<Respo
 }
 
 /// A ready server counts towards the quorum, so that a rolling restart may stop the next server.
-fn readiness(cell: &Cell) -> Result<&'static str, &'static str> {
-    if cell.leader().is_none() {
-        Err("the server knows no leader")
-    } else if !cell.is_voter() || cell.has_loss() {
-        Err("the server is catching up, and does not vote yet")
-    } else {
-        Ok("the server is ready\n")
+fn readiness(cell: &Cell) -> Result<&'static str, String> {
+    match cell.health().problem() {
+        Some(problem) => Err(format!("the server {problem}")),
+        None if !cell.is_voter() => {
+            Err("the server is catching up, and does not vote yet".to_owned())
+        }
+        None => Ok("the server is ready\n"),
     }
 }

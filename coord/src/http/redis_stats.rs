@@ -1,8 +1,8 @@
-//! `/v1/redis` and `/metrics`: the size of Redis' data in the cell, and the load of Redis clients on this server.
+//! `/v1/redis`, and Redis' part of `/metrics`: the size of Redis' data in the cell, and the load of Redis clients on this server.
 
 use core::sync::atomic::Ordering;
 
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use rumormill_host::consul::json;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::metrics::Metrics;
@@ -98,10 +98,9 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     Ok(json(&RedisStats::read(request.api, freshness).await?))
 }
 
-/// Handles `/metrics`. Works without a quorum.
-pub(super) async fn metrics(api: &ApiState) -> Result<Response, HttpError> {
+/// Adds the metrics of Redis' data and clients. Works without a quorum.
+pub(super) async fn add_metrics(metrics: &mut Metrics, api: &ApiState) -> Result<(), HttpError> {
     let stats = RedisStats::read(api, Freshness::Local).await?;
-    let mut metrics = Metrics::default();
     metrics.add("redis_keys", "Number of Redis keys in the cell.", stats.keys as u64);
     metrics.add("redis_bytes", "Memory used by Redis keys.", stats.bytes as u64);
     metrics.add(
@@ -112,5 +111,5 @@ pub(super) async fn metrics(api: &ApiState) -> Result<Response, HttpError> {
     api.stats.client_metrics().iter().for_each(|it| metrics.add(it.name, it.help, it.value));
     let help = "Commands that ran for more than 10 ms at this server.";
     metrics.add("redis_slow_commands_total", help, stats.slow_commands);
-    Ok(metrics.into_response())
+    Ok(())
 }

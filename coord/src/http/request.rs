@@ -20,7 +20,7 @@ use super::index_ages::IndexAges;
 use super::list_ages::ListAges;
 use super::params::{self, READ_PARAMS};
 use crate::cell::request::Freshness;
-use crate::serve::{CommandStats, Datacenter, Handle};
+use crate::serve::{CommandStats, Datacenter, Handle, WriteMetrics};
 
 /// Maximum number of bytes that are read and discarded of a body that is too long.
 const DISCARD_MAX: usize = 64 << 20;
@@ -40,6 +40,7 @@ pub(super) struct ApiState {
     pub(super) index_ages: IndexAges,
     pub(super) list_ages: ListAges,
     pub(super) stats: Arc<CommandStats>,
+    pub(super) write_metrics: Arc<WriteMetrics>,
 }
 
 /// A request that has passed the access control.

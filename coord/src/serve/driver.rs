@@ -9,9 +9,10 @@ use tokio::sync::mpsc;
 
 use super::ServeError;
 use super::input::{Input, PendingRequest, Reply};
+use super::metrics::WriteMetrics;
 use super::peers::Peers;
 use super::pubsub::PubSub;
-use crate::cell::request::{CallId, Caller, ClientRequest, RequestError};
+use crate::cell::request::{CallId, Caller, ClientRequest};
 use crate::cell::{Cell, Output};
 use crate::consensus::CONTRADICTS;
 use crate::disk::Disk;
@@ -19,8 +20,12 @@ use crate::disk::Disk;
 /// Maximum number of inputs that are handled before any output, so that concurrent requests share one round of Raft.
 const BATCH_MAX: usize = 1_024;
 
-/// Error for writes at a server with a full disk. Other servers may still accept writes.
-const DISK_IS_FULL: &str = "this server's disk is full: make room, and it takes writes again";
+/// A client's request that waits for its response.
+pub(super) struct OpenCall {
+    reply: Reply,
+    /// The arrival of a write. `None` for other requests, and for blocking commands, which may wait for any time.
+    write_began_at: Option<Instant>,
+}
 
 /// The state machine with its I/O.
 pub(super) struct Driver {
@@ -31,8 +36,9 @@ pub(super) struct Driver {
     pub(super) disk: Disk,
     pub(super) peers: Peers,
     pub(super) pubsub: Arc<PubSub>,
+    pub(super) metrics: Arc<WriteMetrics>,
     pub(super) started_at: tokio::time::Instant,
-    pub(super) replies: BTreeMap<CallId, Reply>,
+    pub(super) replies: BTreeMap<CallId, OpenCall>,
     pub(super) last_call: u64,
 }
 
@@ -62,10 +68,11 @@ impl Driver {
             }
             let now = self.now();
             if self.cell.deadline() <= now {
-                self.cell.handle_tick(now);
-                if self.disk.is_full() {
-                    self.cell.handle_full_disk();
+                self.cell.set_disk_full(self.disk.is_full());
+                for server in self.peers.snapshots_under_way() {
+                    self.cell.handle_snapshot_under_way(now, server);
                 }
+                self.cell.handle_tick(now);
             }
             self.handle_outputs();
             if let Some(failure) = self.cell.failure() {
@@ -82,20 +89,14 @@ impl Driver {
     fn handle_input(&mut self, input: Input) -> Result<(), ServeError> {
         let now = self.now();
         match input {
-            Input::ClientRequest(PendingRequest {
-                request:
-                    ClientRequest::Change(..)
-                    | ClientRequest::RunBatch(_)
-                    | ClientRequest::RunBlocking(..),
-                reply,
-                ..
-            }) if self.disk.is_full() => {
-                reply(Err(RequestError::Refused(DISK_IS_FULL)), &self.cell);
-            }
             Input::ClientRequest(PendingRequest { request, timeout, reply }) => {
                 self.last_call += 1;
                 let caller = Caller { id: CallId(self.last_call), deadline: now + timeout };
-                self.replies.insert(caller.id, reply);
+                let is_write =
+                    matches!(request, ClientRequest::Change(..) | ClientRequest::RunBatch(_));
+                let write_began_at = is_write.then_some(now);
+                self.replies.insert(caller.id, OpenCall { reply, write_began_at });
+                self.cell.set_disk_full(self.disk.is_full());
                 self.cell.handle_request(now, caller, request);
             }
             Input::Message(message) => {
@@ -121,9 +122,12 @@ impl Driver {
                 Output::Save(save) => self.disk.write(save),
                 Output::RedisWrites(index, writes) => self.pubsub.forward_writes(index, writes),
                 Output::Reply(id, response) => {
-                    if let Some(reply) = self.replies.remove(&id) {
-                        reply(response, &self.cell);
+                    let Some(call) = self.replies.remove(&id) else { continue };
+                    if let Some(began_at) = call.write_began_at {
+                        let duration = self.now().saturating_since(began_at);
+                        self.metrics.record_write(duration, response.is_err());
                     }
+                    (call.reply)(response, &self.cell);
                 }
             }
         }

@@ -3,7 +3,6 @@
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -16,9 +15,10 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::input::Input;
-use super::seeds;
+use super::reports::{CellStatus, Reports};
+use super::seeds::SeedFile;
 use crate::cell::request::Freshness;
-use crate::cell::{Cell, DiscoveredServer};
+use crate::cell::{DiscoveredServer, Health};
 use crate::command::LEVEL;
 use crate::consensus::ServerId;
 use crate::serve::Handle;
@@ -43,8 +43,6 @@ pub(super) struct ServerAdvert {
     pub(super) memory: Memory,
     /// ID of the lost cell from which this cell was recovered.
     pub(super) lost_cell: Option<u128>,
-    /// Set while the disk is full.
-    pub(super) is_disk_full: Arc<AtomicBool>,
     /// Set once another member is known to own this server's name.
     pub(super) is_name_taken: Arc<AtomicBool>,
     /// Set if the server has seeds other than itself.
@@ -62,12 +60,16 @@ const LOST_CELL: &str = "coord-lost-cell";
 const MAX_LEVEL: &str = "coord-level";
 /// Tag with the voters that do not respond. Only the leader knows them.
 const SILENT: &str = "coord-silent";
-/// Damage that keeps a server from its full part in the cell: [`FULL_DISK`] or [`LOST_ENTRIES`].
+/// Tag with the name of the server's [`Health`]. A server with this tag also answers questions about its log.
+const HEALTH: &str = "coord-health";
+/// Tag with a problem of the disk. Earlier versions announce and read only this tag, not [`HEALTH`].
 const DAMAGE: &str = "coord-damage";
-/// The server acknowledges no writes until its disk has room.
-const FULL_DISK: &str = "full-disk";
-/// The server does not vote before others have restored its log.
-const LOST_ENTRIES: &str = "lost-entries";
+/// The values of [`DAMAGE`].
+const DAMAGES: [(Health, &str); 3] = [
+    (Health::DiskFull, "full-disk"),
+    (Health::DiskStalled, "stalled-disk"),
+    (Health::Restoring, "lost-entries"),
+];
 /// Tag with the address of a server's HTTP API.
 pub const HTTP: &str = "coord-http";
 
@@ -77,38 +79,8 @@ pub const REDIS: &str = "coord-redis";
 /// Tag with the memory limit in bytes and the eviction policy, unless both are the defaults.
 const MEMORY: &str = "coord-memory";
 
-/// The state of the cell, as far as it affects tags and warnings.
-#[derive(Debug, PartialEq, Eq)]
-struct CellStatus {
-    cell: Option<u128>,
-    leader: Option<ServerId>,
-    silent: Vec<ServerId>,
-    /// Level of the log.
-    level: usize,
-    /// Set while the disk lacks entries that no leader has restored yet.
-    has_loss: bool,
-    /// Other cells of the gossip cluster, with the names of their servers.
-    other_cells: BTreeMap<u128, Vec<Bytes>>,
-}
-
-impl CellStatus {
-    fn read(cell: &Cell) -> Self {
-        Self {
-            cell: cell.cell(),
-            leader: cell.leader(),
-            silent: cell.unresponsive_voters(),
-            level: cell.state().level(),
-            has_loss: cell.has_loss(),
-            other_cells: cell.other_cells(),
-        }
-    }
-}
-
 impl ServerAdvert {
-    fn tags(
-        &self,
-        CellStatus { cell, silent, has_loss, .. }: &CellStatus,
-    ) -> Vec<(String, String)> {
+    fn tags(&self, CellStatus { cell, silent, health, .. }: &CellStatus) -> Vec<(String, String)> {
         let mut tags = self.tags.clone();
         let mut add = |key: &str, value: String| tags.push((key.to_owned(), value));
         add(ID, format!("{:x}", self.id.0));
@@ -127,30 +99,15 @@ impl ServerAdvert {
         if self.memory != Memory::default() {
             add(MEMORY, format!("{},{}", self.memory.max, self.memory.policy));
         }
-        if self.is_disk_full.load(Ordering::Relaxed) {
-            add(DAMAGE, FULL_DISK.to_owned());
-        } else if *has_loss {
-            add(DAMAGE, LOST_ENTRIES.to_owned());
+        add(HEALTH, health.name().to_owned());
+        if let Some((_, damage)) = DAMAGES.iter().find(|(damaged, _)| damaged == health) {
+            add(DAMAGE, (*damage).to_owned());
         }
         if !silent.is_empty() {
             let silent = silent.iter().take(SILENT_MAX).map(|server| format!("{:x}", server.0));
             add(SILENT, silent.collect::<Vec<_>>().join(","));
         }
         tags
-    }
-}
-
-/// Warns once about each server that cannot read the log's level.
-fn warn_of_old_versions(
-    servers: &BTreeMap<ServerId, DiscoveredServer>,
-    level: usize,
-    warned: &mut BTreeSet<ServerId>,
-) {
-    for (&id, info) in servers.iter().filter(|(_, info)| info.is_alive && info.level < level) {
-        if warned.insert(id) {
-            let name = String::from_utf8_lossy(&info.name);
-            tracing::warn!(%name, "a server's version is too old for this cell: upgrade it to the version that the others run");
-        }
     }
 }
 
@@ -180,45 +137,6 @@ impl CellSearch {
     }
 }
 
-/// Warns once about each other cell in the gossip cluster.
-fn warn_of_other_cells(others: &BTreeMap<u128, Vec<Bytes>>, warned: &mut BTreeSet<u128>) {
-    warned.retain(|cell| others.contains_key(cell));
-    for (cell, servers) in others {
-        if warned.insert(*cell) {
-            let names = servers.iter().map(|name| String::from_utf8_lossy(name));
-            let servers = names.collect::<Vec<_>>().join(", ");
-            tracing::warn!(
-                cell = format!("{cell:x}"),
-                %servers,
-                "another cell runs in this gossip cluster, so that two clients can hold the same lock. Keep one: save the \
-                 keys of the other with `kv-demo cell backup`, stop its servers, empty their --data-dir and start them \
-                 again: they join the cell that is left"
-            );
-        }
-    }
-}
-
-/// Warns once about each server with a different `--expect`. Such servers never bootstrap a cell together.
-fn warn_of_other_expect(
-    advert: &ServerAdvert,
-    servers: &BTreeMap<ServerId, DiscoveredServer>,
-    warned: &mut BTreeSet<ServerId>,
-) {
-    let live = || servers.iter().filter(|(_, info)| info.is_alive);
-    if advert.expect == 0 || live().any(|(_, info)| info.cell.is_some()) {
-        return;
-    }
-    for (&id, info) in live().filter(|(_, info)| ![0, advert.expect].contains(&info.expect)) {
-        if warned.insert(id) {
-            let (name, theirs) = (String::from_utf8_lossy(&info.name), info.expect);
-            tracing::warn!(
-                %name, theirs, own = advert.expect,
-                "a server was started with another --expect: give all servers of a new cell the same"
-            );
-        }
-    }
-}
-
 /// Reads a server's ID, description and Raft address from its tags. `None` if the member is not a server.
 fn parse_server(member: &Member<'_>) -> Option<(ServerId, DiscoveredServer, SocketAddr)> {
     let id = u64::from_str_radix(member.tag(ID)?, 16).ok().filter(|&id| id != 0)?;
@@ -229,9 +147,24 @@ fn parse_server(member: &Member<'_>) -> Option<(ServerId, DiscoveredServer, Sock
         cell: member.tag(CELL).and_then(|cell| u128::from_str_radix(cell, 16).ok()),
         expect: member.tag(EXPECT)?.parse().ok()?,
         level: member.tag(MAX_LEVEL).and_then(|level| level.parse().ok()).unwrap_or_default(),
+        health: announced_health(member),
+        reports_log: member.tag(HEALTH).is_some(),
     };
     let addr = SocketAddr::new(member.addr.ip(), member.tag(PORT)?.parse().ok()?);
     Some((ServerId(id), info, addr))
+}
+
+/// Reads a server's health from its tags. A server of an earlier version counts as healthy unless it announces damage.
+fn announced_health(member: &Member<'_>) -> Health {
+    if !member.state.is_live() {
+        return Health::Unreachable;
+    }
+    let damage = DAMAGES.iter().find(|(_, damage)| member.tag(DAMAGE) == Some(damage));
+    match member.tag(HEALTH) {
+        // A later version may announce a problem that this version does not know.
+        Some(name) => Health::from_name(name).unwrap_or(Health::CatchingUp),
+        None => damage.map_or(Health::Healthy, |(health, _)| *health),
+    }
 }
 
 /// Returns the voters that a leader announces as unresponsive.
@@ -321,19 +254,6 @@ pub(super) async fn report_name_conflicts(mut events: Events, is_name_taken: Arc
     }
 }
 
-/// Logs when the server finds that it has lost entries, and when its log has been restored.
-fn report_loss(has_loss: bool, had_loss: &mut bool) {
-    if has_loss && !*had_loss {
-        tracing::error!(
-            "this server lacks entries that it had acknowledged, and votes when others have restored them: `kv-demo cell \
-             status` says for whom it waits"
-        );
-    } else if *had_loss && !has_loss {
-        tracing::info!("the others have restored the log of this server: it votes again");
-    }
-    *had_loss = has_loss;
-}
-
 /// The gossip cluster as this server sees it.
 struct GossipView {
     servers: BTreeMap<ServerId, DiscoveredServer>,
@@ -381,17 +301,15 @@ impl GossipView {
 }
 
 /// Passes the view of gossip to the driver, and publishes the server's tags. Saves the other servers' addresses in
-/// `folder`; `seeds` is the content of that file at the start.
+/// `seeds`.
 pub(super) async fn run(
     cluster: Cluster,
     advert: ServerAdvert,
-    folder: PathBuf,
-    mut seeds: Option<BTreeSet<SocketAddr>>,
+    mut seeds: SeedFile,
     inputs: mpsc::WeakSender<Input>,
 ) {
-    let (mut published_tags, mut had_loss) = (None, false);
-    let (mut too_old, mut other_cells) = (BTreeSet::new(), BTreeSet::new());
-    let (mut search, mut other_expectations) = (CellSearch::new(), BTreeSet::new());
+    let (mut published_tags, mut reports, mut search) =
+        (None, Reports::default(), CellSearch::new());
     loop {
         let Some(inputs) = inputs.upgrade() else { return };
         let status = Handle(inputs.clone()).read(Freshness::Local, None, CellStatus::read).await;
@@ -405,21 +323,8 @@ pub(super) async fn run(
         }
         let GossipView { servers, addresses, nodes, others } =
             GossipView::read(&cluster, advert.id, status.leader);
-        warn_of_old_versions(&servers, status.level, &mut too_old);
-        // An isolated server keeps the addresses that it has saved.
-        if !others.is_empty() && seeds.as_ref() != Some(&others) {
-            seeds = Some(others.clone());
-            let folder = folder.clone();
-            let written = tokio::task::spawn_blocking(move || seeds::write(&folder, &others)).await;
-            if let Ok(Err(error)) = written {
-                tracing::warn!(%error, "cannot save the other servers' addresses for the next start");
-            }
-        }
-        report_loss(status.has_loss, &mut had_loss);
-        warn_of_other_cells(&status.other_cells, &mut other_cells);
-        if status.cell.is_none() {
-            warn_of_other_expect(&advert, &servers, &mut other_expectations);
-        }
+        seeds.update(others);
+        reports.log_changes(&status, &servers, advert.expect);
         // The owner of the name is missing in this server's view, and may serve a cell.
         let may_bootstrap = !advert.is_name_taken.load(Ordering::Relaxed)
             && (advert.expect != 1 || search.is_over(&advert, nodes.len() > 1));

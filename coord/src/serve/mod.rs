@@ -9,6 +9,8 @@
 // | `wan`, `wan_stream` | discovery of other datacentres, and connections to them |
 // | `cipher`, `limited_listener` | encryption and listening for both kinds of connections |
 // | `gossip` | discovery of the other servers |
+// | `reports` | log messages about the server's health and the cell's voters |
+// | `metrics` | timings of the disk and of writes |
 // | `seeds` | addresses of the other servers, saved for the next start |
 // | `command_stats` | statistics and slow log of Redis commands |
 // | `pubsub`, `subscriber_counts` | Redis subscriptions at this server, and their numbers at other servers |
@@ -21,8 +23,10 @@ mod gossip;
 mod handle;
 mod input;
 mod limited_listener;
+mod metrics;
 mod peers;
 mod pubsub;
+mod reports;
 #[cfg(feature = "scripts")]
 mod scripts;
 mod seeds;
@@ -33,7 +37,7 @@ pub(crate) mod wan_stream;
 
 use core::pin::Pin;
 use core::time::Duration;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -60,6 +64,7 @@ pub use self::handle::{Handle, REQUEST_TIMEOUT};
 use self::input::Input;
 pub use self::limited_listener::PEER_PORT_OFFSET;
 use self::limited_listener::bind_peer_port;
+pub(crate) use self::metrics::WriteMetrics;
 use self::peers::Peers;
 pub(crate) use self::pubsub::PubSub;
 #[doc(hidden)]
@@ -182,7 +187,6 @@ fn open_cell(
     options: &Options,
     disk: &Disk,
     mut saved: Saved,
-    seeds: Option<&BTreeSet<SocketAddr>>,
     stats: &Arc<CommandStats>,
 ) -> Result<(ServerId, Cell), ServeError> {
     let damaged = |why| ServeError::Content { folder: options.folder.clone(), why };
@@ -202,7 +206,7 @@ fn open_cell(
     #[cfg(not(feature = "scripts"))]
     let runner = crate::command::Runner::default();
     cell.set_runner(stats.leader_runner(runner));
-    if can_trust_disk(&cell, options, seeds) {
+    if options.fsync == Fsync::Always {
         cell.trust_disk();
     }
     Ok((settings.id, cell))
@@ -211,16 +215,6 @@ fn open_cell(
 /// Returns this machine's Unix time in milliseconds.
 pub(crate) fn wall_ms() -> u64 {
     u64::try_from(wall_clock().as_millis()).unwrap_or_default()
-}
-
-/// Returns whether the disk certainly has every entry that the server has acknowledged. `seeds` is `None` if their file
-/// is damaged: then a sole voter cannot rule out that it once had peers.
-fn can_trust_disk(cell: &Cell, options: &Options, seeds: Option<&BTreeSet<SocketAddr>>) -> bool {
-    if cell.is_only_voter() {
-        seeds.is_some_and(BTreeSet::is_empty)
-    } else {
-        options.fsync == Fsync::Always
-    }
 }
 
 /// Draws a random ID for a server with an empty disk, and saves the ID.
@@ -248,6 +242,7 @@ pub struct Server {
     handle: Handle,
     pubsub: Arc<PubSub>,
     stats: Arc<CommandStats>,
+    pub(crate) write_metrics: Arc<WriteMetrics>,
     pub(crate) fsync: Fsync,
     driver_task: JoinHandle<Result<(), ServeError>>,
 }
@@ -292,7 +287,10 @@ impl Server {
         let fsync = options.fsync;
         let (disk, saved) = Disk::open(&options.folder, fsync, on_saved)?;
         let (seeds, stats) = (seeds::read(&options.folder), Arc::new(CommandStats::new(memory)));
-        let (id, mut cell) = open_cell(&options, &disk, saved, seeds.as_ref(), &stats)?;
+        let (id, mut cell) = open_cell(&options, &disk, saved, &stats)?;
+        let write_metrics = Arc::new(WriteMetrics::default());
+        let observed = Arc::clone(&write_metrics);
+        disk.observe_syncs(move |duration| observed.syncs.observe(duration));
         let pubsub = Arc::new(PubSub::new());
         cell.set_audience(Arc::<PubSub>::clone(&pubsub));
         let gossip_port = options.node.bind.port();
@@ -315,15 +313,19 @@ impl Server {
             tags: options.tags,
             memory,
             lost_cell: survivor::lost_cell(&options.folder),
-            is_disk_full: disk.full_flag(),
             is_name_taken,
             has_seeds: has_named_seeds || called.iter().any(|seed| *seed != cluster.local_addr()),
         };
+        // If the file of seeds is damaged, the server cannot rule out that it once had peers.
+        if !advert.has_seeds && seeds.is_some() {
+            cell.expect_no_peers();
+        }
         let driver = Driver {
             cell,
             disk,
             peers: Peers::new(cluster.clone(), sender.downgrade()),
             pubsub: Arc::clone(&pubsub),
+            metrics: Arc::clone(&write_metrics),
             inputs,
             started_at: tokio::time::Instant::now(),
             replies: BTreeMap::new(),
@@ -331,19 +333,25 @@ impl Server {
         };
         tokio::spawn(subscriber_counts::exchange(cluster.clone(), Arc::downgrade(&pubsub)));
         tokio::spawn(peers::listen(listener, cluster.clone(), sender.downgrade()));
-        tokio::spawn(gossip::run(
-            cluster.clone(),
-            advert,
-            options.folder,
-            seeds,
-            sender.downgrade(),
-        ));
+        let seeds = seeds::SeedFile::new(options.folder, seeds);
+        tokio::spawn(gossip::run(cluster.clone(), advert, seeds, sender.downgrade()));
         let (joining, seeds) = (cluster.clone(), called.clone());
         // The first server to start finds no other, so the join is retried forever.
         tokio::spawn(async move { joining.join(&seeds).await });
         let driver_task = tokio::spawn(driver.run());
         let handle = Handle(sender);
-        Ok(Self { id, cluster, called, peer_addr, handle, stats, pubsub, fsync, driver_task })
+        Ok(Self {
+            id,
+            cluster,
+            called,
+            peer_addr,
+            handle,
+            stats,
+            write_metrics,
+            pubsub,
+            fsync,
+            driver_task,
+        })
     }
 
     /// Returns the server's ID.

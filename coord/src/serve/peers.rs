@@ -5,6 +5,7 @@ use core::time::Duration;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::sync::{Arc, Weak};
 
 use rumormill_mio::entropy;
 use rumormill_tokio::Cluster;
@@ -36,6 +37,10 @@ const INBOUND_MAX: usize = 256;
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which sent bytes may stay unacknowledged. The system's default would hide a partition for minutes.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(2);
+/// Maximum number of bytes that wait unsent in the kernel. Without this limit, a slow link would still be busy with
+/// megabytes of a snapshot that counts as sent.
+#[cfg(target_os = "linux")]
+const UNSENT_MAX: u32 = 256 << 10;
 /// Idle time after which the sender closes a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Idle time after which the receiver closes a connection, in case the sender has vanished.
@@ -65,6 +70,14 @@ impl Outage {
     }
 }
 
+/// A message that waits for a connection, or is being written to it.
+#[derive(Debug)]
+struct Outgoing {
+    parcel: Parcel,
+    /// For a snapshot, a token that lives until the snapshot has been written or dropped.
+    under_way: Option<Arc<()>>,
+}
+
 /// Outbound connections to the other servers.
 #[derive(Debug)]
 pub(super) struct Peers {
@@ -72,12 +85,26 @@ pub(super) struct Peers {
     inputs: mpsc::WeakSender<Input>,
     addresses: BTreeMap<ServerId, SocketAddr>,
     /// Queues by server, with `true` for the connection for long messages.
-    links: BTreeMap<(ServerId, bool), mpsc::Sender<Parcel>>,
+    links: BTreeMap<(ServerId, bool), mpsc::Sender<Outgoing>>,
+    /// The token of the latest snapshot for each server.
+    snapshots: BTreeMap<ServerId, Weak<()>>,
 }
 
 impl Peers {
     pub(super) fn new(cluster: Cluster, inputs: mpsc::WeakSender<Input>) -> Self {
-        Self { cluster, inputs, addresses: BTreeMap::new(), links: BTreeMap::new() }
+        Self {
+            cluster,
+            inputs,
+            addresses: BTreeMap::new(),
+            links: BTreeMap::new(),
+            snapshots: BTreeMap::new(),
+        }
+    }
+
+    /// Returns the servers for which a snapshot is queued or being written.
+    pub(super) fn snapshots_under_way(&mut self) -> impl Iterator<Item = ServerId> {
+        self.snapshots.retain(|_, token| token.strong_count() > 0);
+        self.snapshots.keys().copied()
     }
 
     /// Updates the servers' addresses, and closes connections to addresses that have changed.
@@ -96,8 +123,10 @@ impl Peers {
             tokio::spawn(run_link(addr, to, cluster, messages, inputs));
             link
         });
+        let under_way = message.short().is_none().then(Arc::default);
+        self.snapshots.extend(under_way.as_ref().map(|token| (to, Arc::downgrade(token))));
         // A full queue means that the peer does not read. Raft retransmits later.
-        let _ = link.try_send(message);
+        let _ = link.try_send(Outgoing { parcel: message, under_way });
     }
 }
 
@@ -106,7 +135,7 @@ async fn run_link(
     addr: SocketAddr,
     server: ServerId,
     cluster: Cluster,
-    mut messages: mpsc::Receiver<Parcel>,
+    mut messages: mpsc::Receiver<Outgoing>,
     inputs: mpsc::WeakSender<Input>,
 ) {
     let mut outage = None;
@@ -165,15 +194,17 @@ async fn connect(addr: SocketAddr, cluster: &Cluster) -> io::Result<(TcpStream, 
 async fn send_messages(
     stream: TcpStream,
     mut cipher: FrameCipher,
-    first: Parcel,
-    messages: &mut mpsc::Receiver<Parcel>,
+    first: Outgoing,
+    messages: &mut mpsc::Receiver<Outgoing>,
 ) -> io::Result<bool> {
     let mut stream = BufWriter::with_capacity(64 << 10, stream);
     let mut next = Some(first);
-    while let Some(message) = next {
+    while let Some(Outgoing { parcel: message, under_way }) = next {
         if let Some(bytes) = message.short() {
             write_frames(&mut stream, &mut cipher, bytes, true).await?;
         } else {
+            #[cfg(target_os = "linux")]
+            socket2::SockRef::from(stream.get_ref()).set_tcp_notsent_lowat(UNSENT_MAX)?;
             let mut parts = encode_parts(message);
             let mut part = parts.recv().await;
             while let Some(bytes) = part {
@@ -181,6 +212,7 @@ async fn send_messages(
                 write_frames(&mut stream, &mut cipher, &bytes, part.is_none()).await?;
             }
         }
+        drop(under_way);
         next = match messages.try_recv() {
             Ok(message) => Some(message),
             Err(_) => {

@@ -3,15 +3,50 @@
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use rumormill_host::storage::replace_private_file;
+use tokio::task::{JoinHandle, spawn_blocking};
 
 /// Name of the file: a checksum in the first line, then one address per line. Earlier versions wrote no checksum, and
 /// skip lines that are not addresses.
 const FILE: &str = "servers";
 const CHECKSUM: &str = "crc32 ";
+
+/// Keeps the file up to date without waiting for the disk. A server whose disk hangs must still announce that by gossip.
+#[derive(Debug)]
+pub(super) struct SeedFile {
+    folder: PathBuf,
+    /// The content of the file. `None` if the file is damaged.
+    saved: Option<BTreeSet<SocketAddr>>,
+    writing: Option<JoinHandle<()>>,
+}
+
+impl SeedFile {
+    /// `saved` is the result of [`read`].
+    pub(super) const fn new(folder: PathBuf, saved: Option<BTreeSet<SocketAddr>>) -> Self {
+        Self { folder, saved, writing: None }
+    }
+
+    /// Starts saving the addresses if they have changed. While a write is in progress, a later call does that.
+    pub(super) fn update(&mut self, servers: BTreeSet<SocketAddr>) {
+        let is_busy = self.writing.as_ref().is_some_and(|writing| !writing.is_finished());
+        // An isolated server keeps the addresses that it has saved.
+        if is_busy || servers.is_empty() || self.saved.as_ref() == Some(&servers) {
+            return;
+        }
+        self.saved = Some(servers.clone());
+        let folder = self.folder.clone();
+        self.writing = Some(spawn_blocking(move || {
+            if let Err(error) = write(&folder, &servers) {
+                tracing::warn!(%error, "cannot save the other servers' addresses for the next start");
+            }
+        }));
+    }
+}
 
 /// Reads the addresses. Returns `None` and logs a warning if the file is damaged. A missing file gives an empty set:
 /// this server has never seen another.
@@ -47,16 +82,13 @@ fn read_file(folder: &Path) -> Option<BTreeSet<SocketAddr>> {
 ///
 /// Any I/O error; the old file is then unchanged.
 pub(super) fn write(folder: &Path, servers: &BTreeSet<SocketAddr>) -> io::Result<()> {
-    let unfinished = folder.join("servers.unfinished");
     let mut addresses = String::new();
     for server in servers {
         // Writing to a string cannot fail.
         let _ = writeln!(addresses, "{server}");
     }
-    let mut file = File::create(&unfinished)?;
-    write!(file, "{CHECKSUM}{}\n{addresses}", checksum_of(&addresses))?;
-    file.sync_all()?;
-    fs::rename(unfinished, folder.join(FILE))
+    let text = format!("{CHECKSUM}{}\n{addresses}", checksum_of(&addresses));
+    replace_private_file(&folder.join(FILE), |file| file.write_all(text.as_bytes())).map(drop)
 }
 
 fn checksum_of(addresses: &str) -> String {

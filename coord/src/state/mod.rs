@@ -69,6 +69,19 @@ pub struct State {
     bytes: usize,
 }
 
+/// What a state holds, without Redis' data.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Usage {
+    /// Approximate memory of keys, locks and sessions.
+    pub(crate) bytes: usize,
+    /// Limit of `bytes`, beyond which writes are refused.
+    pub(crate) max_bytes: usize,
+    pub(crate) sessions: usize,
+    pub(crate) held_locks: usize,
+    /// Number of requests in the queues of all locks.
+    pub(crate) lock_waiters: usize,
+}
+
 impl State {
     /// Creates the initial state of a cell. `level` is the version of the log that all its servers support.
     pub(crate) fn new(level: usize) -> Self {
@@ -147,6 +160,17 @@ impl State {
     /// Approximate memory in bytes, with the Redis data.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes + self.data.dataset.bytes()
+    }
+
+    /// Counts what the state holds. Takes time in proportion to the number of locks.
+    pub(crate) fn usage(&self) -> Usage {
+        Usage {
+            bytes: self.bytes,
+            max_bytes: change::BYTES_MAX,
+            sessions: self.sessions.len(),
+            held_locks: self.locks.values().filter(|lock| !lock.holders.is_empty()).count(),
+            lock_waiters: self.locks.values().map(|lock| lock.queue.len()).sum(),
+        }
     }
 
     /// All running timers, with their full duration. A new leader restarts them.

@@ -17,7 +17,7 @@ pub(super) const APART: Time = 12 * SECOND;
 
 impl World {
     /// A stopped server has an older disk, and knows that something is missing.
-    fn damage(&mut self, server: ServerId, mut older: Saved) {
+    pub(super) fn damage(&mut self, server: ServerId, mut older: Saved) {
         self.trace(format_args!("the disk of {server:?} loses what it had"));
         older.metadata.insert(MetadataKey::Loss, b"a flipped bit".to_vec());
         self.servers.get_mut(&server).unwrap().replace_disk(older);

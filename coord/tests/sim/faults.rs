@@ -38,9 +38,15 @@ enum Fault {
     Replace,
     /// An operator removes a server.
     Remove,
+    /// A disk finishes no write for a while.
+    HangingDisk,
+    /// A disk has no room for a while.
+    FullDisk,
+    /// A disk fails its next sync, and loses the pages.
+    FailedSync,
 }
 
-const ALL: [Fault; 13] = [
+const ALL: [Fault; 16] = [
     Fault::Crash,
     Fault::Blackout,
     Fault::Pause,
@@ -54,6 +60,9 @@ const ALL: [Fault; 13] = [
     Fault::Leave,
     Fault::Replace,
     Fault::Remove,
+    Fault::HangingDisk,
+    Fault::FullDisk,
+    Fault::FailedSync,
 ];
 
 pub(crate) struct Faults {
@@ -65,6 +74,8 @@ pub(crate) struct Faults {
     /// Servers that are to go for good. One more may only follow when the cell does without them.
     going: BTreeMap<ServerId, Departure>,
     is_over: bool,
+    /// Set while the next fault is among the world's events.
+    is_scheduled: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -91,6 +102,20 @@ impl Faults {
         Self::begin(world, kinds, 100 * MS, servers)
     }
 
+    /// Only disks go wrong, and the leadership moves. Half of the cells begin with a single server.
+    pub(crate) fn of_disks(world: &mut World) -> Self {
+        let kinds = vec![
+            Fault::HangingDisk,
+            Fault::FullDisk,
+            Fault::FailedSync,
+            Fault::SlowDisk,
+            Fault::Transfer,
+        ];
+        let pause = world.rng.pick(&[300 * MS, SECOND, 4 * SECOND]);
+        let servers = world.rng.pick(&[1, 3]);
+        Self::begin(world, kinds, pause, servers)
+    }
+
     fn begin(world: &mut World, kinds: Vec<Fault>, pause: Time, servers: u64) -> Self {
         // Fewer could found two cells.
         let expect = world.rng.between(servers / 2 + 1, servers) as usize;
@@ -101,11 +126,20 @@ impl Faults {
         }
         world.wake_faults(0);
         world.trace(format_args!("faults: {kinds:?}"));
-        Self { kinds, pause, expect, snapshot_after, going: BTreeMap::new(), is_over: false }
+        Self {
+            kinds,
+            pause,
+            expect,
+            snapshot_after,
+            going: BTreeMap::new(),
+            is_over: false,
+            is_scheduled: true,
+        }
     }
 
     pub(crate) fn strike(&mut self, world: &mut World) {
         if self.is_over {
+            self.is_scheduled = false;
             return;
         }
         self.press_on(world);
@@ -179,13 +213,16 @@ impl Faults {
                 }
             }
             Fault::SlowDisk => world.servers.get_mut(&one).unwrap().disk_is_slow_until = until,
+            Fault::HangingDisk | Fault::FullDisk | Fault::FailedSync => {
+                strike_disk(world, fault, [one, leader])
+            }
             Fault::Transfer => self.operate(world, Operation::Transfer(None)),
             Fault::Join => self.join(world),
             Fault::Leave | Fault::Replace | Fault::Remove => self.part_with(world, fault, one),
         }
     }
 
-    fn join(&self, world: &mut World) {
+    pub(crate) fn join(&self, world: &mut World) {
         let servers = world.servers.len();
         if servers < SERVERS_MAX {
             // Those who are too many to found one cell only join one.
@@ -246,10 +283,29 @@ impl Faults {
         self.kinds.retain(|kind| !matches!(kind, Fault::Join | Fault::Leave | Fault::Replace));
     }
 
+    /// Faults happen again after [`end`](Self::end).
+    pub(crate) fn resume(&mut self, world: &mut World) {
+        self.is_over = false;
+        if !core::mem::replace(&mut self.is_scheduled, true) {
+            world.wake_faults(world.now);
+        }
+    }
+
     /// Nothing goes wrong any more, and what did is mended.
     pub(crate) fn end(&mut self, world: &mut World) {
         world.trace(format_args!("all faults end"));
         self.is_over = true;
         world.heal();
+    }
+}
+
+/// Makes the disk of one of these servers sick.
+fn strike_disk(world: &mut World, fault: Fault, servers: [ServerId; 2]) {
+    let server = world.rng.pick(&servers);
+    let until = world.now + world.rng.between(100 * MS, 10 * SECOND);
+    match fault {
+        Fault::HangingDisk => world.hang_disk(server, until),
+        Fault::FullDisk => world.fill_disk(server, until),
+        _ => world.servers.get_mut(&server).unwrap().fails_next_sync = true,
     }
 }

@@ -6,6 +6,8 @@ mod calm;
 mod chubby_go;
 mod damage;
 mod faults;
+mod forks;
+mod health;
 mod history;
 mod levels;
 mod lock_user;
@@ -19,6 +21,7 @@ mod redis_user;
 mod rng;
 mod seats;
 mod server;
+mod sick_disks;
 mod store_user;
 mod trio;
 mod world;
@@ -62,8 +65,12 @@ struct Story {
 
 impl Story {
     fn new(seed: u64, is_traced: bool) -> Self {
+        Self::with_faults(seed, is_traced, Faults::new)
+    }
+
+    fn with_faults(seed: u64, is_traced: bool, faults: fn(&mut World) -> Faults) -> Self {
         let mut world = World::new(seed, is_traced);
-        let faults = Faults::new(&mut world);
+        let faults = faults(&mut world);
         let store_users = (0..4).map(|client| StoreUser::new(&mut world, client)).collect();
         let lock_users = (4..7).map(|client| LockUser::new(&mut world, client)).collect();
         Self::with(world, faults, store_users, lock_users)

@@ -114,7 +114,7 @@ impl World {
     }
 
     /// A server stops, and starts again with an older disk.
-    fn set_back(&mut self, server: ServerId, copy: Saved) {
+    pub(super) fn set_back(&mut self, server: ServerId, copy: Saved) {
         self.stop(server);
         self.replace_by_copy(server, copy);
         // It has forgotten its votes, too, which does no harm from a second on.

@@ -3,17 +3,12 @@
 use std::collections::BTreeMap;
 
 use rumormill_coord::ServerId;
-use rumormill_coord::cell::Cell;
 use rumormill_coord::cell::request::{ClientRequest, ClientResponse, Operation, RequestError};
 use rumormill_coord::saved::Saved;
 
 use super::rng::{MS, SECOND};
 use super::trio::{Trio, put};
 use super::world::World;
-
-fn cell(world: &World, server: ServerId) -> &Cell {
-    world.servers[&server].cell.as_ref().unwrap()
-}
 
 /// The disk of a server as it is now. Much happens after that.
 fn copy(cell: &mut Trio, server: ServerId) -> Saved {
@@ -41,7 +36,7 @@ fn a_server_with_an_old_copy_catches_up_without_new_writes() {
         cell.run(10 * SECOND, World::is_settled);
         restart_with(&mut cell, others[0], old);
         cell.run(8 * SECOND, |world| {
-            self::cell(world, others[0]).applied() >= self::cell(world, leader).applied()
+            world.cell(others[0]).applied() >= world.cell(leader).applied()
         });
     }
 }
@@ -85,9 +80,7 @@ fn an_old_copy_whose_end_was_never_agreed_on_does_not_count() {
     }
     cell.wait(2 * SECOND);
     restart_with(&mut cell, leader, old);
-    cell.run(5 * SECOND, |world| {
-        self::cell(world, leader).applied() >= self::cell(world, others[0]).applied()
-    });
+    cell.run(5 * SECOND, |world| world.cell(leader).applied() >= world.cell(others[0]).applied());
 }
 
 /// One after the other, while the lead changes and some writes are never agreed on.
@@ -118,7 +111,7 @@ fn old_copies_take_nothing_back() {
             restart_with(&mut cell, one, old);
             cell.run(15 * SECOND, |world| {
                 let applied: Vec<_> =
-                    world.running().iter().map(|&id| self::cell(world, id).applied()).collect();
+                    world.running().iter().map(|&id| world.cell(id).applied()).collect();
                 world.is_whole() && applied.len() == 3 && applied.iter().all(|it| *it == applied[0])
             });
         }
@@ -134,7 +127,7 @@ fn a_server_that_does_not_answer_cannot_lead() {
     let mut cell = Trio::new(1);
     let (leader, others) = cell.servers();
     cell.world.stop(others[1]);
-    cell.run(2 * SECOND, |world| self::cell(world, leader).unresponsive_voters() == [others[1]]);
+    cell.run(2 * SECOND, |world| world.cell(leader).unresponsive_voters() == [others[1]]);
     let transfer = |to| ClientRequest::Operate(Operation::Transfer(to));
     let answer = cell.ask(leader, transfer(Some(others[1])));
     assert!(matches!(answer, Err(RequestError::Refused(_))), "{answer:?}");
@@ -157,7 +150,7 @@ fn a_replacement_never_raises_the_quorum() {
         let newcomer = cell.world.add_server("newcomer".into(), count, 1 << 20, now);
         let mut least = count - 1 - (count / 2 + 1);
         cell.run(20 * SECOND, |world| {
-            let servers = self::cell(world, leader).servers();
+            let servers = world.cell(leader).servers();
             let voters = || servers.iter().filter(|(_, _, votes)| *votes);
             let alive = voters().filter(|(id, ..)| *id != others[0]).count();
             let can_fail = alive - (voters().count() / 2 + 1);

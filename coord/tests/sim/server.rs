@@ -40,6 +40,13 @@ pub(crate) struct Server {
     /// The machine stands still, and its clock does not.
     pub(crate) stands_until: Time,
     pub(crate) disk_is_slow_until: Time,
+    /// Time until which the disk finishes no write.
+    pub(crate) disk_hangs_until: Time,
+    /// Time until which the disk is full.
+    pub(crate) disk_is_full_until: Time,
+    /// Number of writes that still fit into the journal's reserve while the disk is full. Further writes wait for room.
+    pub(crate) reserve: u64,
+    pub(crate) fails_next_sync: bool,
     /// This server's view of gossip.
     pub(crate) view: BTreeMap<ServerId, DiscoveredServer>,
     /// Last observed applied index, and the cell that the server waited for.
@@ -72,6 +79,10 @@ impl Server {
             asked: BTreeMap::new(),
             stands_until: 0,
             disk_is_slow_until: 0,
+            disk_hangs_until: 0,
+            disk_is_full_until: 0,
+            reserve: 0,
+            fails_next_sync: false,
             view: BTreeMap::new(),
             watched: (0, None),
             is_gone: false,
@@ -129,6 +140,27 @@ impl Server {
     pub(crate) fn put_back(&mut self, copy: Saved) {
         assert!(self.cell.is_none(), "the folder is in use");
         self.disk = copy;
+    }
+
+    /// Drops all writes that are not synced, as the kernel does with the pages of a failed sync.
+    pub(crate) fn lose_unsynced_writes(&mut self) {
+        self.unsynced.clear();
+        self.slow = None;
+    }
+
+    pub(crate) fn queued_writes(&self) -> usize {
+        self.unsynced.len()
+    }
+
+    /// Returns whether the disk can finish a write now. A write to a full disk uses up some of the reserve.
+    pub(crate) fn can_sync(&mut self, now: Time) -> bool {
+        if now < self.disk_hangs_until {
+            return false;
+        }
+        let is_full = now < self.disk_is_full_until;
+        let fits = !is_full || self.reserve > 0;
+        self.reserve = self.reserve.saturating_sub(is_full.into());
+        fits
     }
 
     pub(crate) fn has_synced(&self) -> bool {

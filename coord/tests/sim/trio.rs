@@ -36,11 +36,20 @@ impl Trio {
         Self { world, calls: 0, answers: BTreeMap::new() }
     }
 
-    pub(crate) fn run(&mut self, within: Time, mut is_so: impl FnMut(&World) -> bool) {
+    pub(crate) fn run(&mut self, within: Time, is_so: impl FnMut(&World) -> bool) {
+        self.run_with_step(within, 10 * MS, is_so);
+    }
+
+    /// Like [`run`](Self::run), for conditions that hold only for a moment.
+    pub(crate) fn run_by_steps(&mut self, within: Time, is_so: impl FnMut(&World) -> bool) {
+        self.run_with_step(within, MS / 10, is_so);
+    }
+
+    fn run_with_step(&mut self, within: Time, step: Time, mut is_so: impl FnMut(&World) -> bool) {
         let until = self.world.now + within;
         while !is_so(&self.world) {
             assert!(self.world.now < until, "it does not happen: {}", self.world.describe());
-            self.world.next(self.world.now + 10 * MS);
+            self.world.next(self.world.now + step);
         }
     }
 
@@ -107,8 +116,11 @@ impl Trio {
 }
 
 pub(crate) fn put(key: &'static str) -> ClientRequest {
-    let (key, value) = (key.into(), Bytes::new());
-    let (condition, owner) = (Condition::Always, None);
+    put_value(key, Bytes::new())
+}
+
+pub(crate) fn put_value(key: &'static str, value: Bytes) -> ClientRequest {
+    let (key, condition, owner) = (key.into(), Condition::Always, None);
     ClientRequest::Change(
         Command::Txn(vec![Op::Set { key, value, flags: None, condition, owner }]),
         None,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use rumormill_coord::ServerId;
 use rumormill_coord::cell::request::{CallId, Caller, ClientRequest, ClientResponse, RequestError};
-use rumormill_coord::cell::{Cell, DiscoveredServer, Output, Remains, Settings};
+use rumormill_coord::cell::{Cell, DiscoveredServer, Health, Output, Remains, Settings};
 use rumormill_coord::command::{LEVEL, Record};
 use rumormill_coord::saved::Saved;
 use rumormill_coord::state::State;
@@ -21,6 +21,8 @@ use super::server::{PendingCall, Server};
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// Interval between updates of a member's view of gossip.
 const GOSSIP_EVERY: Time = 200 * MS;
+/// Maximum length in bytes of a message to the server behind a narrow link.
+const NARROW_MAX: usize = 1_000;
 
 pub(crate) struct World {
     pub(crate) now: Time,
@@ -41,6 +43,8 @@ pub(crate) struct World {
     lost: Vec<ServerId>,
     /// Set if disks may be replaced by older copies.
     pub(crate) has_old_copies: bool,
+    /// A server whose log may differ from the cell's, and which may stop for that reason.
+    pub(crate) fork: Option<ServerId>,
 }
 
 /// Facts on which all servers must agree forever.
@@ -69,6 +73,8 @@ pub(crate) struct Network {
     pub(crate) cut: BTreeMap<(ServerId, ServerId), Time>,
     /// Pairs in which the first server believes that the second is dead.
     pub(crate) rumours: BTreeMap<(ServerId, ServerId), Time>,
+    /// A server that receives no message longer than [`NARROW_MAX`].
+    pub(crate) narrow: Option<ServerId>,
 }
 
 enum Event {
@@ -144,6 +150,7 @@ impl World {
             moved_at: 0,
             lost: Vec::new(),
             has_old_copies: false,
+            fork: None,
         }
     }
 
@@ -180,6 +187,39 @@ impl World {
     pub(crate) fn stop(&mut self, server: ServerId) {
         self.trace(format_args!("{server:?} stops"));
         self.servers.get_mut(&server).unwrap().stop(&mut self.rng);
+    }
+
+    pub(crate) fn hang_disk(&mut self, server: ServerId, until: Time) {
+        self.servers.get_mut(&server).unwrap().disk_hangs_until = until;
+    }
+
+    pub(crate) fn fill_disk(&mut self, server: ServerId, until: Time) {
+        let server = self.servers.get_mut(&server).unwrap();
+        (server.disk_is_full_until, server.reserve) = (until, self.rng.pick(&[0, 10, 1_000]));
+    }
+
+    /// A disk finishes the writes up to this number, unless it is sick. After a failed sync the server ends, as the
+    /// program does, and its supervisor starts it again.
+    fn sync(&mut self, id: ServerId, number: u64) {
+        let (now, server) = (self.now, self.servers.get_mut(&id).unwrap());
+        let (boot, clock) = (server.boot, server.clock);
+        if !server.can_sync(now) {
+            return self.push(now + 100 * MS, Event::Saved { server: id, boot, number });
+        }
+        if core::mem::take(&mut server.fails_next_sync) {
+            server.lose_unsynced_writes();
+            self.stop(id);
+            return self.start_at(id, now + 100 * MS);
+        }
+        server.synced(number);
+        if let Some(cell) = &mut server.cell {
+            cell.handle_saved(clock.at(now), number);
+        }
+    }
+
+    /// The state machine of a server that runs.
+    pub(crate) fn cell(&self, server: ServerId) -> &Cell {
+        self.servers[&server].cell.as_ref().unwrap()
     }
 
     /// A stopped server becomes a cell of its own with what is left of the old one. All others are gone.
@@ -297,6 +337,7 @@ impl World {
         let clock = server.clock;
         let is_message = matches!(event, Event::Message { .. });
         let Some(cell) = &mut server.cell else { return };
+        cell.set_disk_full(now < server.disk_is_full_until);
         match event {
             Event::Message { bytes, .. } => {
                 // No server sends invalid messages, so a refusal is a bug unless a server has lost entries.
@@ -305,12 +346,7 @@ impl World {
                 }
             }
             Event::Unreachable { to, .. } => cell.handle_unreachable(clock.at(now), to),
-            Event::Saved { number, .. } => {
-                server.synced(number);
-                if let Some(cell) = &mut server.cell {
-                    cell.handle_saved(clock.at(now), number);
-                }
-            }
+            Event::Saved { number, .. } => self.sync(id, number),
             Event::Tick { boot, .. } => {
                 cell.handle_tick(clock.at(now));
                 let next = clock.when(cell.deadline());
@@ -360,7 +396,8 @@ impl World {
     pub(crate) fn heal(&mut self) {
         self.network = Network { delay: MS, late: 20, long_delay: 5 * MS, ..Network::default() };
         for server in self.servers.values_mut() {
-            server.disk_is_slow_until = 0;
+            (server.disk_is_slow_until, server.fails_next_sync) = (0, false);
+            (server.disk_hangs_until, server.disk_is_full_until) = (0, 0);
             // Servers that are too old for the cell are upgraded.
             server.reads = LEVEL;
         }
@@ -449,7 +486,8 @@ impl World {
     fn send(&mut self, from: ServerId, to: ServerId, bytes: &[u8]) {
         let is_there = self.servers.get(&to).is_some_and(|server| server.cell.is_some());
         let is_lost = self.rng.below(1_000) < self.network.lost;
-        if !is_there || is_lost || !self.network.lets_through(self.now, from, to) {
+        let is_too_long = self.network.narrow == Some(to) && bytes.len() > NARROW_MAX;
+        if !is_there || is_lost || is_too_long || !self.network.lets_through(self.now, from, to) {
             if self.rng.one_in(4) {
                 let at = self.now + self.rng.between(MS, 100 * MS);
                 self.push(at, Event::Unreachable { from, to });
@@ -490,6 +528,8 @@ impl World {
                 cell: server.cell.as_ref().and_then(Cell::cell),
                 expect: server.settings.expect,
                 level: server.reads,
+                health: server.cell.as_ref().map_or(Health::Unreachable, Cell::health),
+                reports_log: server.reads == LEVEL,
             };
             (id, seen)
         };
@@ -501,7 +541,10 @@ impl World {
             if id == me || (is_heard || seen.has_left) && self.rng.one_in(2) {
                 server.view.insert(id, seen);
             } else if !is_heard && (is_slandered || self.rng.one_in(10)) {
-                server.view.entry(id).and_modify(|seen| seen.is_alive = false);
+                server
+                    .view
+                    .entry(id)
+                    .and_modify(|seen| (seen.is_alive, seen.health) = (false, Health::Unreachable));
             }
         }
         if let Some(cell) = &mut server.cell {
@@ -514,6 +557,10 @@ impl World {
     fn watch(&mut self, id: ServerId) {
         let server = &self.servers[&id];
         let Some(cell) = &server.cell else { return };
+        if self.fork == Some(id) {
+            return;
+        }
+        assert_eq!(cell.failure(), None, "{id:?} exits: {:?}", cell.divergence());
         let could_answer =
             |asked: &&PendingCall| asked.until.max(server.stands_until) + SECOND < self.now;
         if let Some(late) = server.asked.values().find(could_answer) {
@@ -563,5 +610,8 @@ fn summary(cell: &Cell) -> String {
     let servers = cell.servers();
     let voters: Vec<_> = servers.iter().filter(|server| server.2).map(|server| server.0).collect();
     let learners = servers.len() - voters.len();
-    format!("term {term}, entry {applied}, leader {leader:?}, voters {voters:?}, {learners} learn")
+    let health = cell.health().name();
+    format!(
+        "term {term}, entry {applied}, leader {leader:?}, voters {voters:?}, {learners} learn, {health}"
+    )
 }

@@ -1,0 +1,39 @@
+//! The voters that a candidate names in its vote requests. A server that has lost entries may have lost changes of the
+//! voters with them, so it must not decide by its own list whose logs it has to compare.
+
+use raft::eraftpb::{Entry, Message};
+
+use super::acks::is_vote_request;
+use super::membership::{MembershipChange, read_change};
+use super::{Consensus, PEERS_MAX, ServerId};
+use crate::codec::Reader;
+use crate::form::{Form as _, List};
+
+type Servers = List<ServerId, { 2 * PEERS_MAX }>;
+
+impl Consensus {
+    /// Adds the electorate to a vote request: the voters, and the servers that get a vote by an entry that has not been
+    /// applied yet. Raft and earlier programs ignore the entries of a vote request.
+    pub(crate) fn add_electorate_to_vote_request(&self, message: &mut Message) {
+        if !is_vote_request(message) {
+            return;
+        }
+        let mut electorate = self.voters();
+        for entry in self.node.store().entries_after(self.node.raft.raft_log.applied) {
+            if let Ok(Some((MembershipChange::AddVoter(server), _))) = read_change(entry)
+                && !electorate.contains(&server)
+            {
+                electorate.push(server);
+            }
+        }
+        let mut data = Vec::new();
+        Servers::write(&electorate, &mut data);
+        message.mut_entries().push(Entry { data: data.into(), ..Entry::default() });
+    }
+}
+
+/// Returns the electorate of a vote request. `None` for other messages, and for candidates of earlier versions.
+pub(crate) fn electorate(message: &Message) -> Option<Vec<ServerId>> {
+    let entry = message.entries.first().filter(|_| is_vote_request(message))?;
+    Servers::read(&mut Reader::new(&entry.data), "electorate").ok()
+}
