@@ -13,7 +13,7 @@ x-server: &server
     # A port that is reached from outside the container needs a token.
     KV_DEMO_HTTP: 0.0.0.0:8500
     KV_DEMO_HTTP_TOKEN: ${KV_DEMO_HTTP_TOKEN:?set it to the output of kv-demo keygen}
-  # The image's own check is for nodes.
+  # The image's own check is for nodes. This one fails at every server while any server of the cell is not healthy.
   healthcheck:
     test: [CMD, kv-demo, cell, status]
 

@@ -242,6 +242,10 @@ fn damage_findings(view: &MembersView) -> impl Iterator<Item = Finding> {
                 format!("the disk of the cell's server {name} is full"),
                 "make room on it, and the server goes on by itself",
             ),
+            "stalled-disk" => Finding::new(
+                format!("the disk of the cell's server {name} hangs or is very slow"),
+                "check that disk; the server goes on by itself when the disk responds again",
+            ),
             damage => Finding::new(
                 format!("the disk of the cell's server {name} is damaged ({damage})"),
                 "`kv-demo cell status`, with the cell's address, shows what it waits for",

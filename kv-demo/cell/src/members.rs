@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kv_config::member_role::{DAMAGE, LOST_CELL, SERVED_CELL};
 use kv_config::terminal::escape;
+use rumormill_coord::cell::Health;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;
@@ -30,15 +31,6 @@ struct AgentSelf {
     member: Member,
 }
 
-/// Reason why a live server cannot be counted on.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Damage {
-    /// The disk has no room: the server acknowledges no writes.
-    FullDisk,
-    /// The disk has lost entries of the log: the server votes when others have restored them.
-    LostEntries,
-}
-
 /// The gossip cluster of a server.
 #[derive(Debug)]
 pub(crate) struct Members {
@@ -57,14 +49,16 @@ impl Members {
         Ok(Self { own: own.member, all: parse(&client.get_path("agent/members")?)? })
     }
 
-    /// The damage that the live server with this id reports. Servers of earlier versions report none.
-    pub(crate) fn damage(&self, id: &str) -> Option<Damage> {
+    /// The damage that the live server with this id announces. It stands in for the health that servers of
+    /// earlier versions do not list.
+    pub(crate) fn damage(&self, id: &str) -> Option<Health> {
         let is_that_server = |member: &&Member| {
             member.status == ALIVE && member.tags.get(ID).is_some_and(|other| other == id)
         };
         match self.all.iter().find(is_that_server)?.tags.get(DAMAGE)?.as_str() {
-            "full-disk" => Some(Damage::FullDisk),
-            "lost-entries" => Some(Damage::LostEntries),
+            "full-disk" => Some(Health::DiskFull),
+            "stalled-disk" => Some(Health::DiskStalled),
+            "lost-entries" => Some(Health::Restoring),
             _ => None,
         }
     }
@@ -127,6 +121,6 @@ mod tests {
             "a newer program may report what this one does not know"
         );
         members.all.push(member("a", 1, &full));
-        assert_eq!(members.damage("1f"), Some(Damage::FullDisk));
+        assert_eq!(members.damage("1f"), Some(Health::DiskFull));
     }
 }

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use kv_config::table::{Column, Sheet};
 use kv_config::terminal::{escape, tell};
+use rumormill_coord::cell::Health;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::members::{Damage, Members};
+use crate::members::Members;
 use crate::redis_stats::RedisStatistics;
 pub(crate) use crate::redis_stats::parse;
 
@@ -27,6 +28,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const CHECKS_MAX: usize = 50;
 /// Number of checks without a leader after which this is no ordinary election.
 const ELECTION_CHECKS: usize = 15;
+/// Number of checks for which `cell status` waits for servers that catch up or look for the leader. Every server does
+/// so for a moment after an election, and gossip reports the end of that moment late.
+const SETTLING_CHECKS: usize = 10;
 
 /// Reason why an operation failed: one line that names the fix.
 #[derive(Debug, Error)]
@@ -45,6 +49,11 @@ pub enum OperateError {
     /// The cell has no leader.
     #[error("the cell has no leader: `kv-demo cell status` names the fix")]
     Leaderless,
+    /// The status, which has been printed, shows a problem.
+    #[error(
+        "the cell is not healthy: do not stop another server before the problem above is solved"
+    )]
+    Unhealthy,
     /// The server stopped answering before it became the leader.
     #[error("{0:?} does not answer: it cannot lead")]
     Silent(String),
@@ -64,6 +73,7 @@ struct Server {
     leads: bool,
     votes: bool,
     is_alive: bool,
+    health: Health,
 }
 
 fn servers(client: &Client) -> Result<Vec<Server>, ClientError> {
@@ -82,6 +92,12 @@ fn read_servers(text: &str) -> Result<Vec<Server>, ClientError> {
         leads: is(&server["Leader"]),
         votes: is(&server["Voter"]),
         is_alive: is(&server["Alive"]),
+        // Servers of earlier versions do not list the health.
+        health: match server["Health"].as_str().and_then(Health::from_name) {
+            Some(health) => health,
+            None if is(&server["Alive"]) => Health::Healthy,
+            None => Health::Unreachable,
+        },
     };
     Ok(listed.into_iter().map(server).collect())
 }
@@ -112,7 +128,7 @@ fn servers_without_leader(client: &Client) -> Option<Vec<Server>> {
 
 /// Result of querying the servers.
 enum ServerList {
-    /// The cell has a leader, which returned this list.
+    /// The cell has a leader, and these servers.
     Agreed(Vec<Server>),
     /// The cell has no leader. One of the servers returned this list.
     Leaderless(Vec<Server>),
@@ -126,6 +142,15 @@ fn query_servers(client: &Client) -> Result<ServerList, ClientError> {
         }
         if let Some(answer) = client.look_at_each(SERVERS).next() {
             return Ok(ServerList::Agreed(read_servers(&answer)?));
+        }
+        // A server with a sick disk cannot serve a linearizable read, but its own list says what is wrong with it.
+        let has_sick_disk =
+            |server: &Server| matches!(server.health, Health::DiskFull | Health::DiskStalled);
+        for answer in client.look_at_each(&format!("{SERVERS}?stale")) {
+            let servers = read_servers(&answer)?;
+            if servers.iter().any(|server| server.leads) && servers.iter().any(has_sick_disk) {
+                return Ok(ServerList::Agreed(servers));
+            }
         }
     }
     // This takes longer, and returns the cause.
@@ -149,6 +174,7 @@ pub(crate) fn is_without_leader(client: &Client) -> bool {
 struct VoterCounts {
     all: usize,
     alive: usize,
+    healthy: usize,
     quorum: usize,
 }
 
@@ -160,22 +186,63 @@ impl VoterCounts {
 
 fn count_voters(servers: &[Server]) -> VoterCounts {
     let voters = servers.iter().filter(|server| server.votes);
-    let (all, alive) = (voters.clone().count(), voters.filter(|server| server.is_alive).count());
-    VoterCounts { all, alive, quorum: all / 2 + 1 }
+    let all = voters.clone().count();
+    let alive = voters.clone().filter(|server| server.is_alive).count();
+    let healthy = voters.filter(|server| server.health == Health::Healthy).count();
+    VoterCounts { all, alive, healthy, quorum: all / 2 + 1 }
 }
 
 /// Prints the servers of a cell, the number that may fail, and statistics about clients of Redis.
 ///
 /// # Errors
 ///
-/// [`OperateError`]
+/// [`OperateError::Unhealthy`] unless the cell has a leader and all its servers are healthy, so that a script which
+/// restarts servers can stop. Any other [`OperateError`] if the status cannot be read.
 pub fn status(client: &Client, width: usize, out: &mut impl Write) -> Result<(), OperateError> {
-    let (servers, has_leader) = match query_servers(client)? {
+    let is_settling =
+        |server: &Server| matches!(server.health, Health::CatchingUp | Health::NoLeader);
+    let mut list = query_servers(client)?;
+    for _ in 0..SETTLING_CHECKS {
+        if !matches!(&list, ServerList::Agreed(servers) if servers.iter().any(is_settling)) {
+            break;
+        }
+        std::thread::sleep(CHECK_INTERVAL);
+        list = query_servers(client)?;
+    }
+    let is_healthy = write_servers(client, list, width, out)?;
+    is_healthy.then_some(()).ok_or(OperateError::Unhealthy)
+}
+
+/// Prints the same as [`status`], at once and whatever the health of the cell is.
+///
+/// # Errors
+///
+/// [`OperateError`]
+pub fn write_status(
+    client: &Client,
+    width: usize,
+    out: &mut impl Write,
+) -> Result<(), OperateError> {
+    write_servers(client, query_servers(client)?, width, out).map(drop)
+}
+
+/// Prints the status, and returns whether the cell is healthy.
+fn write_servers(
+    client: &Client,
+    list: ServerList,
+    width: usize,
+    out: &mut impl Write,
+) -> Result<bool, OperateError> {
+    let (mut servers, has_leader) = match list {
         ServerList::Agreed(servers) => (servers, true),
         ServerList::Leaderless(servers) => (servers, false),
     };
-    let role = |server: &Server| match (server.is_alive, server.leads, server.votes) {
-        (false, ..) => "dead",
+    let members = Members::fetch(client)?;
+    for server in servers.iter_mut().filter(|server| server.health == Health::Healthy) {
+        server.health = members.damage(&server.id).unwrap_or(Health::Healthy);
+    }
+    let role = |server: &Server| match (server.health, server.leads, server.votes) {
+        (Health::Unreachable, ..) => "dead",
         (_, true, _) => "leads",
         (_, _, true) => "votes",
         _ => "learns",
@@ -191,26 +258,21 @@ pub fn status(client: &Client, width: usize, out: &mut impl Write) -> Result<(),
     let columns = ["server", "role", "address", "id"].map(Column::words);
     let table = Sheet::new(&columns, servers.iter().map(row).collect());
     write!(out, "{}", table.to_text(width))?;
-    let members = Members::fetch(client)?;
-    write!(out, "{}", describe_quorum(&servers, has_leader, |id| members.damage(id)))?;
-    write!(out, "{}", members.warning())?;
-    Ok(write!(out, "{}", RedisStatistics::fetch(client, !has_leader)?.lines())?)
+    let split_brain = members.warning();
+    write!(out, "{}{split_brain}", describe_quorum(&servers, has_leader))?;
+    let are_healthy = servers.iter().all(|server| server.health == Health::Healthy);
+    write!(out, "{}", RedisStatistics::fetch(client, !has_leader || !are_healthy)?.lines())?;
+    Ok(has_leader && are_healthy && split_brain.is_empty())
 }
 
 /// Describes the failure tolerance, or why there is no leader, and names the fix.
-fn describe_quorum(
-    servers: &[Server],
-    has_leader: bool,
-    damage: impl Fn(&str) -> Option<Damage>,
-) -> String {
-    let VoterCounts { all, alive, quorum } = count_voters(servers);
-    let (dead, live): (Vec<_>, Vec<_>) =
-        servers.iter().filter(|server| server.votes).partition(|server| !server.is_alive);
-    let damaged =
-        live.iter().filter_map(|server| Some((escape(&server.name), damage(&server.id)?)));
-    let damaged: Vec<_> = damaged.collect();
-    let lost_entries = damaged.iter().filter(|(_, damage)| *damage == Damage::LostEntries);
-    let lost_entries: Vec<_> = lost_entries.map(|(name, _)| name.as_ref()).collect();
+fn describe_quorum(servers: &[Server], has_leader: bool) -> String {
+    let VoterCounts { all, healthy, quorum, .. } = count_voters(servers);
+    let voters_with =
+        |health| servers.iter().filter(move |server| server.votes && server.health == health);
+    let dead: Vec<_> = voters_with(Health::Unreachable).collect();
+    let lost_entries: Vec<_> =
+        voters_with(Health::Restoring).map(|server| escape(&server.name)).collect();
     if !has_leader && dead.is_empty() && lost_entries.len() >= quorum {
         return format!(
             "\nno leader: {} lost entries of the log, and no server is sure to have all that was acknowledged. If this \
@@ -220,8 +282,10 @@ fn describe_quorum(
         );
     }
     let mut lines = vec![String::new()];
-    if has_leader {
-        let spare = alive.saturating_sub(quorum + damaged.len());
+    if has_leader && healthy < quorum {
+        lines.push(format!("{quorum} of {all} must run and be healthy, and the number of healthy ones is {healthy}: writes may fail"));
+    } else if has_leader {
+        let spare = healthy.saturating_sub(quorum);
         lines.push(format!("{quorum} of {all} must run; {spare} more can fail"));
     } else {
         lines.push(format!(
@@ -230,18 +294,13 @@ fn describe_quorum(
         ));
     }
     let waits_for = dead.iter().map(|server| escape(&server.name)).collect::<Vec<_>>().join(", ");
-    lines.extend(damaged.iter().map(|(name, damage)| match damage {
-        Damage::FullDisk => format!("the disk of {name} is full: make room, and it goes on by itself"),
-        Damage::LostEntries => {
-            let waits_for = if has_leader || dead.is_empty() { "the leader" } else { &waits_for };
-            format!(
-                "the disk of {name} has lost entries that it had acknowledged: it votes when others have restored them, and \
-                 waits for {waits_for}"
-            )
-        }
-    }));
+    let waits_for = if has_leader || dead.is_empty() { "the leader" } else { &waits_for };
+    lines.extend(
+        servers.iter().filter_map(|server| describe_problem(server, has_leader, waits_for)),
+    );
     let newcomer = servers.iter().find(|server| server.is_alive && !server.votes);
-    let is_full = damaged.iter().any(|(_, damage)| *damage == Damage::FullDisk);
+    let awaits_disk =
+        voters_with(Health::DiskFull).chain(voters_with(Health::DiskStalled)).next().is_some();
     match (dead.first().map(|dead| escape(&dead.name)), newcomer) {
         (Some(name), Some(new)) if has_leader => {
             lines.push(format!("{} takes the place of {name} soon", escape(&new.name)));
@@ -249,8 +308,8 @@ fn describe_quorum(
         (Some(name), None) if has_leader => lines.push(format!(
             "if {name} is gone for good: start a new server, or `kv-demo cell remove {name}`"
         )),
-        // Servers with full disks come back.
-        _ if !has_leader && !is_full => lines.push(
+        // Servers with full or stalled disks come back.
+        _ if !has_leader && !awaits_disk => lines.push(
             "if they are gone for good: `kv-demo cell backup --stale FILE` saves what this server has; then stop it, and \
              `kv-demo cell recover --data-dir DIR` makes a new cell of it"
                 .to_owned(),
@@ -258,6 +317,31 @@ fn describe_quorum(
         _ => {}
     }
     lines.join("\n") + "\n"
+}
+
+/// Describes what is wrong with a server that runs. `waits_for` names those who can restore lost entries.
+fn describe_problem(server: &Server, has_leader: bool, waits_for: &str) -> Option<String> {
+    let name = escape(&server.name);
+    Some(match server.health {
+        Health::DiskFull => {
+            format!("the disk of {name} is full: make room, and it goes on by itself")
+        }
+        Health::DiskStalled => format!(
+            "the disk of {name} hangs or is very slow: check that disk, or replace the server"
+        ),
+        Health::Restoring => format!(
+            "the disk of {name} has lost entries that it had acknowledged: it votes when others have restored them, and \
+             waits for {waits_for}"
+        ),
+        Health::CatchingUp => format!("{name} is catching up with the log"),
+        Health::NoLeader if has_leader => format!(
+            "{name} does not hear the leader: check that the leader reaches its --peers port"
+        ),
+        Health::Unreachable if !server.votes => {
+            format!("{name} has no vote and does not answer: the cell removes it by itself")
+        }
+        Health::NoLeader | Health::Unreachable | Health::Healthy => return None,
+    })
 }
 
 /// Finds the server with this name or id. While a server is being replaced, two may have the same name: then
@@ -296,10 +380,10 @@ fn wait(client: &Client, condition: impl Fn(&[Server]) -> bool) -> Result<(), Op
 /// [`OperateError`]
 pub fn remove(client: &Client, name: &str, out: &mut impl Write) -> Result<(), OperateError> {
     let all = servers_with_leader(client)?;
-    let VoterCounts { alive, quorum, .. } = count_voters(&all);
+    let VoterCounts { healthy, quorum, .. } = count_voters(&all);
     let server = choose(all, name, |server| !server.is_alive)?;
     // The leadership is transferred first, unless the cell would then lack a majority anyway.
-    if server.leads && alive > quorum {
+    if server.leads && healthy + usize::from(server.health != Health::Healthy) > quorum {
         transfer(client, None, out)?;
     }
     client.ask_path("DELETE", &format!("operator/raft/peer?id={}", server.id), "")?;
@@ -357,32 +441,43 @@ mod tests {
 
     fn server(id: &str, name: &str, is_alive: bool) -> Server {
         let [id, name, address] = [id, name, ""].map(str::to_owned);
-        Server { id, name, address, leads: false, votes: true, is_alive }
+        let health = if is_alive { Health::Healthy } else { Health::Unreachable };
+        Server { id, name, address, leads: false, votes: true, is_alive, health }
     }
 
     #[test]
     fn status_names_damaged_servers_and_what_they_wait_for() {
-        let servers = |is_alive| {
-            vec![server("1", "a", true), server("2", "b", true), server("3", "c", is_alive)]
+        use Health::{CatchingUp, DiskFull, DiskStalled, Healthy, Restoring, Unreachable};
+        let describe = |healths: &[Health], has_leader| {
+            let with_health = |(name, &health): (&str, &Health)| Server {
+                health,
+                ..server(name, name, health != Unreachable)
+            };
+            let servers: Vec<_> =
+                ["a", "b", "c"].into_iter().zip(healths).map(with_health).collect();
+            describe_quorum(&servers, has_leader)
         };
-        let of_a = |damage| move |id: &str| (id == "1").then_some(damage);
-        let lost = describe_quorum(&servers(false), false, of_a(Damage::LostEntries));
+        let lost = describe(&[Restoring, Healthy, Unreachable], false);
         assert!(lost.contains("disk of a has lost") && lost.contains("waits for c\n"), "{lost}");
         assert!(lost.contains("cell recover"), "{lost}");
-        let full = describe_quorum(&servers(false), false, of_a(Damage::FullDisk));
+        let full = describe(&[DiskFull, Healthy, Unreachable], false);
         assert!(full.contains("disk of a is full") && !full.contains("recover"), "{full}");
-        let old_leader = describe_quorum(&servers(true), true, of_a(Damage::LostEntries));
+        let old_leader = describe(&[Restoring, Healthy, Healthy], true);
         assert!(
             old_leader.contains("0 more can fail") && old_leader.contains("waits for the leader"),
             "{old_leader}"
         );
-        let of_two = |id: &str| (id != "3").then_some(Damage::LostEntries);
-        let stuck = describe_quorum(&servers(true), false, of_two);
+        let stuck = describe(&[Restoring, Restoring, Healthy], false);
         assert!(stuck.contains("a, b lost entries") && stuck.contains("cell recover"), "{stuck}");
-        let alone = describe_quorum(&servers(true)[..1], false, of_a(Damage::LostEntries));
+        let alone = describe(&[Restoring], false);
         assert!(alone.contains("a lost entries") && !alone.contains("others"), "{alone}");
-        let whole = describe_quorum(&servers(true), true, |_| None);
-        assert_eq!(whole, "\n2 of 3 must run; 1 more can fail\n");
+        for (health, text) in [(DiskStalled, "disk of b hangs"), (CatchingUp, "b is catching up")] {
+            let sick = describe(&[Healthy, health, Healthy], true);
+            assert!(sick.contains("0 more can fail") && sick.contains(text), "{sick}");
+        }
+        let below_quorum = describe(&[DiskStalled, DiskStalled, Healthy], true);
+        assert!(below_quorum.contains("writes may fail"), "{below_quorum}");
+        assert_eq!(describe(&[Healthy; 3], true), "\n2 of 3 must run; 1 more can fail\n");
     }
 
     #[test]

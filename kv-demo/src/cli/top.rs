@@ -38,7 +38,7 @@ impl TopArgs {
                     return Err(format!("no server of the cell answers at {addr}").into());
                 }
                 let mut text = Vec::new();
-                operate::status(&client, table::width(), &mut text)?;
+                operate::write_status(&client, table::width(), &mut text)?;
                 Ok(String::from_utf8_lossy(&text).into_owned())
             };
             return follow(look, |text: &String, _, _| text.clone());

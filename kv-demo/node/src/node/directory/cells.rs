@@ -11,13 +11,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kv_catalog::{Catalog, Host};
-use kv_config::member_role::{LOST_CELL, SERVED_CELL, cells, name_cells};
+use kv_config::member_role::{DAMAGE, LOST_CELL, SERVED_CELL, cells, name_cells};
 use rumormill::Node;
 use thiserror::Error;
 use tokio::time::Instant;
 
 /// Tag with the HTTP address of a cell's server.
 const HTTP: &str = "coord-http";
+/// Tag with the health that a cell's server announces. Servers of earlier versions announce only [`DAMAGE`].
+const HEALTH: &str = "coord-health";
 
 /// Time to live of a server's cached status.
 const STATUS_VALID_FOR: Duration = Duration::from_secs(1);
@@ -95,6 +97,11 @@ impl<'a> Server<'a> {
     /// Returns `None` unless the host is a server that has joined a cell.
     fn new(host: &'a Host, own: Option<IpAddr>) -> Option<Self> {
         Some(Self { host, addr: http_addr(host, own)?, cell: host.tags.get(SERVED_CELL)? })
+    }
+
+    fn is_sick(&self) -> bool {
+        let tags = &self.host.tags;
+        tags.contains_key(DAMAGE) || tags.get(HEALTH).is_some_and(|health| health != "healthy")
     }
 }
 
@@ -188,7 +195,9 @@ impl CellAccess {
         }
         let mut seen = BTreeSet::new();
         servers.retain(|server| seen.insert(*server));
-        servers.sort_by_key(|server| Some(*server) != state.server);
+        // A sick server comes last but stays in the list: it may still serve reads when no other server does.
+        let is_sick = |addr| known.iter().any(|server| server.addr == addr && server.is_sick());
+        servers.sort_by_key(|&server| (is_sick(server), Some(server) != state.server));
         Ok(servers)
     }
 }
@@ -283,6 +292,26 @@ mod tests {
         assert_eq!(servers(), [3, 2]);
         access.choice.note_status(addr(3), ServerStatus::Unresponsive);
         assert_eq!(servers(), [2, 3]);
+    }
+
+    #[test]
+    fn a_sick_server_comes_last_even_if_it_has_served_last() {
+        for (tag, value) in
+            [(HEALTH, "disk-stalled"), (HEALTH, "catching-up"), (DAMAGE, "full-disk")]
+        {
+            let healthy = catalog(&[("a", 1, "x", ""), ("b", 2, "x", "")]);
+            let mut hosts = ["a", "b"].map(|name| Host::clone(&healthy.node(name).unwrap().host));
+            hosts[0].tags.insert(tag.to_owned(), value.to_owned());
+            hosts[1].tags.insert(HEALTH.to_owned(), "healthy".to_owned());
+            let mut builder = CatalogBuilder::default();
+            builder.set_hosts(hosts);
+            builder.publish();
+            let access = access(true);
+            access.choice.note_served(addr(1));
+            for named in [None, Some(&[addr(1)][..])] {
+                assert_eq!(ports(access.servers(builder.catalog(), "n", named, false)), [2, 1]);
+            }
+        }
     }
 
     #[test]
