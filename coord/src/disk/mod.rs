@@ -6,6 +6,7 @@
 //! written step by step in between.
 
 mod journal;
+mod observer;
 mod snapshot;
 mod writer;
 
@@ -23,6 +24,7 @@ use rumormill_mio::entropy;
 use thiserror::Error;
 
 use self::journal::{Journal, Mark};
+use self::observer::SyncObserver;
 use self::writer::Writer;
 use crate::command::LEVEL;
 use crate::form::{UpTo, form, from_bytes, to_bytes};
@@ -116,6 +118,7 @@ impl DiskError {
 pub struct Disk {
     writer: storage::WorkerThread<DiskWrite>,
     is_full: Arc<AtomicBool>,
+    observer: SyncObserver,
 }
 
 impl Disk {
@@ -161,12 +164,16 @@ impl Disk {
                 if loss.is_none() { writer.tolerate_full_disk(caught_up) } else { caught_up };
             caught_up.map_err(|error| DiskError::unopened(folder)(error.into()))?;
         }
-        let is_full = writer.is_full();
+        let (is_full, observer) = (writer.is_full(), writer.observer());
         let run = move |work: &_| writer.run(work);
-        Ok((
-            Self { writer: storage::WorkerThread::start(run).map_err(folder_error)?, is_full },
-            saved,
-        ))
+        let writer = storage::WorkerThread::start(run).map_err(folder_error)?;
+        Ok((Self { writer, is_full, observer }, saved))
+    }
+
+    /// Calls `observer` with the duration of each later sync of the journal and of each commit of the database. The
+    /// disk's thread makes the calls, so `observer` must not block. Only the first observer of a disk is kept.
+    pub fn observe_syncs(&self, observer: impl Fn(Duration) + Send + Sync + 'static) {
+        self.observer.set(Box::new(observer));
     }
 
     /// Queues a write.

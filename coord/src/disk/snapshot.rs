@@ -3,6 +3,7 @@
 
 use redb::{Database, ReadTransaction, ReadableTable as _, TableDefinition, WriteTransaction};
 
+use super::observer::SyncObserver;
 use super::{FACTS, LOG};
 use crate::parcel::{Parcel, ParcelHead, ParcelParts};
 use crate::saved::DiskWrite;
@@ -96,6 +97,7 @@ impl BackgroundSnapshot {
         &mut self,
         database: &Database,
         logged: usize,
+        observer: &SyncObserver,
     ) -> Result<Option<u64>, redb::Error> {
         let writing = database.begin_write()?;
         let is_done = if let Some(snapshot) = &mut self.snapshot {
@@ -111,7 +113,7 @@ impl BackgroundSnapshot {
         } else {
             !drop_old_parts(&writing)? && !remove_entries(&writing, self.cut_before)?
         };
-        writing.commit()?;
+        observer.commit(writing)?;
         Ok(is_done.then_some(self.number))
     }
 }

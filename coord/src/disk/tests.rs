@@ -261,3 +261,21 @@ fn a_file_is_open_once_and_no_damage_goes_unseen() {
     assert!(matches!(again(), Err(DiskError::Damaged { .. })));
     fs::remove_dir_all(&folder).unwrap();
 }
+
+#[test]
+fn the_observer_learns_of_each_commit_and_each_sync_of_the_journal() {
+    let folder = folder("observer");
+    let (disk, _, saved_numbers) = open(&folder);
+    let (sender, durations) = mpsc::channel();
+    disk.observe_syncs(move |duration| sender.send(duration).unwrap_or_default());
+    // The format goes to the database, and the entries go to the journal.
+    let metadata = vec![(MetadataKey::Format, format(1))];
+    for save in [DiskWrite { metadata, ..DiskWrite::default() }, entry(1), entry(2)] {
+        let number = save.number;
+        disk.write(save);
+        assert_eq!(saved_numbers.recv().unwrap(), Ok(number));
+        assert_eq!(durations.try_iter().count(), 1);
+    }
+    drop(disk);
+    fs::remove_dir_all(folder).unwrap();
+}

@@ -14,6 +14,7 @@ use rumormill_host::watermark::{Position, Watermark};
 use rumormill_mio::{Clock, entropy};
 
 use super::journal::{self, Journal, Room};
+use super::observer::SyncObserver;
 use super::snapshot::{BackgroundSnapshot, SnapshotWriter, drop_old_parts};
 use super::{
     FACTS, FORMAT_KEY, Files, Fsync, LOG, MARK_KEY, STAMP_KEY, SYNC_AFTER, Stamp, created_at,
@@ -56,6 +57,7 @@ pub(super) struct Writer<F> {
     is_full: Arc<AtomicBool>,
     fsync: Fsync,
     on_saved: F,
+    observer: SyncObserver,
     /// Number of the last write that has not been reported as safe.
     last_unreported: Option<u64>,
     clock: Clock,
@@ -89,6 +91,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             is_full: Arc::default(),
             fsync,
             on_saved,
+            observer: SyncObserver::default(),
             last_unreported: None,
             clock: Clock::start(),
             sync_at: None,
@@ -102,6 +105,11 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
     /// Shared flag that is set while the disk is full.
     pub(super) fn is_full(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_full)
+    }
+
+    /// Shared receiver of the durations of syncs.
+    pub(super) fn observer(&self) -> SyncObserver {
+        self.observer.clone()
     }
 
     pub(super) fn run(mut self, work: &Receiver<DiskWrite>) {
@@ -170,8 +178,12 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
     /// Adds new writes to the journal. Returns `false` if they must go to the database.
     fn add_to_journal(&mut self, room: Room) -> Result<bool, redb::Error> {
         let new = &self.pending[self.in_journal..];
-        if !new.is_empty() && !self.journal.add(new, room)? {
-            return Ok(false);
+        if !new.is_empty() {
+            let began = self.clock.now();
+            if !self.journal.add(new, room)? {
+                return Ok(false);
+            }
+            self.observer.report(self.clock.now().saturating_since(began));
         }
         self.in_journal = self.pending.len();
         self.position.records = self.journal.records();
@@ -198,7 +210,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             self.background = Some(BackgroundSnapshot::new(save));
         }
         if let (Some(background), Some(database)) = (&mut self.background, &self.database) {
-            match background.advance(database, logged) {
+            match background.advance(database, logged, &self.observer) {
                 Ok(None) => {}
                 Ok(Some(number)) => {
                     self.background = None;
@@ -330,7 +342,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             let stamp = Stamp { database: id, commits, mark, created_at };
             metadata.insert(STAMP_KEY, to_bytes(&stamp).as_slice())?;
         }
-        writing.commit()?;
+        self.observer.commit(writing)?;
         Ok(mark)
     }
 
