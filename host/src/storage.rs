@@ -1,13 +1,28 @@
-//! Storage that survives crashes: redb databases, written by a dedicated thread, and private files that are replaced
-//! atomically.
+//! Storage that survives crashes: redb databases, the files around them, and a thread that writes them.
+//!
+//! | module | content |
+//! |---|---|
+//! | this one | opening and shrinking of databases |
+//! | `file` | syncs, copies and atomic replacement of files; why a failed sync is never trusted |
+//! | `backend` | the file below a database |
+//! | `worker` | the thread |
 
-use std::fs::{self, File};
+mod backend;
+mod file;
+mod worker;
+
+use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::mpsc::{self, Receiver, Sender};
-use std::thread::JoinHandle;
 
-use redb::Database;
+use redb::{CompactionMode, Database};
+
+use self::backend::DatabaseFile;
+pub use self::file::{
+    copy_file, create_directory, free_space, is_failed_sync, is_full, open_file,
+    replace_private_file, require_space, sync_file, sync_parent,
+};
+pub use self::worker::WorkerThread;
 
 /// Reason why a database cannot be opened, or not be used any more.
 #[derive(Debug)]
@@ -46,6 +61,7 @@ pub fn suggest_fix(source: &io::Error) -> &'static str {
     match source.kind() {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room on its disk",
         io::ErrorKind::ReadOnlyFilesystem => "make its disk writable",
+        _ if is_failed_sync(source) => "repair its disk, or make room in the storage below it",
         _ => "name another with --data-dir",
     }
 }
@@ -54,65 +70,12 @@ pub fn suggest_fix(source: &io::Error) -> &'static str {
 /// it.
 const CACHE_LEN: usize = 16 << 20;
 
-/// Returns the number of bytes that this process can still write to the disk of a file; `None` if unknown.
-#[must_use]
-pub fn free_space(path: &Path) -> Option<u64> {
-    #[cfg(unix)]
-    #[allow(clippy::useless_conversion, reason = "some systems have shorter numbers here")]
-    {
-        let disk = nix::sys::statvfs::statvfs(path).ok()?;
-        // Some network file systems report no size.
-        if disk.blocks() == 0 {
-            return None;
-        }
-        Some(u64::from(disk.blocks_available()).saturating_mul(u64::from(disk.fragment_size())))
-    }
-    #[cfg(not(unix))]
-    {
-        let _ = path;
-        None
-    }
-}
-
-/// Options for a file with access for its owner only, as it contains data of clients.
-fn private_options() -> fs::OpenOptions {
-    let mut options = fs::OpenOptions::new();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options
-}
-
-/// Atomically replaces a file, with access for its owner only. After a crash, either the old or the new file is there,
-/// complete.
-///
-/// # Errors
-///
-/// I/O errors of the system. The old file is unchanged.
-pub fn replace_private_file(
-    path: &Path,
-    write: impl FnOnce(&mut File) -> io::Result<()>,
-) -> io::Result<File> {
-    let mut unfinished = path.as_os_str().to_owned();
-    unfinished.push(".new");
-    // A crash may have left this file, with any mode.
-    let _ = fs::remove_file(&unfinished);
-    let mut file = private_options().write(true).create_new(true).open(&unfinished)?;
-    let replaced = write(&mut file).and_then(|()| {
-        file.sync_all()?;
-        fs::rename(&unfinished, path)
-    });
-    if let Err(error) = replaced {
-        let _ = fs::remove_file(&unfinished);
-        return Err(error);
-    }
-    // Without this, a crash of the machine may revert the rename.
-    #[cfg(unix)]
-    {
-        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        File::open(folder.unwrap_or(Path::new(".")))?.sync_all()?;
-    }
-    Ok(file)
-}
+/// Length in bytes up to which a database file is never compacted. A busy cell with little data reaches this length
+/// between two snapshots, so the file would only grow again.
+const COMPACT_ABOVE: u64 = 80 << 20;
+/// A file is compacted if it is more than this many times as long as its data. Ordinary use explains a smaller factor:
+/// redb rounds large values up to a power of two, and doubles the file when it is full.
+const COMPACT_FACTOR: u64 = 4;
 
 /// Opens the database at this path. Creates missing files and folders.
 ///
@@ -121,94 +84,68 @@ pub fn replace_private_file(
 /// [`StorageError`]. The file is unchanged.
 pub fn open(path: &Path) -> Result<Database, StorageError> {
     if let Some(folder) = path.parent() {
-        fs::create_dir_all(folder).map_err(StorageError::Folder)?;
+        create_directory(folder).map_err(StorageError::Folder)?;
     }
-    private_options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .open(path)
-        .map_err(StorageError::Folder)?;
+    let file = open_file(path).and_then(DatabaseFile::new).map_err(StorageError::Folder)?;
     // The caller reads the whole file now anyway, so checking it costs little. The check finds data that the disk has
     // corrupted.
     Ok(Database::builder()
         .set_cache_size(CACHE_LEN)
         .set_check_integrity_on_open(true)
-        .create(path)?)
+        .create_with_backend(file)?)
 }
 
-/// Opens a database again after a failed write, as redb refuses everything after that.
+/// Opens a database again after a failed write or sync, as redb refuses everything after that. The database then has
+/// what is on the disk, which may or may not include the failed commit.
 ///
 /// # Errors
 ///
 /// [`StorageError`]. The file is unchanged.
 pub fn reopen(path: &Path) -> Result<Database, StorageError> {
-    Ok(Database::builder().set_cache_size(CACHE_LEN).open(path)?)
+    let file = file::reopen_file(path).map_err(StorageError::Folder)?;
+    if file.metadata().map_err(StorageError::Folder)?.len() == 0 {
+        // redb would treat the file as a new database.
+        return Err(StorageError::Damaged("it is empty".to_owned()));
+    }
+    let file = DatabaseFile::new(file).map_err(StorageError::Folder)?;
+    Ok(Database::builder().set_cache_size(CACHE_LEN).create_with_backend(file)?)
 }
 
-/// A thread that executes jobs, such as writes to a disk. Dropping this waits until all jobs are done.
-#[derive(Debug)]
-pub struct WorkerThread<J> {
-    jobs: Option<Sender<J>>,
-    thread: Option<JoinHandle<()>>,
+/// Returns whether a database file is so much longer than its `data_len` bytes of keys and values that it should be
+/// [compacted](compact).
+#[must_use]
+pub fn is_oversized(path: &Path, data_len: usize) -> bool {
+    file_len(path) > COMPACT_ABOVE.max((data_len as u64).saturating_mul(COMPACT_FACTOR))
 }
 
-impl<J: Send + 'static> WorkerThread<J> {
-    /// Starts the thread. `run` must return when the channel closes.
-    ///
-    /// # Errors
-    ///
-    /// If the system refuses a thread.
-    pub fn start(run: impl FnOnce(&Receiver<J>) + Send + 'static) -> io::Result<Self> {
-        let (jobs, received) = mpsc::channel();
-        let thread =
-            std::thread::Builder::new().name("disk".to_owned()).spawn(move || run(&received))?;
-        Ok(Self { jobs: Some(jobs), thread: Some(thread) })
-    }
-
-    /// Sends a job to the thread. A thread that has ended early has reported the reason itself.
-    pub fn send(&self, job: J) {
-        let _ = self.jobs.as_ref().map(|jobs| jobs.send(job));
-    }
+/// Moves the data to the beginning of the file, and returns the rest of the file to the file system. That takes time in
+/// proportion to the data, needs no second file, and is safe against crashes.
+///
+/// # Errors
+///
+/// Errors of the database, which must then be [opened again](reopen). Its content is unchanged.
+pub fn compact(database: &mut Database, path: &Path) -> Result<(), redb::Error> {
+    let before = file_len(path);
+    database.compact(CompactionMode::Balanced)?;
+    let (before, after) = (before >> 20, file_len(path) >> 20);
+    tracing::info!("{}: compacted from {before} MiB to {after} MiB", path.display());
+    Ok(())
 }
 
-impl<J> Drop for WorkerThread<J> {
-    fn drop(&mut self) {
-        self.jobs = None;
-        if let Some(thread) = self.thread.take() {
-            let _ = thread.join();
-        }
-    }
+/// Checks that a damaged database can be copied aside. The copy is only a precaution, so it must leave as much space
+/// again: other members may have to send all of the data anew.
+///
+/// # Errors
+///
+/// See [`require_space`].
+pub fn require_space_for_copy(path: &Path) -> io::Result<()> {
+    /// Bytes for the small files beside the database, and for the free space below which a disk counts as full.
+    const SPARE: u64 = 16 << 20;
+    require_space(path, file_len(path).saturating_mul(2).saturating_add(SPARE))
 }
 
-#[cfg(all(test, unix))]
-mod tests {
-    use std::io::Write as _;
-    use std::os::unix::fs::PermissionsExt as _;
-
-    use super::*;
-
-    #[test]
-    fn only_the_owner_reads_a_private_file_and_an_unfinished_one_replaces_nothing() {
-        let folder = std::env::temp_dir().join(format!("rumormill-private-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let (path, unfinished) = (folder.join("keys.json"), folder.join("keys.json.new"));
-        for path in [&path, &unfinished] {
-            fs::write(path, "old").unwrap();
-            fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
-        }
-        let full = |file: &mut File| {
-            file.write_all(b"ne")?;
-            Err(io::ErrorKind::StorageFull.into())
-        };
-        assert_eq!(
-            replace_private_file(&path, full).unwrap_err().kind(),
-            io::ErrorKind::StorageFull
-        );
-        assert_eq!((fs::read(&path).unwrap(), unfinished.exists()), (b"old".to_vec(), false));
-        replace_private_file(&path, |file| file.write_all(b"new")).unwrap();
-        assert_eq!(fs::read(&path).unwrap(), b"new");
-        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        fs::remove_dir_all(folder).unwrap();
-    }
+/// Returns the length of a file in bytes, or 0 if it is unknown.
+#[must_use]
+pub fn file_len(path: &Path) -> u64 {
+    fs::metadata(path).map_or(0, |attributes| attributes.len())
 }

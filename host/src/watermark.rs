@@ -8,9 +8,11 @@
 //! The watermark itself is synced a little later, to avoid a delay. After a power failure it may therefore be too low,
 //! but never too high.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
+
+use crate::storage;
 
 /// Version of the file format. Positions of other versions are ignored.
 const VERSION: u8 = 1;
@@ -69,22 +71,28 @@ impl Watermark {
     ///
     /// I/O errors of the system.
     pub fn open(path: &Path) -> io::Result<(Self, Vec<Position>)> {
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let mut file = options.open(path)?;
+        let mut file = storage::open_file(path)?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         let positions = (0..SLOTS).filter_map(|slot| read(bytes.get(slot * SLOT_LEN..)?));
         let positions: Vec<_> = positions.collect();
+        let mut watermark = Self { file, slot: 0 };
         if bytes.len() < SLOTS * SLOT_LEN {
             // Allocates the whole file now, so that later writes need no free space.
-            file.rewind()?;
-            file.write_all(&[0; SLOTS * SLOT_LEN])?;
-            file.sync_all()?;
+            watermark.clear()?;
         }
-        Ok((Self { file, slot: 0 }, positions))
+        Ok((watermark, positions))
+    }
+
+    /// Removes all positions, and syncs the file.
+    ///
+    /// # Errors
+    ///
+    /// I/O errors of the system.
+    pub fn clear(&mut self) -> io::Result<()> {
+        self.file.rewind()?;
+        self.file.write_all(&[0; SLOTS * SLOT_LEN])?;
+        self.sync()
     }
 
     /// Writes a position, without syncing it.
@@ -105,9 +113,9 @@ impl Watermark {
     ///
     /// # Errors
     ///
-    /// I/O errors of the system.
+    /// See [`storage::sync_file`]. The position must be written again before the next sync.
     pub fn sync(&self) -> io::Result<()> {
-        self.file.sync_data()
+        storage::sync_file(&self.file)
     }
 }
 

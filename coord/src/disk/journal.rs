@@ -5,9 +5,11 @@
 //! well; records with another mark are obsolete. Each record also contains its sequence number, to detect records that
 //! the disk has written to the wrong place.
 
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
+
+use rumormill_host::storage;
 
 use crate::codec::Reader;
 use crate::form::{Form, List, UpTo, form};
@@ -86,14 +88,7 @@ impl Journal {
     pub(super) fn open(folder: &Path, mark: Option<Mark>) -> io::Result<JournalContent> {
         let path = folder.join(FILE);
         let mut damage = (mark.is_some() && !path.try_exists()?).then_some("it is missing");
-        let mut options = OpenOptions::new();
-        options.read(true).write(true).create(true).truncate(false);
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let mut file = options.open(path)?;
-        // Syncs the folder, as a crash could otherwise remove the new file's name. Some systems do not support that,
-        // and do not need it.
-        let _ = File::open(folder).and_then(|folder| folder.sync_all());
+        let mut file = storage::open_file(&path)?;
         let mut bytes = Vec::new();
         file.read_to_end(&mut bytes)?;
         let record = |at| mark.and_then(|mark| record(bytes.get(at..)?, mark));
@@ -127,7 +122,7 @@ impl Journal {
     }
 
     /// Adds a record with `saves`, and syncs the file. Returns `false` if there is no space, or the writes must go to
-    /// the database.
+    /// the database. After a failed sync, the journal must not be used any more.
     pub(super) fn add(&mut self, saves: &[DiskWrite], room: Room) -> io::Result<bool> {
         let Some(mark) = self.mark else { return Ok(false) };
         let entries = saves.iter().flat_map(|save| &save.entries);
@@ -161,11 +156,12 @@ impl Journal {
         if self.len + record.len() > end {
             return Ok(false);
         }
-        if let Err(error) = self.file.write_all(&record).and_then(|()| self.file.sync_data()) {
+        if let Err(error) = self.file.write_all(&record) {
             // The next record starts at the same offset.
             self.file.seek(SeekFrom::Start(self.len as u64))?;
             return Err(error);
         }
+        storage::sync_file(&self.file)?;
         self.len += record.len();
         self.records += 1;
         Ok(true)
@@ -174,18 +170,22 @@ impl Journal {
     /// Starts again at the beginning, after all records have moved to the database together with this mark.
     pub(super) fn begin(&mut self, mark: Option<Mark>) -> io::Result<()> {
         (self.mark, self.len, self.records) = (mark, 0, 0);
-        if mark.is_some() && self.reserved < FILE_LEN && self.reserve().is_ok() {
-            self.reserved = FILE_LEN;
+        if mark.is_some() && self.reserved < FILE_LEN {
+            self.reserve()?;
         }
         self.file.rewind()
     }
 
     /// Extends the file to its final length: votes need space when the disk is full, and a sync is faster if the length
-    /// does not change. If that fails, the file grows as needed.
+    /// does not change. If the disk has no space for that, the file grows as needed.
     fn reserve(&mut self) -> io::Result<()> {
         self.file.seek(SeekFrom::Start(self.reserved as u64))?;
-        self.file.write_all(&vec![0; FILE_LEN - self.reserved])?;
-        self.file.sync_all()
+        match self.file.write_all(&vec![0; FILE_LEN - self.reserved]) {
+            Err(error) if storage::is_full(&error) => return Ok(()),
+            written => written?,
+        }
+        self.reserved = FILE_LEN;
+        storage::sync_file(&self.file)
     }
 }
 

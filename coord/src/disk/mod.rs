@@ -126,7 +126,7 @@ impl Disk {
     /// write that is safe, or with an error after which nothing more is written.
     ///
     /// If acknowledged changes are missing, [`MetadataKey::Loss`] contains the reason, and the files are copied to
-    /// another folder.
+    /// another folder if the disk has the space. A database that is much larger than its data is compacted.
     ///
     /// # Errors
     ///
@@ -144,11 +144,14 @@ impl Disk {
                 let path = folder.join(FILE);
                 return Err(DiskError::Damaged { path, reason: loss.clone() });
             }
-            let copy = copy_files(folder).map_err(folder_error)?;
+            // The copy is only a precaution, and must not keep the server from being restored.
+            let copy = match copy_files(folder) {
+                Ok(copy) => format!("A copy of its files is in {}", copy.display()),
+                Err(error) => format!("It keeps no copy of its files: {error}"),
+            };
             tracing::error!(
                 "this server has lost changes that it had acknowledged ({loss}): it votes again when other servers have \
-                 restored them. A copy of its files is in {}",
-                copy.display()
+                 restored them. {copy}"
             );
             let metadata = vec![(MetadataKey::Loss, loss.clone().into_bytes())];
             let loss_write = DiskWrite { metadata, ..DiskWrite::default() };
@@ -164,6 +167,11 @@ impl Disk {
                 if loss.is_none() { writer.tolerate_full_disk(caught_up) } else { caught_up };
             caught_up.map_err(|error| DiskError::unopened(folder)(error.into()))?;
         }
+        let data_len = saved.snapshot.iter().chain(saved.entries.values()).map(Vec::len).sum();
+        let shrunk = writer.shrink(data_len).map(drop);
+        writer
+            .tolerate_full_disk(shrunk)
+            .map_err(|error| DiskError::unopened(folder)(error.into()))?;
         let (is_full, observer) = (writer.is_full(), writer.observer());
         let run = move |work: &_| writer.run(work);
         let writer = storage::WorkerThread::start(run).map_err(folder_error)?;
@@ -312,18 +320,23 @@ fn created_at(path: &Path) -> u64 {
     created.and_then(|created| u64::try_from(created.as_nanos()).ok()).unwrap_or_default()
 }
 
-/// Copies all files to a new folder inside the folder.
+/// Copies all files to a new folder inside the folder. Leaves nothing behind if that fails.
 fn copy_files(folder: &Path) -> io::Result<PathBuf> {
+    storage::require_space_for_copy(&folder.join(FILE))?;
     for number in 1_u32.. {
         let copy = folder.join(format!("damaged-{number}"));
         match fs::create_dir(&copy) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             Err(error) => return Err(error),
             Ok(()) => {
-                for name in [FILE, journal::FILE, WATERMARK_FILE] {
-                    fs::copy(folder.join(name), copy.join(name))?;
+                let copied = [FILE, journal::FILE, WATERMARK_FILE]
+                    .into_iter()
+                    .try_for_each(|name| storage::copy_file(&folder.join(name), &copy.join(name)))
+                    .and_then(|()| storage::sync_parent(&copy));
+                if copied.is_err() {
+                    let _ = fs::remove_dir_all(&copy);
                 }
-                return Ok(copy);
+                return copied.map(|()| copy);
             }
         }
     }

@@ -83,12 +83,20 @@ pub(super) struct BackgroundSnapshot {
     cut_before: u64,
     /// `None` once the snapshot is written.
     snapshot: Option<SnapshotWriter>,
+    /// Size in bytes of the written parts, and of the entries that were logged meanwhile.
+    data_len: usize,
 }
 
 impl BackgroundSnapshot {
     pub(super) fn new(save: DiskWrite) -> Self {
         let cut_before = save.cut_before.unwrap_or_default();
-        Self { number: save.number, cut_before, snapshot: save.snapshot.map(SnapshotWriter::new) }
+        let snapshot = save.snapshot.map(SnapshotWriter::new);
+        Self { number: save.number, cut_before, snapshot, data_len: 0 }
+    }
+
+    /// Estimates the size in bytes of the data that the database has when the last step is done.
+    pub(super) const fn data_len(&self) -> usize {
+        self.data_len
     }
 
     /// Makes one step. Returns the number of the write when everything is done. `logged` is the size in bytes of
@@ -99,6 +107,7 @@ impl BackgroundSnapshot {
         logged: usize,
         observer: &SyncObserver,
     ) -> Result<Option<u64>, redb::Error> {
+        self.data_len += logged;
         let writing = database.begin_write()?;
         let is_done = if let Some(snapshot) = &mut self.snapshot {
             let target = snapshot.len + 2 * logged;
@@ -107,6 +116,7 @@ impl BackgroundSnapshot {
                 has_more = snapshot.write_part(&writing)?;
             }
             if !has_more {
+                self.data_len += snapshot.len;
                 self.snapshot = None;
             }
             false
@@ -127,6 +137,19 @@ pub(super) fn drop_old_parts(writing: &WriteTransaction) -> Result<bool, redb::E
         parts.retain_in((old, part)..(old, part + REMOVED_PARTS_MAX), |_, _| false)?;
     }
     Ok(first.is_some())
+}
+
+/// Removes the parts of all snapshots except the valid one. A server leaves such parts behind if it stops during a
+/// background snapshot.
+pub(super) fn drop_unused_parts(database: &Database) -> Result<(), redb::Error> {
+    let writing = database.begin_write()?;
+    {
+        let (metadata, mut parts) = (writing.open_table(FACTS)?, writing.open_table(PARTS)?);
+        let number = metadata.get(NUMBER)?.map_or(0, |number| from_bytes(number.value()));
+        parts.retain_in(..(number, 0), |_, _| false)?;
+        parts.retain_in((number + 1, 0).., |_, _| false)?;
+    }
+    Ok(writing.commit()?)
 }
 
 /// Removes some log entries before this index. Returns `false` if there were none.

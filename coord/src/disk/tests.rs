@@ -279,3 +279,49 @@ fn the_observer_learns_of_each_commit_and_each_sync_of_the_journal() {
     drop(disk);
     fs::remove_dir_all(folder).unwrap();
 }
+
+/// A write of 100 entries that take a MiB each in the database.
+fn long_entries() -> DiskWrite {
+    let entries = (1..=100).map(|index| (index, vec![7; 1_000_000])).collect();
+    DiskWrite { number: 100, entries, ..DiskWrite::default() }
+}
+
+#[test]
+fn the_file_shrinks_when_a_short_snapshot_has_replaced_a_long_log() {
+    let folder = folder("shrinks");
+    let (disk, _, saved_numbers) = open(&folder);
+    let write = |save: DiskWrite| {
+        let number = save.number;
+        disk.write(save);
+        while saved_numbers.recv().unwrap() != Ok(number) {}
+    };
+    write(long_entries());
+    assert!(storage::file_len(&folder.join(FILE)) > 100 << 20);
+    write(entry(101));
+    write(long_snapshot(102));
+    write(entry(103));
+    assert!(storage::file_len(&folder.join(FILE)) < 32 << 20);
+    drop(disk);
+    let saved = open(&folder).1;
+    assert_eq!(saved.entries.keys().copied().collect::<Vec<_>>(), [101, 103]);
+    assert!(saved.snapshot.concat() == long_snapshot(102).snapshot.unwrap().to_vec());
+    fs::remove_dir_all(folder).unwrap();
+}
+
+#[test]
+fn a_long_file_with_little_data_shrinks_at_the_start() {
+    let folder = folder("shrinks-at-start");
+    // The second entry lies behind the others, so that cutting off the file's free end is not enough.
+    let last = DiskWrite { entries: vec![(101, vec![8; 1_000_000])], ..entry(101) };
+    let cut = DiskWrite { number: 102, cut_before: Some(101), ..DiskWrite::default() };
+    run(&folder, vec![long_entries()], |number| match number {
+        100 => Some(last.clone()),
+        101 => Some(cut.clone()),
+        _ => None,
+    });
+    assert!(storage::file_len(&folder.join(FILE)) > 90 << 20);
+    let saved = open(&folder).1;
+    assert!(storage::file_len(&folder.join(FILE)) < 8 << 20);
+    assert!(saved.entries.into_iter().eq(last.entries));
+    fs::remove_dir_all(folder).unwrap();
+}

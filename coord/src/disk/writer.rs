@@ -1,4 +1,7 @@
 //! Thread that writes a server's files. While the disk is full, writes that do not fit into the journal wait.
+//!
+//! Every other error ends the thread, and with it the server. That includes a failed sync, even if its cause is a lack
+//! of space: nobody knows which of the writes before it have reached the disk.
 
 use std::io;
 use std::path::PathBuf;
@@ -15,7 +18,7 @@ use rumormill_mio::{Clock, entropy};
 
 use super::journal::{self, Journal, Room};
 use super::observer::SyncObserver;
-use super::snapshot::{BackgroundSnapshot, SnapshotWriter, drop_old_parts};
+use super::snapshot::{BackgroundSnapshot, SnapshotWriter, drop_old_parts, drop_unused_parts};
 use super::{
     FACTS, FORMAT_KEY, Files, Fsync, LOG, MARK_KEY, STAMP_KEY, SYNC_AFTER, Stamp, created_at,
     database_key, format,
@@ -35,6 +38,11 @@ const UNSYNCED_MAX: usize = 8 << 20;
 /// Free space in bytes below which writes are synced before the acknowledgement, even with [`Fsync::Everysec`]:
 /// acknowledged writes must fit onto the disk.
 const ROOM_TO_WAIT: u64 = 64 << 20;
+/// Maximum size in bytes of the data that a running server compacts. No write is acknowledged during a compaction, so a
+/// database with more data shrinks only at the next start.
+const COMPACTED_MAX: usize = 32 << 20;
+/// Minimum interval between compactions, so that a busy server does not shrink and grow its file at every snapshot.
+const COMPACTION_PAUSE: Duration = Duration::from_secs(60);
 
 pub(super) struct Writer<F> {
     /// `None` after a failed write, until the database is opened again.
@@ -71,6 +79,8 @@ pub(super) struct Writer<F> {
     background: Option<BackgroundSnapshot>,
     /// Newer background snapshot that waits for the current one.
     next_background: Option<DiskWrite>,
+    /// Earliest time of the next compaction.
+    may_compact_at: Instant,
 }
 
 impl<F: Fn(Result<u64, String>)> Writer<F> {
@@ -99,6 +109,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             watermark_sync_time: Duration::ZERO,
             background: None,
             next_background: None,
+            may_compact_at: Instant::ZERO,
         }
     }
 
@@ -114,7 +125,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
 
     pub(super) fn run(mut self, work: &Receiver<DiskWrite>) {
         if let Err(error) = self.work(work) {
-            (self.on_saved)(Err(error.to_string()));
+            let folder = self.path.parent().unwrap_or(&self.path);
+            (self.on_saved)(Err(format!("{}: {error}", folder.display())));
         }
     }
 
@@ -213,8 +225,17 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             match background.advance(database, logged, &self.observer) {
                 Ok(None) => {}
                 Ok(Some(number)) => {
+                    let data_len = background.data_len();
                     self.background = None;
                     (self.on_saved)(Ok(number));
+                    let now = self.clock.now();
+                    if data_len <= COMPACTED_MAX
+                        && self.next_background.is_none()
+                        && self.may_compact_at <= now
+                        && self.shrink(data_len)?
+                    {
+                        self.may_compact_at = now + COMPACTION_PAUSE;
+                    }
                 }
                 Err(error) => {
                     // Nothing is lost: the log still has the entries that the snapshot was to replace.
@@ -224,6 +245,17 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             }
         }
         Ok(())
+    }
+
+    /// Compacts the database if its file is much longer than its `data_len` bytes of data, and returns whether it did.
+    /// No background snapshot may be in progress, as its parts would be removed.
+    pub(super) fn shrink(&mut self, data_len: usize) -> Result<bool, redb::Error> {
+        let is_oversized = storage::is_oversized(&self.path, data_len);
+        let Some(mut database) = self.database.take_if(|_| is_oversized) else { return Ok(false) };
+        drop_unused_parts(&database)?;
+        storage::compact(&mut database, &self.path)?;
+        self.database = Some(database);
+        Ok(true)
     }
 
     /// Schedules another attempt if the disk is full. Returns all other errors.
@@ -245,8 +277,12 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             self.reopen()?;
         }
         // Committed entries must be safe on this server's disk before they are applied.
-        if matches!(self.add_to_journal(Room::DiskIsFull), Ok(true)) {
-            self.last_unreported.take().into_iter().for_each(|last| (self.on_saved)(Ok(last)));
+        match self.add_to_journal(Room::DiskIsFull) {
+            Ok(true) => {
+                self.last_unreported.take().into_iter().for_each(|last| (self.on_saved)(Ok(last)));
+            }
+            Err(error) if !is_full(&error) => return Err(error),
+            Ok(false) | Err(_) => {}
         }
         self.sync_at = Some(self.clock.now() + RETRY_AFTER);
         Ok(())
@@ -383,6 +419,5 @@ fn entries_len(saves: &[DiskWrite]) -> usize {
 }
 
 fn is_full(error: &redb::Error) -> bool {
-    let is_full = |kind| matches!(kind, io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
-    matches!(error, redb::Error::Io(error) if is_full(error.kind()))
+    matches!(error, redb::Error::Io(error) if storage::is_full(error))
 }

@@ -3,8 +3,10 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::mpsc::{self, Receiver};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::time::Duration;
 
+use rumormill_host::storage;
 use rumormill_mio::entropy;
 use thiserror::Error;
 
@@ -17,6 +19,8 @@ use crate::saved::{DiskWrite, MetadataKey};
 /// Prefix of the name under which a lost cell's database is kept. The cell's ID follows in hexadecimal.
 const LOST_PREFIX: &str = "lost-";
 const LOST_SUFFIX: &str = ".redb";
+/// Interval at which a recovery checks whether its write waits for free space.
+const FULL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the ID of the lost cell that was last recovered in this directory.
 pub(super) fn lost_cell(folder: &Path) -> Option<u128> {
@@ -48,7 +52,7 @@ pub enum SurvivorError {
         why: Malformed,
     },
     /// The old database cannot be copied. Nothing was changed.
-    #[error("{}: the old file cannot be copied there, and nothing was changed: {source}", copy.display())]
+    #[error("{}: the old file cannot be copied there ({source}), and nothing was changed: make room, or move the folder to another disk", copy.display())]
     Copy {
         /// Path of the copy.
         copy: PathBuf,
@@ -112,7 +116,9 @@ impl Survivor {
         let failed = |why| SurvivorError::Write { folder: folder.clone(), why };
         let lost = remains.lost_cell().unwrap_or_default();
         let copy = folder.join(format!("{LOST_PREFIX}{lost:x}{LOST_SUFFIX}"));
-        fs::copy(folder.join(disk::FILE), &copy)
+        let file = folder.join(disk::FILE);
+        storage::require_space(&file, storage::file_len(&file))
+            .and_then(|()| storage::copy_file(&file, &copy))
             .map_err(|source| SurvivorError::Copy { copy: copy.clone(), source })?;
         let no_entropy = |error: io::Error| failed(error.to_string());
         let server = ServerId(u64::from_be_bytes(entropy().map_err(no_entropy)?).max(1));
@@ -121,10 +127,23 @@ impl Survivor {
         let mut save = remains.found(u128::from_be_bytes(entropy().map_err(no_entropy)?), server);
         save.metadata.push((MetadataKey::Server, number));
         disk.write(DiskWrite { number: 1, ..save });
-        match saved.recv() {
-            Ok(Ok(_)) => Ok(copy),
-            Ok(Err(why)) => Err(failed(why)),
-            Err(error) => Err(failed(error.to_string())),
-        }
+        let outcome = loop {
+            match saved.recv_timeout(FULL_CHECK_INTERVAL) {
+                Ok(outcome) => break Some(outcome),
+                Err(RecvTimeoutError::Timeout) if !disk.is_full() => {}
+                // The disk's thread would wait for free space for ever. It makes a last attempt when it is dropped.
+                Err(_) => {
+                    drop(disk);
+                    break saved.try_recv().ok();
+                }
+            }
+        };
+        let Some(outcome) = outcome else {
+            // The copy would keep the disk full, and its name would say that the cell was recovered.
+            let _ = fs::remove_file(&copy);
+            let why = "the disk is full: make room, or move the folder to another disk";
+            return Err(failed(why.to_owned()));
+        };
+        outcome.map(|_| copy).map_err(failed)
     }
 }

@@ -1,0 +1,251 @@
+//! Files and directories that survive a crash of the machine.
+//!
+//! A failed sync must not be repeated. Linux marks the pages that it could not write as clean, and reports the error
+//! once. Suppose that a thin pool is full for a moment while a server commits. If the server opens the file again, it
+//! reads the commit from the page cache, and the next sync succeeds without writing anything. The server acknowledges
+//! the commit, and after a reboot the file has holes. A restart of the process does not help, because the page cache
+//! outlives the process. So [`sync_file`] discards the cached pages after a failure, and [`open_file`] discards them
+//! before anything is read.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+use thiserror::Error;
+
+/// A failed sync. It is wrapped in an [`io::Error`] of the kind `Other`, so that no caller takes it for a full disk,
+/// after which a write may simply be repeated.
+#[derive(Debug, Error)]
+#[error("fsync failed: {0}")]
+struct SyncError(io::Error);
+
+/// Returns whether an error is that of a failed sync.
+#[must_use]
+pub fn is_failed_sync(error: &io::Error) -> bool {
+    error.get_ref().is_some_and(|inner| inner.is::<SyncError>())
+}
+
+/// Returns whether an error says that the file system had no space for a write. A failed sync never counts as that.
+#[must_use]
+pub fn is_full(error: &io::Error) -> bool {
+    matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Syncs the content and the length of a file.
+///
+/// # Errors
+///
+/// An error for which [`is_failed_sync`] holds. Any part of what was written since the last sync may then be lost, and
+/// a later sync does not bring it back.
+pub fn sync_file(file: &File) -> io::Result<()> {
+    file.sync_data().map_err(|error| {
+        // The next `open_file` tries again, and reports its error.
+        let _ = discard_cached_pages(file);
+        io::Error::other(SyncError(error))
+    })
+}
+
+/// Makes later reads come from the disk. Pages that are still dirty stay in the cache, so the caller must sync first.
+fn discard_cached_pages(file: &File) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    {
+        use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
+        // Some kernels are built without this call.
+        match posix_fadvise(file, 0, 0, PosixFadviseAdvice::POSIX_FADV_DONTNEED) {
+            Ok(()) | Err(nix::errno::Errno::ENOSYS) => Ok(()),
+            Err(error) => Err(error.into()),
+        }
+    }
+    #[cfg(not(target_os = "linux"))]
+    {
+        let _ = file;
+        Ok(())
+    }
+}
+
+/// Options for a file with access for its owner only, as it contains data of clients.
+fn private_options() -> fs::OpenOptions {
+    let mut options = fs::OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    options
+}
+
+/// Opens a file for reading and writing, or creates it with access for its owner only. The file's name and everything
+/// that the caller reads from the file are on the disk, whatever happened to the last process that wrote it.
+///
+/// # Errors
+///
+/// I/O errors of the system.
+pub fn open_file(path: &Path) -> io::Result<File> {
+    let file = private_options().read(true).write(true).create(true).truncate(false).open(path)?;
+    sync_parent(path)?;
+    sync_and_discard(file)
+}
+
+/// Like [`open_file`], but the file must exist.
+pub(super) fn reopen_file(path: &Path) -> io::Result<File> {
+    sync_and_discard(File::options().read(true).write(true).open(path)?)
+}
+
+fn sync_and_discard(file: File) -> io::Result<File> {
+    sync_file(&file)?;
+    discard_cached_pages(&file)?;
+    Ok(file)
+}
+
+/// Syncs the directory that contains `path`. Without that, a crash of the machine may undo the creation or the renaming
+/// of `path`.
+///
+/// # Errors
+///
+/// I/O errors of the system. A directory that cannot be synced at all, as on some network file systems or without the
+/// permission to list it, is no error.
+pub fn sync_parent(path: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, Unsupported};
+    if cfg!(not(unix)) {
+        return Ok(());
+    }
+    let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
+    match File::open(parent.unwrap_or(Path::new("."))).and_then(|parent| parent.sync_all()) {
+        Err(error) if matches!(error.kind(), InvalidInput | PermissionDenied | Unsupported) => {
+            Ok(())
+        }
+        synced => synced,
+    }
+}
+
+/// Creates a directory and its missing ancestors, and syncs each new one into its parent.
+///
+/// # Errors
+///
+/// I/O errors of the system.
+pub fn create_directory(path: &Path) -> io::Result<()> {
+    let is_missing = |path: &&Path| !path.as_os_str().is_empty() && !path.exists();
+    let missing: Vec<_> = path.ancestors().take_while(is_missing).collect();
+    fs::create_dir_all(path)?;
+    missing.into_iter().try_for_each(sync_parent)
+}
+
+/// Atomically replaces a file, with access for its owner only. After a crash, either the old or the new file is there,
+/// complete.
+///
+/// # Errors
+///
+/// I/O errors of the system. The old file is unchanged, unless only the final sync of the directory has failed.
+pub fn replace_private_file(
+    path: &Path,
+    write: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<File> {
+    let mut unfinished = path.as_os_str().to_owned();
+    unfinished.push(".new");
+    // A crash may have left this file, with any mode.
+    let _ = fs::remove_file(&unfinished);
+    let mut file = private_options().write(true).create_new(true).open(&unfinished)?;
+    let replaced = write(&mut file).and_then(|()| {
+        file.sync_all()?;
+        fs::rename(&unfinished, path)
+    });
+    if let Err(error) = replaced {
+        let _ = fs::remove_file(&unfinished);
+        return Err(error);
+    }
+    sync_parent(path)?;
+    Ok(file)
+}
+
+/// Copies a file to the disk, with access for its owner only.
+///
+/// # Errors
+///
+/// I/O errors of the system. No partial copy is left behind, as it could fill the disk for good.
+pub fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
+    replace_private_file(to, |copy| io::copy(&mut File::open(from)?, copy).map(drop)).map(drop)
+}
+
+/// Returns the number of bytes that this process can still write to the disk of a file; `None` if unknown.
+#[must_use]
+pub fn free_space(path: &Path) -> Option<u64> {
+    #[cfg(unix)]
+    #[allow(clippy::useless_conversion, reason = "some systems have shorter numbers here")]
+    {
+        let disk = nix::sys::statvfs::statvfs(path).ok()?;
+        // Some network file systems report no size.
+        if disk.blocks() == 0 {
+            return None;
+        }
+        Some(u64::from(disk.blocks_available()).saturating_mul(u64::from(disk.fragment_size())))
+    }
+    #[cfg(not(unix))]
+    {
+        let _ = path;
+        None
+    }
+}
+
+/// Checks that the disk of `path` has `needed` bytes of free space. A disk of unknown size passes.
+///
+/// # Errors
+///
+/// An error of the kind `StorageFull`, whose message has both sizes.
+pub fn require_space(path: &Path, needed: u64) -> io::Result<()> {
+    let Some(free) = free_space(path).filter(|&free| free < needed) else { return Ok(()) };
+    let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
+    let message = format!("that needs {needed} MiB of free space, and the disk has {free} MiB");
+    Err(io::Error::new(io::ErrorKind::StorageFull, message))
+}
+
+#[cfg(all(test, unix))]
+mod tests {
+    use std::io::Write as _;
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    #[test]
+    fn only_the_owner_reads_a_private_file_and_an_unfinished_one_replaces_nothing() {
+        let folder = std::env::temp_dir().join(format!("rumormill-private-{}", std::process::id()));
+        fs::create_dir_all(&folder).unwrap();
+        let (path, unfinished) = (folder.join("keys.json"), folder.join("keys.json.new"));
+        for path in [&path, &unfinished] {
+            fs::write(path, "old").unwrap();
+            fs::set_permissions(path, fs::Permissions::from_mode(0o644)).unwrap();
+        }
+        let full = |file: &mut File| {
+            file.write_all(b"ne")?;
+            Err(io::ErrorKind::StorageFull.into())
+        };
+        assert_eq!(
+            replace_private_file(&path, full).unwrap_err().kind(),
+            io::ErrorKind::StorageFull
+        );
+        assert_eq!((fs::read(&path).unwrap(), unfinished.exists()), (b"old".to_vec(), false));
+        replace_private_file(&path, |file| file.write_all(b"new")).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), b"new");
+        assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
+        fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
+    fn a_failed_copy_leaves_nothing_behind() {
+        let root = std::env::temp_dir().join(format!("rumormill-copy-{}", std::process::id()));
+        let folder = root.join("new/as/well");
+        create_directory(&folder).unwrap();
+        // A directory can be opened, but not read.
+        copy_file(&root, &folder.join("copy")).unwrap_err();
+        assert_eq!(fs::read_dir(&folder).unwrap().count(), 0);
+        assert!(is_full(&require_space(&folder, u64::MAX).unwrap_err()));
+        require_space(&folder, 1).unwrap();
+        fs::remove_dir_all(root).unwrap();
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_failed_sync_is_not_taken_for_a_full_disk() {
+        // This device has no space for writes, and rejects syncs.
+        let mut device = File::options().write(true).open("/dev/full").unwrap();
+        let (write, sync) = (device.write_all(b"x").unwrap_err(), sync_file(&device).unwrap_err());
+        assert!(is_full(&write) && !is_failed_sync(&write));
+        assert!(!is_full(&sync) && is_failed_sync(&sync));
+    }
+}
