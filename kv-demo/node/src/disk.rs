@@ -5,6 +5,7 @@
 //! Related changes are written in one transaction, so a crash leaves the file at a transaction boundary. A second file,
 //! `store.watermark`, records the last commit, so that lost transactions are detected.
 
+mod progress;
 mod sort;
 mod writer;
 
@@ -40,6 +41,9 @@ const MEMBERS_KEY: &str = "members";
 const BALLOT_KEY: &str = "ballot";
 const POSITION_KEY: &str = "position";
 
+/// A clean-shutdown marker that equals no creation time: the file is consistent, but may lack later writes.
+const CLOSED_ELSEWHERE: &[u8] = b"unknown";
+
 /// When writes are synced to disk, relative to their acknowledgement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Fsync {
@@ -54,7 +58,7 @@ pub enum Fsync {
 
 impl Fsync {
     /// Returns the maximum time for which the writer thread buffers changes.
-    const fn max_delay(self) -> Duration {
+    pub(crate) const fn max_delay(self) -> Duration {
         match self {
             Self::Always => Duration::ZERO,
             // The event loop has already batched the changes for 250 ms.
@@ -165,7 +169,8 @@ pub struct Disk {
 
 impl Disk {
     /// Opens or creates the store in a directory. The writer thread calls `on_synced` with the number of the last
-    /// durable change, and with the disk's error for as long as the disk fails.
+    /// durable change, and with the disk's error for as long as the disk fails. A disk that hangs has the error
+    /// `TimedOut`, which another thread reports.
     ///
     /// # Errors
     ///
@@ -192,25 +197,31 @@ impl Disk {
             return Err(DiskError::Newer { path, found });
         }
         let creation_time = creation_time(&path);
-        let (mut content, mut position) =
+        let DatabaseContent { saved: mut content, mut position, is_closed, data_len } =
             read_content(&database, &creation_time).map_err(open_error)?;
-        let (watermark, positions) = Watermark::open(&watermark_path).map_err(folder_error)?;
+        let (mut watermark, positions) = Watermark::open(&watermark_path).map_err(folder_error)?;
         let is_new = content.known.is_empty() && content.records.is_empty();
         if is_new && position.is_none() {
             report_replaced(&path, &positions);
         }
         let loss = find_loss(position, &positions).filter(|_| !is_new);
         if let Some(reason) = loss {
-            if content.members.is_empty() {
+            if is_closed {
+                // Damage makes redb fall back by one commit, and several commits lie between a clean shutdown and the
+                // next acknowledged write. So somebody has put an older file here.
+                tracing::warn!(
+                    "{}: the store is an older copy, such as a backup: the node starts with it, and gets later writes from \
+                     the nodes that have them",
+                    path.display()
+                );
+                // In this order, a crash leaves a file that is still recognized as a copy.
+                write_metadata(&database, CLOSED_KEY, CLOSED_ELSEWHERE).map_err(open_error)?;
+                watermark.clear().map_err(folder_error)?;
+            } else if content.members.is_empty() {
                 return Err(DiskError::Lost { path, reason });
+            } else {
+                report_loss(&path, &reason);
             }
-            let copy = copy_of_damaged(&path);
-            fs::copy(&path, &copy).map_err(folder_error)?;
-            tracing::error!(
-                "{}: the store is damaged ({reason}): the node gets what is missing from the others, and keeps the file as {}",
-                path.display(),
-                copy.display()
-            );
             (content.is_whole, position) = (false, None);
         }
         let position = match position {
@@ -222,9 +233,11 @@ impl Disk {
         };
         // Clear the clean-shutdown marker: from now on other nodes may receive writes that the file lacks.
         write_metadata(&database, CLOSED_KEY, b"").map_err(open_error)?;
+        let database = shrink(database, &path, data_len).map_err(open_error)?;
         let free_space = FreeSpace::of(&path);
         let files = Files { database, path, creation_time, watermark, position };
-        let writer = Writer::new(files, fsync, free_space.clone(), on_synced);
+        let writer =
+            Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
         Ok((Self { writer, written: 0, free_space }, content))
@@ -258,6 +271,34 @@ impl Disk {
     }
 }
 
+/// Logs that the store has lost transactions, and copies the file aside if the disk has the space. The copy is only a
+/// precaution, and must not keep the node from starting.
+fn report_loss(path: &Path, reason: &str) {
+    let copy = copy_of_damaged(path);
+    let copied =
+        storage::require_space_for_copy(path).and_then(|()| storage::copy_file(path, &copy));
+    let kept = match copied {
+        Ok(()) => format!("the file as {}", copy.display()),
+        Err(error) => format!("no copy of the file: {error}"),
+    };
+    tracing::error!(
+        "{}: the store is damaged ({reason}): the node gets what is missing from the others, and keeps {kept}",
+        path.display()
+    );
+}
+
+/// Compacts the database if its file is much longer than its `data_len` bytes of data.
+fn shrink(mut database: Database, path: &Path, data_len: usize) -> Result<Database, StorageError> {
+    if storage::is_oversized(path, data_len)
+        && let Err(error) = storage::compact(&mut database, path)
+    {
+        tracing::warn!(%error, "{}: the file cannot be compacted", path.display());
+        drop(database);
+        return storage::reopen(path);
+    }
+    Ok(database)
+}
+
 fn unsupported_format(database: &Database) -> Result<Option<String>, StorageError> {
     let reading = database.begin_read()?;
     let about = match reading.open_table(ABOUT) {
@@ -278,13 +319,20 @@ fn creation_time(path: &Path) -> String {
     created.map(|created| created.as_nanos().to_string()).unwrap_or_default()
 }
 
-/// Returns the content and the commit position, which files of older versions lack.
-fn read_content(
-    database: &Database,
-    creation_time: &str,
-) -> Result<(Saved, Option<Position>), StorageError> {
-    let mut saved = Saved::default();
-    let position;
+/// Content of a database.
+struct DatabaseContent {
+    saved: Saved,
+    /// Commit position, which files of older versions lack.
+    position: Option<Position>,
+    /// The file, or the file of which it is a copy, was closed by a clean shutdown.
+    is_closed: bool,
+    /// Size of all keys and records in bytes.
+    data_len: usize,
+}
+
+fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseContent, StorageError> {
+    let (mut saved, mut data_len) = (Saved::default(), 0);
+    let (position, is_closed);
     // Creates the tables of a new file.
     let writing = database.begin_write()?;
     {
@@ -297,15 +345,18 @@ fn read_content(
         saved.known = get(ORIGIN_STATE_KEY)?;
         saved.ballot = get(BALLOT_KEY)?;
         position = Position::from_bytes(&get(POSITION_KEY)?);
+        is_closed = !get(CLOSED_KEY)?.is_empty();
         saved.is_whole = !creation_time.is_empty() && get(CLOSED_KEY)? == creation_time;
         let members = String::from_utf8_lossy(&get(MEMBERS_KEY)?).into_owned();
         saved.members = members.lines().filter_map(|addr| addr.parse().ok()).collect();
         for item in writing.open_table(ITEMS)?.iter()? {
-            saved.records.push(Bytes::copy_from_slice(item?.1.value()));
+            let (key, record) = item?;
+            data_len += key.value().len() + record.value().len();
+            saved.records.push(Bytes::copy_from_slice(record.value()));
         }
     }
     writing.commit()?;
-    Ok((saved, position))
+    Ok(DatabaseContent { saved, position, is_closed, data_len })
 }
 
 /// Returns a random id for a new database.
@@ -494,6 +545,9 @@ mod tests {
             let mut older = Vec::new();
             for number in 0..3_u64 {
                 let (mut disk, _) = open(&folder, Fsync::Always).unwrap();
+                if number == 2 {
+                    older = fs::read(folder.0.join(FILE)).unwrap();
+                }
                 let now = Now { wall_ms: 1_700_000_000_000 + number, steady_ms: number };
                 written
                     .set(now, b"key", number.to_string().as_bytes(), SetOptions::default())
@@ -501,9 +555,6 @@ mod tests {
                 disk.write(written.take_changes().unwrap());
                 disk.save_members(others.clone());
                 drop(disk);
-                if number == 1 {
-                    older = fs::read(folder.0.join(FILE)).unwrap();
-                }
             }
             fs::write(folder.0.join(FILE), older).unwrap();
             if others.is_empty() {
@@ -515,6 +566,74 @@ mod tests {
             assert!(others.is_empty() || !saved.is_whole);
             assert_eq!(store(saved).get(b"key"), Some("1".into()));
         }
+    }
+
+    /// Opens the store, changes it, and closes it cleanly.
+    fn change(folder: &Folder, store: &mut Store, change: impl FnOnce(&mut Store, Now)) {
+        let (mut disk, _) = open(folder, Fsync::Always).unwrap();
+        let steady_ms = store.last_write();
+        store.keep_changes();
+        change(store, Now { wall_ms: 1_700_000_000_000 + steady_ms, steady_ms });
+        disk.write(store.take_changes().unwrap());
+    }
+
+    fn new_store() -> Store {
+        Store::new(Origin { name: (*b"n").into(), generation: 1 }, Limits::default(), [1; 16])
+    }
+
+    #[test]
+    fn a_restored_backup_opens_as_a_copy_and_is_not_called_damaged() {
+        let (folder, mut written) = (Folder::new("backup"), new_store());
+        let mut set = |value: &[u8]| {
+            change(&folder, &mut written, |store, now| {
+                store.set(now, b"key", value, SetOptions::default()).unwrap();
+            });
+            fs::read(folder.0.join(FILE)).unwrap()
+        };
+        let backup = set(b"old");
+        set(b"new");
+        // As with `cp`, the file keeps its creation time.
+        fs::write(folder.0.join(FILE), backup).unwrap();
+        let (disk, saved) = open(&folder, Fsync::Always).unwrap();
+        assert!(!saved.is_whole, "the node would use its sequence numbers a second time");
+        assert_eq!(store(saved).get(b"key"), Some("old".into()));
+        // The node crashes before its first write.
+        let crashed = Folder::new("backup-crashed");
+        for name in [FILE, WATERMARK_FILE] {
+            fs::copy(folder.0.join(name), crashed.0.join(name)).unwrap();
+        }
+        drop(disk);
+        assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 2, "nothing is copied aside");
+        for folder in [&crashed, &folder] {
+            assert_eq!(
+                store(open(folder, Fsync::Always).unwrap().1).get(b"key"),
+                Some("old".into())
+            );
+        }
+    }
+
+    #[test]
+    fn the_file_shrinks_at_the_start_after_its_keys_were_deleted() {
+        let (folder, mut written) = (Folder::new("shrinks"), new_store());
+        let value = vec![7; 1_000_000];
+        change(&folder, &mut written, |store, now| {
+            for key in 0..100 {
+                store.set(now, &[key], &value, SetOptions::default()).unwrap();
+            }
+        });
+        // This value lies behind the others, so that cutting off the file's free end is not enough.
+        change(&folder, &mut written, |store, now| {
+            store.set(now, b"last", &value, SetOptions::default()).unwrap();
+        });
+        change(&folder, &mut written, |store, now| {
+            for key in 0..100 {
+                store.delete_unseen(now, &[key]).unwrap();
+            }
+        });
+        assert!(storage::file_len(&folder.0.join(FILE)) > 90 << 20);
+        let (_disk, saved) = open(&folder, Fsync::Always).unwrap();
+        assert!(storage::file_len(&folder.0.join(FILE)) < 10 << 20);
+        assert_eq!(store(saved).digest(), written.digest());
     }
 
     #[test]

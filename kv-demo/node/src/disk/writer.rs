@@ -1,4 +1,7 @@
 //! The thread that writes a node's store. While the disk is full or failing, changes stay pending and are retried.
+//!
+//! A retry never repeats only the sync. It opens the file again, which then shows what is really on the disk, and writes
+//! all pending changes anew.
 
 use std::io;
 use std::net::SocketAddr;
@@ -10,14 +13,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_store::Changes;
-use redb::Database;
+use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use rumormill_host::storage::{self, StorageError};
 use rumormill_host::watermark::{Position, Watermark};
 
+use super::progress::Progress;
 use super::sort::last_changes_by_key;
 use super::{
-    ABOUT, BALLOT_KEY, CLOSED_KEY, Fsync, ITEMS, MEMBERS_KEY, ORIGIN_STATE_KEY, POSITION_KEY,
-    creation_time,
+    ABOUT, BALLOT_KEY, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, ITEMS, MEMBERS_KEY, ORIGIN_STATE_KEY,
+    POSITION_KEY, creation_time,
 };
 
 /// Size of pending changes, in bytes, that triggers a write before the fsync delay has passed.
@@ -113,7 +117,7 @@ pub(super) struct Files {
 }
 
 /// State of the writer thread.
-pub(super) struct Writer<F> {
+pub(super) struct Writer {
     /// `None` after a failed write.
     database: Option<Database>,
     path: PathBuf,
@@ -123,21 +127,25 @@ pub(super) struct Writer<F> {
     /// The watermark has been written but not synced.
     is_watermark_dirty: bool,
     fsync: Fsync,
-    on_synced: F,
+    progress: Progress,
     free_space: FreeSpace,
     pending: PendingChanges,
     /// Number of the last change in the file.
     written: u64,
     /// Error of the last write, and the time of the retry.
     failure: Option<(io::ErrorKind, std::time::Instant)>,
-    /// Arguments of the last call of `on_synced`.
-    last_reported: (u64, Option<io::ErrorKind>),
 }
 
-impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
-    pub(super) fn new(files: Files, fsync: Fsync, free_space: FreeSpace, on_synced: F) -> Self {
+impl Writer {
+    pub(super) fn new(
+        files: Files,
+        fsync: Fsync,
+        free_space: FreeSpace,
+        on_synced: impl Fn(u64, Option<io::ErrorKind>) + Send + 'static,
+    ) -> io::Result<Self> {
         let Files { database, path, creation_time, watermark, position } = files;
-        Self {
+        let progress = Progress::start(&path, on_synced)?;
+        Ok(Self {
             database: Some(database),
             path,
             creation_time,
@@ -145,23 +153,27 @@ impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
             position,
             is_watermark_dirty: false,
             fsync,
-            on_synced,
+            progress,
             free_space,
             pending: PendingChanges::default(),
             written: 0,
             failure: None,
-            last_reported: (0, None),
-        }
+        })
     }
 
     pub(super) fn run(mut self, work: &Receiver<Job>) {
         loop {
-            match work.recv_timeout(self.due_in().min(SPACE_CHECK_INTERVAL)) {
+            let job = work.recv_timeout(self.due_in().min(SPACE_CHECK_INTERVAL));
+            self.progress.note_activity();
+            match job {
                 Ok(job) => self.pending.add(job),
                 Err(RecvTimeoutError::Timeout) => {
                     // Syncing late is safe: after a power loss the watermark is too low, never too high.
-                    if core::mem::take(&mut self.is_watermark_dirty) {
-                        let _ = self.watermark.sync();
+                    if core::mem::take(&mut self.is_watermark_dirty)
+                        && let Err(error) = self.watermark.sync()
+                    {
+                        // The retry writes the watermark anew.
+                        self.on_failure(&error, RETRY_AFTER);
                     }
                     self.report_progress();
                 }
@@ -177,15 +189,14 @@ impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
             match self.write() {
                 Ok(()) => {
                     let written = core::mem::take(&mut self.pending);
-                    (self.written, self.failure) = (written.last.unwrap_or(self.written), None);
+                    self.written = written.last.unwrap_or(self.written);
+                    if self.failure.take().is_some() {
+                        tracing::info!("{}: the disk takes writes again", self.path.display());
+                    }
                 }
                 // The changes stay pending.
                 Err(error) => {
-                    if self.failure.is_none() || is_last {
-                        tracing::error!(%error, "writing to the disk failed");
-                    }
-                    let pause = RETRY_AFTER.max(began.elapsed() * RETRY_FACTOR);
-                    self.failure = Some((error.kind(), now() + pause));
+                    self.on_failure(&error, RETRY_AFTER.max(began.elapsed() * RETRY_FACTOR))
                 }
             }
             self.report_progress();
@@ -193,6 +204,14 @@ impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
                 return;
             }
         }
+    }
+
+    /// Schedules a retry after `pause`. Logs the first failure of a series, and a failure that no retry will follow.
+    fn on_failure(&mut self, error: &io::Error, pause: Duration) {
+        if self.failure.is_none() || self.pending.is_closing {
+            tracing::error!(%error, "{}: writing to the disk failed", self.path.display());
+        }
+        self.failure = Some((error.kind(), now() + pause));
     }
 
     /// Returns the time until the pending changes must be written.
@@ -219,10 +238,7 @@ impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
         }
         let failure = self.failure.map(|(kind, _)| kind);
         let error = failure.or(self.free_space.is_full().then_some(io::ErrorKind::StorageFull));
-        if self.last_reported != (self.written, error) {
-            self.last_reported = (self.written, error);
-            (self.on_synced)(self.written, error);
-        }
+        self.progress.report(self.written, error);
     }
 
     fn write(&mut self) -> io::Result<()> {
@@ -249,7 +265,13 @@ impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
         if creation_time(&self.path) != self.creation_time {
             return Err(io::Error::other("the file has been replaced: restart the node"));
         }
-        storage::reopen(&self.path).map_err(to_io_error)
+        let database = storage::reopen(&self.path).map_err(to_io_error)?;
+        // The same holds if the disk has lost commits that it had confirmed.
+        let found = read_position(&database).map_err(to_io_error)?;
+        if found.unwrap_or_default().commits < self.position.commits {
+            return Err(io::Error::other("the file has lost earlier writes: restart the node"));
+        }
+        Ok(database)
     }
 
     fn write_to(&self, database: &Database, position: Position) -> Result<(), StorageError> {
@@ -259,6 +281,7 @@ impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
             let mut about = writing.open_table(ABOUT)?;
             let mut items = writing.open_table(ITEMS)?;
             for (key, record) in &pending.keys {
+                self.progress.note_activity();
                 match record {
                     Some(record) => drop(items.insert(&key[..], &record[..])?),
                     None => drop(items.remove(&key[..])?),
@@ -276,11 +299,17 @@ impl<F: Fn(u64, Option<io::ErrorKind>)> Writer<F> {
             }
             about.insert(POSITION_KEY, &position.to_bytes()[..])?;
             if pending.is_closing {
-                about.insert(CLOSED_KEY, self.creation_time.as_bytes())?;
+                let marker = Some(self.creation_time.as_bytes()).filter(|time| !time.is_empty());
+                about.insert(CLOSED_KEY, marker.unwrap_or(CLOSED_ELSEWHERE))?;
             }
         }
         Ok(writing.commit()?)
     }
+}
+
+fn read_position(database: &Database) -> Result<Option<Position>, StorageError> {
+    let about = database.begin_read()?.open_table(ABOUT)?;
+    Ok(about.get(POSITION_KEY)?.and_then(|position| Position::from_bytes(position.value())))
 }
 
 fn to_io_error(error: StorageError) -> io::Error {
@@ -356,7 +385,7 @@ mod tests {
         let (watermark, _) = Watermark::open(&folder.join("another")).unwrap();
         let position = Position::default();
         let files = Files { database, path, creation_time, watermark, position };
-        let writer = Writer::new(files, Fsync::Always, free_space, on_synced);
+        let writer = Writer::new(files, Fsync::Always, free_space, on_synced).unwrap();
         let writer = storage::WorkerThread::start(move |work: &_| writer.run(work)).unwrap();
         let ballot = Bytes::from_static(b"a vote");
         writer.send(Job::Ballot { number: 1, ballot: ballot.clone() });

@@ -16,11 +16,24 @@ use crate::disk::{Disk, Fsync};
 const BATCH_INTERVAL: Duration = Duration::from_millis(250);
 /// Maximum bytes of changes queued for the disk; above that, acknowledgements wait for the disk.
 const UNSAVED_MAX: usize = 64 << 20;
+/// Time that the disk may take for a change beyond the delay of the fsync policy. After that, acknowledgements wait for the
+/// disk: otherwise a disk that hangs would let a crash lose far more than the policy allows.
+const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 /// Minimum free space for batching, in bytes: batched changes do not count as queued, so a fuller disk could lack the
 /// space for acknowledged writes.
 const BATCHING_SPACE_MIN: usize = 16 << 20;
 /// Maximum number of members remembered for a restart.
 const MEMBERS_MAX: usize = 64;
+
+/// A change that is not durable yet.
+#[derive(Debug)]
+struct QueuedChange {
+    number: u64,
+    /// Size in bytes.
+    len: usize,
+    /// Time from which on acknowledgements wait for this change.
+    overdue_at: Instant,
+}
 
 /// The disk, and the changes queued for it.
 #[derive(Debug)]
@@ -31,9 +44,11 @@ pub(crate) struct Persistence {
     queued: u64,
     /// Number of the last durable change.
     saved: u64,
-    /// Number and size in bytes of each change after `saved`.
-    unsaved: VecDeque<(u64, usize)>,
+    /// The changes after `saved`, the oldest first.
+    unsaved: VecDeque<QueuedChange>,
     unsaved_len: usize,
+    /// Time of the last call of [`save`](Self::save), which the event loop makes in every turn.
+    now: Instant,
     /// Time at which the current batch is queued.
     save_at: Option<Instant>,
     fault: Option<HostFault>,
@@ -48,6 +63,7 @@ impl Persistence {
             saved: 0,
             unsaved: VecDeque::new(),
             unsaved_len: 0,
+            now: Instant::ZERO,
             save_at: None,
             fault: None,
         }
@@ -57,6 +73,7 @@ impl Persistence {
     pub(super) fn must_wait(&self) -> bool {
         self.fsync == Fsync::Always
             || self.unsaved_len > UNSAVED_MAX.min(self.disk.pending_len_max())
+            || self.unsaved.front().is_some_and(|oldest| oldest.overdue_at <= self.now)
     }
 
     /// Returns the number of the change that must be durable before writes are acknowledged, if they must wait.
@@ -76,6 +93,7 @@ impl Persistence {
 
     /// Queues the store's changes for the disk, if the batch is due.
     pub(super) fn save(&mut self, now: Instant, store: &mut Store) {
+        self.now = now;
         if !store.has_changes() {
             self.save_at = None;
         } else if self.must_wait()
@@ -92,7 +110,8 @@ impl Persistence {
         if let Some(changes) = store.take_changes() {
             let len = changes.size();
             self.queued = self.disk.write(changes);
-            self.unsaved.push_back((self.queued, len));
+            let overdue_at = self.now + self.fsync.max_delay() + OVERDUE_AFTER;
+            self.unsaved.push_back(QueuedChange { number: self.queued, len, overdue_at });
             self.unsaved_len += len;
         }
     }
@@ -111,8 +130,8 @@ impl Persistence {
     pub(super) fn on_saved(&mut self, number: u64, fault: Option<HostFault>) {
         self.fault = fault;
         self.saved = number.max(self.saved);
-        let ready = self.unsaved.iter().take_while(|(change, _)| *change <= number).count();
-        self.unsaved_len -= self.unsaved.drain(..ready).map(|(_, len)| len).sum::<usize>();
+        let ready = self.unsaved.iter().take_while(|change| change.number <= number).count();
+        self.unsaved_len -= self.unsaved.drain(..ready).map(|change| change.len).sum::<usize>();
     }
 
     pub(super) fn save_members(&self, members: &[SocketAddr]) {
@@ -129,12 +148,37 @@ mod tests {
     use super::*;
 
     #[test]
+    fn writers_wait_while_a_change_is_overdue() {
+        let folder = std::env::temp_dir().join(format!("rumormill-overdue-{}", std::process::id()));
+        let (disk, _) = Disk::open(&folder, Fsync::Everysec, |_, _| ()).unwrap();
+        let mut disk = Persistence::new(disk, Fsync::Everysec);
+        let own = kv_store::Origin { name: (*b"n").into(), generation: 1 };
+        let mut store = Store::new(own, kv_store::Limits::default(), [1; 16]);
+        store.keep_changes();
+        let mut write_at = |disk: &mut Persistence, ms| {
+            let now = kv_store::Now { wall_ms: 1_700_000_000_000 + ms, steady_ms: ms };
+            store.set(now, b"key", b"value", kv_store::SetOptions::default()).unwrap();
+            disk.save(Instant::ZERO + Duration::from_millis(ms), &mut store);
+            disk.awaited_change()
+        };
+        // The second write ends the first batch, which the disk does not confirm.
+        assert_eq!([0, 250, 2_900].map(|ms| write_at(&mut disk, ms)), [None; 3]);
+        assert_eq!(write_at(&mut disk, 3_000), Some(2));
+        disk.on_saved(2, None);
+        assert_eq!(write_at(&mut disk, 3_100), None);
+        drop(disk);
+        std::fs::remove_dir_all(folder).unwrap();
+    }
+
+    #[test]
     fn writers_wait_only_while_too_much_is_queued() {
         let folder = std::env::temp_dir().join(format!("rumormill-waits-{}", std::process::id()));
         let (disk, _) = Disk::open(&folder, Fsync::No, |_, _| ()).unwrap();
         let mut disk = Persistence::new(disk, Fsync::No);
         (disk.queued, disk.unsaved_len) = (2, UNSAVED_MAX + 2);
-        disk.unsaved.extend([(1, UNSAVED_MAX), (2, 2)]);
+        let overdue_at = Instant::ZERO + Duration::from_secs(30);
+        let change = |(number, len)| QueuedChange { number, len, overdue_at };
+        disk.unsaved.extend([(1, UNSAVED_MAX), (2, 2)].map(change));
         let (reply, mut answer) = oneshot::channel();
         let version = Version { at: kv_store::hlc::Hlc::ZERO, origin: Bytes::new() };
         let mut writes = PendingWrites::default();

@@ -208,6 +208,21 @@ fn warn_if_refused(id: &str, applied: Result<PendingSave, String>) {
 
 // ── Requests ────────────────────────────────────────────────────────────────────────────────────────
 
+/// Reason why a request to change a service is not acknowledged.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum ChangeError {
+    /// Nothing has changed, for this reason.
+    Refused(String),
+    /// The change is in effect, but the disk has failed with this error.
+    Unsaved(String),
+}
+
+impl From<String> for ChangeError {
+    fn from(reason: String) -> Self {
+        Self::Refused(reason)
+    }
+}
+
 impl Agent {
     /// The node's checks and services, with the latest outputs of all checks.
     pub(crate) async fn services(&self) -> (Vec<Check>, Vec<Service>) {
@@ -227,14 +242,14 @@ impl Agent {
         &self,
         definition: Definition,
         replaces_checks: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), ChangeError> {
         let id = definition.id.clone();
         let define = |it: &mut Registration| it.define_by_request(definition, replaces_checks);
         self.change(|_| Some(id), define).await.map(drop)
     }
 
     /// Deregisters a service.
-    pub(crate) async fn deregister(&self, id: &str) -> Result<Found, String> {
+    pub(crate) async fn deregister(&self, id: &str) -> Result<Found, ChangeError> {
         self.change_service(id, Registration::deregister).await
     }
 
@@ -243,7 +258,7 @@ impl Agent {
         &self,
         id: &str,
         reason: Option<String>,
-    ) -> Result<Found, String> {
+    ) -> Result<Found, ChangeError> {
         self.change_service(id, |it| it.maintenance = reason).await
     }
 
@@ -253,7 +268,7 @@ impl Agent {
         &self,
         id: &str,
         check: CheckDefinition,
-    ) -> Result<Found, String> {
+    ) -> Result<Found, ChangeError> {
         let check_id = check.id.clone();
         let other = self.0.registry.lock().await.owner_of(&check_id).filter(|owner| owner != id);
         let found = self.change_service(id, |it| it.add_check(check)).await?;
@@ -264,7 +279,7 @@ impl Agent {
     }
 
     /// Removes a check.
-    pub(crate) async fn remove_check(&self, check: &str) -> Result<Found, String> {
+    pub(crate) async fn remove_check(&self, check: &str) -> Result<Found, ChangeError> {
         self.change(|registry| registry.owner_of(check), |it| it.remove_check(check)).await
     }
 
@@ -288,7 +303,8 @@ impl Agent {
         drop(registry);
         // Heartbeats do not wait for the disk.
         if let Some(saved) = saved.filter(|_| is_news) {
-            saved.wait().await;
+            // A report that is lost only expires early, and the writer has logged the failure.
+            let _ = saved.wait().await;
         }
         true
     }
@@ -299,21 +315,20 @@ impl Agent {
     }
 
     /// Registers, changes or removes an external node.
-    pub(crate) async fn change_external(&self, change: ExternalChange) -> Result<(), String> {
+    pub(crate) async fn change_external(&self, change: ExternalChange) -> Result<(), ChangeError> {
         let mut registry = self.0.registry.lock().await;
         let name = change.node.clone();
         let node = change.apply(registry.external.get(&name).cloned())?;
         let saved = self.set_external(&mut registry, &name, node).await?;
         drop(registry);
-        saved.wait().await;
-        Ok(())
+        saved.wait().await.map_err(ChangeError::Unsaved)
     }
 
     async fn change_service(
         &self,
         id: &str,
         change: impl FnOnce(&mut Registration),
-    ) -> Result<Found, String> {
+    ) -> Result<Found, ChangeError> {
         self.change(|registry| registry.has_service(id).then(|| id.to_owned()), change).await
     }
 
@@ -322,7 +337,7 @@ impl Agent {
         &self,
         find: impl FnOnce(&Registry) -> Option<String>,
         change: impl FnOnce(&mut Registration),
-    ) -> Result<Found, String> {
+    ) -> Result<Found, ChangeError> {
         let mut registry = self.0.registry.lock().await;
         let Some(id) = find(&registry) else { return Ok(false) };
         let mut registration = registry.registration(&id);
@@ -330,7 +345,7 @@ impl Agent {
         let saved = self.apply(&mut registry, &id, registration).await?;
         // Other requests need not wait for the disk.
         drop(registry);
-        saved.wait().await;
+        saved.wait().await.map_err(ChangeError::Unsaved)?;
         Ok(true)
     }
 }

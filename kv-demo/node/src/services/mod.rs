@@ -36,7 +36,7 @@ use std::path::{Path, PathBuf};
 
 use kv_config::SeedAddr;
 
-pub(crate) use agent::{Agent, Found};
+pub(crate) use agent::{Agent, ChangeError, Found};
 pub(crate) use definition::{read_check, read_report, read_service};
 pub(crate) use external::ExternalChange;
 use files::DefinitionFolder;

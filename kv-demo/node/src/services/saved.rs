@@ -196,20 +196,23 @@ struct ServiceFile {
     file: Option<File>,
     /// Length of the appended changes, in bytes.
     appended_len: usize,
+    /// Set while the file may lack changes, because the last write or sync has failed.
+    is_failing: bool,
 }
 
 impl ServiceFile {
     fn run(mut self, jobs: &Receiver<ServiceChange>) {
         // A file of an earlier version gets checksums, and a mode that hides it from other users.
         if self.path.exists() {
-            self.or_warn(Self::rewrite);
+            let _ = self.or_warn(Self::rewrite);
         }
         loop {
-            let quiet = if self.appended_len > 0 { REWRITE_AFTER } else { Duration::MAX };
+            let is_due = self.appended_len > 0 || self.is_failing;
+            let quiet = if is_due { REWRITE_AFTER } else { Duration::MAX };
             let first = match jobs.recv_timeout(quiet) {
                 Ok(first) => first,
                 Err(RecvTimeoutError::Timeout) => {
-                    self.or_warn(Self::rewrite);
+                    let _ = self.or_warn(Self::rewrite);
                     continue;
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -220,20 +223,27 @@ impl ServiceFile {
                 text.push_str(&self.apply_change(id, line));
                 waiting.push(done);
             }
-            self.or_warn(|saved| saved.append(&text));
+            let outcome = self.or_warn(|saved| saved.append(&text));
             // The receiver is gone if the client has given up.
             for done in waiting {
-                let _ = done.send(());
+                let _ = done.send(outcome.clone());
             }
         }
     }
 
-    fn or_warn(&mut self, write: impl FnOnce(&mut Self) -> io::Result<()>) {
-        if let Err(error) = write(self) {
+    /// Runs a write, and logs the first failure of a series. After a failure only a rewrite can follow, because a second
+    /// sync of the same file could succeed without writing what the first one has lost.
+    fn or_warn(&mut self, write: impl FnOnce(&mut Self) -> io::Result<()>) -> Result<(), String> {
+        let written = write(self);
+        let was_failing = core::mem::replace(&mut self.is_failing, written.is_err());
+        written.map_err(|error| {
             self.file = None;
-            let path = self.path.display();
-            tracing::warn!(%error, "{path} cannot be written: the last changes of services will be lost when this node ends");
-        }
+            if !was_failing {
+                let path = self.path.display();
+                tracing::warn!(%error, "{path} cannot be written: the last changes of services are lost if this node ends before the disk takes them");
+            }
+            error.to_string()
+        })
     }
 
     /// Applies a change. Returns the line to append; empty if the file already has that line.
@@ -253,7 +263,7 @@ impl ServiceFile {
     }
 
     fn append(&mut self, text: &str) -> io::Result<()> {
-        if text.is_empty() {
+        if text.is_empty() && !self.is_failing {
             return Ok(());
         }
         let len: usize = self.appended_len + text.len();
@@ -262,7 +272,7 @@ impl ServiceFile {
         };
         file.write_all(text.as_bytes())?;
         self.appended_len = len;
-        file.sync_data()
+        storage::sync_file(file)
     }
 
     /// Replaces the file with a new file of all services.
@@ -283,7 +293,7 @@ impl ServiceFile {
 struct ServiceChange {
     id: String,
     line: Option<String>,
-    done: oneshot::Sender<()>,
+    done: oneshot::Sender<Result<(), String>>,
 }
 
 /// Thread that writes the file.
@@ -295,7 +305,7 @@ impl ServiceWriter {
     pub(super) fn start(data_dir: &Path, services: &[SavedEntry]) -> io::Result<Self> {
         let lines = services.iter().filter_map(|it| Some((it.id.clone(), to_line(it)?)));
         let (path, lines) = (data_dir.join(FILE), lines.collect());
-        let file = ServiceFile { path, lines, file: None, appended_len: 0 };
+        let file = ServiceFile { path, lines, file: None, appended_len: 0, is_failing: false };
         WorkerThread::start(|changes| file.run(changes)).map(Self)
     }
 
@@ -311,15 +321,13 @@ impl ServiceWriter {
 /// A change on its way to the disk. `None`: there is nothing to wait for.
 #[derive(Debug, Default)]
 #[must_use]
-pub(super) struct PendingSave(Option<oneshot::Receiver<()>>);
+pub(super) struct PendingSave(Option<oneshot::Receiver<Result<(), String>>>);
 
 impl PendingSave {
-    /// Returns when the change is on disk, or has failed with a warning.
-    pub(super) async fn wait(self) {
-        if let Some(saved) = self.0 {
-            // An error means that the writer is gone, because the node ends.
-            let _ = saved.await;
-        }
+    /// Returns when the change is on disk, or with the disk's error.
+    pub(super) async fn wait(self) -> Result<(), String> {
+        let Some(saved) = self.0 else { return Ok(()) };
+        saved.await.unwrap_or_else(|_| Err("the node is shutting down".to_owned()))
     }
 }
 
@@ -366,12 +374,29 @@ mod tests {
         }
     }
 
+    #[test]
+    fn a_change_is_not_acknowledged_until_the_disk_takes_it() {
+        let folder = Folder::new("services-failing");
+        let obstacle = folder.0.join("services.json.new");
+        fs::create_dir(&obstacle).unwrap();
+        let writer = ServiceWriter::start(&folder.0, &[]).unwrap();
+        let register = || writer.save(&service("web")).0.unwrap().blocking_recv().unwrap();
+        assert!(register().is_err());
+        assert!(
+            register().is_err(),
+            "a repeated request changes nothing, but is not on disk either"
+        );
+        fs::remove_dir(obstacle).unwrap();
+        assert_eq!(register(), Ok(()));
+        assert_eq!(folder.names(), ["web"]);
+    }
+
     /// Saves changes fast enough that the file is not rewritten in between.
     fn save(folder: &Folder, changes: &[(&str, bool)]) {
         let writer = ServiceWriter::start(&folder.0, &load(&folder.0).unwrap()).unwrap();
         for (name, is_there) in changes {
             let entry = if *is_there { service(name) } else { SavedEntry::removal(name) };
-            writer.save(&entry).0.unwrap().blocking_recv().unwrap();
+            writer.save(&entry).0.unwrap().blocking_recv().unwrap().unwrap();
         }
     }
 

@@ -11,10 +11,10 @@ use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 use serde_json::{Value, json};
 
-use super::{filter, not_found, objects, parse_body, refused};
+use super::{filter, not_found, objects, parse_body, refused, unacknowledged};
 use crate::node::directory::host;
 use crate::node::http::state::{HttpState, read_node};
-use crate::services::{Found, read_check, read_report, read_service};
+use crate::services::{ChangeError, Found, read_check, read_report, read_service};
 
 pub(super) async fn answer_get(
     state: &HttpState,
@@ -127,7 +127,7 @@ pub(super) async fn answer_put(
         ["service", "register"] => {
             let definition = read_service(parse_body(body)?).map_err(refused)?;
             let replaces_checks = params.boolean("replace-existing-checks")?.unwrap_or_default();
-            agent.register(definition, replaces_checks).await.map_err(refused)?;
+            agent.register(definition, replaces_checks).await.map_err(unacknowledged)?;
         }
         ["service", "deregister", id] => {
             found_or_404(agent.deregister(id).await, || service_not_found(id))?;
@@ -141,7 +141,7 @@ pub(super) async fn answer_put(
             agent
                 .set_maintenance(NODE_CHECKS_ID, maintenance_reason(params)?)
                 .await
-                .map_err(refused)?;
+                .map_err(unacknowledged)?;
         }
         ["check", "register"] => {
             let (id, check) = read_check(parse_body(body)?).map_err(refused)?;
@@ -180,10 +180,10 @@ fn maintenance_reason(params: &QueryParams) -> Result<Option<String>, HttpError>
 }
 
 fn found_or_404(
-    found: Result<Found, String>,
+    found: Result<Found, ChangeError>,
     not_found: impl FnOnce() -> HttpError,
 ) -> Result<(), HttpError> {
-    if found.map_err(refused)? { Ok(()) } else { Err(not_found()) }
+    if found.map_err(unacknowledged)? { Ok(()) } else { Err(not_found()) }
 }
 
 fn service_not_found(id: &str) -> HttpError {

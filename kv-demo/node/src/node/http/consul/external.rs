@@ -5,7 +5,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use rumormill_host::http_error::HttpError;
 
-use super::{parse_body, refused};
+use super::{parse_body, refused, unacknowledged};
 use crate::node::http::state::HttpState;
 use crate::services::ExternalChange;
 
@@ -42,6 +42,6 @@ pub(super) async fn answer(
             }
         }
     }
-    state.agent.change_external(change).await.map_err(refused)?;
+    state.agent.change_external(change).await.map_err(unacknowledged)?;
     Ok(rumormill_host::consul::json(&true))
 }

@@ -37,6 +37,7 @@ use filter::Filter;
 
 use super::guard::{browser_refusal, check_change, may_read};
 use super::state::HttpState;
+use crate::services::ChangeError;
 
 pub(super) const HELP: &str =
     "GET /v1/...            services, by Consul's API: docs/services.md\n";
@@ -162,6 +163,19 @@ fn is_id_next(before: &[&str], next: &str) -> bool {
 #[expect(clippy::needless_pass_by_value, reason = "it is passed to `map_err`")]
 fn refused(why: impl ToString) -> HttpError {
     HttpError::bad_request(why.to_string())
+}
+
+fn unacknowledged(error: ChangeError) -> HttpError {
+    match error {
+        ChangeError::Refused(why) => refused(why),
+        ChangeError::Unsaved(why) => HttpError::new(
+            StatusCode::INSUFFICIENT_STORAGE,
+            format!(
+                "the change is in effect, but the disk has not taken it ({why}), so a restart of the node may undo it: repair \
+                 the disk, and repeat the request"
+            ),
+        ),
+    }
 }
 
 fn not_found() -> HttpError {
