@@ -17,9 +17,9 @@ use std::path::Path;
 
 use redb::{CompactionMode, Database};
 
-use self::backend::DatabaseFile;
+use self::backend::open_database;
 pub use self::file::{
-    copy_file, create_directory, free_space, is_failed_sync, is_full, open_file,
+    copy_file, create_directory, free_space, is_failed_sync, is_full, open_file, read_file,
     replace_private_file, require_space, sync_file, sync_parent,
 };
 pub use self::worker::WorkerThread;
@@ -62,13 +62,10 @@ pub fn suggest_fix(source: &io::Error) -> &'static str {
         io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "make room on its disk",
         io::ErrorKind::ReadOnlyFilesystem => "make its disk writable",
         _ if is_failed_sync(source) => "repair its disk, or make room in the storage below it",
+        _ if file::is_device_error(source) => "repair its disk",
         _ => "name another with --data-dir",
     }
 }
-
-/// Size of redb's cache in bytes. Callers keep the data in memory themselves, and the default of 1 GiB would duplicate
-/// it.
-const CACHE_LEN: usize = 16 << 20;
 
 /// Length in bytes up to which a database file is never compacted. A busy cell with little data reaches this length
 /// between two snapshots, so the file would only grow again.
@@ -86,13 +83,7 @@ pub fn open(path: &Path) -> Result<Database, StorageError> {
     if let Some(folder) = path.parent() {
         create_directory(folder).map_err(StorageError::Folder)?;
     }
-    let file = open_file(path).and_then(DatabaseFile::new).map_err(StorageError::Folder)?;
-    // The caller reads the whole file now anyway, so checking it costs little. The check finds data that the disk has
-    // corrupted.
-    Ok(Database::builder()
-        .set_cache_size(CACHE_LEN)
-        .set_check_integrity_on_open(true)
-        .create_with_backend(file)?)
+    open_database(open_file(path).map_err(StorageError::Folder)?)
 }
 
 /// Opens a database again after a failed write or sync, as redb refuses everything after that. The database then has
@@ -107,8 +98,7 @@ pub fn reopen(path: &Path) -> Result<Database, StorageError> {
         // redb would treat the file as a new database.
         return Err(StorageError::Damaged("it is empty".to_owned()));
     }
-    let file = DatabaseFile::new(file).map_err(StorageError::Folder)?;
-    Ok(Database::builder().set_cache_size(CACHE_LEN).create_with_backend(file)?)
+    open_database(file)
 }
 
 /// Returns whether a database file is so much longer than its `data_len` bytes of keys and values that it should be

@@ -9,7 +9,7 @@
 //! but never too high.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
 use crate::storage;
@@ -71,14 +71,14 @@ impl Watermark {
     ///
     /// I/O errors of the system.
     pub fn open(path: &Path) -> io::Result<(Self, Vec<Position>)> {
-        let mut file = storage::open_file(path)?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
+        let file = storage::open_file(path)?;
+        let bytes = storage::read_file(&file)?;
         let positions = (0..SLOTS).filter_map(|slot| read(bytes.get(slot * SLOT_LEN..)?));
         let positions: Vec<_> = positions.collect();
         let mut watermark = Self { file, slot: 0 };
-        if bytes.len() < SLOTS * SLOT_LEN {
-            // Allocates the whole file now, so that later writes need no free space.
+        if bytes.len() < SLOTS * SLOT_LEN || positions.is_empty() {
+            // Allocates the whole file now, so that later writes need no free space. A file without positions may be one
+            // whose first sync has failed.
             watermark.clear()?;
         }
         Ok((watermark, positions))

@@ -6,7 +6,7 @@
 //! the disk has written to the wrong place.
 
 use std::fs::File;
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
 use rumormill_host::storage;
@@ -89,8 +89,7 @@ impl Journal {
         let path = folder.join(FILE);
         let mut damage = (mark.is_some() && !path.try_exists()?).then_some("it is missing");
         let mut file = storage::open_file(&path)?;
-        let mut bytes = Vec::new();
-        file.read_to_end(&mut bytes)?;
+        let bytes = storage::read_file(&file)?;
         let record = |at| mark.and_then(|mark| record(bytes.get(at..)?, mark));
         let (mut saves, mut len, mut records) = (Vec::new(), 0, 0);
         while let Some(content) = record(len) {

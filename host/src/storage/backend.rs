@@ -2,26 +2,45 @@
 //! two apart.
 
 use std::fs::File;
-use std::io;
 use std::ops::Bound;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use redb::backends::FileBackend;
-use redb::{BackendError, StorageBackend};
+use redb::{BackendError, Database, StorageBackend};
 
-use super::file::sync_file;
+use super::StorageError;
+use super::file::{read_or_zero, sync_file};
+
+/// Size of redb's cache in bytes. Callers keep the data in memory themselves, and the default of 1 GiB would duplicate
+/// it.
+const CACHE_LEN: usize = 16 << 20;
+
+/// Opens the database in a file, and verifies all its checksums. If the last commit is incomplete, redb falls back to the
+/// commit before it. An empty file becomes a new database.
+pub(super) fn open_database(file: File) -> Result<Database, StorageError> {
+    let backend = FileBackend::new(file.try_clone().map_err(StorageError::Folder)?);
+    let is_verifying = Arc::new(AtomicBool::new(true));
+    let file = DatabaseFile { backend, file, is_verifying: Arc::clone(&is_verifying) };
+    // The caller reads the whole file anyway, so checking it costs little. The check finds data that the disk has
+    // corrupted.
+    let database = Database::builder()
+        .set_cache_size(CACHE_LEN)
+        .set_check_integrity_on_open(true)
+        .create_with_backend(file)?;
+    is_verifying.store(false, Ordering::Relaxed);
+    Ok(database)
+}
 
 /// A [`FileBackend`] that syncs with [`sync_file`].
 #[derive(Debug)]
-pub(super) struct DatabaseFile {
+struct DatabaseFile {
     backend: FileBackend,
     /// A second handle of the backend's file.
     file: File,
-}
-
-impl DatabaseFile {
-    pub(super) fn new(file: File) -> io::Result<Self> {
-        Ok(Self { backend: FileBackend::new(file.try_clone()?), file })
-    }
+    /// Set while redb verifies the checksums. Only then may a block that cannot be read count as zeros, because later
+    /// reads are not verified.
+    is_verifying: Arc<AtomicBool>,
 }
 
 impl StorageBackend for DatabaseFile {
@@ -34,7 +53,11 @@ impl StorageBackend for DatabaseFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        self.backend.read(offset, out)
+        // Without the header at offset 0, redb would call the file damaged when the whole disk is out of reach.
+        if offset == 0 || !self.is_verifying.load(Ordering::Relaxed) {
+            return self.backend.read(offset, out);
+        }
+        Ok(read_or_zero(offset, out, |offset, out| Ok(self.backend.read(offset, out)?))?)
     }
 
     fn set_len(&self, len: u64) -> Result<(), BackendError> {

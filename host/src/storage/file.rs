@@ -6,12 +6,20 @@
 //! the commit, and after a reboot the file has holes. A restart of the process does not help, because the page cache
 //! outlives the process. So [`sync_file`] discards the cached pages after a failure, and [`open_file`] discards them
 //! before anything is read.
+//!
+//! The blocks that were lost then read as old data, as zeros, or on some kernels as an I/O error until the next mount.
+//! [`read_or_zero`] turns that error into zeros, so that the checksums of each file decide what is missing.
 
 use std::fs::{self, File};
-use std::io;
+use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::Path;
 
 use thiserror::Error;
+
+/// Size in bytes of the blocks that a disk loses as a whole.
+const BLOCK_LEN: usize = 4 << 10;
+/// Number of bytes that are copied at a time.
+const COPY_CHUNK_LEN: usize = 1 << 20;
 
 /// A failed sync. It is wrapped in an [`io::Error`] of the kind `Other`, so that no caller takes it for a full disk,
 /// after which a write may simply be repeated.
@@ -29,6 +37,50 @@ pub fn is_failed_sync(error: &io::Error) -> bool {
 #[must_use]
 pub fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
+}
+
+/// Returns whether an error is `EIO`, for which the standard library has no kind.
+pub(super) fn is_device_error(error: &io::Error) -> bool {
+    cfg!(unix) && error.raw_os_error() == Some(5)
+}
+
+/// Fills `out` with the bytes from `offset` on, and with zeros for each block that the disk cannot read. Use it only for
+/// data whose checksums are verified afterwards.
+pub(super) fn read_or_zero(
+    offset: u64,
+    out: &mut [u8],
+    read: impl Fn(u64, &mut [u8]) -> io::Result<()>,
+) -> io::Result<()> {
+    match read(offset, out) {
+        Err(error) if is_device_error(&error) => {}
+        done => return done,
+    }
+    for (offset, block) in (offset..).step_by(BLOCK_LEN).zip(out.chunks_mut(BLOCK_LEN)) {
+        match read(offset, block) {
+            Err(error) if is_device_error(&error) => block.fill(0),
+            done => done?,
+        }
+    }
+    Ok(())
+}
+
+fn read_at(file: &File, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    read_or_zero(offset, out, |offset, out| {
+        let mut file = file;
+        file.seek(SeekFrom::Start(offset))?;
+        file.read_exact(out)
+    })
+}
+
+/// Reads a whole file that has checksums. Blocks that the disk cannot read are zeros.
+///
+/// # Errors
+///
+/// Other I/O errors of the system.
+pub fn read_file(file: &File) -> io::Result<Vec<u8>> {
+    let mut bytes = vec![0; usize::try_from(file.metadata()?.len()).map_err(io::Error::other)?];
+    read_at(file, 0, &mut bytes)?;
+    Ok(bytes)
 }
 
 /// Syncs the content and the length of a file.
@@ -154,13 +206,24 @@ pub fn replace_private_file(
     Ok(file)
 }
 
-/// Copies a file to the disk, with access for its owner only.
+/// Copies a file that has checksums, with access for its owner only. Blocks that the disk cannot read become zeros.
 ///
 /// # Errors
 ///
 /// I/O errors of the system. No partial copy is left behind, as it could fill the disk for good.
 pub fn copy_file(from: &Path, to: &Path) -> io::Result<()> {
-    replace_private_file(to, |copy| io::copy(&mut File::open(from)?, copy).map(drop)).map(drop)
+    let original = File::open(from)?;
+    let len = original.metadata()?.len();
+    let mut buffer = vec![0; COPY_CHUNK_LEN];
+    let write = |copy: &mut File| {
+        (0..len).step_by(COPY_CHUNK_LEN).try_for_each(|offset| {
+            let rest = usize::try_from(len - offset).unwrap_or(usize::MAX);
+            let chunk = &mut buffer[..rest.min(COPY_CHUNK_LEN)];
+            read_at(&original, offset, chunk)?;
+            copy.write_all(chunk)
+        })
+    };
+    replace_private_file(to, write).map(drop)
 }
 
 /// Returns the number of bytes that this process can still write to the disk of a file; `None` if unknown.
@@ -197,7 +260,6 @@ pub fn require_space(path: &Path, needed: u64) -> io::Result<()> {
 
 #[cfg(all(test, unix))]
 mod tests {
-    use std::io::Write as _;
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
@@ -237,6 +299,21 @@ mod tests {
         assert!(is_full(&require_space(&folder, u64::MAX).unwrap_err()));
         require_space(&folder, 1).unwrap();
         fs::remove_dir_all(root).unwrap();
+    }
+
+    #[test]
+    fn only_the_blocks_that_cannot_be_read_become_zeros() {
+        let failing_with = |code| {
+            move |offset: u64, out: &mut [u8]| {
+                out.fill(7);
+                let is_lost = (offset..offset + out.len() as u64).contains(&(2 * BLOCK_LEN as u64));
+                if is_lost { Err(io::Error::from_raw_os_error(code)) } else { Ok(()) }
+            }
+        };
+        let mut out = vec![1; 3 * BLOCK_LEN];
+        read_or_zero(BLOCK_LEN as u64, &mut out, failing_with(nix::libc::EIO)).unwrap();
+        assert!(out == [[7; BLOCK_LEN], [0; BLOCK_LEN], [7; BLOCK_LEN]].concat());
+        read_or_zero(BLOCK_LEN as u64, &mut out, failing_with(nix::libc::ESTALE)).unwrap_err();
     }
 
     #[test]

@@ -272,7 +272,7 @@ impl ServiceFile {
         };
         file.write_all(text.as_bytes())?;
         self.appended_len = len;
-        storage::sync_file(file)
+        file.sync_data()
     }
 
     /// Replaces the file with a new file of all services.
