@@ -158,13 +158,24 @@ def node_sync_fails(context: Context) -> None:
     expect(not writer.put_many(10, 300_000), "every write is acknowledged, though the pool is full")
     wait_until(lambda: "disk" in node.get("/readyz").text, "/readyz names the disk")
     wait_until(lambda: "fsync failed" in node.log(), "the node logs the reason")
-    registration = ("/v1/agent/service/register", '{"Name": "web"}')
-    expect(node.put(*registration).status == 507, "a registration is acknowledged, though the pool is full")
     disk.grow_pool()
     wait_until(lambda: writer.put(100), "the node takes writes again")
-    expect(node.put(*registration).ok, "a registration is refused")
     writer.check_after_reboot(disk)
-    expect("web" in node.get("/v1/agent/services").json(), "the service is lost")
+
+
+def service_is_not_saved(context: Context) -> None:
+    """A node does not acknowledge a registration that it cannot save, and saves the service when it can."""
+    folder = context.folder / "a"
+    node = context.node("a", data_dir=folder)
+    obstacle = folder / "services.json.new"
+    obstacle.mkdir()
+    response = node.put("/v1/agent/service/register", '{"Name": "web"}')
+    expect(response.status == 507, "the registration is not refused for the disk:", response)
+    obstacle.rmdir()
+    wait_until((folder / "services.json").exists, "the node saves the service by itself")
+    node.kill()
+    node.start()
+    wait_until(lambda: "web" in node.get("/v1/agent/services").text, "the service is back")
 
 
 def node_disk_hangs(context: Context) -> None:
@@ -208,6 +219,7 @@ if __name__ == "__main__":
         journal_sync_fails,
         file_is_only_cached,
         node_sync_fails,
+        service_is_not_saved,
         node_disk_hangs,
         server_stops_on_hanging_disk,
     )
