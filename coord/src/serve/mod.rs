@@ -105,6 +105,18 @@ pub struct Options {
     pub tags: Vec<(String, String)>,
 }
 
+/// Further options of a server, which [`Server::start_with`] takes beside [`Options`]. Later releases may add fields, so
+/// begin with [`ExtraOptions::default`] and set the fields that you need.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ExtraOptions {
+    /// Memory limit for Redis' data. The limit applies while this server leads.
+    pub memory: Memory,
+    /// Set if the caller joins seeds that are not in [`Options::seeds`], such as host names that it resolves later. The
+    /// server then gives those seeds time to answer before it founds a cell or leads one alone.
+    pub has_named_seeds: bool,
+}
+
 /// Reason why a server did not start, or has stopped.
 #[derive(Debug, Error)]
 pub enum ServeError {
@@ -256,10 +268,20 @@ impl Server {
     ///
     /// [`ServeError`].
     pub fn start_within(options: Options, memory: Memory) -> Pending<Result<Self, ServeError>> {
-        Box::pin(Self::open(options, memory))
+        Self::start_with(options, ExtraOptions { memory, ..ExtraOptions::default() })
     }
 
-    async fn open(options: Options, memory: Memory) -> Result<Self, ServeError> {
+    /// Starts a server with further options.
+    ///
+    /// # Errors
+    ///
+    /// [`ServeError`].
+    pub fn start_with(options: Options, extra: ExtraOptions) -> Pending<Result<Self, ServeError>> {
+        Box::pin(Self::open(options, extra))
+    }
+
+    async fn open(options: Options, extra: ExtraOptions) -> Result<Self, ServeError> {
+        let ExtraOptions { memory, has_named_seeds } = extra;
         let (sender, inputs) = mpsc::channel(INPUTS_MAX);
         let to_driver = sender.downgrade();
         let on_saved = move |saved| {
@@ -295,7 +317,7 @@ impl Server {
             lost_cell: survivor::lost_cell(&options.folder),
             is_disk_full: disk.full_flag(),
             is_name_taken,
-            has_seeds: called.iter().any(|seed| *seed != cluster.local_addr()),
+            has_seeds: has_named_seeds || called.iter().any(|seed| *seed != cluster.local_addr()),
         };
         let driver = Driver {
             cell,
