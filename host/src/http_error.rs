@@ -16,6 +16,11 @@ impl HttpError {
         Self(status, text.into())
     }
 
+    /// Creates an error from the number of a status. An invalid number becomes 500.
+    pub fn with_code(code: u16, text: impl Into<String>) -> Self {
+        Self::new(StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), text)
+    }
+
     /// Creates an error with status 400.
     pub fn bad_request(text: impl Into<String>) -> Self {
         Self::new(StatusCode::BAD_REQUEST, text)

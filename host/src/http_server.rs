@@ -3,6 +3,8 @@
 //!
 //! Connection limits and timeouts bound the resources of silent, slow or many clients.
 
+pub mod key_routes;
+
 use core::convert::Infallible;
 use core::pin::{Pin, pin};
 use core::time::Duration;

@@ -17,6 +17,7 @@ use kv_demo::doctor;
 use kv_demo::keys;
 use kv_demo::members::{self, NodeClient};
 use kv_demo::node;
+use kv_demo::signals;
 use kv_demo::terminal::{escape, tell};
 
 use cli::{Cli, Command, DoctorArgs, MembersArgs, RttArgs, SetupError};
@@ -26,9 +27,9 @@ use cli::{Cli, Command, DoctorArgs, MembersArgs, RttArgs, SetupError};
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let command = match Cli::read() {
-        Ok(cli) => cli.command,
-        Err(error) => return fail(&error),
+    let command = match read_command() {
+        Ok(command) => command,
+        Err(error) => return fail(error.as_ref()),
     };
     let outcome = match command {
         Command::Node(args) => run_node(*args),
@@ -64,6 +65,29 @@ fn main() -> ExitCode {
         Err(error) if is_broken_pipe(error.as_ref()) => ExitCode::SUCCESS,
         Err(error) => fail(error.as_ref()),
     }
+}
+
+/// Reads the command line, and handles the signals of a long-running command until the command does so itself.
+fn read_command() -> Result<Command, Box<dyn Error>> {
+    let refused = |error| format!("the system refused to handle signals: {error}");
+    // Parsing takes a while and may read a configuration file, so the first words decide about the time until then.
+    let word = |index| std::env::args_os().nth(index).unwrap_or_default();
+    if word(1) == "node" || word(1) == "cell" && word(2).to_string_lossy().starts_with('-') {
+        signals::defer_until_handled().map_err(refused)?;
+    }
+    let command = Cli::read()?.command;
+    let handled = match &command {
+        Command::Node(args) if !args.check => signals::defer_until_handled(),
+        Command::Cell(args) if args.is_server() => signals::defer_until_handled(),
+        Command::Lock(args) if !args.is_helper() => signals::exit_until_handled(),
+        Command::Chat(_) | Command::Import(_) | Command::Top(_) => signals::exit_until_handled(),
+        _ => {
+            signals::stop_deferring();
+            Ok(())
+        }
+    };
+    handled.map_err(refused)?;
+    Ok(command)
 }
 
 /// Exit code for invalid arguments, as clap uses it.
@@ -130,10 +154,9 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
     if let Some(why) = args.wrong_port() {
         return Err(why.into());
     }
-    let Some(setup) = args.setup()? else {
+    let Some((setup, extra)) = args.setup()? else {
         return args.operate(&mut Renaming(io::stdout().lock()));
     };
-    let extra = args.extra_settings();
     start_log(&extra.server);
     disable_huge_pages();
     Ok(kv_cell::serve::run_with(&setup, &extra)?)

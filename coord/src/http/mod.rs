@@ -51,6 +51,7 @@ use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::serve::Listener;
 use bytes::Bytes;
@@ -99,6 +100,24 @@ pub struct HttpOptions {
     pub datacenter: Datacenter,
     /// Membership in the WAN pool, to exchange requests with other datacentres. `None` disables that.
     pub wan: Option<Wan>,
+}
+
+/// Further options of the HTTP API, for the program `kv-demo`.
+#[doc(hidden)]
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct ExtraHttpOptions {
+    /// Minimum TTL of new sessions.
+    pub session_ttl_min: Duration,
+    /// Routes about this server's process. They need the token like all others, and other datacentres cannot reach
+    /// them.
+    pub local_routes: Option<Router>,
+}
+
+impl Default for ExtraHttpOptions {
+    fn default() -> Self {
+        Self { session_ttl_min: SESSION_TTL_MIN, local_routes: None }
+    }
 }
 
 /// Error from opening the HTTP port.
@@ -179,6 +198,21 @@ pub fn serve_with_session_ttl_min(
     options: HttpOptions,
     session_ttl_min: Duration,
 ) -> Result<HttpPort, HttpPortError> {
+    serve_with(listener, server, options, ExtraHttpOptions { session_ttl_min, local_routes: None })
+}
+
+/// Like [`serve`], with further options.
+///
+/// # Errors
+///
+/// [`HttpPortError`], whose message names the fix.
+#[doc(hidden)]
+pub fn serve_with(
+    listener: TcpListener,
+    server: &Server,
+    options: HttpOptions,
+    extra: ExtraHttpOptions,
+) -> Result<HttpPort, HttpPortError> {
     let addr = listener.local_addr()?;
     let HttpOptions { token, datacenter, wan } = options;
     if !is_guarded(addr, token.as_ref()) {
@@ -215,7 +249,7 @@ pub fn serve_with_session_ttl_min(
     let stats = Arc::clone(server.stats());
     let api = Arc::new(ApiState {
         handle: server.handle(),
-        session_ttl_min,
+        session_ttl_min: extra.session_ttl_min,
         queries,
         cluster,
         node_name,
@@ -227,18 +261,17 @@ pub fn serve_with_session_ttl_min(
         stats,
     });
     drop(entered);
+    let [wan_routes, routes] = [None, extra.local_routes].map(|local| routes(&api, local));
     let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
             let datacenters = async {
                 if let Some(wan_listener) = wan_listener {
-                    serve_listener(wan_listener, Arc::clone(&api), closing.clone()).await;
+                    serve_listener(wan_listener, wan_routes, closing.clone()).await;
                 }
             };
             let clients = async {
                 match http_server::to_async(listener) {
-                    Ok(listener) => {
-                        serve_listener(listener, Arc::clone(&api), closing.clone()).await;
-                    }
+                    Ok(listener) => serve_listener(listener, routes, closing.clone()).await,
                     Err(error) => tracing::error!(%error, "cannot listen for HTTP clients"),
                 }
             };
@@ -251,13 +284,30 @@ pub fn serve_with_session_ttl_min(
     Ok(HttpPort { addr, close, thread })
 }
 
+/// Returns the routes of the API, along with `local` routes behind the same access control.
+fn routes(api: &Arc<ApiState>, local: Option<Router>) -> Router {
+    let local = local.map(|local| local.layer(from_fn_with_state(Arc::clone(api), guard_route)));
+    local.unwrap_or_default().merge(Router::new().fallback(dispatch).with_state(Arc::clone(api)))
+}
+
+async fn guard_route(
+    State(api): State<Arc<ApiState>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, HttpError> {
+    let (head, body) = request.into_parts();
+    if let Some(denied) = api.check_access(&head).await {
+        return Err(denied.into());
+    }
+    Ok(next.run(Request::from_parts(head, body)).await)
+}
+
 /// Serves the connections of a listener until the port closes.
 async fn serve_listener(
     listener: impl Listener<Addr = SocketAddr>,
-    api: Arc<ApiState>,
+    routes: Router,
     mut closing: watch::Receiver<()>,
 ) {
-    let routes = Router::new().fallback(dispatch).with_state(api);
     let closing = async move {
         if closing.changed().await.is_err() {
             core::future::pending::<()>().await;
@@ -297,10 +347,7 @@ impl ApiState {
         if let Some(response) = probes::handle(&self.handle, &head).await? {
             return Ok(response);
         }
-        let denied = guard::check(self.token.as_ref(), &head.method, &head.headers).err();
-        if denied.is_some_and(|denied| denied.has_wrong_token) {
-            sleep(on_wrong_password(client_addr(&head))).await;
-        }
+        let denied = self.check_access(&head).await;
         if page::is_requested(&head) {
             return Ok(page::respond(denied, self.token.is_some()));
         }
@@ -333,6 +380,15 @@ impl ApiState {
             "redis" => redis_stats::handle(request).await,
             _ => agent::handle(request).await,
         }
+    }
+
+    /// Returns the reason if a request is denied. A wrong token delays the answer, against guessing.
+    async fn check_access(&self, head: &Parts) -> Option<guard::AccessDenied> {
+        let denied = guard::check(self.token.as_ref(), &head.method, &head.headers).err()?;
+        if denied.has_wrong_token {
+            sleep(on_wrong_password(client_addr(head))).await;
+        }
+        Some(denied)
     }
 
     /// Returns the datacentre in `?dc`, unless that is the local datacentre.

@@ -22,6 +22,8 @@ const DATACENTER: &str = "dc";
 const PORT: &str = "coord-wan-port";
 /// Tag of a server that knows no leader. Other servers of its datacentre are preferred.
 const IDLE: &str = "coord-idle";
+/// Tag of a server that can change its keys while it runs. Servers before 0.1.4 cannot.
+const ROTATES_KEYS: &str = "coord-keys";
 /// Interval at which a server checks whether it knows a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -77,12 +79,15 @@ impl Wan {
         let (listener, peer_addr) =
             bound.map_err(|(addr, source)| ServeError::WanPeers { addr, source })?;
         let port = peer_addr.port().to_string();
-        let tags = [(DATACENTER, datacenter_name), (PORT, port)];
+        let tags = [(DATACENTER, datacenter_name), (PORT, port), (ROTATES_KEYS, "1".to_owned())];
         set_tags(&cluster, &tags, true);
         tokio::spawn(announce_leaderless(cluster.clone(), server.downgrade(), tags));
-        let joining = cluster.clone();
-        // The first server to start finds no other, so the join is retried forever.
-        tokio::spawn(async move { joining.join(&options.seeds).await });
+        // Without addresses, `join` would log that no seed was given, although the caller may resolve names later.
+        if !options.seeds.is_empty() {
+            let joining = cluster.clone();
+            // The first server to start finds no other, so the join is retried forever.
+            tokio::spawn(async move { joining.join(&options.seeds).await });
+        }
         Ok(Self { pool: Pool { cluster, datacenter }, listener, peer_addr })
     }
 
@@ -110,7 +115,7 @@ fn set_tags(cluster: &Cluster, tags: &[(&str, String)], is_idle: bool) {
 async fn announce_leaderless(
     cluster: Cluster,
     server: WeakHandle,
-    tags: [(&'static str, String); 2],
+    tags: [(&'static str, String); 3],
 ) {
     let mut was_idle = true;
     while let Some(server) = server.upgrade() {

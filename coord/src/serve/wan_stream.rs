@@ -71,8 +71,7 @@ async fn accept_stream(
 }
 
 fn ciphers(cluster: &Cluster, listener: &Salt, dialer: &Salt) -> [FrameCipher; 2] {
-    let cipher =
-        |kind| cluster.act(|node, _| FrameCipher::new(node.keyring(), kind, listener, dialer));
+    let cipher = |kind| FrameCipher::following(cluster, kind, listener, dialer);
     [StreamKind::Requests, StreamKind::Responses].map(cipher)
 }
 

@@ -4,8 +4,8 @@ use std::io;
 use std::time::Duration;
 
 use kv_config::answers::{
-    Change, KnownLeader, LeaderQuery, LeaderView, MembersView, NameView, OPERATOR, RttView,
-    ServiceView, StatusView,
+    Change, KeysView, KnownLeader, LeaderQuery, LeaderView, MembersView, NameView, OPERATOR,
+    RttView, ServiceView, StatusView,
 };
 use kv_config::secret::in_environment;
 use kv_config::{HTTP_TOKEN, SeedAddr, port_diagnosis};
@@ -298,16 +298,46 @@ impl NodeClient {
         self.parse(self.agent.get(self.url(path)).call())
     }
 
-    /// Sends a `GET` request that is reserved for operators.
-    ///
-    /// # Errors
-    ///
-    /// [`RequestError`].
-    pub(crate) fn get_as_operator<T: DeserializeOwned>(
+    /// Returns the fingerprints of the keys of a node or of a cell's server.
+    pub(crate) fn keys(&self) -> Result<KeysView, RequestError> {
+        self.parse_keys(self.agent.get(self.url("keys")).header(OPERATOR, "1").call())
+    }
+
+    /// Requests a step of a key rotation from a node or from a cell's server.
+    pub(crate) fn change_keys(
         &self,
-        path: &str,
-    ) -> Result<T, RequestError> {
-        self.parse(self.agent.get(self.url(path)).header(OPERATOR, "1").call())
+        step: &str,
+        query: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<KeysView, RequestError> {
+        let request = self.agent.post(self.url(&format!("keys/{step}")));
+        self.parse_keys(request.query_pairs(query.iter().copied()).header(OPERATOR, "1").send(body))
+    }
+
+    /// Parses a response about keys. Unlike for other requests, a server of a cell is not the wrong kind of server.
+    fn parse_keys(
+        &self,
+        answer: Result<Response<Body>, ureq::Error>,
+    ) -> Result<KeysView, RequestError> {
+        match answer {
+            Ok(mut answer)
+                if answer.status() == StatusCode::NOT_FOUND
+                    && port_diagnosis::is_cell(&self.addr) =>
+            {
+                let text = answer.body_mut().read_to_string().unwrap_or_default();
+                let reason = if text.contains("is not a route of a cell") {
+                    format!(
+                        "the server of a cell at {} is too old to change its keys: upgrade it to 0.1.4 before the \
+                         rotation continues at any member, or the cell is cut off",
+                        self.addr
+                    )
+                } else {
+                    text.trim_end().to_owned()
+                };
+                Err(RequestError::Refused { reason })
+            }
+            answer => self.parse(answer),
+        }
     }
 
     /// Sends a `POST` request for operators and parses the response.

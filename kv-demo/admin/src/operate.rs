@@ -198,7 +198,7 @@ pub fn leave(addr: &SeedAddr, wait: Duration, out: &mut impl Write) -> Result<()
 ///
 /// [`OperateError`].
 pub fn list_keys(addr: &SeedAddr, out: &mut impl Write) -> Result<(), OperateError> {
-    let view: KeysView = NodeClient::new(addr.clone()).get_as_operator("keys")?;
+    let view = NodeClient::new(addr.clone()).keys()?;
     Ok(print_keys(&view, out)?)
 }
 
@@ -215,8 +215,7 @@ pub fn install_keys(
     let ring = if file.as_os_str() == "-" { read_input()? } else { KeyFile::open(file)?.1 };
     for key in ring.keys() {
         let text = keys::to_text(key);
-        let view: KeysView =
-            NodeClient::new(addr.clone()).post_as_operator("keys/install", &[], text.as_bytes())?;
+        let view = NodeClient::new(addr.clone()).change_keys("install", &[], text.as_bytes())?;
         print_change("installed", &view, out)?;
     }
     Ok(())
@@ -243,7 +242,7 @@ pub fn use_key(
     fingerprint: &str,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
-    change_key(addr, "keys/use", fingerprint, "primary", out)
+    change_key(addr, KeyStep::Use, fingerprint, false, out)
 }
 
 /// Removes a key from the node's keyring.
@@ -256,18 +255,39 @@ pub fn remove_key(
     fingerprint: &str,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
-    change_key(addr, "keys/remove", fingerprint, "removed", out)
+    change_key(addr, KeyStep::Remove, fingerprint, false, out)
 }
 
-fn change_key(
+/// A step of a key rotation that can cut off other members.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyStep {
+    /// Makes a key the primary key.
+    Use,
+    /// Removes a key.
+    Remove,
+}
+
+/// Takes a step of a key rotation. If `is_forced`, members that cannot follow do not prevent the step.
+///
+/// # Errors
+///
+/// [`OperateError`].
+#[doc(hidden)]
+pub fn change_key(
     addr: &SeedAddr,
-    path: &str,
+    step: KeyStep,
     fingerprint: &str,
-    what: &str,
+    is_forced: bool,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
-    let query = [("key", fingerprint.to_owned())];
-    let view: KeysView = NodeClient::new(addr.clone()).post_as_operator(path, &query, b"")?;
+    let (path, what) = match step {
+        KeyStep::Use => ("use", "primary"),
+        KeyStep::Remove => ("remove", "removed"),
+    };
+    let mut query = vec![("key", fingerprint)];
+    query.extend(is_forced.then_some(("force", "true")));
+    let view = NodeClient::new(addr.clone()).change_keys(path, &query, b"")?;
     Ok(print_change(what, &view, out)?)
 }
 

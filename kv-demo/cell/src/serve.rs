@@ -1,5 +1,6 @@
 //! `kv-demo cell`: runs a server until a signal stops it.
 
+mod encryption_keys;
 mod redis_port;
 
 use std::io;
@@ -7,6 +8,8 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kv_config::keys::{KeyFile, KeyStore};
+use kv_config::member_role::ROTATES_KEYS;
 use kv_config::resolve::Resolver;
 use kv_config::secret::{Secret, SecretError};
 use kv_config::server_options::ServerOptions;
@@ -20,8 +23,8 @@ use rumormill_coord::disk::Fsync;
 use rumormill_coord::http::{self, AccessToken, HttpPort, HttpPortError, InvalidToken};
 use rumormill_coord::redis::{RedisPort, RedisPortError};
 use rumormill_coord::serve::{
-    Datacenter, Handle, Memory, Options, PEER_PORT_OFFSET, Pool, ServeError, Server, Wan,
-    WanOptions,
+    Datacenter, ExtraOptions, Handle, Memory, Options, PEER_PORT_OFFSET, Pool, ServeError, Server,
+    Wan, WanOptions,
 };
 use rumormill_host::tls::{TlsError, TlsFiles};
 use rumormill_tokio::{Cluster, NodeOptions};
@@ -30,6 +33,7 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use self::encryption_keys::EncryptionKeys;
 use self::redis_port::BoundRedisPort;
 
 /// Interval between DNS lookups of seeds, until they have led to other members.
@@ -188,6 +192,8 @@ pub struct ExtraSettings {
     pub session_ttl_min: Duration,
     /// Address of a second Redis port, which presents itself as a Sentinel.
     pub resp_sentinel: Option<SocketAddr>,
+    /// File from which the keys in [`CellSetup::settings`] were read. Without it the keys cannot be changed.
+    pub key_file: Option<KeyFile>,
 }
 
 impl Default for ExtraSettings {
@@ -196,6 +202,7 @@ impl Default for ExtraSettings {
             server: ServerOptions::default(),
             session_ttl_min: http::SESSION_TTL_MIN,
             resp_sentinel: None,
+            key_file: None,
         }
     }
 }
@@ -208,7 +215,21 @@ impl Default for ExtraSettings {
 pub fn run_with(setup: &CellSetup, extra: &ExtraSettings) -> Result<(), CellError> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let system = |source| CellError::System { what: "watch sockets", source };
-    runtime.map_err(system)?.block_on(serve(setup, extra))
+    let mut setup = setup.clone();
+    let key_store = open_keys(&mut setup, extra)?;
+    runtime.map_err(system)?.block_on(serve(&setup, extra, key_store))
+}
+
+/// Opens the store of the server's keys, and gives `setup` the keys that the server had when it stopped.
+fn open_keys(setup: &mut CellSetup, extra: &ExtraSettings) -> Result<Option<KeyStore>, CellError> {
+    let Some(file) = extra.key_file.clone() else { return Ok(None) };
+    let (store, ring) = KeyStore::open(file, &setup.settings.wire.keyring, Some(&setup.data_dir))
+        .map_err(|error| CellError::System {
+        what: "read the saved keys",
+        source: io::Error::other(error),
+    })?;
+    setup.settings.wire.keyring = ring;
+    Ok(Some(store))
 }
 
 /// Returns the address for the other servers. The default gives way to the WAN's ports, which are bound later.
@@ -219,7 +240,11 @@ fn peer_addr(setup: &CellSetup) -> Option<SocketAddr> {
     setup.peers.or(is_reserved.then(|| SocketAddr::new(setup.bind.ip(), 0)))
 }
 
-async fn serve(setup: &CellSetup, extra: &ExtraSettings) -> Result<(), CellError> {
+async fn serve(
+    setup: &CellSetup,
+    extra: &ExtraSettings,
+    key_store: Option<KeyStore>,
+) -> Result<(), CellError> {
     for hint in &setup.hints {
         tracing::warn!("{hint}");
     }
@@ -227,36 +252,25 @@ async fn serve(setup: &CellSetup, extra: &ExtraSettings) -> Result<(), CellError
     let (addr, bind_error) = (setup.http, |source| CellError::Bind { addr: setup.http, source });
     let listener = TcpListener::bind(addr).await.map_err(bind_error)?;
     rumormill_host::socket::set_server_options(&listener);
-    let node = NodeOptions {
-        name: setup.name.as_deref().map(NodeName::new).transpose()?,
-        bind: setup.bind,
-        advertise: setup.advertise,
-        params: setup.settings.params()?,
-        incarnation: None,
-    };
-    let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));
     let redis =
         setup.resp.map(|addr| BoundRedisPort::new(addr, extra.resp_sentinel, setup)).transpose()?;
-    let tags = tags.chain(redis.as_ref().map(BoundRedisPort::tag));
-    let options = Options {
-        node,
-        seeds: initial_seeds(setup).await,
-        folder: setup.data_dir.clone(),
-        fsync: setup.fsync,
-        expect: setup.expect,
-        peers: peer_addr(setup),
-        http: Some(listener.local_addr().map_err(bind_error)?),
-        tags: tags.collect(),
-    };
-    let mut server = Server::start_within(options, setup.memory).await?;
+    let rotates_keys = key_store.as_ref().map(|_| (ROTATES_KEYS.to_owned(), "1".to_owned()));
+    let tags = redis.as_ref().map(BoundRedisPort::tag).into_iter().chain(rotates_keys).collect();
+    let mut server = start_server(setup, listener.local_addr().map_err(bind_error)?, tags).await?;
     let wan = match &setup.wan {
         Some(wan) => Some(join_wan(setup, wan, &server).await?),
         None => None,
     };
     let pool = wan.as_ref().map(|wan| wan.pool().clone());
     let options = http::HttpOptions { token, datacenter: setup.datacenter.clone(), wan };
-    let http_port =
-        http::serve_with_session_ttl_min(listener, &server, options, extra.session_ttl_min)?;
+    let mut extra_options = http::ExtraHttpOptions::default();
+    extra_options.session_ttl_min = extra.session_ttl_min;
+    let keys = EncryptionKeys::new(server.cluster(), pool.as_ref(), key_store);
+    keys.add_routes(&mut extra_options);
+    if setup.settings.preset == Preset::Serf {
+        tokio::spawn(keys.answer_serf());
+    }
+    let http_port = http::serve_with(listener, &server, options, extra_options)?;
     let redis = redis.map(|redis| redis.open(&server)).transpose()?;
     let (gossip, peers, clients) =
         (server.cluster().local_addr(), server.peer_addr(), http_port.addr());
@@ -286,6 +300,36 @@ async fn serve(setup: &CellSetup, extra: &ExtraSettings) -> Result<(), CellError
         _ = signals.recv() => {}
     }
     Ok(())
+}
+
+/// Starts the server, which announces the address of its HTTP API and `own_tags` beside the operator's tags.
+async fn start_server(
+    setup: &CellSetup,
+    http: SocketAddr,
+    own_tags: Vec<(String, String)>,
+) -> Result<Server, CellError> {
+    let node = NodeOptions {
+        name: setup.name.as_deref().map(NodeName::new).transpose()?,
+        bind: setup.bind,
+        advertise: setup.advertise,
+        params: setup.settings.params()?,
+        incarnation: None,
+    };
+    let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));
+    let options = Options {
+        node,
+        seeds: initial_seeds(setup).await,
+        folder: setup.data_dir.clone(),
+        fsync: setup.fsync,
+        expect: setup.expect,
+        peers: peer_addr(setup),
+        http: Some(http),
+        tags: tags.chain(own_tags).collect(),
+    };
+    let mut extra = ExtraOptions::default();
+    extra.memory = setup.memory;
+    extra.has_named_seeds = setup.seeds.iter().any(|seed| seed.socket_addr().is_none());
+    Ok(Server::start_with(options, extra).await?)
 }
 
 /// Closes the clients' ports, then stops the server and leaves the WAN pool.

@@ -77,6 +77,16 @@ pub fn run(setup: &ChatSetup) -> Result<(), ChatError> {
         // A full queue is no problem: the loop checks input and output after each command.
         move || handle.send(Command::CheckIo).unwrap_or_default()
     };
+    // The handler precedes the change of the terminal, which a signal must not leave behind.
+    let leave = handle.clone();
+    let on_signal = move || {
+        if leave.send(Command::Leave).is_err() {
+            // The loop has stopped or is stuck, so no leave message can be sent.
+            prompt::restore();
+            std::process::exit(EXIT_INTERRUPTED);
+        }
+    };
+    signals::on_end(on_signal).map_err(system("handle signals"))?;
     let _turn = prompt::TerminalGuard;
     let input = Input::open(wake()).map_err(system("start a thread"))?;
     let printer = LinePrinter::open(wake()).map_err(system("start a thread"))?;
@@ -87,15 +97,6 @@ pub fn run(setup: &ChatSetup) -> Result<(), ChatError> {
         timeout: setup.timeout,
     };
     runtime.app_mut().0 = Some(ChatMember::new(node, seat, tags, options, (input, printer)));
-    let leave = handle.clone();
-    let on_signal = move || {
-        if leave.send(Command::Leave).is_err() {
-            // The loop has stopped or is stuck, so no leave message can be sent.
-            prompt::restore();
-            std::process::exit(EXIT_INTERRUPTED);
-        }
-    };
-    signals::on_end(on_signal).map_err(system("handle signals"))?;
     if let Some(invitation) = &setup.invitation {
         print_notice(format!(
             "others join with: {invitation} --join {}",

@@ -8,7 +8,13 @@ use rumormill::{Member, Node};
 use crate::tag::Tags;
 
 /// Tags that mark members other than nodes: chats and servers of a cell.
-const OTHERS: [&str; 2] = ["chat", CELL];
+const OTHERS: [&str; 2] = [CHAT, CELL];
+/// Tag of chats.
+const CHAT: &str = "chat";
+/// Tag of the servers in a WAN pool.
+const WAN_SERVER: &str = "coord-wan-port";
+/// Tag of a server of a cell that can change its keys while it runs. Servers before 0.1.4 cannot.
+pub const ROTATES_KEYS: &str = "coord-keys";
 /// Tag of servers of a cell.
 pub const CELL: &str = "coord-port";
 /// Tag with the id of the cell, once the server has joined one.
@@ -24,6 +30,12 @@ const REDIS: &str = "coord-redis";
 #[must_use]
 pub fn is_server_of_cell(member: &Member<'_>) -> bool {
     member.tag(CELL).is_some()
+}
+
+/// Whether a member is known to keep the keys with which it started: a chat, or a server of an earlier version.
+pub(crate) fn has_fixed_keys(member: &Member<'_>) -> bool {
+    let has = |tag| member.tag(tag).is_some();
+    has(CHAT) || (has(CELL) || has(WAN_SERVER)) && !has(ROTATES_KEYS)
 }
 
 /// Finds the Redis port of a server of a cell among the members.

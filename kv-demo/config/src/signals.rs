@@ -1,11 +1,111 @@
 //! Handlers for signals that ask a process to end or to reload. A signal that the parent process set to be ignored, as
 //! `nohup` does with `SIGHUP`, ends no process.
+//!
+//! A command can install its handlers only once it has started, which may take seconds. [`defer_until_handled`] and
+//! [`exit_until_handled`] cover that time. Without them a signal would kill the process, or be lost if the process is the
+//! first of a container.
 
 use std::future::pending;
-use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use std::{io, process, thread};
+
+/// Time for which a server may continue to start after a termination signal, so that it can then stop in order.
+const STARTUP_GRACE: Duration = Duration::from_secs(2);
+/// Exit code of an interrupted command, as usual in shells.
+const EXIT_INTERRUPTED: i32 = 130;
 
 type Handler = Arc<dyn Fn() + Send + Sync>;
+
+/// The receiver of the signals for which the start-up has installed handlers.
+enum Recipient {
+    /// The start-up has installed no handlers.
+    Nobody,
+    /// A server that is starting, with the signals that it has yet to handle.
+    StartingServer { must_end: bool, must_reload: bool },
+    /// A command that has nothing to clean up yet.
+    StartingCommand,
+    /// The handlers of the running command.
+    Handlers { end: Handler, reload: Option<Handler> },
+}
+
+static RECIPIENT: Mutex<Recipient> = Mutex::new(Recipient::Nobody);
+
+fn recipient() -> MutexGuard<'static, Recipient> {
+    RECIPIENT.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Keeps signals for the next call of [`on_end_or_reload`]. If that call does not come within two seconds of a
+/// termination signal, or a second signal comes first, the process exits with code 0. A server survives that like a crash.
+///
+/// # Errors
+///
+/// If a signal handler or a thread cannot be created.
+#[doc(hidden)]
+pub fn defer_until_handled() -> io::Result<()> {
+    let server = Recipient::StartingServer { must_end: false, must_reload: false };
+    cover_startup(server, Some(Arc::new(forward_reload)))
+}
+
+/// Makes a termination signal end the process with code 130, until the next call of [`on_end`].
+///
+/// # Errors
+///
+/// If a signal handler or a thread cannot be created.
+#[doc(hidden)]
+pub fn exit_until_handled() -> io::Result<()> {
+    cover_startup(Recipient::StartingCommand, None)
+}
+
+/// Changes from [`defer_until_handled`] to [`exit_until_handled`], for a process that turns out not to be a server.
+#[doc(hidden)]
+pub fn stop_deferring() {
+    let mut recipient = recipient();
+    match *recipient {
+        Recipient::StartingServer { must_end: true, .. } => process::exit(EXIT_INTERRUPTED),
+        Recipient::StartingServer { .. } => *recipient = Recipient::StartingCommand,
+        _ => {}
+    }
+}
+
+fn cover_startup(starting: Recipient, reload: Option<Handler>) -> io::Result<()> {
+    let mut recipient = recipient();
+    if matches!(*recipient, Recipient::Nobody) {
+        install(&(Arc::new(forward_end) as Handler), reload)?;
+        *recipient = starting;
+    }
+    Ok(())
+}
+
+fn forward_end() {
+    let mut recipient = recipient();
+    match &mut *recipient {
+        Recipient::Handlers { end, .. } => end(),
+        Recipient::StartingServer { must_end: true, .. } => process::exit(0),
+        Recipient::StartingServer { must_end, .. } => {
+            *must_end = true;
+            if thread::Builder::new().spawn(exit_unless_started).is_err() {
+                process::exit(0);
+            }
+        }
+        Recipient::Nobody | Recipient::StartingCommand => process::exit(EXIT_INTERRUPTED),
+    }
+}
+
+fn exit_unless_started() {
+    thread::sleep(STARTUP_GRACE);
+    if matches!(*recipient(), Recipient::StartingServer { .. }) {
+        process::exit(0);
+    }
+}
+
+fn forward_reload() {
+    match &mut *recipient() {
+        Recipient::Handlers { reload: Some(reload), .. } => reload(),
+        Recipient::StartingServer { must_reload, .. } => *must_reload = true,
+        _ => {}
+    }
+}
 
 /// Calls `handler` for each termination signal: Ctrl-C, and on Unix also `SIGTERM` and `SIGHUP`.
 ///
@@ -13,7 +113,7 @@ type Handler = Arc<dyn Fn() + Send + Sync>;
 ///
 /// If a signal handler or a thread cannot be created.
 pub fn on_end(handler: impl Fn() + Send + Sync + 'static) -> io::Result<()> {
-    listen(&(Arc::new(handler) as Handler), None)
+    listen(Arc::new(handler), None)
 }
 
 /// Like [`on_end`], but `SIGHUP` calls `reload`, unless it comes because the terminal of the process was closed.
@@ -25,10 +125,23 @@ pub fn on_end_or_reload(
     end: impl Fn() + Send + Sync + 'static,
     reload: impl Fn() + Send + Sync + 'static,
 ) -> io::Result<()> {
-    listen(&(Arc::new(end) as Handler), Some(Arc::new(reload)))
+    listen(Arc::new(end), Some(Arc::new(reload)))
 }
 
-fn listen(end: &Handler, reload: Option<Handler>) -> io::Result<()> {
+/// Takes over the signals from the start-up, including deferred ones, or else installs new handlers.
+fn listen(end: Handler, reload: Option<Handler>) -> io::Result<()> {
+    let mut recipient = recipient();
+    match *recipient {
+        Recipient::Nobody | Recipient::Handlers { .. } => return install(&end, reload),
+        Recipient::StartingServer { must_end: true, .. } => end(),
+        Recipient::StartingServer { must_reload: true, .. } => reload.iter().for_each(|it| it()),
+        Recipient::StartingServer { .. } | Recipient::StartingCommand => {}
+    }
+    *recipient = Recipient::Handlers { end, reload };
+    Ok(())
+}
+
+fn install(end: &Handler, reload: Option<Handler>) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let entered = runtime.enter();
     for (mut signal, handler) in system::handlers(end, reload)? {
@@ -40,7 +153,7 @@ fn listen(end: &Handler, reload: Option<Handler>) -> io::Result<()> {
     }
     drop(entered);
     let wait = move || runtime.block_on(pending::<()>());
-    std::thread::Builder::new().name("signals".to_owned()).spawn(wait).map(drop)
+    thread::Builder::new().name("signals".to_owned()).spawn(wait).map(drop)
 }
 
 #[cfg(unix)]

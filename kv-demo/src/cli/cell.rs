@@ -12,6 +12,7 @@ use kv_cell::chubbygo::{self, ChubbyGoError};
 use kv_cell::serve::{CellSetup, ExtraSettings};
 use kv_cell::{backup, operate, recover};
 use kv_demo::config::{self, HTTP_TOKEN, Mode, Overrides, Preset, SeedAddr};
+use kv_demo::keys::KeyFile;
 use kv_demo::resolve::Resolver;
 use kv_demo::secret::in_environment;
 use kv_demo::settings::Settings;
@@ -254,11 +255,17 @@ pub(crate) enum CellFlagsError {
 }
 
 impl CellArgs {
-    pub(crate) fn extra_settings(&self) -> ExtraSettings {
+    fn extra_settings(&self, key_file: Option<KeyFile>) -> ExtraSettings {
         let mut extra = ExtraSettings::default();
+        extra.key_file = key_file;
         extra.server = self.server.options.clone();
         (extra.session_ttl_min, extra.resp_sentinel) = (self.session_ttl_min, self.resp_sentinel);
         extra
+    }
+
+    /// Returns whether the flags run a server, and not a command for a running cell.
+    pub(crate) const fn is_server(&self) -> bool {
+        self.command.is_none()
     }
 
     /// Explains why a command fails, if servers of another kind answer at the given addresses.
@@ -282,7 +289,7 @@ impl CellArgs {
     /// # Errors
     ///
     /// [`CellFlagsError`]
-    pub(crate) fn setup(&self) -> Result<Option<CellSetup>, CellFlagsError> {
+    pub(crate) fn setup(&self) -> Result<Option<(CellSetup, ExtraSettings)>, CellFlagsError> {
         if self.command.is_some() {
             return Ok(None);
         }
@@ -291,13 +298,13 @@ impl CellArgs {
         let file = file.as_ref();
         let data_dir = self.data_dir.clone().or_else(|| file.map(|file| file.data_dir.clone()));
         let data_dir = data_dir.ok_or(CellFlagsError::NoFolder)?;
-        let (wire, _, hints) = self.wire.clone().grant()?;
+        let (wire, key_file, hints) = self.wire.clone().grant()?;
         let settings = Settings {
             tags: self.server.tags(),
             wire,
             ..Settings::new(self.profile, Mode::Matching, Overrides::default())
         };
-        Ok(Some(CellSetup {
+        let setup = CellSetup {
             name: self.name.clone(),
             bind: self
                 .server
@@ -327,7 +334,8 @@ impl CellArgs {
                 Some(expect) => expect.into(),
                 None => file.map(|file| file.expect).unwrap_or_default(),
             },
-        }))
+        };
+        Ok(Some((setup, self.extra_settings(key_file))))
     }
 
     /// Runs a command for operators.

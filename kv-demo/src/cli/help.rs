@@ -285,9 +285,9 @@ kills it.";
 
 /// `kv-demo keys`.
 pub(super) const KEYS: &str = "\
-List and change the encryption keys of a running node.
+List and change the encryption keys of a running node, or of a cell's server.
 
-A cluster changes its key without interruption in three steps, each on every member before the next begins. First all \
+A cluster changes its key without interruption in three steps, each on every node and server before the next begins. First all \
 members can decrypt with the new key, then all encrypt with it, and then the old key is removed:
 
   (umask 077; kv-demo keygen > new.key)
@@ -295,7 +295,8 @@ members can decrypt with the new key, then all encrypt with it, and then the old
   kv-demo keys use FINGERPRINT
   kv-demo keys remove OLD-FINGERPRINT
 
-Each change is also written to the node's key file, so that it survives a restart; comments in the file are lost. \
+Each change is also written to the key file, so that it survives a restart; comments in the file are lost. If the \
+file is read-only, the keys are saved in the --data-dir. \
 Keys are named by fingerprints, which are not secret. A node started without --encrypt-key-file has no keys to \
 change.";
 

@@ -39,10 +39,18 @@ pub(crate) struct LockArgs {
 }
 
 impl LockArgs {
-    /// Explains why the command fails, if servers of another kind answer at the given addresses.
-    pub(crate) fn wrong_port(&self) -> Option<String> {
+    /// Returns whether this process is a helper that another `kv-demo lock` has started.
+    pub(crate) const fn is_helper(&self) -> bool {
         #[cfg(target_os = "linux")]
         if self.part.is_some() {
+            return true;
+        }
+        false
+    }
+
+    /// Explains why the command fails, if servers of another kind answer at the given addresses.
+    pub(crate) fn wrong_port(&self) -> Option<String> {
+        if self.is_helper() {
             return None;
         }
         self.cell.wrong_port()

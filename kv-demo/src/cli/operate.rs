@@ -63,7 +63,7 @@ impl LeaveArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct KeysArgs {
-    /// Address of the node's HTTP API
+    /// Address of the HTTP API of a node, or of a cell's server
     #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT, global = true)]
     http: SeedAddr,
     #[command(subcommand)]
@@ -85,11 +85,17 @@ pub(crate) enum KeysCommand {
     Use {
         /// Fingerprint as shown by `kv-demo keys list`, or its first digits
         fingerprint: String,
+        /// Continue although chats or older servers of a cell are members, which cannot change their keys
+        #[arg(long)]
+        force: bool,
     },
     /// Remove a key. Messages that are still encrypted with it can no longer be read
     Remove {
         /// Fingerprint as shown by `kv-demo keys list`, or its first digits
         fingerprint: String,
+        /// Continue although chats or older servers of a cell are members, which cannot change their keys
+        #[arg(long)]
+        force: bool,
     },
 }
 
@@ -99,8 +105,12 @@ impl KeysArgs {
         match &self.command {
             KeysCommand::List => operate::list_keys(addr, out),
             KeysCommand::Install { file } => operate::install_keys(addr, file, out),
-            KeysCommand::Use { fingerprint } => operate::use_key(addr, fingerprint, out),
-            KeysCommand::Remove { fingerprint } => operate::remove_key(addr, fingerprint, out),
+            KeysCommand::Use { fingerprint, force } => {
+                operate::change_key(addr, operate::KeyStep::Use, fingerprint, *force, out)
+            }
+            KeysCommand::Remove { fingerprint, force } => {
+                operate::change_key(addr, operate::KeyStep::Remove, fingerprint, *force, out)
+            }
         }
     }
 }

@@ -72,7 +72,7 @@ pub enum KeyFileError {
     },
     /// Someone else changed the file since the node read it.
     #[error(
-        "{}: it was changed since this node read it, so the keys stay as they are: put the node's keys back, or restart the node",
+        "{}: it was changed since this member read it, so the keys stay as they are: put the member's keys back, or restart the node or server",
         .path.display()
     )]
     ChangedMeanwhile {
@@ -81,7 +81,7 @@ pub enum KeyFileError {
     },
     /// The file cannot be replaced.
     #[error(
-        "{}: cannot be replaced ({reason}), so the keys stay as they are: let the node write to its folder",
+        "{}: cannot be replaced ({reason}), so the keys stay as they are: let the member write to its folder, or to a --data-dir",
         .path.display()
     )]
     NotWritten {
@@ -117,6 +117,28 @@ impl KeyFile {
         Ok((file, ring, hints))
     }
 
+    /// Refers to a file with one key per line, which need not exist yet.
+    pub(super) fn at(path: &Path) -> Self {
+        Self { path: path.to_owned(), form: Form::Lines }
+    }
+
+    /// Returns the keyring, and the text of each line that is a comment.
+    pub(super) fn read_with_comments(&self) -> Result<(Keyring, Vec<String>), KeyFileError> {
+        let (text, _) = self.read()?;
+        let comments = text.lines().filter_map(|line| line.strip_prefix("# ")).map(str::to_owned);
+        Ok((self.parse(&text)?, comments.collect()))
+    }
+
+    /// Replaces the file, whatever it contains, by one that only its owner can read.
+    pub(super) fn write_with_comments(
+        &self,
+        ring: &Keyring,
+        comments: &[String],
+    ) -> Result<(), KeyFileError> {
+        let comments: String = comments.iter().flat_map(|comment| ["# ", comment, "\n"]).collect();
+        self.write(&text_of(ring, Form::Lines, &comments), None)
+    }
+
     /// Path of the file; for a symbolic link, of its target.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -145,8 +167,7 @@ impl KeyFile {
             Err(KeyFileError::Missing { .. }) => (self.form, None),
             Err(error) => return Err(error),
         };
-        let written = self.write(after, form, permissions);
-        written.map_err(|reason| KeyFileError::NotWritten { path: self.path.clone(), reason })
+        self.write(&text_of(after, form, ""), permissions)
     }
 
     fn read(&self) -> Result<(Zeroizing<String>, fs::Metadata), KeyFileError> {
@@ -170,27 +191,23 @@ impl KeyFile {
     }
 
     /// Writes a new file beside the old one, and moves it into place once all of it is on disk.
-    fn write(
-        &self,
-        ring: &Keyring,
-        form: Form,
-        permissions: Option<Permissions>,
-    ) -> io::Result<()> {
+    fn write(&self, text: &str, permissions: Option<Permissions>) -> Result<(), KeyFileError> {
+        let not_written = |reason| KeyFileError::NotWritten { path: self.path.clone(), reason };
         let (Some(folder), Some(name)) = (self.path.parent(), self.path.file_name()) else {
-            return Err(io::Error::from(io::ErrorKind::InvalidInput));
+            return Err(not_written(io::ErrorKind::InvalidInput.into()));
         };
         let new = format!(".{}.{}.new", name.to_string_lossy(), std::process::id());
         let new = folder.join(new);
         // A crash may have left a file of this name, written by a process with the same id.
         let _ = fs::remove_file(&new);
-        let written = write_whole(&new, &text_of(ring, form), permissions).and_then(|()| {
+        let written = write_whole(&new, text, permissions).and_then(|()| {
             fs::rename(&new, &self.path)?;
             sync_folder(folder)
         });
         if written.is_err() {
             let _ = fs::remove_file(&new);
         }
-        written
+        written.map_err(not_written)
     }
 }
 
@@ -203,15 +220,15 @@ fn unreadable(path: &Path, reason: io::Error) -> KeyFileError {
     }
 }
 
-/// Formats the keyring in the file's format.
-fn text_of(ring: &Keyring, form: Form) -> Zeroizing<String> {
+/// Formats the keyring in the file's format. `comments` are whole lines, for which a JSON list has no place.
+fn text_of(ring: &Keyring, form: Form, comments: &str) -> Zeroizing<String> {
     let keys: Vec<Zeroizing<String>> = ring.keys().map(to_text).collect();
-    let len = keys.iter().map(|key| key.len() + "  \"\",\n".len()).sum::<usize>();
+    let len = keys.iter().map(|key| key.len() + "  \"\",\n".len()).sum::<usize>() + comments.len();
     // The capacity is reserved at once: a growing string would leave copies behind that are not wiped.
     let mut text = Zeroizing::new(String::with_capacity(HEADER.len() + len + "[\n]\n".len()));
     match form {
         Form::Lines => {
-            text.push_str(HEADER);
+            text.extend([HEADER, comments]);
             for key in &keys {
                 text.extend([key, "\n"]);
             }
@@ -282,16 +299,16 @@ fn warnings(path: &Path, metadata: &fs::Metadata, text: &str) -> Vec<String> {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::super::tests::{key, ring};
     use super::*;
     use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
     /// Temporary folder of a test.
-    struct Dir(PathBuf);
+    pub(crate) struct Dir(pub(crate) PathBuf);
 
     impl Dir {
-        fn new() -> Self {
+        pub(crate) fn new() -> Self {
             static COUNT: AtomicU32 = AtomicU32::new(0);
             let count = COUNT.fetch_add(1, Ordering::Relaxed);
             let name = format!("kv-demo-keys-{}-{count}", std::process::id());
@@ -300,7 +317,7 @@ mod tests {
             Self(dir)
         }
 
-        fn file(&self, text: &str) -> PathBuf {
+        pub(crate) fn file(&self, text: &str) -> PathBuf {
             let path = self.0.join("keys");
             fs::write(&path, text).unwrap();
             path
@@ -318,7 +335,7 @@ mod tests {
         }
     }
 
-    fn text(bytes: &[u8]) -> String {
+    pub(crate) fn text(bytes: &[u8]) -> String {
         bytes.iter().map(|&byte| format!("{}\n", *to_text(&key(byte)))).collect()
     }
 

@@ -5,6 +5,8 @@
 //! bytes. Keys are compared by their fingerprints, which do not reveal the key.
 
 mod file;
+mod manager;
+mod store;
 
 use core::fmt;
 use std::io;
@@ -17,6 +19,11 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 pub use file::{KeyFile, KeyFileError};
+// For nodes and the servers of cells, not for other programs.
+#[doc(hidden)]
+pub use manager::{KeyHolder, KeyManager, KeyStatus, RotationError};
+#[doc(hidden)]
+pub use store::KeyStore;
 
 /// Length of a generated key in bytes, for AES-256.
 pub const FRESH_KEY_LEN: usize = 32;
@@ -168,7 +175,7 @@ pub enum KeyChangeError {
         given: String,
     },
     /// No key has this fingerprint.
-    #[error("this node has no key {given}: install it with `kv-demo keys install`")]
+    #[error("this member has no key {given}: install it with `kv-demo keys install`")]
     Unknown {
         /// Fingerprint that was given.
         given: String,
@@ -188,7 +195,7 @@ pub enum KeyChangeError {
         key: Fingerprint,
     },
     /// The keyring is full.
-    #[error("this node has {KEYS_MAX} keys: remove one that no member uses any more")]
+    #[error("this member has {KEYS_MAX} keys: remove one that no member uses any more")]
     Full,
 }
 

@@ -37,6 +37,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_config::answers::HostFault;
+use kv_config::keys::{KeyManager, KeyStore};
 use kv_config::names;
 use kv_config::settings::core_mode;
 use kv_config::signals;
@@ -49,7 +50,7 @@ use app_slot::AppSlot;
 pub(crate) use command::Command;
 use directory::Directory;
 use election::Elector;
-use http::{HttpServer, HttpState, KeyringFile};
+use http::{EventLoop, HttpServer, HttpState};
 use persistence::Persistence;
 use startup::Startup;
 use store_service::StoreService;
@@ -111,10 +112,8 @@ pub fn run_with_extra(
     extra: &ExtraSettings,
     mut observer: Option<Box<dyn Observer>>,
 ) -> Result<(), NodeError> {
-    for hint in &setup.hints {
-        tracing::warn!("{hint}");
-    }
-    let params = setup.params()?;
+    setup.hints.iter().for_each(|hint| tracing::warn!("{hint}"));
+    let (params, key_store) = open_keys(setup, storage)?;
     check::check_tags(setup, params.clone())?;
     seeds::check_lan(setup)?;
     let token = storage.http_token.read_token().map_err(NodeError::Token)?;
@@ -144,7 +143,7 @@ pub fn run_with_extra(
         handle: handle.clone(),
         resolver: setup.resolver.clone().of_node(bound).with_lan(lan),
         token: token.map(Arc::new),
-        keys: setup.key_file.clone().map(KeyringFile::new).map(Arc::new),
+        keys: KeyManager::new(EventLoop(handle.clone()), key_store),
         catalog: directory.watch(),
         agent: start_agent(&handle, initial_services, storage)?,
         name: names::text(runtime.node(key).local().name).into(),
@@ -182,6 +181,24 @@ pub fn run_with_extra(
         server.close();
     }
     ended.map_err(|source| NodeError::System { what: "wait for events", source })
+}
+
+/// Opens the store of the node's keys. Returns the node's parameters, with the keys that it had when it stopped.
+fn open_keys(
+    setup: &NodeSetup,
+    storage: &Storage,
+) -> Result<(Params, Option<KeyStore>), NodeError> {
+    let Some(file) = setup.key_file.clone() else { return Ok((setup.params()?, None)) };
+    let (store, ring) =
+        KeyStore::open(file, &setup.settings.wire.keyring, storage.data_dir.as_deref()).map_err(
+            |error| NodeError::System {
+                what: "read the saved keys",
+                source: io::Error::other(error),
+            },
+        )?;
+    let mut setup = setup.clone();
+    setup.settings.wire.keyring = ring;
+    Ok((setup.params()?, Some(store)))
 }
 
 /// Binds the node's sockets and sets its tags.

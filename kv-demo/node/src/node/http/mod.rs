@@ -5,16 +5,17 @@
 //! | `consul` | service discovery and registration |
 //! | `kv` | reads and writes of the store |
 //! | `watch` | monitoring: members, leader, health, metrics |
-//! | `operate`, `serf` | changes to the cluster, requested by HTTP or by a Serf agent |
+//! | `operate` | changes to the cluster |
+//! | `keys` | changes of the encryption keys, requested by HTTP or by a Serf agent |
 //! | `page` | the status page |
 
 mod consul;
 mod guard;
+mod keys;
 mod kv;
 mod operate;
 mod page;
 mod query;
-mod serf;
 mod state;
 mod watch;
 
@@ -33,8 +34,8 @@ use rumormill_host::http_error::HttpError;
 
 use crate::resp;
 
-pub(crate) use serf::change_keys;
-pub(crate) use state::{HttpState, KeyringFile};
+pub(crate) use keys::change_keys;
+pub(crate) use state::{EventLoop, HttpState};
 
 /// Grace period for responses in flight when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
@@ -105,6 +106,7 @@ impl HttpServer {
 fn routes(state: HttpState) -> Router {
     Router::new()
         .merge(consul::routes())
+        .merge(keys::routes(state.keys.clone()))
         .merge(kv::routes())
         .merge(operate::routes())
         .merge(page::routes())

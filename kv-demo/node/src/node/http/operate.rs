@@ -1,34 +1,29 @@
-//! Operator routes: join, forget, leave, keys. They change the cluster, so access is stricter than for the store: see
+//! Operator routes: join, forget, leave. They change the cluster, so access is stricter than for the store: see
 //! [`Operator`].
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
-use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{DefaultBodyLimit, FromRequestParts, RawQuery, State};
+use axum::extract::{FromRequestParts, RawQuery, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::routing::{get, post};
+use axum::routing::post;
 use axum::{Json, Router};
 use bytes::Bytes;
 use kv_config::Seed;
 use kv_config::answers::{
-    AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, KeysView, OPERATOR, SeedView,
+    AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, OPERATOR, SeedView,
 };
-use kv_config::keys::{self, Fingerprint, KeyChange, KeyChangeError, KeyTextError};
 use kv_config::resolve::{Addresses, Found};
-use rumormill::{Keyring, SEEDS_MAX};
+use rumormill::SEEDS_MAX;
 use rumormill_host::guard::{client_addr, is_asked_by_address};
 
 use super::guard::Trusted;
 use super::query::QueryParams;
-use super::state::{HttpState, KeyringFile, read_node, send_command};
+use super::state::{HttpState, send_command};
 use crate::node::command::Command;
 use rumormill_host::http_error::HttpError;
-
-/// Maximum size of a request body with keys, in bytes.
-const KEYS_LEN_MAX: usize = 4 << 10;
 
 pub(super) const HELP: &str =
     "kv-demo join, forget, leave and keys ask for more, from this host only\n";
@@ -38,14 +33,10 @@ pub(super) fn routes() -> Router<HttpState> {
         .route("/join", post(join))
         .route("/forget", post(forget))
         .route("/leave", post(leave))
-        .route("/keys", get(list))
-        .route("/keys/install", post(install).layer(DefaultBodyLimit::max(KEYS_LEN_MAX)))
-        .route("/keys/use", post(use_key))
-        .route("/keys/remove", post(remove))
 }
 
 /// Extractor that admits requests from this host or with the token, unless a web page made them.
-struct Operator;
+pub(super) struct Operator;
 
 impl<S: Send + Sync> FromRequestParts<S> for Operator {
     type Rejection = HttpError;
@@ -81,16 +72,9 @@ fn authorize(
     Ok(())
 }
 
-fn keys_view(ring: &Keyring, changed: Option<Fingerprint>) -> KeysView {
-    let keys = ring.keys().map(|key| Fingerprint::of(key).to_string()).collect();
-    KeysView { changed: changed.map(|key| key.to_string()), keys }
-}
-
 fn bad_request(reason: impl Into<String>) -> HttpError {
     HttpError(StatusCode::BAD_REQUEST, reason.into())
 }
-
-// ── Members ─────────────────────────────────────────────────────────────────────────────────────
 
 async fn join(
     State(state): State<HttpState>,
@@ -196,85 +180,6 @@ async fn leave(State(state): State<HttpState>, _: Operator) -> Result<String, Ht
     let handoff_summary =
         send_command(&state.handle, |reply| Command::LeaveAndReply { reply }).await?;
     Ok(format!("the node has left the cluster: {handoff_summary}\n"))
-}
-
-// ── Keys ────────────────────────────────────────────────────────────────────────────────────────
-
-async fn list(State(state): State<HttpState>, _: Operator) -> Result<Json<KeysView>, HttpError> {
-    keyring_file(&state)?;
-    let ring = read_node(&state.handle, |snapshot| snapshot.node.keyring().clone()).await?;
-    Ok(Json(keys_view(&ring, None)))
-}
-
-async fn install(
-    State(state): State<HttpState>,
-    _: Operator,
-    body: Bytes,
-) -> Result<Json<KeysView>, HttpError> {
-    let text = core::str::from_utf8(&body)
-        .map_err(|_| bad_request(KeyTextError::NotBase64.to_string()))?;
-    let given = keys::parse(text).map_err(|(_, error)| bad_request(error.to_string()))?;
-    let mut keys = given.keys().cloned();
-    match (keys.next(), keys.next()) {
-        (Some(key), None) => change(&state, KeyChange::Install(key)).await,
-        _ => Err(bad_request("these are several keys: install one after the other")),
-    }
-}
-
-async fn use_key(
-    State(state): State<HttpState>,
-    _: Operator,
-    RawQuery(query): RawQuery,
-) -> Result<Json<KeysView>, HttpError> {
-    change(&state, KeyChange::Use(fingerprint(query.as_deref())?)).await
-}
-
-async fn remove(
-    State(state): State<HttpState>,
-    _: Operator,
-    RawQuery(query): RawQuery,
-) -> Result<Json<KeysView>, HttpError> {
-    change(&state, KeyChange::Remove(fingerprint(query.as_deref())?)).await
-}
-
-fn fingerprint(query: Option<&str>) -> Result<String, HttpError> {
-    let given = QueryParams::read(query, &["key"])?.text("key")?;
-    given.ok_or_else(|| bad_request("the key is missing: add ?key=FINGERPRINT"))
-}
-
-fn keyring_file(state: &HttpState) -> Result<&KeyringFile, HttpError> {
-    let why = "this node encrypts nothing and has no keys: start it with --encrypt-key-file";
-    state.keys.as_deref().ok_or_else(|| HttpError(StatusCode::CONFLICT, why.to_owned()))
-}
-
-/// Applies a key change to the file first and then to the node, so that a change in effect survives a restart.
-pub(super) async fn change(
-    state: &HttpState,
-    change: KeyChange,
-) -> Result<Json<KeysView>, HttpError> {
-    let keyring = keyring_file(state)?;
-    let _guard = keyring.change_lock.lock().await;
-    let before = read_node(&state.handle, |snapshot| snapshot.node.keyring().clone()).await?;
-    let (ring, key) = change.apply(&before).map_err(|error| key_change_refusal(&error))?;
-    let (file, after) = (Arc::clone(&keyring.file), ring.clone());
-    // Disk I/O may block, so it runs outside this thread.
-    let written = tokio::task::spawn_blocking(move || file.replace(&before, &after)).await;
-    let stopped =
-        |_| HttpError(StatusCode::INTERNAL_SERVER_ERROR, "the node is stopping".to_owned());
-    written.map_err(stopped)?.map_err(|error| HttpError::internal(error.to_string()))?;
-    let view = keys_view(&ring, Some(key));
-    tracing::info!(%key, keys = view.keys.len(), "the keys have changed");
-    send_command(&state.handle, |reply| Command::SetKeys { ring, reply }).await?;
-    Ok(Json(view))
-}
-
-fn key_change_refusal(error: &KeyChangeError) -> HttpError {
-    let status = match error {
-        KeyChangeError::NoFingerprint { .. } => StatusCode::BAD_REQUEST,
-        KeyChangeError::Unknown { .. } => StatusCode::NOT_FOUND,
-        _ => StatusCode::CONFLICT,
-    };
-    HttpError(status, error.to_string())
 }
 
 #[cfg(test)]

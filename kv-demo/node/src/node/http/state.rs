@@ -7,10 +7,11 @@ use axum::extract::FromRef;
 use axum::http::StatusCode;
 use kv_catalog::Catalog;
 use kv_config::SeedAddr;
-use kv_config::keys::KeyFile;
+use kv_config::keys::{KeyHolder, KeyManager, KeyStatus, RotationError};
 use kv_config::resolve::Resolver;
+use rumormill::Keyring;
 use rumormill_mio::Handle;
-use tokio::sync::{Mutex, oneshot, watch};
+use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::guard::Token;
@@ -36,8 +37,8 @@ pub(crate) struct HttpState {
     pub(crate) resolver: Resolver,
     /// Token that requests from other hosts need.
     pub(crate) token: Token,
-    /// Encryption keys of the gossip cluster. `None`: the node has no key file.
-    pub(crate) keys: Option<Arc<KeyringFile>>,
+    /// Encryption keys of the gossip cluster.
+    pub(crate) keys: Arc<KeyManager<EventLoop>>,
     /// Services of all nodes, with notice of changes.
     pub(crate) catalog: watch::Receiver<Arc<Catalog>>,
     /// Services of this node.
@@ -67,16 +68,19 @@ impl FromRef<HttpState> for Handle<Command> {
     }
 }
 
-/// File of the keyring. The lock makes changes of file and keyring happen one after the other.
+/// The node's event loop, as the holder of the encryption keys.
 #[derive(Debug)]
-pub(crate) struct KeyringFile {
-    pub(super) file: Arc<KeyFile>,
-    pub(super) change_lock: Mutex<()>,
-}
+pub(crate) struct EventLoop(pub(crate) Handle<Command>);
 
-impl KeyringFile {
-    pub(crate) fn new(file: KeyFile) -> Self {
-        Self { file: Arc::new(file), change_lock: Mutex::new(()) }
+impl KeyHolder for EventLoop {
+    async fn read_keys(&self) -> Result<KeyStatus, RotationError> {
+        let status = read_node(&self.0, |snapshot| KeyStatus::read(snapshot.node)).await;
+        status.map_err(|HttpError(_, why)| RotationError::Unavailable(why))
+    }
+
+    async fn set_keys(&self, ring: Keyring) -> Result<(), RotationError> {
+        let done = send_command(&self.0, |reply| Command::SetKeys { ring, reply }).await;
+        done.map_err(|HttpError(_, why)| RotationError::Unavailable(why))
     }
 }
 
