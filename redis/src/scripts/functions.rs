@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use mlua::{Function, Lua, LuaString, MultiValue, Table, Value};
+use mlua::{Function, Lua, LuaString, MultiValue, RegistryKey, Table, Value};
 
 use super::{ExecuteCommand, Flags, Invocation, Scripts, sha1hex, split_arguments};
 use crate::data::libraries::{FunctionSpec, Library};
@@ -28,7 +28,8 @@ const COPIED_ARGUMENTS_MAX: usize = 3_000;
 pub(super) struct CompiledLibrary {
     /// Digest of the source. It differs from that in the dataset after another leader has replaced the library.
     digest: Bytes,
-    callbacks: BTreeMap<Bytes, Function>,
+    /// Keys of the Lua functions. Only 8 000 values of the type `Function` can exist at a time.
+    callbacks: BTreeMap<Bytes, RegistryKey>,
 }
 
 /// Parses the first line of a library, such as `#!lua name=jobs`. Returns the name and the rest of the source.
@@ -76,7 +77,7 @@ pub(super) fn forward(
     })
 }
 
-fn read_declaration(declaration: &Table) -> mlua::Result<(FunctionSpec, Function)> {
+fn read_declaration(declaration: &Table) -> mlua::Result<(FunctionSpec, RegistryKey)> {
     let text = |key: &str| {
         let text = declaration.raw_get::<Option<LuaString>>(key)?;
         mlua::Result::Ok(text.map(|text| Bytes::copy_from_slice(&text.as_bytes())))
@@ -298,7 +299,8 @@ impl Scripts {
             self.libraries.insert(name.clone(), compiled);
         }
         let callback = self.libraries.get(&name).and_then(|it| it.callbacks.get(function));
-        callback.cloned().ok_or_else(|| "Function not found".into())
+        let callback = self.lua.registry_value(callback.ok_or("Function not found")?);
+        callback.map_err(|error| self.abort_reason(&error))
     }
 }
 

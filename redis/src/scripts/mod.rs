@@ -4,6 +4,7 @@
 //! written nothing.
 
 mod budget;
+mod cache;
 mod convert;
 mod functions;
 mod json;
@@ -28,6 +29,7 @@ use crate::data::{self, Context, Dataset, Request};
 use crate::reply::{Fault, OK, Protocol, Reply};
 use crate::words::{number, option};
 use budget::{Budget, ENDED, MEMORY_MAX};
+use cache::{Origin, Script, ScriptCache};
 use functions::CompiledLibrary;
 use redis_call::ScriptCalls;
 
@@ -51,19 +53,11 @@ pub struct Scripts {
     /// Lua functions that prepare the load of a library, and the call of one of its functions.
     load_library: Function,
     bind_call: Function,
-    loaded: BTreeMap<String, Script>,
+    /// Globals of the scripts that are not running. Those of a script's last run would keep its arguments in memory.
+    idle_globals: Table,
+    cache: ScriptCache,
     /// Cache of the dataset's libraries, by name.
     libraries: BTreeMap<Bytes, CompiledLibrary>,
-    /// Number of script runs so far.
-    runs: u64,
-}
-
-#[derive(Debug)]
-struct Script {
-    run: Function,
-    flags: Flags,
-    /// Number of its last run. The scripts that have not run for longest are evicted first.
-    last_run: u64,
 }
 
 /// Flags that a script declares in its first line.
@@ -200,8 +194,8 @@ impl Scripts {
                 lua.create_function(functions::forward)?,
             ))?;
         lua.set_memory_limit(MEMORY_MAX)?;
-        let (loaded, libraries) = Default::default();
         Ok(Self {
+            idle_globals: lua.create_table()?,
             lua,
             budget,
             compile,
@@ -209,9 +203,8 @@ impl Scripts {
             call,
             load_library,
             bind_call,
-            loaded,
-            libraries,
-            runs: 0,
+            cache: ScriptCache::default(),
+            libraries: BTreeMap::new(),
         })
     }
 
@@ -248,23 +241,23 @@ impl Scripts {
         let done = found.and_then(|command| match command.run {
             ScriptCommand::Eval => {
                 split_arguments(words)?;
-                let name = self.load(&words[1])?;
+                let name = self.load(&words[1], Origin::Eval)?;
                 self.eval(&name, dataset, ctx, words, execute)
             }
             ScriptCommand::EvalSha => {
                 let name = String::from_utf8_lossy(&words[1]).to_lowercase();
                 self.eval(&name, dataset, ctx, words, execute)
             }
-            ScriptCommand::Load => self.load(&words[2]).map(Reply::text),
+            ScriptCommand::Load => self.load(&words[2], Origin::ScriptLoad).map(Reply::text),
             ScriptCommand::Exists => {
                 let is_known = |name: &Bytes| {
-                    self.loaded.contains_key(&String::from_utf8_lossy(name).to_lowercase())
+                    self.cache.contains(&String::from_utf8_lossy(name).to_lowercase())
                 };
                 let known = words[2..].iter().map(|name| Reply::Number(is_known(name).into()));
                 Ok(Reply::List(known.collect()))
             }
             ScriptCommand::Flush => {
-                self.loaded.clear();
+                self.cache = ScriptCache::default();
                 Ok(OK)
             }
             ScriptCommand::Fcall => self.fcall(dataset, ctx, words, execute),
@@ -285,33 +278,32 @@ impl Scripts {
         done.unwrap_or_else(Reply::Fault)
     }
 
-    /// Frees memory until half is available to the next script: collects garbage, then evicts the scripts that have not
-    /// run for longest. Clients load missing scripts again after the error `NOSCRIPT`. Libraries are compiled
-    /// again without them.
+    /// Frees memory until half is available to the next script. Garbage goes first, then the compiled libraries, which
+    /// can be compiled again without the help of a client. Then the least recently used scripts are evicted, and clients
+    /// load those again after the error `NOSCRIPT`.
     fn free_memory(&mut self) {
-        let is_full = || self.lua.used_memory() > MEMORY_MAX / 2;
-        if is_full() {
-            let _ = self.lua.gc_collect();
+        self.lua.expire_registry_values();
+        if !is_full_after_collection(&self.lua) {
+            return;
         }
-        if is_full() {
-            let mut runs: Vec<u64> = self.loaded.values().map(|script| script.last_run).collect();
-            runs.sort_unstable();
-            let middle = runs.get(runs.len() / 2).copied().unwrap_or(0);
-            self.libraries.clear();
-            self.loaded.retain(|_, script| script.last_run > middle);
-            let _ = self.lua.gc_collect();
+        self.libraries.clear();
+        while is_full_after_collection(&self.lua)
+            && (self.cache.evict_half(Origin::Eval) || self.cache.evict_half(Origin::ScriptLoad))
+        {
         }
     }
 
     /// Compiles a script unless already loaded. Returns the SHA-1 digest, by which clients refer to the script.
-    fn load(&mut self, script: &Bytes) -> Result<String, Fault> {
+    fn load(&mut self, script: &Bytes, origin: Origin) -> Result<String, Fault> {
         let name = sha1hex(script);
-        if !self.loaded.contains_key(&name) {
+        if self.cache.touch(&name, origin).is_none() {
             let (flags, script) = first_line(script)?;
             let run = self.compile(script, "@user_script")?;
             let run =
                 run.map_err(|line| format!("Error compiling script (new function): {line}"))?;
-            self.loaded.insert(name.clone(), Script { run, flags, last_run: self.runs });
+            let function = self.lua.create_registry_value(run);
+            let function = function.map_err(|error| self.abort_reason(&error))?;
+            self.cache.insert(name.clone(), Script { function, flags }, origin);
         }
         Ok(name)
     }
@@ -344,15 +336,18 @@ impl Scripts {
         execute: &mut ExecuteCommand<'_>,
     ) -> Result<Reply, Fault> {
         let arguments = split_arguments(words)?;
-        self.runs += 1;
-        let script = self.loaded.get_mut(name);
+        let script = self.cache.touch(name, Origin::Eval);
         let script =
             script.ok_or_else(|| Fault::new("NOSCRIPT", "No matching script. Please use EVAL."))?;
-        script.last_run = self.runs;
         let only_reads = script.flags.only_reads || option(&words[0]).ends_with("_RO");
-        let (run, flags) = (script.run.clone(), Flags { only_reads, ..script.flags });
+        let flags = Flags { only_reads, ..script.flags };
+        let run = self.lua.registry_value(&script.function);
+        let run = run.map_err(|error| self.abort_reason(&error))?;
         let invocation = Invocation { name, run, flags, arguments, is_function: false };
-        self.invoke(&invocation, dataset, ctx, execute)
+        let reply = self.invoke(&invocation, dataset, ctx, execute);
+        // A failure only keeps the old globals in memory for longer.
+        let _ = invocation.run.set_environment(self.idle_globals.clone());
+        reply
     }
 
     /// Runs a script or a function. Undoes the writes if it is aborted.
@@ -427,6 +422,21 @@ impl Scripts {
         // The script may have caught the error that its time was over.
         self.budget.check().map(|()| reply)
     }
+}
+
+/// Returns whether more than half of the scripts' memory is in use, not counting garbage.
+fn is_full_after_collection(lua: &Lua) -> bool {
+    // Each collection only halves Lua's buffer for concatenation, which may be as large as all the rest.
+    const COLLECTIONS: usize = 3;
+    let is_full = || lua.used_memory() > MEMORY_MAX / 2;
+    for _ in 0..COLLECTIONS {
+        if !is_full() {
+            return false;
+        }
+        lua.expire_registry_values();
+        let _ = lua.gc_collect();
+    }
+    is_full()
 }
 
 /// Protocol version that the script has chosen for replies with `redis.setresp`.

@@ -228,3 +228,20 @@ fn a_library_or_a_function_that_takes_too_long_has_changed_nothing() {
     assert!(before == (replica.dataset.clone(), replica.ctx.writes.len()));
     assert_eq!(replica.call(), Reply::Number(1));
 }
+
+#[test]
+fn there_may_be_more_functions_than_a_lua_stack_has_slots() {
+    let mut leader = Replica::with(Dataset::upgraded());
+    for library in 0..8 {
+        let source = format!(
+            "for n = {library}0000, {library}9999 do redis.register_function('f' .. n, function() return n end) end"
+        );
+        let loaded = leader.run(&load(&format!("#!lua name=l{library}"), &source));
+        assert!(matches!(loaded, Reply::Bytes(_)), "{loaded:?}");
+    }
+    for mut replica in [Replica::with(leader.dataset.clone()), leader] {
+        for number in (0..80_000).step_by(997) {
+            assert_eq!(replica.run(&command(&format!("FCALL f{number} 0"))), Reply::Number(number));
+        }
+    }
+}

@@ -128,3 +128,70 @@ fn an_aborted_script_has_written_nothing() {
     assert_eq!(own.run(&mut dataset, &mut ctx, &words), Reply::Line("OK".to_owned()));
     assert_eq!(ctx.writes.len(), 1);
 }
+
+/// Interpreter with an empty dataset.
+#[derive(Default)]
+struct Interpreter(TestScripts, Dataset, Context);
+
+impl Interpreter {
+    fn run(&mut self, words: &[&str]) -> Reply {
+        let words: Vec<_> = words.iter().map(|word| Bytes::from((*word).to_owned())).collect();
+        self.0.run(&mut self.1, &mut self.2, &words)
+    }
+
+    /// Sends a script with `SCRIPT LOAD`, and returns its digest.
+    fn load(&mut self, script: &str) -> String {
+        match self.run(&["SCRIPT", "LOAD", script]) {
+            Reply::Bytes(digest) => String::from_utf8(digest.to_vec()).unwrap(),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn is_evicted(&mut self, digest: &str) -> bool {
+        let reply = self.run(&["EVALSHA", digest, "0"]);
+        matches!(reply, Reply::Fault(fault) if fault.text().starts_with("NOSCRIPT"))
+    }
+}
+
+#[test]
+fn many_scripts_from_eval_evict_only_each_other() {
+    let digest = |script| Interpreter::default().load(script);
+    let (mut server, first, busy) =
+        (Interpreter::default(), digest("return 0"), digest("return 1"));
+    server.run(&["EVAL", "return 'loaded later'", "0"]);
+    let loaded = [server.load("return 'loaded'"), server.load("return 'loaded later'")];
+    for number in 0..80_000 {
+        assert_eq!(server.run(&["EVAL", &format!("return {number}"), "0"]), Reply::Number(number));
+        if number % 1_000 == 1 {
+            assert!(!server.is_evicted(&busy), "a script that is in use stays");
+        }
+    }
+    assert!(server.is_evicted(&first));
+    assert!(loaded.iter().all(|digest| !server.is_evicted(digest)));
+    let Reply::Number(kib) = server.run(&["EVAL", "return gcinfo()", "0"]) else { panic!() };
+    assert!(kib < 4 << 10, "Lua uses {kib} KiB");
+}
+
+#[test]
+fn many_loaded_scripts_evict_the_oldest_and_leave_room_for_long_commands() {
+    let mut server = Interpreter::default();
+    let digests: Vec<_> = (0..80_000).map(|it| server.load(&format!("return {it}"))).collect();
+    let (old, recent) = digests.split_at(digests.len() - 8_192);
+    assert!(server.is_evicted(old.last().unwrap()));
+    assert!(recent.iter().all(|digest| !server.is_evicted(digest)));
+    let long =
+        "local a = {} for i = 1, 7900 do a[i] = 'm' end return redis.call('exists', unpack(a))";
+    assert_eq!(server.run(&["EVAL", long, "0"]), Reply::Number(0));
+}
+
+#[test]
+fn large_scripts_and_arguments_do_not_use_up_the_memory() {
+    let (mut server, filler) = (Interpreter::default(), "x".repeat(1 << 20));
+    let loaded = server.load("return 'loaded'");
+    for number in 0..100 {
+        let (script, argument) =
+            (format!("return #'{filler}{number:02}'"), format!("{number}{filler}"));
+        assert_eq!(server.run(&["EVAL", &script, "0", &argument]), Reply::Number((1 << 20) + 2));
+    }
+    assert!(!server.is_evicted(&loaded));
+}
