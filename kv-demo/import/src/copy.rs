@@ -11,6 +11,7 @@ use crate::changes::{Changes, Key};
 use crate::connection::{Connection, Reply};
 use crate::databases::Databases;
 use crate::source::sizes;
+use crate::survey::describe_loss;
 use crate::target::{SourceKey, Target, Value, read};
 use crate::{ImportError, now};
 
@@ -44,6 +45,8 @@ pub(crate) struct Copier {
     pub(crate) databases: Databases,
     /// Keys whose value at the target differs, with the cause.
     pub(crate) differing: BTreeMap<Key, String>,
+    /// Keys of which the target holds only a part, with the missing part.
+    pub(crate) reduced: BTreeMap<Key, &'static str>,
     /// Changed keys that are to be copied next.
     changed: BTreeSet<Key>,
     /// Keys with long values, each copied alone.
@@ -70,6 +73,7 @@ impl Copier {
             target,
             databases,
             differing: BTreeMap::new(),
+            reduced: BTreeMap::new(),
             changed: BTreeSet::new(),
             large,
             resting: BTreeMap::new(),
@@ -157,8 +161,12 @@ impl Copier {
                 .collect();
         }
         let faults = self.target.write(to, &written)?;
-        for key in keys {
+        for SourceKey { key, value, .. } in &originals {
             self.differing.remove(&(db, key.clone()));
+            match value.as_ref().and_then(describe_loss) {
+                Some(loss) => self.reduced.insert((db, Bytes::copy_from_slice(key)), loss),
+                None => self.reduced.remove(&(db, key.clone())),
+            };
         }
         for (original, fault) in written.iter().zip(faults) {
             let Some(fault) = fault else { continue };
@@ -233,6 +241,9 @@ impl Pass {
         let (cursor, keys) = scan(&mut copier.target.link, to, &self.cursor)?;
         let is_there = keys.iter().map(|key| vec!["EXISTS".into(), key.clone()]);
         let is_there = copier.source.pipeline_in(db, &is_there.collect::<Vec<_>>())?;
+        if let Some(refusal) = is_there.iter().find(|reply| reply.number().is_none()) {
+            return Err(copier.source.refused(refusal));
+        }
         let gone = keys.into_iter().zip(is_there).filter(|(key, is_there)| {
             let may_go = copier
                 .seen

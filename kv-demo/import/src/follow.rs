@@ -1,7 +1,7 @@
 //! The whole import: survey the keys, copy, follow changes, close the source, and verify that nothing is
 //! missing.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,7 @@ pub struct Import {
     pub replaces: bool,
     /// Whether to keep the target's keys, except those with the same names.
     pub adds: bool,
-    /// Whether clients may switch over although the target cannot hold all keys.
+    /// Whether clients may switch over although the target cannot hold all keys or functions.
     pub is_partial: bool,
 }
 
@@ -80,6 +80,8 @@ pub struct Outcome {
     pub reopening: Option<Vec<Args>>,
     /// Keys whose values at the target are missing or different.
     pub missing: Vec<MissingKey>,
+    /// Lines for the user about all else that stays behind: functions, parts of values, and other databases.
+    pub omissions: Vec<String>,
 }
 
 impl Import {
@@ -117,8 +119,9 @@ impl Import {
                 databases.target_of(db).map_or(Ok(()), |to| target.clear(to))?;
             }
         }
-        let libraries =
-            Libraries::copy(&mut source, &mut target.link)?.inspect_err(|line| tell(line)).ok();
+        // No node has functions, so whoever imports into a node has chosen to do without them.
+        let mut libraries = Libraries::new(self.is_partial || target.is_node());
+        libraries.copy(&mut source, &mut target)?.iter().for_each(|line| tell(line));
         let Survey { causes, large, .. } = survey;
         let copier = Copier::new(source, target, databases, large, keeps_own_keys);
         let mut follower = Follower {
@@ -194,8 +197,7 @@ struct Follower<'a, I, T> {
     is_any_changed: bool,
     /// Causes reported before the copy, for keys that the target cannot hold.
     causes: BTreeSet<String>,
-    /// `None` if the libraries of functions cannot be copied, which was reported.
-    libraries: Option<Libraries>,
+    libraries: Libraries,
     intent: &'a I,
     tell: &'a mut T,
 }
@@ -358,16 +360,14 @@ impl<I: Fn() -> Intent, T: FnMut(&str)> Follower<'_, I, T> {
         if self.copier.target.evicts()? && self.compare_counts()? == Counts::Fewer {
             return Err(ImportError::Evicts(self.import.to.addr.clone()));
         }
-        if let Some(libraries) = &self.libraries {
-            libraries.update(&mut self.copier.source, &mut self.copier.target.link)?;
-        }
+        let omissions = self.libraries.copy(&mut self.copier.source, &mut self.copier.target)?;
         check_role(&mut self.copier.source)?;
         if let Some(block) = block
             && !block.make_permanent(&mut self.copier.source)?
         {
             return Err(self.still_written("clients"));
         }
-        self.outcome(since).map(Some)
+        self.outcome(since, omissions).map(Some)
     }
 
     /// Copies all changes up to now. Returns the last write if a client made one. `None` if the user wants to
@@ -443,7 +443,11 @@ impl<I: Fn() -> Intent, T: FnMut(&str)> Follower<'_, I, T> {
         ImportError::StillWritten { addr, by: by.to_owned() }
     }
 
-    fn outcome(&mut self, since: Instant) -> Result<Outcome, ImportError> {
+    fn outcome(
+        &mut self,
+        since: Instant,
+        mut omissions: Vec<String>,
+    ) -> Result<Outcome, ImportError> {
         let databases = self.copier.databases;
         let used = sizes(&mut self.copier.source)?;
         let left_out = databases.left_out(&used);
@@ -451,6 +455,18 @@ impl<I: Fn() -> Intent, T: FnMut(&str)> Follower<'_, I, T> {
             let to = self.import.to.addr.clone();
             let count = databases.imported().len() as u64;
             return Err(ImportError::Databases { to, databases: listed(&left_out), count });
+        }
+        if !left_out.is_empty() {
+            omissions.push(format!("these databases are not imported: {}", listed(&left_out)));
+        }
+        // The survey has not seen the values that were written after it.
+        let mut reduced = BTreeMap::<&str, KeyGroup>::new();
+        for ((db, key), loss) in &self.copier.reduced {
+            reduced.entry(loss).or_default().add(*db, key);
+        }
+        for (loss, group) in &reduced {
+            let addr = &self.import.to.addr;
+            omissions.push(format!("{addr} holds only a part of {}", describe_group(loss, group)));
         }
         let taken = used.iter().filter(|size| databases.target_of(size.db).is_some());
         let keys = (taken.map(|size| size.keys).sum(), count(&mut self.copier.target, databases)?);
@@ -460,6 +476,6 @@ impl<I: Fn() -> Intent, T: FnMut(&str)> Follower<'_, I, T> {
             MissingKey { db, key, cause, was_listed }
         });
         let missing = missing.collect();
-        Ok(Outcome { keys, silence: since.elapsed(), reopening: None, missing })
+        Ok(Outcome { keys, silence: since.elapsed(), reopening: None, missing, omissions })
     }
 }

@@ -153,6 +153,11 @@ pub enum ImportError {
         /// Number of keys.
         keys: u64,
     },
+    /// Libraries of functions cannot be copied. The text names them, with the causes.
+    #[error(
+        "functions cannot be imported, so the source stays open: {0}. Remove the cause, or leave them behind with --partial"
+    )]
+    Functions(String),
     /// The source still changes after it was closed.
     #[error(
         "{addr} is still written to (by {by}), and cannot be closed from here: stop its clients, then begin again with --replace --stopped"

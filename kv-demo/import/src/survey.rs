@@ -11,7 +11,7 @@ use crate::connection::Connection;
 use crate::copy::scan;
 use crate::databases::Databases;
 use crate::source::{FIRST_WITH_PRODUCERS, has_expiring_fields, sizes, version};
-use crate::target::{Target, read};
+use crate::target::{Target, Value, read};
 
 /// Maximum number of keys named for each cause.
 const NAMED_MAX: usize = 5;
@@ -31,7 +31,7 @@ pub(crate) struct KeyGroup {
 }
 
 impl KeyGroup {
-    fn add(&mut self, db: u64, key: &[u8]) {
+    pub(crate) fn add(&mut self, db: u64, key: &[u8]) {
         self.count += 1;
         if self.first.len() < NAMED_MAX {
             self.first.push((db, Bytes::copy_from_slice(key)));
@@ -153,17 +153,22 @@ impl Survey {
                 self.refused.entry(cause).or_default().add(db, &original.key);
                 continue;
             }
-            let loss = match value.content.ok().and_then(|content| content.loss) {
-                None => continue,
-                Some(Loss::FieldExpiry) => {
-                    "hashes with fields that expire: there they stay until they are deleted"
-                }
-                Some(Loss::ProducerIds) => {
-                    "streams that recognise what a producer sends again (XADD IDMP): there it is added again"
-                }
-            };
-            self.reduced.entry(loss).or_default().add(db, &original.key);
+            if let Some(loss) = describe_loss(&value) {
+                self.reduced.entry(loss).or_default().add(db, &original.key);
+            }
         }
         Ok(())
     }
+}
+
+/// Describes the part of a value that no target can hold, if there is such a part.
+pub(crate) fn describe_loss(value: &Value) -> Option<&'static str> {
+    Some(match value.content.as_ref().ok()?.loss? {
+        Loss::FieldExpiry => {
+            "hashes with fields that expire: there they stay until they are deleted"
+        }
+        Loss::ProducerIds => {
+            "streams that recognise what a producer sends again (XADD IDMP): there it is added again"
+        }
+    })
 }

@@ -52,10 +52,12 @@ pub(crate) fn read(
         let value = match replies {
             // The key expired or was deleted between the two commands.
             [_, Reply::Number(-2)] | [Reply::Nil, _] => None,
-            [Reply::Text(dump), ttl] => {
-                let ttl = ttl.number().and_then(|ttl| u64::try_from(ttl).ok());
+            [Reply::Text(dump), Reply::Number(ttl)] => {
+                let ttl = u64::try_from(*ttl).ok();
                 Some(Value { dump: dump.clone(), content: inspect(dump), ttl })
             }
+            // Without its time to live, the key would never expire at the target.
+            [Reply::Text(_), ttl] => return Err(source.refused(ttl)),
             _ => return Err(source.refused(&replies[0])),
         };
         Ok(SourceKey { key: key.clone(), value, read_at })
@@ -99,7 +101,8 @@ impl Target {
     /// Number of keys in a database.
     pub(crate) fn size(&mut self, db: u64) -> Result<u64, ImportError> {
         let size = self.link.pipeline_in(db, &[args("DBSIZE")])?;
-        Ok(size[0].number().and_then(|size| u64::try_from(size).ok()).unwrap_or(0))
+        let number = size[0].number().and_then(|size| u64::try_from(size).ok());
+        number.ok_or_else(|| self.link.refused(&size[0]))
     }
 
     /// Whether a write to the target appears at the source, too. Then both have the same keys, whatever their
@@ -218,7 +221,8 @@ impl Target {
     }
 
     fn is_same(&self, original: &SourceKey, replies: &[Reply]) -> bool {
-        let ours = replies[1].number().unwrap_or(-2);
+        // An error does not show that the key is absent.
+        let Some(ours) = replies[1].number() else { return false };
         let Some(theirs) = &original.value else { return ours == -2 };
         let tolerance = EXPIRY_TOLERANCE + original.read_at.elapsed();
         if ours == -2 {

@@ -51,7 +51,7 @@ pub(crate) struct ImportArgs {
     /// Keep the keys of --to, except those with the same names: for masters of a cluster, one after the other
     #[arg(long, conflicts_with = "replace")]
     add: bool,
-    /// Skip keys that --to cannot hold. They are listed before the copy begins
+    /// Skip keys and functions that --to cannot hold. They are listed before the copy begins
     #[arg(long)]
     partial: bool,
     /// No client writes to the source any more: needed if the import cannot stop writes there
@@ -200,7 +200,7 @@ impl ImportArgs {
     /// Reports the result. Returns an error unless every key was copied, or was listed as unsupported before
     /// the copy and accepted by the user.
     fn tell(&self, outcome: &Outcome) -> Result<(), Box<dyn Error>> {
-        let Outcome { keys: (theirs, ours), silence, reopening, missing } = outcome;
+        let Outcome { keys: (theirs, ours), silence, reopening, missing, omissions } = outcome;
         let (from, to) = (&self.from.addr, &self.to);
         let mut out = io::stdout().lock();
         writeln!(out, "{to} has {ours} keys, {from} has {theirs}")?;
@@ -210,6 +210,9 @@ impl ImportArgs {
         }
         if missing.len() > NAMED_MAX {
             writeln!(out, "and {} others", missing.len() - NAMED_MAX)?;
+        }
+        for line in omissions {
+            writeln!(out, "{}", escape(line))?;
         }
         if let Some(commands) = reopening {
             let (host, port) = from.rsplit_once(':').unwrap_or((from, "6379"));

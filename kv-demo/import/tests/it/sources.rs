@@ -1,12 +1,14 @@
 //! Sources of many kinds: each is imported completely, or refused with the fix.
 
 use std::cell::Cell;
+use std::io::{self, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
 use kv_import::{DatabaseChoice, Import, ImportError, Intent};
 
-use super::client::{Client, import, switch};
+use super::client::{Client, endpoint, import, switch};
 use super::process::Process;
 
 /// Creates keys of several types.
@@ -223,10 +225,104 @@ fn functions_are_imported_with_their_last_changes() {
 }
 
 #[test]
-fn functions_that_the_target_refuses_are_named_before_the_copy() {
+fn functions_that_cannot_be_copied_stay_behind_only_with_partial() {
+    let (plain, hidden) = (&[][..], &["--rename-command", "FUNCTION", ""][..]);
+    for (rule, target_flags, cause) in [
+        ("+function", hidden, "prices (the target has none)"),
+        ("-function", plain, "1 libraries, as the source does not list them"),
+    ] {
+        let Some(source) = Process::start(&[]) else { return };
+        let target = Process::start(target_flags).unwrap();
+        let setup = [load("prices", 1), format!("ACL SETUSER default {rule}")];
+        assert_eq!(fill(&source.addr).ask_all(&setup), ["prices", "+OK"]);
+        let refused = switch(&import(&source, &target)).0.unwrap_err();
+        assert!(refused.to_string().contains(cause), "{refused}");
+        assert_eq!(client_of(&source, "SET open 1"), "+OK");
+
+        let (outcome, told) = switch(&Import { is_partial: true, ..import(&source, &target) });
+        let line = format!("functions are not imported: {cause}");
+        assert!(told.starts_with(&line), "{told}");
+        assert!(outcome.unwrap().omissions[0].starts_with(&line));
+    }
+}
+
+#[test]
+fn functions_may_move_between_libraries() {
     let Some(source) = Process::start(&[]) else { return };
-    let target = Process::start(&["--rename-command", "FUNCTION", ""]).unwrap();
-    assert_eq!(fill(&source.addr).ask(&load("prices", 1)), "prices");
-    let (outcome, told) = switch(&import(&source, &target));
-    assert!(outcome.is_ok() && told.starts_with("functions are not imported: prices"), "{told}");
+    let target = Process::start(&[]).unwrap();
+    let swapped = |name: &str, other: &str| load(name, 1).replace(&format!("={name}"), other);
+    Client::open(&target.addr).ask_all(&[swapped("a", "=b"), swapped("b", "=a")]);
+    fill(&source.addr).ask_all(&[load("a", 2), load("b", 3)]);
+    assert!(switch(&import(&source, &target)).0.unwrap().omissions.is_empty());
+    assert_eq!(["FCALL a 0", "FCALL b 0"].map(|call| client_of(&target, call)), [":2", ":3"]);
+}
+
+#[test]
+fn a_refused_question_is_not_taken_for_an_answer() {
+    for (at_source, at_target) in [("-pttl", "+pttl"), ("+pttl", "-dbsize")] {
+        let Some(source) = Process::start(&[]) else { return };
+        let target = Process::start(&[]).unwrap();
+        fill(&source.addr).ask(&format!("ACL SETUSER default {at_source}"));
+        client_of(&target, &format!("ACL SETUSER default {at_target}"));
+        let refused = switch(&import(&source, &target)).0;
+        assert!(matches!(refused, Err(ImportError::Refused { .. })), "{refused:?}");
+    }
+}
+
+#[test]
+fn a_key_that_the_target_fails_to_delete_is_reported() {
+    let Some(source) = Process::start(&[]) else { return };
+    let target = Process::start(&[]).unwrap();
+    client_of(&source, "SET gone 1");
+    let is_deleted = Cell::new(false);
+    let intent = || {
+        if !is_deleted.get() && client_of(&target, "EXISTS gone") == ":1" {
+            client_of(&target, "ACL SETUSER default -del -pttl");
+            is_deleted.set(client_of(&source, "DEL gone") == ":1");
+        }
+        if is_deleted.get() { Intent::Switch } else { Intent::Follow }
+    };
+    let outcome = import(&source, &target).run(intent, |_| {}).unwrap().unwrap();
+    assert_eq!((outcome.missing.len(), outcome.reopening), (1, None));
+}
+
+/// Starts a proxy for a server that replaces a text in its replies by another of the same length. Returns its address.
+fn start_rewriting_proxy(server: &str, from: Vec<u8>, to: &'static [u8]) -> String {
+    let (listener, server) = (TcpListener::bind("127.0.0.1:0").unwrap(), server.to_owned());
+    let addr = listener.local_addr().unwrap().to_string();
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let (mut server, from) = (TcpStream::connect(&server).unwrap(), from.clone());
+            let mut requests = (client.try_clone().unwrap(), server.try_clone().unwrap());
+            thread::spawn(move || io::copy(&mut requests.0, &mut requests.1));
+            thread::spawn(move || {
+                let mut buffer = vec![0; 1 << 16];
+                while let Ok(len @ 1..) = server.read(&mut buffer) {
+                    if let Some(at) = buffer[..len].windows(from.len()).position(|it| it == from) {
+                        buffer[at..at + to.len()].copy_from_slice(to);
+                    }
+                    let _ = client.write_all(&buffer[..len]);
+                }
+            });
+        }
+    });
+    addr
+}
+
+#[test]
+fn expiry_times_of_fields_are_reported_even_if_the_survey_missed_them() {
+    /// Valkey 9's dump of a hash with a field that expires. Older servers cannot create such a hash.
+    const HASH: &[u8] = b"\x16\x02\x01f\x01v\x56\xad\x33\xa1\xa2\x01\x00\x00\x01g\xc0\x07\xff\xff\xff\xff\xff\xff\xff\
+        \xff\x50\x00\xd2\x2c\xc0\xf0\xbf\x05\x0c\x73";
+    let Some(source) = Process::start(&["--rdbcompression", "no"]) else { return };
+    let target = Process::start(&[]).unwrap();
+    // The dump of a string has a type, a length, the value, and 10 bytes for version and checksum.
+    let value = "x".repeat(HASH.len() - 12);
+    client_of(&source, &format!("SET cart {value}"));
+    let start = [&[0, u8::try_from(value.len()).unwrap()], value.as_bytes()].concat();
+    let from = endpoint(&start_rewriting_proxy(&source.addr, start, HASH));
+    let outcome = switch(&Import { from, ..import(&source, &target) }).0.unwrap();
+    assert_eq!(client_of(&target, "HGET cart f"), "v");
+    let omissions = outcome.omissions.concat();
+    assert!(omissions.contains("fields that expire") && omissions.contains("cart"), "{omissions}");
 }
