@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use tokio::time::Instant;
+use crate::clock::Moment;
 
 /// Grace period after the expected end of a session, in which the client still tries to renew it, as in Chubby.
 pub const GRACE: Duration = Duration::from_secs(45);
@@ -11,7 +11,7 @@ const RENEWALS_PER_TTL: u32 = 3;
 /// Maximum timeout of a renewal at one server. Short sessions have shorter timeouts.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// State of a session according to the local clock.
+/// State of a session according to the local clock, which also counts the time for which the machine was suspended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// The session lives, and so do its locks, except those whose keys were deleted: see
@@ -29,17 +29,17 @@ pub(crate) struct Lease {
     ttl: Duration,
     /// Sending time of the last renewal that succeeded. The servers count from a later moment, so the client errs on
     /// the safe side.
-    renewed_at: Instant,
+    renewed_at: Moment,
     has_ended: bool,
 }
 
 impl Lease {
-    pub(crate) const fn new(ttl: Duration, opened_at: Instant) -> Self {
+    pub(crate) const fn new(ttl: Duration, opened_at: Moment) -> Self {
         Self { ttl, renewed_at: opened_at, has_ended: false }
     }
 
-    pub(crate) fn standing(&self, now: Instant) -> Standing {
-        let silent = now.saturating_duration_since(self.renewed_at);
+    pub(crate) fn standing(&self, now: Moment) -> Standing {
+        let silent = now.since(self.renewed_at);
         if self.has_ended || silent >= self.ttl.saturating_add(GRACE) {
             Standing::Expired
         } else if silent >= self.ttl {
@@ -50,8 +50,8 @@ impl Lease {
     }
 
     /// Remaining time in the state `Safe` without further renewals.
-    pub(crate) fn safe_for(&self, now: Instant) -> Duration {
-        let silent = now.saturating_duration_since(self.renewed_at);
+    pub(crate) fn safe_for(&self, now: Moment) -> Duration {
+        let silent = now.since(self.renewed_at);
         if self.has_ended { Duration::ZERO } else { self.ttl.saturating_sub(silent) }
     }
 
@@ -71,11 +71,11 @@ impl Lease {
         self.has_ended = true;
     }
 
-    /// Handles the answer to a renewal. Returns whether the session is over.
-    pub(crate) fn on_renewal(&mut self, sent_at: Instant, now: Instant, is_alive: bool) -> bool {
+    /// Handles the answer to a renewal. Renewals must not overlap. Returns whether the session is over.
+    pub(crate) fn on_renewal(&mut self, sent_at: Moment, now: Moment, is_alive: bool) -> bool {
         // An expired session stays expired even if the servers renew it, as its owner has acted on the loss.
         self.has_ended |= !is_alive || self.standing(now) == Standing::Expired;
-        self.renewed_at = self.renewed_at.max(sent_at);
+        self.renewed_at = sent_at;
         self.has_ended
     }
 }
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn missed_renewals_lead_to_jeopardy_and_then_to_expiry() {
-        let began = Instant::now();
+        let began = Moment::now();
         let second = |seconds| began + Duration::from_secs(seconds);
         let mut lease = Lease::new(Duration::from_secs(15), second(0));
         assert_eq!(lease.renewal_interval(), Duration::from_secs(5));
@@ -106,14 +106,14 @@ mod tests {
     fn a_session_survives_two_silent_servers() {
         for seconds in [2, 15, 3_600] {
             let ttl = Duration::from_secs(seconds);
-            let lease = Lease::new(ttl, Instant::now());
+            let lease = Lease::new(ttl, Moment::now());
             assert!(lease.renewal_interval() + 3 * lease.renewal_timeout() < ttl, "{ttl:?}");
         }
     }
 
     #[test]
     fn a_session_that_the_servers_ended_is_over_at_once() {
-        let now = Instant::now();
+        let now = Moment::now();
         let mut lease = Lease::new(Duration::from_secs(15), now);
         assert!(lease.on_renewal(now, now, false));
         assert_eq!((lease.standing(now), lease.safe_for(now)), (Standing::Expired, Duration::ZERO));

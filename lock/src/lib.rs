@@ -34,6 +34,7 @@
 
 pub mod blocking;
 mod client;
+mod clock;
 mod datacenter;
 mod error;
 mod http;

@@ -14,6 +14,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::client::{REQUEST_TIMEOUT, RETRY_PAUSE, TRIES, path};
+use crate::clock::{Moment, WAKE_CHECK_INTERVAL};
 use crate::lease::Lease;
 use crate::{Client, ClientError, Standing};
 
@@ -75,7 +76,7 @@ impl Session {
         name: &str,
         ttl: Duration,
     ) -> Result<Self, ClientError> {
-        let opened_at = Instant::now();
+        let opened_at = Moment::now();
         let time = |time: Duration| format!("{}ms", time.as_millis());
         let mut body = json!({ "Name": name, "TTL": time(ttl) });
         if let Some(delay) = client.lock_delay {
@@ -108,7 +109,8 @@ impl Session {
         self.0.standing()
     }
 
-    /// Waits until the session is no longer [`Safe`](Standing::Safe). Work under its locks has to stop.
+    /// Waits until the session is no longer [`Safe`](Standing::Safe). Work under its locks has to stop. If the
+    /// session runs out while the machine is suspended, this returns within 100 ms of waking.
     pub async fn lost(&self) {
         self.0.lost().await;
     }
@@ -126,17 +128,17 @@ impl Session {
 
 impl SessionState {
     pub(crate) fn standing(&self) -> Standing {
-        self.lease.borrow().standing(Instant::now())
+        self.lease.borrow().standing(Moment::now())
     }
 
     pub(crate) async fn lost(&self) {
         let mut news = self.lease.subscribe();
         loop {
-            let left = news.borrow_and_update().safe_for(Instant::now());
+            let left = news.borrow_and_update().safe_for(Moment::now());
             if left.is_zero() {
                 return;
             }
-            let _ = timeout(left, news.changed()).await;
+            let _ = timeout(left.min(WAKE_CHECK_INTERVAL), news.changed()).await;
         }
     }
 
@@ -213,22 +215,21 @@ async fn renew_until_closed(client: Client, lease: Arc<watch::Sender<Lease>>, id
     let mut news = lease.subscribe();
     let mut renewal_interval = lease.borrow().renewal_interval();
     loop {
-        // The only change of interest is the end of the session.
-        let _ = timeout(renewal_interval, news.changed()).await;
+        wait_for_renewal(renewal_interval, &mut news).await;
         let (standing, within) = {
             let lease = lease.borrow();
-            (lease.standing(Instant::now()), lease.renewal_timeout())
+            (lease.standing(Moment::now()), lease.renewal_timeout())
         };
         if standing == Standing::Expired {
             return;
         }
-        let sent_at = Instant::now();
+        let sent_at = Moment::now();
         renewal_interval =
             match client.servers.ask(&request, within).await.map(|reply| reply.status) {
                 Ok(status) if status.is_success() || status == StatusCode::NOT_FOUND => {
                     let is_alive = status.is_success();
                     lease.send_if_modified(|lease| {
-                        lease.on_renewal(sent_at, Instant::now(), is_alive)
+                        lease.on_renewal(sent_at, Moment::now(), is_alive)
                     });
                     lease.borrow().renewal_interval()
                 }
@@ -238,9 +239,51 @@ async fn renew_until_closed(client: Client, lease: Arc<watch::Sender<Lease>>, id
     }
 }
 
+/// Waits for `interval`, including suspended time, or until the session ends. That is the only change that `news` reports.
+async fn wait_for_renewal(interval: Duration, news: &mut watch::Receiver<Lease>) {
+    let began = Moment::now();
+    loop {
+        let left = interval.saturating_sub(Moment::now().since(began));
+        if left.is_zero() || timeout(left.min(WAKE_CHECK_INTERVAL), news.changed()).await.is_ok() {
+            return;
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::clock::SUSPENDED;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    /// Starts to wait, and then pretends that the machine was suspended. The wait must end long before its timer would.
+    async fn assert_ends_after_suspend(wait: impl Future<Output = ()>, suspended: Duration) {
+        let mut wait = core::pin::pin!(wait);
+        assert!(timeout(3 * WAKE_CHECK_INTERVAL, &mut wait).await.is_err());
+        SUSPENDED.set(SUSPENDED.get() + suspended);
+        timeout(Duration::from_secs(30), wait).await.expect("the wait ends soon after waking");
+    }
+
+    #[tokio::test]
+    async fn a_session_that_ran_out_during_suspend_is_lost() {
+        let session = SessionState {
+            client: Client::finding(Vec::new),
+            id: String::new(),
+            lease: Arc::new(watch::Sender::new(Lease::new(HOUR, Moment::now()))),
+            keys_in_use: watch::Sender::default(),
+            runtime: Handle::current(),
+            is_closed: AtomicBool::new(true),
+        };
+        assert_ends_after_suspend(session.lost(), 2 * HOUR).await;
+        assert_eq!(session.standing(), Standing::Expired);
+    }
+
+    #[tokio::test]
+    async fn a_renewal_that_fell_due_during_suspend_is_sent_on_waking() {
+        let lease = watch::Sender::new(Lease::new(3 * HOUR, Moment::now()));
+        assert_ends_after_suspend(wait_for_renewal(HOUR, &mut lease.subscribe()), HOUR).await;
+    }
 
     #[test]
     fn only_the_last_part_of_a_wait_leaves_the_queue() {

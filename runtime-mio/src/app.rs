@@ -7,6 +7,7 @@ use mio::event::Source;
 use mio::{Interest, Token};
 use rumormill::{Datagram, Event, Instant, Node};
 
+use crate::common::RuntimeStats;
 use crate::nodes::Nodes;
 use crate::poller::{NodeKey, Target};
 
@@ -84,6 +85,12 @@ impl Ctl<'_> {
     #[must_use]
     pub fn now(&self) -> Instant {
         self.0.common.clock.now()
+    }
+
+    /// Counters of the event loop, as from [`Runtime::stats`](crate::Runtime::stats).
+    #[must_use]
+    pub const fn stats(&self) -> RuntimeStats {
+        self.0.common.stats
     }
 
     /// Read access to a node.

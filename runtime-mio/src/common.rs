@@ -4,7 +4,7 @@ use std::io;
 
 use crate::clock::Clock;
 use crate::poller::Poller;
-use crate::udp::SendOutcome;
+use crate::send_guard::SendOutcome;
 
 /// Size of the buffers in bytes: the largest datagram, and the largest chunk read from a stream at once.
 const BUFFER_LEN: usize = 65_536;
@@ -44,6 +44,9 @@ pub struct RuntimeStats {
     pub datagrams_refused: u64,
     /// Datagrams dropped because too many are delayed by [`Runtime::set_delay`](crate::Runtime::set_delay).
     pub datagrams_dropped: u64,
+    /// Datagrams dropped to keep the socket usable: those for hosts that do not answer ARP, and those that found the
+    /// socket buffer full for 100 ms.
+    pub datagrams_shed: u64,
     /// Errors while receiving datagrams.
     pub receive_errors: u64,
     /// Errors while accepting streams.
@@ -62,6 +65,7 @@ impl RuntimeStats {
             SendOutcome::Sent => {}
             SendOutcome::Retained => self.datagrams_retained += 1,
             SendOutcome::Refused => self.datagrams_refused += 1,
+            SendOutcome::Shed => self.datagrams_shed += 1,
         }
     }
 }

@@ -75,11 +75,14 @@ mod driver;
 mod error;
 mod handle;
 mod loop_status;
+#[cfg(target_os = "linux")]
+mod neighbors;
 mod node_io;
 mod nodes;
 mod options;
 mod poller;
 mod resolve;
+mod send_guard;
 mod socket;
 mod tcp;
 mod udp;
@@ -95,6 +98,9 @@ pub use options::NodeOptions;
 pub use poller::NodeKey;
 pub use resolve::{resolve, resolve_for};
 pub use rumormill;
+// For the other runtime and the DNS server of this project.
+#[doc(hidden)]
+pub use send_guard::{RETRY_AFTER, SendGuard, SendOutcome};
 pub use socket::{address_by, canonical, everywhere, for_family};
 
 /// Compiles the README.

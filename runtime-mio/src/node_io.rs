@@ -11,16 +11,14 @@ use mio::net::{TcpListener, UdpSocket};
 use rumormill::{Datagram, Instant, Node, Output, StreamId};
 
 use self::streams::AcceptPause;
-use crate::common::{Common, RuntimeStats};
+use crate::common::Common;
 use crate::delay::DelayQueue;
 use crate::error::StartError;
 use crate::options::NodeOptions;
 use crate::poller::{NodeKey, Target};
+use crate::send_guard::{RETRY_AFTER, SendOutcome};
 use crate::tcp::Connection;
-use crate::udp::{DatagramSocket, ReceiveOutcome, SendOutcome, UdpPort};
-
-/// Interval of retries at a full socket buffer, should the system not report space before.
-const RETRY_AFTER: Duration = Duration::from_millis(5);
+use crate::udp::{DatagramSocket, ReceiveOutcome, UdpPort};
 
 /// A node of the loop with its sockets.
 #[derive(Debug)]
@@ -168,7 +166,7 @@ impl<S: DatagramSocket> NodeIo<S> {
     /// Sends the first `len` bytes of the send buffer, or delays them.
     fn send(&mut self, common: &mut Common, to: SocketAddr, len: usize) {
         if !self.delayed.has_delay(to) {
-            common.stats.count(self.udp.send(to, &common.send_buffer[..len]));
+            common.stats.count(self.udp.send(common.clock.now(), to, &common.send_buffer[..len]));
             return;
         }
         if !self.delayed.push(common.clock.now(), to, &common.send_buffer[..len]) {
@@ -192,7 +190,7 @@ impl<S: DatagramSocket> NodeIo<S> {
         while !self.udp.is_blocked()
             && let Some((to, bytes)) = self.delayed.pop_due(now)
         {
-            common.stats.count(self.udp.send(to, &bytes));
+            common.stats.count(self.udp.send(now, to, &bytes));
         }
     }
 
@@ -215,19 +213,21 @@ impl<S: DatagramSocket> NodeIo<S> {
     }
 
     /// Handles readiness of the gossip port.
-    pub(crate) fn on_udp_ready(&mut self, event: &mio::event::Event, stats: &mut RuntimeStats) {
+    pub(crate) fn on_udp_ready(&mut self, event: &mio::event::Event, common: &mut Common) {
         if event.is_readable() || event.is_error() {
             self.udp.set_readable();
         }
         if event.is_writable() {
-            self.on_writable(stats);
+            self.on_writable(common);
         }
     }
 
     /// Retries the retained datagram.
-    fn on_writable(&mut self, stats: &mut RuntimeStats) {
-        if let Some(outcome) = self.udp.retry() {
-            stats.count(outcome);
+    fn on_writable(&mut self, common: &mut Common) {
+        if self.udp.is_blocked()
+            && let Some(outcome) = self.udp.retry(common.clock.now())
+        {
+            common.stats.count(outcome);
             self.is_dirty |= outcome != SendOutcome::Retained;
         }
     }
@@ -237,7 +237,7 @@ impl<S: DatagramSocket> NodeIo<S> {
     pub(crate) fn tick(&mut self, common: &mut Common) {
         let now = common.clock.now();
         // The system reports space only once, perhaps before the poll asked for such events.
-        self.on_writable(&mut common.stats);
+        self.on_writable(common);
         if self.wake_at.is_some_and(|at| at <= now) {
             self.wake_at = None;
             self.call(now, Node::handle_tick);
@@ -273,6 +273,8 @@ mod tests {
 
     use rumormill::{BootEpoch, Channel, Config, Identity, Incarnation, Mode, NodeName, Params};
 
+    use crate::send_guard::SendSocket;
+
     /// A socket whose buffer takes `room` datagrams and then is full.
     #[derive(Default)]
     struct FullSocket {
@@ -280,7 +282,7 @@ mod tests {
         sent: RefCell<Vec<Vec<u8>>>,
     }
 
-    impl DatagramSocket for FullSocket {
+    impl SendSocket for FullSocket {
         fn send(&self, bytes: &[u8], _: SocketAddr) -> io::Result<usize> {
             if self.room.get() == 0 {
                 return Err(io::ErrorKind::WouldBlock.into());
@@ -290,6 +292,16 @@ mod tests {
             Ok(bytes.len())
         }
 
+        fn buffer_size(&self) -> io::Result<usize> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+
+        fn set_buffer_size(&self, _: usize) -> io::Result<()> {
+            Err(io::ErrorKind::Unsupported.into())
+        }
+    }
+
+    impl DatagramSocket for FullSocket {
         fn receive(&self, _: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
             Err(io::ErrorKind::WouldBlock.into())
         }
@@ -378,7 +390,7 @@ mod tests {
                 while node_io.is_dirty {
                     assert!(node_io.udp.is_blocked(), "only a full socket keeps a node waiting");
                     node_io.udp.socket_mut().room.set(room);
-                    node_io.on_writable(&mut common.stats);
+                    node_io.on_writable(&mut common);
                     events += drain(&mut node_io, &mut common);
                 }
                 node_io.udp.socket_mut().room.set(room);
@@ -398,6 +410,24 @@ mod tests {
             assert_eq!(narrow_events, events);
             assert_eq!(narrow_counted, counted);
         }
+    }
+
+    #[test]
+    fn streams_are_dialled_although_the_socket_buffer_stays_full() {
+        let (mut node_io, mut common) = (node_io(0), Common::new().unwrap());
+        node_io.call(Instant::ZERO, |node, now| node.broadcast(now, Channel(1), b"news")).unwrap();
+        drain(&mut node_io, &mut common);
+        assert!(node_io.udp.is_blocked());
+        let seed = node_io.listener.local_addr().unwrap();
+        node_io.call(Instant::ZERO, |node, now| node.join(now, &[seed]));
+        let is_dialled = (0..1_000).any(|_| {
+            std::thread::sleep(RETRY_AFTER);
+            node_io.on_writable(&mut common);
+            drain(&mut node_io, &mut common);
+            node_io.listener.accept().is_ok()
+        });
+        assert!(is_dialled);
+        assert_eq!(common.stats.datagrams_shed, node_io.node.stats().packets_sent);
     }
 
     #[test]

@@ -109,7 +109,7 @@ impl Nodes {
         match target {
             Target::Free | Target::App | Target::Waker => {}
             Target::Udp(key) => {
-                self.all[key.0].on_udp_ready(event, &mut self.common.stats);
+                self.all[key.0].on_udp_ready(event, &mut self.common);
             }
             Target::Listener(key) => self.all[key.0].on_listener_ready(),
             Target::Stream(key, stream) => self.all[key.0].on_stream_ready(stream, event),

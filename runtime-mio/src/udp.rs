@@ -1,41 +1,43 @@
 //! The gossip port. A datagram that finds the socket buffer full is retained and sent first when there is space. Until
-//! then the node is not polled for output, so that no message is composed and lost.
+//! then the node is not polled for output, so that no message is composed and lost. The [`SendGuard`] limits that
+//! wait.
 
 use std::io;
 use std::net::SocketAddr;
 
 use mio::net::UdpSocket;
+use rumormill::Instant;
+use socket2::SockRef;
 
+use crate::send_guard::{SendGuard, SendOutcome, SendSocket};
 use crate::socket::{canonical, for_family};
 
 /// Operations of a UDP socket, as a trait so that tests can provide a full socket buffer.
 ///
 /// Each datagram takes a system call. `recvmmsg` and `sendmmsg` save little when dozens wait, and cost more in the
 /// usual case of a single datagram.
-pub(crate) trait DatagramSocket {
-    fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize>;
+pub(crate) trait DatagramSocket: SendSocket {
     fn receive(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 }
 
-impl DatagramSocket for UdpSocket {
+impl SendSocket for UdpSocket {
     fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
         self.send_to(bytes, to)
     }
 
-    fn receive(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        self.recv_from(buf)
+    fn buffer_size(&self) -> io::Result<usize> {
+        SockRef::from(self).buffer_size()
+    }
+
+    fn set_buffer_size(&self, size: usize) -> io::Result<()> {
+        SockRef::from(self).set_buffer_size(size)
     }
 }
 
-/// Result of sending a datagram.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SendOutcome {
-    /// The system has accepted the datagram.
-    Sent,
-    /// The datagram waits for space in the socket buffer.
-    Retained,
-    /// The system refused the datagram, as for an unreachable network.
-    Refused,
+impl DatagramSocket for UdpSocket {
+    fn receive(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        self.recv_from(buf)
+    }
 }
 
 /// A UDP socket with at most one retained datagram.
@@ -43,6 +45,7 @@ pub(crate) enum SendOutcome {
 pub(crate) struct UdpPort<S> {
     socket: S,
     local: SocketAddr,
+    guard: SendGuard,
     retained: Option<(SocketAddr, Vec<u8>)>,
     /// Whether datagrams may be waiting. Readiness is edge-triggered: the system does not report again what was left
     /// unread.
@@ -50,8 +53,8 @@ pub(crate) struct UdpPort<S> {
 }
 
 impl<S: DatagramSocket> UdpPort<S> {
-    pub(crate) const fn new(socket: S, local: SocketAddr) -> Self {
-        Self { socket, local, retained: None, is_readable: false }
+    pub(crate) fn new(socket: S, local: SocketAddr) -> Self {
+        Self { socket, local, guard: SendGuard::default(), retained: None, is_readable: false }
     }
 
     pub(crate) const fn socket_mut(&mut self) -> &mut S {
@@ -75,9 +78,9 @@ impl<S: DatagramSocket> UdpPort<S> {
     }
 
     /// Sends a datagram. Must not be called while one is retained.
-    pub(crate) fn send(&mut self, to: SocketAddr, bytes: &[u8]) -> SendOutcome {
+    pub(crate) fn send(&mut self, now: Instant, to: SocketAddr, bytes: &[u8]) -> SendOutcome {
         debug_assert!(!self.is_blocked(), "at most one datagram is retained");
-        let outcome = self.try_send(to, bytes);
+        let outcome = self.try_send(now, to, bytes);
         if outcome == SendOutcome::Retained {
             self.retained = Some((to, bytes.to_vec()));
         }
@@ -85,27 +88,17 @@ impl<S: DatagramSocket> UdpPort<S> {
     }
 
     /// Sends the retained datagram again; `None` if there is none.
-    pub(crate) fn retry(&mut self) -> Option<SendOutcome> {
+    pub(crate) fn retry(&mut self, now: Instant) -> Option<SendOutcome> {
         let (to, bytes) = self.retained.take()?;
-        let outcome = self.try_send(to, &bytes);
+        let outcome = self.try_send(now, to, &bytes);
         if outcome == SendOutcome::Retained {
             self.retained = Some((to, bytes));
         }
         Some(outcome)
     }
 
-    fn try_send(&self, to: SocketAddr, bytes: &[u8]) -> SendOutcome {
-        loop {
-            return match self.socket.send(bytes, for_family(to, self.local)) {
-                Ok(_) => SendOutcome::Sent,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => SendOutcome::Retained,
-                Err(error) => {
-                    tracing::trace!(%to, %error, "failed to send a datagram");
-                    SendOutcome::Refused
-                }
-            };
-        }
+    fn try_send(&mut self, now: Instant, to: SocketAddr, bytes: &[u8]) -> SendOutcome {
+        self.guard.send_through(&self.socket, now, for_family(to, self.local), bytes)
     }
 
     /// Reads the next datagram; `None` if there is none. An error that the socket reports usually belongs to a datagram

@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use rumormill::{BroadcastError, Channel, Instant, MetaError, Node, Output, OwnedMember, RumorId};
 use rumormill_mio::{NodeOptions, StartError};
@@ -308,6 +309,13 @@ impl Cluster {
 
     pub(crate) fn maps(&self) -> &Maps {
         &self.maps
+    }
+
+    /// Number of datagrams that this member has dropped so that those for healthy members keep flowing. They were for
+    /// hosts that do not answer ARP, or found the socket buffer or the custom transport full.
+    #[must_use]
+    pub fn datagrams_shed(&self) -> u64 {
+        self.shared.datagrams_shed.load(Ordering::Relaxed)
     }
 
     /// Address to which the member's sockets are bound.

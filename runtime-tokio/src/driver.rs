@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{io, mem};
 
 use rumormill::{EventKind, Instant, Node, Output};
-use rumormill_mio::canonical;
+use rumormill_mio::{SendGuard, SendOutcome, canonical};
 use tokio::sync::{mpsc, watch};
 use tokio::task::coop::consume_budget;
 use tokio::time::sleep_until;
@@ -69,6 +70,7 @@ impl Driver {
     async fn drive(self) {
         let mut driver_loop = DriverLoop {
             driver: &self,
+            guard: SendGuard::default(),
             retained: None,
             wake_at: None,
             members_version: 0,
@@ -80,13 +82,14 @@ impl Driver {
             let is_retained = driver_loop.retained.is_some();
             let status = tokio::select! {
                 () = self.port.readable() => driver_loop.receive(),
-                () = self.port.writable(), if is_retained => driver_loop.retry(),
+                () = self.port.writable(), if is_retained => MemberStatus::Running,
                 () = self.shared.called.notified() => MemberStatus::Running,
                 () = sleep_until(self.shared.clock_at(wake_at)) => MemberStatus::Running,
             };
             if status == MemberStatus::Left {
                 return;
             }
+            driver_loop.retry();
             driver_loop.tick();
             consume_budget().await;
         }
@@ -96,8 +99,9 @@ impl Driver {
 /// State of the driver's loop.
 struct DriverLoop<'a> {
     driver: &'a Driver,
+    guard: SendGuard,
     /// A datagram that found the socket buffer full. The node is not polled until it is sent, so that no message is
-    /// composed and lost.
+    /// composed and lost. The guard limits that wait.
     retained: Option<(SocketAddr, Vec<u8>)>,
     wake_at: Option<Instant>,
     /// Version of the member list when its watchers were last woken.
@@ -158,22 +162,19 @@ impl DriverLoop<'_> {
     }
 
     fn send(&mut self, to: SocketAddr, len: usize) {
-        let datagram = &self.out[..len];
-        match self.driver.port.try_send(to, datagram) {
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                self.retained = Some((to, datagram.to_vec()));
-            }
-            Err(error) => tracing::trace!(%to, %error, "failed to send a datagram"),
-            Ok(()) => {}
+        let (Driver { shared, port }, datagram) = (self.driver, &self.out[..len]);
+        match port.try_send(&mut self.guard, shared.now(), to, datagram) {
+            SendOutcome::Sent | SendOutcome::Refused => {}
+            SendOutcome::Retained => self.retained = Some((to, datagram.to_vec())),
+            SendOutcome::Shed => _ = shared.datagrams_shed.fetch_add(1, Ordering::Relaxed),
         }
     }
 
-    fn retry(&mut self) -> MemberStatus {
+    fn retry(&mut self) {
         if let Some((to, datagram)) = self.retained.take() {
             self.out[..datagram.len()].copy_from_slice(&datagram);
             self.send(to, datagram.len());
         }
-        MemberStatus::Running
     }
 
     /// Passes a bounded number of datagrams to the node, and sends the answers to each before reading the next.

@@ -115,8 +115,9 @@ fn save_ballot(path: &Path, ballot: &[u8]) -> bool {
 }
 
 impl Election {
-    /// Returns whether this member leads. That may end at any time, so check before each action. A machine that was suspended
-    /// may take a second to notice that another member leads.
+    /// Returns whether this member leads. That may end at any time, so check before each action. On Linux and macOS
+    /// the lease also runs out while the machine is suspended. A virtual machine whose clocks were stopped may take a
+    /// second to notice that another member leads.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.0.read(election::Election::leads).unwrap_or(false)

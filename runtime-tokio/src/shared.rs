@@ -3,8 +3,10 @@
 pub(crate) mod machines;
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, ThreadId};
+use std::time::Duration;
 
 use rumormill::{Instant, Node, StreamId};
 use tokio::sync::{Notify, mpsc, oneshot};
@@ -24,7 +26,14 @@ pub(crate) struct Shared {
     pub(crate) called: Notify,
     /// Notified when the member list has changed, or this member has ended.
     pub(crate) changed: Arc<Notify>,
+    /// Number of datagrams that were dropped before they reached the network.
+    pub(crate) datagrams_shed: AtomicU64,
     start: Clock,
+    /// Measures how long the machine was suspended. Tokio's clock leaves that time out, so a leader would wake up and
+    /// rely on a lease that has expired.
+    host_clock: rumormill_mio::Clock,
+    /// Longest suspended time that `host_clock` has reported, in milliseconds.
+    suspended_ms: AtomicU64,
 }
 
 #[derive(Debug)]
@@ -67,7 +76,16 @@ impl Shared {
             lookups: None,
         };
         let (state, called, changed) = (Mutex::new(state), Notify::new(), Arc::default());
-        Arc::new(Self { state, caller: Mutex::default(), called, changed, start })
+        Arc::new(Self {
+            state,
+            caller: Mutex::default(),
+            called,
+            changed,
+            datagrams_shed: AtomicU64::new(0),
+            start,
+            host_clock: rumormill_mio::Clock::start(),
+            suspended_ms: AtomicU64::new(0),
+        })
     }
 
     /// Locks the state without waking the driver: for reads, and for the driver itself.
@@ -102,12 +120,19 @@ impl Shared {
     }
 
     pub(crate) fn now(&self) -> Instant {
-        Instant::ZERO + self.start.elapsed()
+        Instant::ZERO + self.start.elapsed() + self.suspended()
+    }
+
+    /// Time for which the machine was suspended since the start. Never decreases.
+    fn suspended(&self) -> Duration {
+        let measured = u64::try_from(self.host_clock.suspended().as_millis()).unwrap_or(0);
+        let before = self.suspended_ms.fetch_max(measured, Ordering::Relaxed);
+        Duration::from_millis(before.max(measured))
     }
 
     /// Converts a time of the node to tokio's clock.
     pub(crate) fn clock_at(&self, at: Instant) -> Clock {
-        self.start + at.saturating_since(Instant::ZERO)
+        self.start + at.saturating_since(Instant::ZERO + self.suspended())
     }
 }
 
@@ -118,5 +143,24 @@ impl State {
         self.machines.end();
         self.broadcasters.clear();
         self.streams.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rumormill_mio::NodeOptions;
+
+    use super::*;
+
+    #[test]
+    fn suspended_time_counts_for_the_node_but_not_for_timers_of_tokio() {
+        let options = NodeOptions::quick("ada", "127.0.0.1:7946").unwrap();
+        let (start, hour) = (Clock::now(), Duration::from_secs(3_600));
+        let shared = Shared::new(start, options.into_node(Instant::ZERO).unwrap());
+        assert_eq!(shared.suspended(), Duration::ZERO);
+        shared.suspended_ms.store(3_600_000, Ordering::Relaxed);
+        assert!(shared.now() >= Instant::ZERO + hour);
+        assert_eq!(shared.clock_at(Instant::ZERO + hour / 2), start, "this deadline has passed");
+        assert_eq!(shared.clock_at(Instant::ZERO + 2 * hour), start + hour);
     }
 }

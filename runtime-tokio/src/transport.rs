@@ -1,22 +1,29 @@
 //! Transports between members: UDP and TCP, or one that the application provides.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
-use rumormill::StreamId;
-use rumormill_mio::for_family;
-use tokio::io::{AsyncRead, AsyncWrite};
+use rumormill::{Instant, StreamId};
+use rumormill_mio::{RETRY_AFTER, SendGuard, SendOutcome, for_family};
+use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::time::timeout;
 
 use crate::shared::Shared;
 use crate::streams::{self, Chunks};
+use crate::sync::lock;
 
-/// Maximum number of datagrams being sent through a custom transport. Further ones are lost, as on any network.
-const DATAGRAMS_IN_FLIGHT_MAX: usize = 1_024;
+/// Number of datagrams being sent through a custom transport, up to which any destination may have more of them.
+const SHARED_IN_FLIGHT: usize = 1_024;
+/// Number of datagrams in flight that each destination may have beyond that. A transport whose sends to vanished
+/// members hang would otherwise leave nothing for the healthy ones.
+const RESERVED_IN_FLIGHT: usize = 32;
+/// Maximum number of datagrams in flight. Further ones are lost, as on any network.
+const IN_FLIGHT_MAX: usize = 8_192;
 
 /// Custom transport for datagrams and streams, in place of UDP and TCP; see
 /// [`Cluster::with_transport`](crate::Cluster::with_transport).
@@ -54,23 +61,64 @@ pub(crate) enum Port {
 
 /// Outgoing side of a custom transport. [`receive_all`] is the incoming side.
 pub(crate) trait TransportSender: Send + Sync {
-    fn send(&self, to: SocketAddr, datagram: &[u8]);
+    fn send(&self, to: SocketAddr, datagram: &[u8]) -> SendOutcome;
     fn dial(&self, shared: Arc<Shared>, stream: StreamId, to: SocketAddr, chunks: Chunks);
 }
 
 struct TransportAdapter<T> {
     transport: Arc<T>,
-    room: Arc<Semaphore>,
+    in_flight: Arc<Mutex<InFlight>>,
+}
+
+/// Numbers of datagrams that a custom transport is still sending.
+#[derive(Default)]
+struct InFlight {
+    total: usize,
+    by_destination: BTreeMap<SocketAddr, usize>,
+}
+
+/// Counts one datagram as in flight until it is dropped, also if the transport panics.
+struct SendPermit {
+    in_flight: Arc<Mutex<InFlight>>,
+    to: SocketAddr,
+}
+
+impl SendPermit {
+    /// Returns `None` if too many datagrams are in flight.
+    fn acquire(in_flight: &Arc<Mutex<InFlight>>, to: SocketAddr) -> Option<Self> {
+        let mut counts = lock(in_flight);
+        let has_reserve =
+            counts.by_destination.get(&to).is_none_or(|own| *own < RESERVED_IN_FLIGHT);
+        if counts.total >= if has_reserve { IN_FLIGHT_MAX } else { SHARED_IN_FLIGHT } {
+            return None;
+        }
+        counts.total += 1;
+        *counts.by_destination.entry(to).or_default() += 1;
+        Some(Self { in_flight: Arc::clone(in_flight), to })
+    }
+}
+
+impl Drop for SendPermit {
+    fn drop(&mut self) {
+        let mut counts = lock(&self.in_flight);
+        counts.total -= 1;
+        if let Some(own @ 2..) = counts.by_destination.remove(&self.to) {
+            counts.by_destination.insert(self.to, own - 1);
+        }
+    }
 }
 
 impl<T: Transport> TransportSender for TransportAdapter<T> {
-    fn send(&self, to: SocketAddr, datagram: &[u8]) {
-        let Ok(permit) = Arc::clone(&self.room).try_acquire_owned() else { return };
+    fn send(&self, to: SocketAddr, datagram: &[u8]) -> SendOutcome {
+        let Some(permit) = SendPermit::acquire(&self.in_flight, to) else {
+            return SendOutcome::Shed;
+        };
         let (transport, datagram) = (Arc::clone(&self.transport), datagram.to_vec());
         tokio::spawn(async move {
             transport.send(to, datagram).await;
             drop(permit);
         });
+        SendOutcome::Sent
     }
 
     fn dial(&self, shared: Arc<Shared>, stream: StreamId, to: SocketAddr, chunks: Chunks) {
@@ -83,9 +131,8 @@ impl<T: Transport> TransportSender for TransportAdapter<T> {
 
 impl Port {
     pub(crate) fn new<T: Transport>(transport: &Arc<T>) -> Self {
-        let (transport, room) =
-            (Arc::clone(transport), Arc::new(Semaphore::new(DATAGRAMS_IN_FLIGHT_MAX)));
-        Self::Other(Box::new(TransportAdapter { transport, room }))
+        let (transport, in_flight) = (Arc::clone(transport), Arc::default());
+        Self::Other(Box::new(TransportAdapter { transport, in_flight }))
     }
 
     pub(crate) async fn readable(&self) {
@@ -95,21 +142,32 @@ impl Port {
         }
     }
 
+    /// Waits until a retained datagram should be sent again. The system reports space only when half of the buffer is
+    /// free, so there is a timeout.
     pub(crate) async fn writable(&self) {
         if let Self::Udp { socket, .. } = self {
-            let _ = socket.writable().await;
+            let _ = timeout(RETRY_AFTER, socket.writable()).await;
         }
     }
 
-    pub(crate) fn try_send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
+    pub(crate) fn try_send(
+        &self,
+        guard: &mut SendGuard,
+        now: Instant,
+        to: SocketAddr,
+        datagram: &[u8],
+    ) -> SendOutcome {
         match self {
             Self::Udp { socket, local, .. } => {
-                socket.try_send_to(datagram, for_family(to, *local)).map(drop)
+                let outcome = guard.send(socket, now, for_family(to, *local), datagram);
+                if outcome == SendOutcome::Retained {
+                    // The guard has bypassed tokio, which must learn of the full buffer for `writable` to wait.
+                    let full = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
+                    let _ = socket.try_io(Interest::WRITABLE, full);
+                }
+                outcome
             }
-            Self::Other(sender) => {
-                sender.send(to, datagram);
-                Ok(())
-            }
+            Self::Other(sender) => sender.send(to, datagram),
         }
     }
 
@@ -167,3 +225,52 @@ pub(crate) async fn receive_all<T: Transport>(shared: &Arc<Shared>, transport: &
 
 /// Task that receives streams, or everything from a custom transport. The member's driver polls it.
 pub(crate) type InputTask = Pin<Box<dyn Future<Output = ()> + Send>>;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A transport whose sends never end.
+    struct HangingTransport;
+
+    impl Transport for HangingTransport {
+        type Stream = TcpStream;
+
+        async fn send(&self, _: SocketAddr, _: Vec<u8>) {
+            pending().await
+        }
+
+        async fn receive(&self) -> (SocketAddr, Vec<u8>) {
+            pending().await
+        }
+
+        async fn connect(&self, _: SocketAddr) -> io::Result<TcpStream> {
+            pending().await
+        }
+
+        async fn accept(&self) -> (SocketAddr, TcpStream) {
+            pending().await
+        }
+    }
+
+    #[tokio::test]
+    async fn sends_that_hang_leave_room_for_other_members() {
+        let (port, mut guard) = (Port::new(&Arc::new(HangingTransport)), SendGuard::default());
+        let mut is_sent = |member: u16| {
+            let to = SocketAddr::from(([192, 0, 2, 1], member));
+            port.try_send(&mut guard, Instant::ZERO, to, b"news") == SendOutcome::Sent
+        };
+        assert_eq!((0..5_000).filter(|_| is_sent(1)).count(), SHARED_IN_FLIGHT);
+        assert_eq!((0..5_000).filter(|_| is_sent(2)).count(), RESERVED_IN_FLIGHT);
+        let others = (3..20_000).filter(|member| is_sent(*member)).count();
+        assert_eq!(SHARED_IN_FLIGHT + RESERVED_IN_FLIGHT + others, IN_FLIGHT_MAX);
+    }
+
+    #[test]
+    fn finished_sends_leave_no_trace() {
+        let (in_flight, to) = (Arc::default(), SocketAddr::from(([192, 0, 2, 1], 1)));
+        drop([(); 3].map(|()| SendPermit::acquire(&in_flight, to).unwrap()));
+        let counts = lock(&in_flight);
+        assert_eq!((counts.total, counts.by_destination.len()), (0, 0));
+    }
+}

@@ -1,11 +1,13 @@
 //! Receives queries by UDP and TCP, and sends the answers.
 
 use std::io;
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use kv_catalog::dns::{Answer, Transport};
 use kv_config::resolve::exchange;
+use rumormill_mio::{Clock, RETRY_AFTER, SendGuard, SendOutcome};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
@@ -30,24 +32,47 @@ pub(super) async fn serve(
     let sockets = UdpSocket::from_std(udp).and_then(|udp| Ok((udp, TcpListener::from_std(tcp)?)));
     match sockets {
         Ok((udp, tcp)) => tokio::select! {
-            () = serve_udp(Arc::new(udp), resolver) => {}
+            () = serve_udp(Arc::new(DnsSocket::new(udp)), resolver) => {}
             () = serve_tcp(tcp, resolver) => {}
         },
         Err(error) => tracing::error!(%error, "the DNS server cannot start"),
     }
 }
 
-async fn serve_udp(socket: Arc<UdpSocket>, resolver: &Arc<DnsResolver>) {
+/// The UDP socket, with a guard that keeps answers for vanished clients from blocking those for all others.
+struct DnsSocket {
+    udp: UdpSocket,
+    guard: Mutex<SendGuard>,
+    clock: Clock,
+}
+
+impl DnsSocket {
+    fn new(udp: UdpSocket) -> Self {
+        Self { udp, guard: Mutex::default(), clock: Clock::start() }
+    }
+
+    /// Sends an answer. If the answer is lost, the client asks again.
+    async fn send(&self, answer: &[u8], client: SocketAddr) {
+        let try_send = || {
+            let mut guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
+            guard.send(&self.udp, self.clock.now(), client, answer)
+        };
+        while try_send() == SendOutcome::Retained {
+            sleep(RETRY_AFTER).await;
+        }
+    }
+}
+
+async fn serve_udp(socket: Arc<DnsSocket>, resolver: &Arc<DnsResolver>) {
     let mut buf = [0; QUERY_LEN_MAX];
     loop {
-        let Ok((len, client)) = socket.recv_from(&mut buf).await else {
+        let Ok((len, client)) = socket.udp.recv_from(&mut buf).await else {
             sleep(ERROR_PAUSE).await;
             continue;
         };
         let message = buf.get(..len).unwrap_or_default();
         match resolver.answer_from_catalog(message, Transport::Udp, client.ip()) {
-            // If the answer is lost, the client asks again.
-            Answer::Message(answer) => drop(socket.send_to(&answer, client).await),
+            Answer::Message(answer) => socket.send(&answer, client).await,
             Answer::Ignore => {}
             // Other clients must not wait for another server.
             answer => {
@@ -56,7 +81,7 @@ async fn serve_udp(socket: Arc<UdpSocket>, resolver: &Arc<DnsResolver>) {
                 tokio::spawn(async move {
                     if let Some(answer) = resolver.complete(answer, &message, Transport::Udp).await
                     {
-                        let _ = socket.send_to(&answer, client).await;
+                        socket.send(&answer, client).await;
                     }
                 });
             }
