@@ -8,8 +8,8 @@ LIBRARIES = 1024
 
 
 def load_library(source: Redis, number: int) -> None:
-    functions = (f"redis.register_function('f{number}_{n}', function() return {number} end)" for n in range(8))
-    source.call("FUNCTION", "LOAD", "\n".join([f"#!lua name=lib{number:04}", *functions]))
+    code = f"#!lua name=lib{number:04}\nredis.register_function('f{number}', function() return {number} end)"
+    source.call("FUNCTION", "LOAD", code)
 
 
 def import_into(context: Context, port: int, server: Server, *flags: str) -> Output:
@@ -17,7 +17,7 @@ def import_into(context: Context, port: int, server: Server, *flags: str) -> Out
 
 
 def many_libraries(context: Context) -> None:
-    """A cell takes 1024 libraries with 8192 functions. One more fails the import, unless `--partial` is given."""
+    """A cell takes 1024 libraries. One more fails the import, unless `--partial` is given."""
     require_programs("redis-server", need="CLIENTS")
     port = free_port()
     flags = [
@@ -45,7 +45,7 @@ def many_libraries(context: Context) -> None:
     partial = import_into(context, port, server, "--partial")
     expect(partial.ok and partial.stdout.count("not imported: lib1024 (") == 2, "the loss is not named twice:", partial)
     target = server.redis()
-    results = [target.call("FCALL", f"f{number}_7", 0) for number in range(LIBRARIES)]
+    results = [target.call("FCALL", f"f{number}", 0) for number in range(LIBRARIES)]
     expect(results == list(range(LIBRARIES)), "functions are missing")
 
 

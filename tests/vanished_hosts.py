@@ -37,26 +37,29 @@ def open_client(prefix: str, number: int) -> socket.socket:
     option = (socket.IPPROTO_IP, socket.IP_TRANSPARENT) if prefix == IPV4 else (socket.IPPROTO_IPV6, IPV6_TRANSPARENT)
     client.setsockopt(*option, 1)
     client.bind((f"{prefix}{number}", 0))
-    client.connect((f"{prefix}1", PORT))
     return client
+
+
+def send(client: socket.socket, request: bytes) -> None:
+    client.sendto(request, (f"{IPV4 if client.family == socket.AF_INET else IPV6}1", PORT))
 
 
 def is_answered(client: socket.socket, request: bytes, timeout: float) -> bool:
     client.settimeout(timeout)
-    with suppress(TimeoutError, ConnectionRefusedError):
-        client.send(request)
+    with suppress(TimeoutError):
+        send(client, request)
         return bool(client.recv(2048))
     return False
 
 
 def check_port(server: Process, prefix: str, request: bytes) -> None:
-    healthy = open_client(prefix, 1)
-    wait_until(lambda: is_answered(healthy, request, 5), "the port answers")
+    early, healthy = open_client(prefix, 1), open_client(prefix, 1)
+    wait_until(lambda: is_answered(early, request, 0.2), "the port answers")
     vanished = [open_client(prefix, number) for number in range(10, 20)]
     # The replies to the vanished hosts would fill a default send buffer ten times.
     for round_number in range(300):
         for client in vanished:
-            client.send(request)
+            send(client, request)
         expect(is_answered(healthy, request, 20), f"the healthy host got no reply in round {round_number}")
     expect("do not answer ARP" in server.log(), "the log does not name the cause")
 

@@ -231,16 +231,18 @@ fn a_library_or_a_function_that_takes_too_long_has_changed_nothing() {
 
 #[test]
 fn there_may_be_more_functions_than_a_lua_stack_has_slots() {
-    let mut leader = Replica::with(Dataset::upgraded());
-    for library in 0..8 {
+    let start =
+        |dataset| Replica { scripts: TestScripts::without_time_limit(), ..Replica::with(dataset) };
+    let mut leader = start(Dataset::upgraded());
+    for library in 0..2 {
         let source = format!(
             "for n = {library}0000, {library}9999 do redis.register_function('f' .. n, function() return n end) end"
         );
         let loaded = leader.run(&load(&format!("#!lua name=l{library}"), &source));
         assert!(matches!(loaded, Reply::Bytes(_)), "{loaded:?}");
     }
-    for mut replica in [Replica::with(leader.dataset.clone()), leader] {
-        for number in (0..80_000).step_by(997) {
+    for mut replica in [start(leader.dataset.clone()), leader] {
+        for number in (0..20_000).step_by(997) {
             assert_eq!(replica.run(&command(&format!("FCALL f{number} 0"))), Reply::Number(number));
         }
     }

@@ -16,6 +16,10 @@ impl Default for TestScripts {
 }
 
 impl TestScripts {
+    pub(crate) fn without_time_limit() -> Self {
+        Self(Scripts::new(|_| true).unwrap())
+    }
+
     pub(crate) fn run(
         &mut self,
         dataset: &mut Dataset,
