@@ -11,7 +11,6 @@ use crate::changes::{Changes, Key};
 use crate::connection::{Connection, Reply};
 use crate::databases::Databases;
 use crate::source::sizes;
-use crate::survey::describe_loss;
 use crate::target::{SourceKey, Target, Value, read};
 use crate::{ImportError, now};
 
@@ -163,7 +162,7 @@ impl Copier {
         let faults = self.target.write(to, &written)?;
         for SourceKey { key, value, .. } in &originals {
             self.differing.remove(&(db, key.clone()));
-            match value.as_ref().and_then(describe_loss) {
+            match value.as_ref().and_then(Value::describe_loss) {
                 Some(loss) => self.reduced.insert((db, Bytes::copy_from_slice(key)), loss),
                 None => self.reduced.remove(&(db, key.clone())),
             };

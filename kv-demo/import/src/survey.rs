@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use rumormill_redis::data::dump::Loss;
 
 use crate::ImportError;
 use crate::changes::Key;
@@ -11,7 +10,7 @@ use crate::connection::Connection;
 use crate::copy::scan;
 use crate::databases::Databases;
 use crate::source::{FIRST_WITH_PRODUCERS, has_expiring_fields, sizes, version};
-use crate::target::{Target, Value, read};
+use crate::target::{Target, read};
 
 /// Maximum number of keys named for each cause.
 const NAMED_MAX: usize = 5;
@@ -153,22 +152,10 @@ impl Survey {
                 self.refused.entry(cause).or_default().add(db, &original.key);
                 continue;
             }
-            if let Some(loss) = describe_loss(&value) {
+            if let Some(loss) = value.describe_loss() {
                 self.reduced.entry(loss).or_default().add(db, &original.key);
             }
         }
         Ok(())
     }
-}
-
-/// Describes the part of a value that no target can hold, if there is such a part.
-pub(crate) fn describe_loss(value: &Value) -> Option<&'static str> {
-    Some(match value.content.as_ref().ok()?.loss? {
-        Loss::FieldExpiry => {
-            "hashes with fields that expire: there they stay until they are deleted"
-        }
-        Loss::ProducerIds => {
-            "streams that recognise what a producer sends again (XADD IDMP): there it is added again"
-        }
-    })
 }

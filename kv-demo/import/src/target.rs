@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kv_store::{ELEMENT_LEN_MAX, KEY_LEN_MAX, VALUE_LEN_MAX, WriteError};
 use rumormill_redis::data::Change;
-use rumormill_redis::data::dump::{Content, DumpError, inspect, make_same, to_common_form};
+use rumormill_redis::data::dump::{Content, DumpError, Loss, inspect, make_same, to_common_form};
 use rumormill_redis::float;
 use rumormill_redis::request::COMMAND_LEN_MAX;
 
@@ -35,6 +35,20 @@ pub(crate) struct Value {
     pub(crate) content: Result<Content, DumpError>,
     /// Time until the key expires, in milliseconds.
     pub(crate) ttl: Option<u64>,
+}
+
+impl Value {
+    /// Describes the part of the value that no target can hold, if there is such a part.
+    pub(crate) fn describe_loss(&self) -> Option<&'static str> {
+        Some(match self.content.as_ref().ok()?.loss? {
+            Loss::FieldExpiry => {
+                "hashes with fields that expire: there they stay until they are deleted"
+            }
+            Loss::ProducerIds => {
+                "streams that recognise what a producer sends again (XADD IDMP): there it is added again"
+            }
+        })
+    }
 }
 
 /// Reads keys from a database of the source.
