@@ -237,7 +237,7 @@ mod tests {
         type Stream = TcpStream;
 
         async fn send(&self, _: SocketAddr, _: Vec<u8>) {
-            pending().await
+            pending::<()>().await;
         }
 
         async fn receive(&self) -> (SocketAddr, Vec<u8>) {
