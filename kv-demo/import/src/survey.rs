@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use rumormill_redis::data::dump::Loss;
 
 use crate::ImportError;
 use crate::changes::Key;
@@ -31,7 +30,7 @@ pub(crate) struct KeyGroup {
 }
 
 impl KeyGroup {
-    fn add(&mut self, db: u64, key: &[u8]) {
+    pub(crate) fn add(&mut self, db: u64, key: &[u8]) {
         self.count += 1;
         if self.first.len() < NAMED_MAX {
             self.first.push((db, Bytes::copy_from_slice(key)));
@@ -153,16 +152,9 @@ impl Survey {
                 self.refused.entry(cause).or_default().add(db, &original.key);
                 continue;
             }
-            let loss = match value.content.ok().and_then(|content| content.loss) {
-                None => continue,
-                Some(Loss::FieldExpiry) => {
-                    "hashes with fields that expire: there they stay until they are deleted"
-                }
-                Some(Loss::ProducerIds) => {
-                    "streams that recognise what a producer sends again (XADD IDMP): there it is added again"
-                }
-            };
-            self.reduced.entry(loss).or_default().add(db, &original.key);
+            if let Some(loss) = value.describe_loss() {
+                self.reduced.entry(loss).or_default().add(db, &original.key);
+            }
         }
         Ok(())
     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kv_store::{ELEMENT_LEN_MAX, KEY_LEN_MAX, VALUE_LEN_MAX, WriteError};
 use rumormill_redis::data::Change;
-use rumormill_redis::data::dump::{Content, DumpError, inspect, make_same, to_common_form};
+use rumormill_redis::data::dump::{Content, DumpError, Loss, inspect, make_same, to_common_form};
 use rumormill_redis::float;
 use rumormill_redis::request::COMMAND_LEN_MAX;
 
@@ -37,6 +37,20 @@ pub(crate) struct Value {
     pub(crate) ttl: Option<u64>,
 }
 
+impl Value {
+    /// Describes the part of the value that no target can hold, if there is such a part.
+    pub(crate) fn describe_loss(&self) -> Option<&'static str> {
+        Some(match self.content.as_ref().ok()?.loss? {
+            Loss::FieldExpiry => {
+                "hashes with fields that expire: there they stay until they are deleted"
+            }
+            Loss::ProducerIds => {
+                "streams that recognise what a producer sends again (XADD IDMP): there it is added again"
+            }
+        })
+    }
+}
+
 /// Reads keys from a database of the source.
 pub(crate) fn read(
     source: &mut Connection,
@@ -52,10 +66,12 @@ pub(crate) fn read(
         let value = match replies {
             // The key expired or was deleted between the two commands.
             [_, Reply::Number(-2)] | [Reply::Nil, _] => None,
-            [Reply::Text(dump), ttl] => {
-                let ttl = ttl.number().and_then(|ttl| u64::try_from(ttl).ok());
+            [Reply::Text(dump), Reply::Number(ttl)] => {
+                let ttl = u64::try_from(*ttl).ok();
                 Some(Value { dump: dump.clone(), content: inspect(dump), ttl })
             }
+            // Without its time to live, the key would never expire at the target.
+            [Reply::Text(_), ttl] => return Err(source.refused(ttl)),
             _ => return Err(source.refused(&replies[0])),
         };
         Ok(SourceKey { key: key.clone(), value, read_at })
@@ -99,7 +115,8 @@ impl Target {
     /// Number of keys in a database.
     pub(crate) fn size(&mut self, db: u64) -> Result<u64, ImportError> {
         let size = self.link.pipeline_in(db, &[args("DBSIZE")])?;
-        Ok(size[0].number().and_then(|size| u64::try_from(size).ok()).unwrap_or(0))
+        let number = size[0].number().and_then(|size| u64::try_from(size).ok());
+        number.ok_or_else(|| self.link.refused(&size[0]))
     }
 
     /// Whether a write to the target appears at the source, too. Then both have the same keys, whatever their
@@ -218,7 +235,8 @@ impl Target {
     }
 
     fn is_same(&self, original: &SourceKey, replies: &[Reply]) -> bool {
-        let ours = replies[1].number().unwrap_or(-2);
+        // An error does not show that the key is absent.
+        let Some(ours) = replies[1].number() else { return false };
         let Some(theirs) = &original.value else { return ours == -2 };
         let tolerance = EXPIRY_TOLERANCE + original.read_at.elapsed();
         if ours == -2 {
