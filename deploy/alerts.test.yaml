@@ -55,3 +55,166 @@ tests:
           - {labels: '{alertname="KvDemoStoreFull", instance="a"}', value: 1}
           - {labels: '{alertname="KvDemoStranger", instance="a"}', value: 1}
           - {labels: '{alertname="KvDemoWritesUnheard", instance="a"}', value: 1}
+
+  - name: a cell whose servers are restarted one right after the other, for three minutes each
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cell", instance="a"}', values: "1x4 0x2 1x25"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="a"}', values: "1x4 stale _x2 1x2 1x2 1x20"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="a"}', values: "3x4 stale _x2 3x2 3x2 3x20"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="a"}', values: "3x4 stale _x2 2x2 2x2 3x20"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="a"}', values: "1x4 stale _x2 0x2 0x2 1x20"}
+      - {series: 'up{job="cell", instance="b"}', values: "1x7 0x2 1x25"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="b"}', values: "1x4 1x2 stale _x2 1x2 1x20"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="b"}', values: "3x4 3x2 stale _x2 3x2 3x20"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="b"}', values: "3x4 2x2 stale _x2 2x2 3x20"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="b"}', values: "1x4 0x2 stale _x2 0x2 1x20"}
+      - {series: 'up{job="cell", instance="c"}', values: "1x10 0x2 1x25"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="c"}', values: "1x4 1x2 1x2 stale _x2 1x20"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="c"}', values: "3x4 3x2 3x2 stale _x2 3x20"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="c"}', values: "3x4 2x2 2x2 stale _x2 3x20"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="c"}', values: "1x4 0x2 0x2 stale _x2 1x20"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="c", server="a"}', values: "1x4 0x2 1x2 stale _x2 1x20"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="a", server="b"}', values: "1x4 stale _x2 0x2 1x23"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="a", server="c"}', values: "1x4 stale _x2 1x2 0x2 1x20"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m}
+
+  - name: a cell of one server with an election, one slow sync, a short stall and a large store
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="a"}', values: "1x9 0 1x20"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="a"}', values: "1x9 0 1x20"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="a"}', values: "0x30"}
+      - {series: 'rumormill_cell_health{job="cell", instance="a", state="disk-stalled"}', values: "0x9 1 0x20"}
+      - {series: 'rumormill_cell_health{job="cell", instance="a", state="disk-full"}', values: "0x30"}
+      - {series: 'rumormill_cell_sync_seconds_bucket{job="cell", instance="a", le="0.5"}', values: "0+1x30"}
+      - {series: 'rumormill_cell_sync_seconds_bucket{job="cell", instance="a", le="5"}', values: "0+1x9 11+1x20"}
+      - {series: 'rumormill_cell_sync_seconds_bucket{job="cell", instance="a", le="+Inf"}', values: "0+1x9 11+1x20"}
+      - {series: 'rumormill_cell_bytes{job="cell", instance="a"}', values: "89x30"}
+      - {series: 'rumormill_cell_max_bytes{job="cell", instance="a"}', values: "100x30"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m}
+
+  - name: a cell that was shrunk to two servers on purpose
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="a"}', values: "3x4 2x25"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="a"}', values: "3x4 2x25"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="a"}', values: "1x4 0x25"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="a", server="c"}', values: "1x4 stale"}
+      - {series: 'up{job="cell", instance="c"}', values: "1x4 0 stale"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="c"}', values: "1x4 stale"}
+    promql_expr_test:
+      - {expr: 'count_over_time(ALERTS{alertstate="firing"}[30m])', eval_time: 30m}
+
+  - name: a cell of five whose server b is cut off
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'up{job="cell", instance="b"}', values: "1x30"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="a"}', values: "5x30"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="a"}', values: "4x30"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="b"}', values: "0x30"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="b"}', values: "5x30"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="b"}', values: "0x30"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="b"}', values: "0x30"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="a", server="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="a", server="b"}', values: "0x30"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="b", server="a"}', values: "0x30"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="b", server="b"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (alertname, instance, server) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="KvDemoCellServerUnhealthy", server="b"}', value: 1}
+
+  - name: a cell whose servers die in the minutes 5, 30 and 40
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cell", instance="a"}', values: "1x39 0x20"}
+      - {series: 'up{job="cell", instance="b"}', values: "1x29 0x30"}
+      - {series: 'up{job="cell", instance="c"}', values: "1x4 0x55"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="a"}', values: "1x29 0x9 stale"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="a"}', values: "3x39 stale"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="a"}', values: "3x4 2x24 0x9 stale"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="a"}', values: "1x4 0x34 stale"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="b"}', values: "1x29 stale"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="c"}', values: "1x4 stale"}
+      - {series: 'rumormill_cell_server_healthy{job="cell", instance="a", server="c"}', values: "1x4 0x34 stale"}
+    promql_expr_test:
+      - expr: count by (alertname, instance, server) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples:
+          - {labels: '{alertname="KvDemoCellNoFailureTolerance"}', value: 1}
+          - {labels: '{alertname="KvDemoCellServerDown", instance="c"}', value: 1}
+          - {labels: '{alertname="KvDemoCellServerUnhealthy", server="c"}', value: 1}
+      - expr: count by (alertname, instance, server) (ALERTS{alertstate="firing"})
+        eval_time: 31m
+        exp_samples:
+          - {labels: '{alertname="KvDemoCellNoFailureTolerance"}', value: 1}
+          - {labels: '{alertname="KvDemoCellNoQuorum"}', value: 1}
+          - {labels: '{alertname="KvDemoCellServerDown", instance="c"}', value: 1}
+          - {labels: '{alertname="KvDemoCellServerUnhealthy", server="c"}', value: 1}
+      - expr: count by (alertname, instance, server) (ALERTS{alertstate="firing"})
+        eval_time: 60m
+        exp_samples:
+          - {labels: '{alertname="KvDemoCellNoQuorum"}', value: 1}
+          - {labels: '{alertname="KvDemoCellServerDown", instance="a"}', value: 1}
+          - {labels: '{alertname="KvDemoCellServerDown", instance="b"}', value: 1}
+          - {labels: '{alertname="KvDemoCellServerDown", instance="c"}', value: 1}
+
+  - name: a cell whose servers all vanish from service discovery
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cell", instance="a"}', values: "1x4 stale"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="a"}', values: "1x4 stale"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="a"}', values: "3x4 stale"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="a"}', values: "3x4 stale"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="a"}', values: "1x4 stale"}
+    promql_expr_test:
+      - expr: count by (alertname, instance, server) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="KvDemoCellNoQuorum"}', value: 1}
+          - {labels: '{alertname="KvDemoCellServerDown"}', value: 1}
+
+  - name: a cell that has a leader, but no healthy majority
+    interval: 1m
+    input_series:
+      - {series: 'up{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_has_leader{job="cell", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_cell_voters{job="cell", instance="a"}', values: "4x30"}
+      - {series: 'rumormill_cell_healthy_voters{job="cell", instance="a"}', values: "2x30"}
+      - {series: 'rumormill_cell_failure_tolerance{job="cell", instance="a"}', values: "0x30"}
+    promql_expr_test:
+      - expr: count by (alertname, instance, server) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="KvDemoCellNoQuorum"}', value: 1}
+
+  - name: a cell with a slow, a stalled and a full disk, and a nearly full store
+    interval: 1m
+    input_series:
+      - {series: 'rumormill_cell_sync_seconds_bucket{job="cell", instance="a", le="0.5"}', values: "0+90x30"}
+      - {series: 'rumormill_cell_sync_seconds_bucket{job="cell", instance="a", le="1"}', values: "0+100x30"}
+      - {series: 'rumormill_cell_sync_seconds_bucket{job="cell", instance="a", le="+Inf"}', values: "0+100x30"}
+      - {series: 'rumormill_cell_health{job="cell", instance="a", state="healthy"}', values: "1x30"}
+      - {series: 'rumormill_cell_health{job="cell", instance="b", state="disk-stalled"}', values: "1x30"}
+      - {series: 'rumormill_cell_health{job="cell", instance="c", state="disk-full"}', values: "1x30"}
+      - {series: 'rumormill_cell_bytes{job="cell", instance="a"}', values: "91x30"}
+      - {series: 'rumormill_cell_max_bytes{job="cell", instance="a"}', values: "100x30"}
+    promql_expr_test:
+      - expr: count by (alertname, instance, server) (ALERTS{alertstate="firing"})
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="KvDemoCellDiskFull", instance="c"}', value: 1}
+          - {labels: '{alertname="KvDemoCellDiskSlow", instance="a"}', value: 1}
+          - {labels: '{alertname="KvDemoCellDiskStalled", instance="b"}', value: 1}
+          - {labels: '{alertname="KvDemoCellStoreFull"}', value: 1}

@@ -71,3 +71,82 @@ groups:
         annotations:
           summary: The cell of {{ $labels.instance }} will soon refuse writes of Redis' clients
           description: "Delete keys, or start all servers with a larger --maxmemory or with a --maxmemory-policy."
+
+  # These rules expect one job for each cell. Their durations outlast a rolling restart in which each server is away for
+  # up to three minutes.
+  - name: kv-demo-cell
+    rules:
+      - alert: KvDemoCellServerDown
+        # Service discovery may drop dead servers, and `up` vanishes with them. The second term fires once all servers
+        # are dropped. Until then the remaining servers report the others, in KvDemoCellServerUnhealthy.
+        expr: |
+          (up == 0 and on (job, instance) last_over_time(rumormill_cell_has_leader[1d]))
+          or (group by (job) (last_over_time(rumormill_cell_has_leader[1d])) unless on (job) up)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ or $labels.instance "Every server" }} of the cell {{ $labels.job }} is down'
+          description: "Read the server's log, and restart it with the same --data-dir."
+
+      - alert: KvDemoCellServerUnhealthy
+        # A server that is cut off sees all others as unhealthy, so one good report is enough to clear a server.
+        expr: max by (job, server) (rumormill_cell_server_healthy) == 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The server {{ $labels.server }} of the cell {{ $labels.job }} is not healthy
+          description: "`kv-demo cell status` says why."
+
+      - alert: KvDemoCellNoQuorum
+        # The rule asks for a sign of life instead of a sign of failure, because dead servers report nothing.
+        expr: |
+          group by (job) (last_over_time(rumormill_cell_has_leader[1d]))
+          unless on (job) (rumormill_cell_has_leader == 1 and 2 * rumormill_cell_healthy_voters > rumormill_cell_voters)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The cell {{ $labels.job }} has no leader with a healthy majority, so writes and locks fail
+          description: "`kv-demo cell status` at a server that still runs names the missing servers and the fix."
+
+      - alert: KvDemoCellNoFailureTolerance
+        # A cell of one or two voters tolerates no failure by design.
+        expr: max by (job) (rumormill_cell_failure_tolerance) == 0 and max by (job) (rumormill_cell_voters) >= 3
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The cell {{ $labels.job }} cannot afford to lose another server
+          description: "Restart no healthy server. Repair or replace the servers that `kv-demo cell status` names."
+
+      - alert: KvDemoCellDiskSlow
+        # The duration is longer than the window, so that a single slow sync on a quiet cell raises no alert.
+        expr: histogram_quantile(0.99, rate(rumormill_cell_sync_seconds_bucket[5m])) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The slowest syncs of {{ $labels.instance }} take {{ $value | humanizeDuration }}
+          description: "Look for other programs that use the disk, or move --data-dir to a faster disk."
+
+      - alert: KvDemoCellDiskStalled
+        # KvDemoCellDiskSlow cannot see this fault, because the histogram only counts a sync that has ended.
+        expr: rumormill_cell_health{state="disk-stalled"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of {{ $labels.instance }} does not answer
+          description: "Read the kernel's log on that machine. Replace the server if its disk does not come back."
+
+      - alert: KvDemoCellDiskFull
+        expr: rumormill_cell_health{state="disk-full"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: The disk of {{ $labels.instance }} is full
+          description: "Make room on the disk of --data-dir. The server then catches up by itself."
+
+      - alert: KvDemoCellStoreFull
+        expr: max by (job) (rumormill_cell_bytes / rumormill_cell_max_bytes) > 0.9
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The store of the cell {{ $labels.job }} is {{ $value | humanizePercentage }} full
+          description: "Delete keys. A full store refuses new keys and locks."

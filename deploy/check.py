@@ -106,7 +106,7 @@ for file in sorted(here.glob("kubernetes*.yaml")):
 # ── What watches them ────────────────────────────────────────────────────────────────────────────
 
 panels = json.loads((here / "grafana.json").read_text())["panels"]
-asked = [target["expr"] for panel in panels for target in panel["targets"]]
+asked = [target["expr"] for panel in panels for target in panel.get("targets", [])]
 rules = [{"record": f"panel:{n}", "expr": expr.replace("$__rate_interval", "1m")} for n, expr in enumerate(asked)]
 # JSON is YAML, too.
 (folder / "panels.yaml").write_text(json.dumps({"groups": [{"name": "panels", "rules": rules}]}))
@@ -114,6 +114,9 @@ run("promtool", "check", "rules", folder / "panels.yaml", here / "alerts.yaml")
 run("promtool", "test", "rules", here / "alerts.test.yaml")
 
 figures = set(re.findall(r"^# TYPE (\w+)", metrics, re.M))
+# A histogram has no series of its own name, but three others.
+for histogram in re.findall(r"^# TYPE (\w+) histogram$", metrics, re.M):
+    figures = figures - {histogram} | {f"{histogram}_{suffix}" for suffix in ("bucket", "sum", "count")}
 for name in ("grafana.json", "alerts.yaml"):
     if strange := set(re.findall(r"rumormill_\w+", (here / name).read_text())) - figures:
         sys.exit(f"{name}: nodes and cells have no {', '.join(sorted(strange))}")
