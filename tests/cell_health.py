@@ -13,6 +13,9 @@ from harness import Cell, Context, Node, Process, Server, enter_namespaces, expe
 from sick_disk import SickDisk
 
 STATES = {"healthy", "disk-full", "disk-stalled", "restoring", "no-leader", "catching-up"}
+# How the log and `cell status` describe a state.
+LOG_WORDS = {"disk-full": "disk is full", "disk-stalled": "disk has not finished a write"}
+STATUS_WORDS = {"disk-full": "is full", "disk-stalled": "hangs"}
 LOCK_TTL_S = 10
 
 
@@ -65,7 +68,7 @@ def expect_sickness_is_visible(cell: Cell, sick: Server, state: str) -> None:
     readiness = sick.get("/readyz")
     expect(readiness.status == 503 and "disk" in readiness.text, "/readyz does not give the reason:", readiness)
     expect(sick.get("/healthz").ok, "a supervisor would restart the server, which does not help its disk")
-    expect(state in sick.log() or state.removeprefix("disk-") in sick.log(), f"the log does not say {state}")
+    wait_until(lambda: LOG_WORDS[state] in sick.log(), f"the log of {sick.name} reports its disk")
 
     expected = {server.name: state if server is sick else "healthy" for server in cell}
     observers = [server for server in cell if server is not sick]
@@ -81,14 +84,15 @@ def expect_sickness_is_visible(cell: Cell, sick: Server, state: str) -> None:
         unhealthy = [entry["Name"] for entry in autopilot["Servers"] if not entry["Healthy"]]
         verdict = response.status, autopilot["Healthy"], autopilot["FailureTolerance"], unhealthy
         expect(verdict == (429, False, 0, [sick.name]), "autopilot is wrong:", response)
-    status = observers[0].cli("cell", "status")
-    names_it = re.search(rf"(?m)^{sick.name} .*{state}", status.stdout)
-    expect(names_it and not status.ok, "`cell status` does not report the sick server:", status)
+    for server in observers[0], sick:
+        status = server.cli("cell", "status")
+        is_named = f"the disk of {sick.name} {STATUS_WORDS[state]}" in status.stdout
+        expect(is_named and not status.ok, f"`cell status` at {server.name} does not report the sick server:", status)
 
 
-def start_node(context: Context, cell: Cell) -> Node:
-    node = context.node("node", join=list(cell))
-    wait_until(lambda: node.put("/v1/kv/through-node", "x").ok, "the node finds the cell")
+def start_node(context: Context, cell: Cell, name: str = "node") -> Node:
+    node = context.node(name, join=list(cell))
+    wait_until(lambda: node.put("/v1/kv/through-node", "x").ok, f"{name} finds the cell")
     return node
 
 
@@ -167,12 +171,14 @@ def full_follower_ready(context: Context) -> None:
     disk = SickDisk(context, sick)
     leader = cell.start().transfer_leadership("b")
     # Nodes may prefer different servers, so one node alone could avoid the sick server by luck.
-    nodes = [context.node(f"node-{number}", join=list(cell)) for number in range(3)]
-    wait_until(lambda: all(node.put("/v1/kv/before", "x").ok for node in nodes), "the nodes find the cell")
+    nodes = [start_node(context, cell, f"node-{number}") for number in range(3)]
 
     with disk.full():
         write_until_full(leader, sick)
         expect_sickness_is_visible(cell, sick, "disk-full")
+        # The server's journal may still have room for small writes, but not for these.
+        for _ in range(10):
+            expect(leader.put("/v1/kv/large", os.urandom(400_000)).ok, "a write at the leader fails")
         for number in range(30):
             response = nodes[number % len(nodes)].put(f"/v1/kv/through-node/{number}", "x")
             expect(response.body == b"true", "a write through a node fails:", response)
@@ -192,8 +198,8 @@ def leader_disk_fills(context: Context) -> None:
     sick = cell.start().transfer_leadership("a")
     with disk.full():
         write_until_full(cell["b"], sick)
+        wait_until(lambda: cell.leader() is not sick, "another server leads")
         wait_until(lambda: cell["b"].put("/v1/kv/after", "x", timeout=2).ok, "the cell takes writes")
-        expect(cell.leader() is not sick, "the server with the full disk still leads")
         expect_sickness_is_visible(cell, sick, "disk-full")
     wait_until_healthy(cell)
 
@@ -256,7 +262,7 @@ def cell_status_exit(context: Context) -> None:
 
     wait_until(lambda: cell["a"].cli("cell", "status").ok, "`cell status` exits with 0")
     cell["c"].kill()
-    wait_for_failure(r"^c .*(dead|unreachable)")
+    wait_for_failure(r"^ *c +dead")
     cell["b"].kill()
     wait_for_failure("no leader")
     cell.start()

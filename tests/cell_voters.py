@@ -238,7 +238,7 @@ def voters_are_logged(context: Context) -> None:
 
     def wait_for_line(server: Server, voters: set[str]) -> None:
         def is_logged() -> bool:
-            lists = re.findall(r"voters=(.*)", server.log())
+            lists = re.findall(r"The voters are now (.*)", server.log())
             return bool(lists) and set(re.findall("alpha|beta|gamma", lists[-1])) == voters
 
         wait_until(is_logged, f"{server.name} logs the voters {voters}")
