@@ -26,7 +26,7 @@ from harness import (
     require_programs,
     wait_until,
 )
-from sick_disk import SickDisk, mount_memory
+from sick_disk import SickDisk, mount_memory, slow_syncs
 
 DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
 FOR_S = 3
@@ -152,7 +152,7 @@ def disk_gets_sick(context: Context) -> None:
         return "DiskSlow c" in prometheus.alerts()
 
     # Other alerts may fire, too: on a busy machine a few slow syncs in a row add up to a stall.
-    with disk.slow(delay_ms=600):
+    with slow_syncs(context, cell["c"], delay_ms=600):
         wait_until(is_disk_slow, "the alert for a slow disk fires", timeout=60, interval=0.25)
     print("firing: DiskSlow c")
     consequences = "ServerUnhealthy c", "NoFailureTolerance"

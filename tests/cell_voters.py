@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 from harness import Cell, Context, Server, enter_namespaces, expect, main, require_programs, run, wait_until
+from sick_disk import slow_syncs
 
 KEYS = 30
 # The firewall tells the connections of one server from those of the others by this group id.
@@ -226,7 +227,10 @@ def snapshot_slow_link(context: Context) -> None:
         expect(throttled_bytes() < 1.5 * size, f"a state of {size} bytes is sent more than once")
         return newcomer.is_ready() and throttled_bytes() - before < 50_000
 
-    wait_until(is_done, "the new server is ready, and the link is quiet", timeout=120)
+    # With a slow disk, the leader hears the newcomer's gossip about the cell before its acknowledgement of the snapshot.
+    newcomer.wait_listening()
+    with slow_syncs(context, newcomer, delay_ms=300):
+        wait_until(is_done, "the new server is ready, and the link is quiet", timeout=120)
     print(f"the link carried {throttled_bytes() / 1e6:.1f} MB for a state of {size / 1e6:.1f} MB")
     expect(throttled_bytes() > size, "the state did not cross the slow link")
     expect(newcomer.get("/v1/kv/keys/0?raw&stale").body == values[0], "the new server has another value")

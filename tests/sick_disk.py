@@ -1,10 +1,10 @@
-"""A disk for one server, which a test can fill, stall and slow down. It needs a mount namespace."""
+"""Faults of a server's disk: full, stalled and slow. Whatever mounts a file system needs a mount namespace."""
 
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import Context, Server, expect, require_programs, run
+from harness import Context, Server, expect, require_programs, run, wait_until
 
 
 def mount_memory(folder: Path) -> Path:
@@ -19,7 +19,6 @@ class SickDisk:
 
     def __init__(self, context: Context, server: Server) -> None:
         require_programs("mkfs.ext4", "fsfreeze")
-        self._context, self._server = context, server
         image = mount_memory(context.folder / f"{server.name}-image") / "ext4"
         self._root = context.folder / f"{server.name}-disk"
         self._root.mkdir()
@@ -47,12 +46,14 @@ class SickDisk:
         yield
         ballast.unlink()
 
-    @contextlib.contextmanager
-    def slow(self, delay_ms: int) -> Iterator[None]:
-        """Delays each sync of the running server."""
-        require_programs("strace")
-        syncs = "fsync,fdatasync"
-        delay = f"--inject={syncs}:delay_enter={delay_ms}ms"
-        tracer = self._context.spawn("strace", "strace", "-f", f"--trace={syncs}", delay, "-p", self._server.pid)
-        yield
-        tracer.stop()
+
+@contextlib.contextmanager
+def slow_syncs(context: Context, server: Server, delay_ms: int) -> Iterator[None]:
+    """Delays each sync of a running server, on whatever disk."""
+    require_programs("strace")
+    syncs = "fsync,fdatasync"
+    delay = f"--inject={syncs}:delay_enter={delay_ms}ms"
+    tracer = context.spawn("strace", "strace", "-f", f"--trace={syncs}", delay, "-p", server.pid)
+    wait_until(lambda: "attached" in tracer.log(), "strace has attached to the server")
+    yield
+    tracer.stop()
