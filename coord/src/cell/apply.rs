@@ -30,11 +30,14 @@ impl Cell {
             self.consensus.add_electorate_to_vote_request(&mut message);
             self.consensus.add_commit_to_heartbeat(&mut message);
             let to = ServerId(message.to);
+            let is_withheld = self.leads() && self.is_only_voter() && !self.is_cleared(to);
             if !message.get_snapshot().is_empty() {
                 self.start_snapshot_timeout(to);
+                if is_withheld {
+                    self.doubt_snapshot(to);
+                }
             }
-            if self.leads() && self.is_only_voter() && !self.is_cleared(to) {
-                self.doubt_snapshot(to);
+            if is_withheld {
                 continue;
             }
             let payload = self.consensus.payload(message.get_snapshot());

@@ -114,6 +114,10 @@ impl Cell {
     pub(super) fn ask_for_log_reports(&mut self) {
         let roster = &self.roster;
         self.forks.cleared.retain(|&server| roster.is_alive(server));
+        // A newcomer stays cleared when it begins to announce the cell, as it has its log from this cell's leader.
+        let newcomers =
+            roster.discovered.iter().filter(|(_, info)| info.is_alive && info.cell.is_none());
+        self.forks.cleared.extend(newcomers.map(|(&server, _)| server));
         self.forks.forked.retain(|&server| roster.is_alive(server));
         self.forks.rival_reports.retain(|&server, _| roster.is_alive(server));
         if self.now < self.forks.ask_at {

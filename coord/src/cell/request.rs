@@ -158,6 +158,11 @@ pub enum RequestError {
          again"
     )]
     NoMajority,
+    /// The server's disk stopped while a change was under way, so the server cannot learn the result.
+    #[error(
+        "this server's disk hangs or is full: ask another server. The change may still be applied: check that before you try again"
+    )]
+    LeftBehind,
     /// Too many requests are pending.
     #[error("this server has too many pending requests: try again later")]
     Busy,

@@ -117,6 +117,10 @@ impl Cell {
             finished.into_iter().for_each(|id| self.reply(id, Ok(ClientResponse::ReadAllowed)));
             let stuck = self.reads.take_unapplied_calls();
             stuck.into_iter().for_each(|id| self.reply(id, Err(self.saves.refusal())));
+            let abandoned = self.writes.abandon_all();
+            abandoned
+                .into_iter()
+                .for_each(|caller| self.reply(caller.id, Err(RequestError::LeftBehind)));
         }
     }
 

@@ -126,6 +126,12 @@ impl PendingWrites {
         self.pending.remove(&id).map(|write| write.callers).unwrap_or_default()
     }
 
+    /// Abandons all changes, and returns their callers.
+    pub(super) fn abandon_all(&mut self) -> Vec<Caller> {
+        let ids: Vec<_> = self.pending.keys().copied().collect();
+        ids.into_iter().flat_map(|id| self.settle(id)).collect()
+    }
+
     /// Requests to send to the leader of this term.
     pub(super) fn take_unsent(&mut self, now: Instant, term: u64) -> Unsent {
         let mut unsent = Unsent::default();

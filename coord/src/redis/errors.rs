@@ -13,7 +13,7 @@ pub(super) fn read_error(error: RequestError) -> reply::Fault {
             let line = "no quorum: a majority of the cell's servers does not respond. READONLY allows stale reads";
             return reply::Fault::new("CLUSTERDOWN", line);
         }
-        RequestError::Busy => "TRYAGAIN",
+        RequestError::Busy | RequestError::LeftBehind => "TRYAGAIN",
         RequestError::NotFounded | RequestError::Stopped => "LOADING",
         RequestError::Refused(_) => "ERR",
     };
@@ -23,7 +23,9 @@ pub(super) fn read_error(error: RequestError) -> reply::Fault {
 /// Converts the error of a write. `UNSURE` means that the write may still be applied.
 pub(super) fn write_error(error: RequestError) -> reply::Fault {
     match error {
-        RequestError::NoMajority => reply::Fault::new("UNSURE", error.to_string()),
+        RequestError::NoMajority | RequestError::LeftBehind => {
+            reply::Fault::new("UNSURE", error.to_string())
+        }
         RequestError::Stopped => {
             reply::Fault::new("UNSURE", "this server has stopped: the command may still be applied")
         }

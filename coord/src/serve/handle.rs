@@ -44,7 +44,7 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`RequestError`]; after [`RequestError::NoMajority`] the command may still be applied.
+    /// [`RequestError`]; after [`RequestError::NoMajority`] and [`RequestError::LeftBehind`] the command may still be applied.
     pub async fn write(
         &self,
         command: Command,
@@ -62,7 +62,7 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`RequestError`]; after [`RequestError::NoMajority`] the batch may still be applied.
+    /// [`RequestError`]; after [`RequestError::NoMajority`] and [`RequestError::LeftBehind`] the batch may still be applied.
     pub async fn run_batch(&self, batch: Arc<Batch>) -> Result<BatchReply, RequestError> {
         self.request(ClientRequest::RunBatch(batch), REQUEST_TIMEOUT, batch_reply).await
     }

@@ -123,9 +123,10 @@ impl Caller {
                 return None;
             }
             ClientEvent::Reply(Reply { answer: Err(_), .. }) if call.may_repeat => return None,
-            ClientEvent::Reply(Reply { answer: Err(RequestError::NoMajority), .. }) => {
-                CallOutcome::Nothing
-            }
+            ClientEvent::Reply(Reply {
+                answer: Err(RequestError::NoMajority | RequestError::LeftBehind),
+                ..
+            }) => CallOutcome::Nothing,
             ClientEvent::Reply(Reply { answer: Err(_), .. }) => CallOutcome::Refused,
             ClientEvent::Reply(reply) => CallOutcome::Reply(reply),
         };

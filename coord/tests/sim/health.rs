@@ -72,12 +72,14 @@ fn a_follower_whose_disk_hangs_sends_clients_elsewhere_and_collects_no_entries()
     cell.world.hang_disk(sick, cell.world.now + 60 * SECOND);
     cell.ask(leader, put("first")).unwrap();
     await_verdict(&mut cell, sick, Health::DiskStalled);
-    // The read is still waiting when the server gives up on its disk.
+    // These requests are still waiting when the server gives up on its disk.
     cell.wait(SECOND);
     let early_read =
         cell.begin(sick, ClientRequest::Read { freshness: Freshness::Agreed, until: None });
     let queued = cell.world.servers[&sick].queued_writes();
+    let early_write = cell.begin(sick, put("early"));
     assert!(matches!(cell.answer(early_read).0, Err(RequestError::Refused(_))));
+    assert_eq!(cell.answer(early_write).0, Err(RequestError::LeftBehind));
     for _ in 0..50 {
         cell.ask(leader, put("key")).unwrap();
         cell.wait(100 * MS);

@@ -430,7 +430,11 @@ impl LoggedStatus {
         Self {
             is_served: cell.cell().is_some(),
             leader: cell.leader().and_then(name),
-            waits_for: cell.awaited_cell().map(|(_, founder)| founder.0),
+            // A server that hears a leader is only waiting for its first snapshot.
+            waits_for: cell
+                .awaited_cell()
+                .filter(|_| !cell.hears_leader())
+                .map(|(_, founder)| founder.0),
             is_removed: cell.is_removed(),
         }
     }
