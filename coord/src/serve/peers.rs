@@ -184,9 +184,8 @@ async fn connect(addr: SocketAddr, cluster: &Cluster) -> io::Result<(TcpStream, 
     stream.read_exact(&mut listener_salt).await?;
     let dialer_salt = entropy()?;
     stream.write_all(&dialer_salt).await?;
-    let cipher = cluster.act(|node, _| {
-        FrameCipher::new(node.keyring(), StreamKind::Messages, &listener_salt, &dialer_salt)
-    });
+    let cipher =
+        FrameCipher::following(cluster, StreamKind::Messages, &listener_salt, &dialer_salt);
     Ok((stream, cipher))
 }
 
@@ -286,9 +285,8 @@ async fn receive_messages(
     stream.write_all(&listener_salt).await?;
     let mut dialer_salt = Salt::default();
     timeout(CONNECT_TIMEOUT, stream.read_exact(&mut dialer_salt)).await??;
-    let mut cipher = cluster.act(|node, _| {
-        FrameCipher::new(node.keyring(), StreamKind::Messages, &listener_salt, &dialer_salt)
-    });
+    let mut cipher =
+        FrameCipher::following(cluster, StreamKind::Messages, &listener_salt, &dialer_salt);
     let mut stream = BufReader::with_capacity(64 << 10, stream);
     let (mut parts, mut message_len) = (Vec::<Vec<u8>>::new(), 0);
     loop {
