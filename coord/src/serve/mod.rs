@@ -335,9 +335,14 @@ impl Server {
         tokio::spawn(peers::listen(listener, cluster.clone(), sender.downgrade()));
         let seeds = seeds::SeedFile::new(options.folder, seeds);
         tokio::spawn(gossip::run(cluster.clone(), advert, seeds, sender.downgrade()));
-        let (joining, seeds) = (cluster.clone(), called.clone());
         // The first server to start finds no other, so the join is retried forever.
-        tokio::spawn(async move { joining.join(&seeds).await });
+        if has_named_seeds {
+            // `Cluster::join` would log that the server has no seeds, because it does not know of the names.
+            cluster.call(|node, now| node.join(now, &called));
+        } else {
+            let (joining, seeds) = (cluster.clone(), called.clone());
+            tokio::spawn(async move { joining.join(&seeds).await });
+        }
         let driver_task = tokio::spawn(driver.run());
         let handle = Handle(sender);
         Ok(Self {
