@@ -78,7 +78,10 @@ impl NodeSnapshot<'_> {
 
     pub(super) fn members(&self) -> MembersView {
         let leader = self.leader(&LeaderQuery::default()).ok();
-        MembersView { leader, ..members_view(self.node, self.now, self.changes) }
+        let mut view = members_view(self.node, self.now, self.changes);
+        // A name without an address is a seed, too. Otherwise `kv-demo doctor` would say that the node has none.
+        view.seeds_waiting += usize::from(view.live == 1 && self.startup.has_unresolved_names());
+        MembersView { leader, ..view }
     }
 
     pub(super) fn status(&self) -> StatusView {

@@ -61,6 +61,11 @@ impl Startup {
         self.unready
     }
 
+    /// Returns whether a seed that was given as a name has no address yet.
+    pub(super) fn has_unresolved_names(&self) -> bool {
+        self.resolution != Resolution::Resolved
+    }
+
     /// Handles the result of a lookup. `pending_seeds` are the addresses that are being joined.
     pub(super) fn on_resolved(&mut self, are_resolved: bool, pending_seeds: &[SocketAddr]) {
         if self.resolution == Resolution::Pending {
