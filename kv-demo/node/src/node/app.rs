@@ -101,6 +101,7 @@ impl KvApp {
         NodeSnapshot {
             node: ctl.node(self.key),
             now: ctl.now(),
+            runtime_stats: ctl.stats(),
             changes: &self.changes,
             store_service: &self.store_service,
             elector: self.elector.as_ref(),

@@ -6,6 +6,7 @@ use kv_config::answers::{LeaderQuery, LeaderView, MembersView, StatusView};
 use kv_config::names;
 use kv_store::exchange::CLOCK_TOLERANCE_MS;
 use rumormill::{Instant, Node, Reach};
+use rumormill_mio::RuntimeStats;
 
 use super::changes::ChangeLog;
 use super::directory::cells::CellChoice;
@@ -25,6 +26,7 @@ use crate::resp::Clients;
 pub(crate) struct NodeSnapshot<'a> {
     pub(super) node: &'a Node,
     pub(super) now: Instant,
+    pub(super) runtime_stats: RuntimeStats,
     pub(super) changes: &'a ChangeLog,
     pub(super) store_service: &'a StoreService,
     /// `None` if the node takes no part in an election.

@@ -145,7 +145,10 @@ async fn readiness(State(handle): State<Handle<Command>>) -> Result<String, Http
 
 async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, HttpError> {
     let mut metrics = read_node(&state.handle, |snapshot| {
-        metrics::collect(snapshot.node, snapshot.store_service, snapshot.clients)
+        let mut metrics = metrics::collect(snapshot.node, snapshot.store_service, snapshot.clients);
+        let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
+        metrics.add("packets_shed_total", help, snapshot.runtime_stats.datagrams_shed);
+        metrics
     })
     .await?;
     let catalog = Arc::clone(&state.catalog.borrow());
