@@ -18,6 +18,7 @@ impl Cell {
             (self.state, self.applied) = (state, snapshot.get_metadata().index);
             self.time_received_at = self.now;
             (self.bytes_since_snapshot, self.bytes_since_disk_snapshot) = (0, 0);
+            self.disk_snapshot_bytes = self.state.bytes();
             let finished = self.reads.end_all_watches();
             finished.into_iter().for_each(|id| self.reply(id, Ok(ClientResponse::ReadAllowed)));
         }

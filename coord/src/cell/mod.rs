@@ -166,8 +166,11 @@ pub struct Cell {
     sent_snapshots: BTreeMap<ServerId, Instant>,
     /// Size in bytes of the entries applied since the last snapshot.
     bytes_since_snapshot: usize,
-    /// Size in bytes of the entries applied since the last snapshot on disk.
+    /// Size in bytes of the entries applied since the last snapshot on disk. After a start, the older entries that the
+    /// disk still has count too: the server may have stopped before it had removed them.
     bytes_since_disk_snapshot: usize,
+    /// Size in bytes of the state in the last snapshot on disk.
+    disk_snapshot_bytes: usize,
     /// Level of the log that was written to the disk since the start. 0 at first, as the last write before a crash may
     /// be missing.
     saved_level: usize,
@@ -206,6 +209,7 @@ impl Cell {
             consensus: Consensus::new(settings.id, stored.log, settings.seed, &roster.names),
             recovery: None,
             forks: ForkCheck::new(now),
+            disk_snapshot_bytes: state.bytes(),
             state,
             applied,
             roster,
@@ -231,8 +235,8 @@ impl Cell {
             lags: BTreeMap::new(),
             sent_snapshots: BTreeMap::new(),
             bytes_since_snapshot: 0,
-            bytes_since_disk_snapshot: 0,
             saves: Saves::default(),
+            bytes_since_disk_snapshot: stored.covered_bytes,
             now,
             ticks: 0,
             tick_at: now + TICK,

@@ -157,10 +157,13 @@ impl Cell {
     }
 
     /// Replaces old entries by a snapshot. In memory that is cheap, and happens often. On disk it writes the whole
-    /// state, so the log there may grow to half the size of the state.
+    /// state, so the log there may grow to half the size of the state. A snapshot is also written when the state has
+    /// shrunk to less than half of the last one, because deletes are short entries that free much space.
     pub(super) fn compact_log(&mut self) {
         let (after, state_bytes) = (self.settings.snapshot_after, self.state.bytes());
-        let is_for_disk = self.bytes_since_disk_snapshot >= after.max(state_bytes / 2);
+        let has_shrunk = self.disk_snapshot_bytes > after.saturating_add(2 * state_bytes);
+        let is_for_disk =
+            has_shrunk || self.bytes_since_disk_snapshot >= after.max(state_bytes / 2);
         if self.bytes_since_snapshot < after / 4 && !is_for_disk && !self.consensus.needs_snapshot()
         {
             return;
@@ -173,7 +176,7 @@ impl Cell {
         let (snapshot, keep_from) = self.consensus.compact(self.applied, payload.clone(), kept);
         self.bytes_since_snapshot = 0;
         if is_for_disk {
-            self.bytes_since_disk_snapshot = 0;
+            (self.bytes_since_disk_snapshot, self.disk_snapshot_bytes) = (0, state_bytes);
             self.save(storage::snapshot(&snapshot, &payload, keep_from), AfterSave::Nothing);
         }
     }

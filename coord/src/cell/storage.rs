@@ -31,6 +31,8 @@ pub(super) struct StoredCell {
     pub(super) log: Log,
     /// Payload of the newest snapshot.
     pub(super) payload: Option<SnapshotPayload>,
+    /// Size in bytes of the log's entries that the snapshot covers.
+    pub(super) covered_bytes: usize,
 }
 
 /// Decodes the content of a disk.
@@ -51,6 +53,8 @@ pub(super) fn open(saved: Saved) -> Result<StoredCell, Malformed> {
         }
         entries.push(entry);
     }
+    let covered = entries.iter().filter(|entry| entry.index <= snapshot.get_metadata().index);
+    let covered_bytes = covered.map(consensus::size).sum();
     let mut log = Log::open(snapshot, payload.clone(), entries, hard_state).map_err(Malformed)?;
     log.set_loss(match value_of(MetadataKey::Loss) {
         None | Some([]) => None,
@@ -58,7 +62,7 @@ pub(super) fn open(saved: Saved) -> Result<StoredCell, Malformed> {
         // An only voter has no other server to restore its log.
         Some(_) => (log.conf_state().voters.len() > 1).then_some(LossKind::Copy),
     });
-    Ok(StoredCell { joined, log, payload })
+    Ok(StoredCell { joined, log, payload, covered_bytes })
 }
 
 /// Saves the server's cell.
