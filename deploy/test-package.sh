@@ -3,7 +3,7 @@
 # DNS, a lock. Then it removes the package, which must leave nothing behind.
 #
 # The Debian is made by debootstrap, once on a machine, and runs in namespaces of its own with only a loopback. It needs
-# root, debootstrap and iproute2. Without them it says so and succeeds, unless RUMORMILL_REQUIRE_IMAGE=1 makes that a
+# root, debootstrap and iproute2. Without them it says so and exits with 77, unless RUMORMILL_REQUIRE_IMAGE=1 makes that a
 # failure.
 #
 # usage: test-package.sh PACKAGE.deb | PATH-TO-KV-DEMO      a program is packed first, by packages.sh
@@ -16,7 +16,7 @@ PATH=$PATH:/usr/sbin:/sbin
 skip() {
     [ "${RUMORMILL_REQUIRE_IMAGE:-0}" != 1 ] || fail "this must not be skipped (RUMORMILL_REQUIRE_IMAGE=1): $1"
     echo "skipped: $1"
-    exit 0
+    exit 77
 }
 for tool in debootstrap ip; do command -v "$tool" >/dev/null || skip "no $tool: apt-get install debootstrap iproute2"; done
 # Whatever is mounted or started in there ends with the command.

@@ -5,7 +5,7 @@
 #
 # buildah runs the image in a root folder of its own and without further walls, which works on machines where
 # containers may not start others. The two hosts are network namespaces that this script makes and removes. It
-# needs root, iproute2, curl, buildah, promtool, systemd-analyze and PyYAML. Without them it says so and succeeds,
+# needs root, iproute2, curl, buildah, promtool, systemd-analyze and PyYAML. Without them it says so and exits with 77,
 # unless RUMORMILL_REQUIRE_IMAGE=1 makes that a failure.
 #
 # usage: test.sh PATH-TO-KV-DEMO
@@ -25,7 +25,7 @@ skip() {
         exit 1
     fi
     echo "skipped: $1"
-    exit 0
+    exit 77
 }
 for tool in ip curl buildah promtool systemd-analyze; do
     command -v "$tool" >/dev/null || skip "no $tool: apt-get install iproute2 curl buildah prometheus systemd"

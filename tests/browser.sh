@@ -1,5 +1,5 @@
 # For scripts that drive a page in headless Chromium: `. browser.sh` installs it, its driver and Selenium by apt where
-# it may. Without them the script ends, with success unless RUMORMILL_REQUIRE_BROWSER=1.
+# it may. Without them the script ends, with 77 for "skipped" unless RUMORMILL_REQUIRE_BROWSER=1.
 
 # Debian's own Python, which has Debian's Selenium.
 python=/usr/bin/python3
@@ -26,6 +26,6 @@ if ! has_browser; then
 fi
 if ! has_browser; then
     echo "skipped: a page is tried with chromium, chromium-driver and python3-selenium (Debian's packages)"
-    [ "${RUMORMILL_REQUIRE_BROWSER:-0}" != 1 ]
-    exit
+    [ "${RUMORMILL_REQUIRE_BROWSER:-0}" != 1 ] || exit 1
+    exit 77
 fi

@@ -13,62 +13,36 @@ import argparse
 import json
 import os
 import random
-import signal
-import socket
 import statistics
 import subprocess
 import sys
 import tempfile
 import threading
 import time
-import urllib.error
-import urllib.request
 import uuid
 from pathlib import Path
 
+from harness import TIMEOUT_S, Cell, Failure, expect, wait_until
+
 CLIENTS = 8
 NAMES = ("a", "b", "c")
-# Long enough for an election on a busy machine, beside the two seconds that the docs promise.
-TIMEOUT_S = 30
 
 
-def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    return [found.getsockname()[1] for found in sockets]
+class KvCell(Cell):
+    """A cell, with the requests for keys and locks that these scripts share."""
 
-
-class Cell:
     def __init__(self, program, folder, names=NAMES, serves_redis=False, flags=()):
-        self.program, self.folder, self.names, self.serves_redis = program, folder, names, serves_redis
-        self.flags = flags
-        ports = free_ports(3 * len(names))
-        self.gossip, self.http_ports, self.redis = (dict(zip(names, ports[at::3])) for at in range(3))
-        self.running = {}
-
-    def start(self, name):
-        seeds = ",".join(f"127.0.0.1:{port}" for other, port in self.gossip.items() if other != name)
-        command = [self.program, "cell", "--name", name, "--expect", str(len(self.names)), "--join", seeds]
-        command += ["--data-dir", str(self.folder / name), "--bind", f"127.0.0.1:{self.gossip[name]}"]
-        command += ["--http", f"127.0.0.1:{self.http_ports[name]}"]
-        command += ["--resp", f"127.0.0.1:{self.redis[name]}"] if self.serves_redis else []
-        command += self.flags
-        log = open(self.folder / f"{name}.log", "a")
-        self.running[name] = subprocess.Popen(command, stderr=log, stdout=log)
-
-    def kill(self, name, how=signal.SIGKILL):
-        process = self.running.pop(name)
-        process.send_signal(how)
-        return process.wait(TIMEOUT_S)
+        super().__init__(program, folder, names, serves_redis=serves_redis, flags=flags)
+        self.names = names
 
     def ask(self, name, method, path, body=None, timeout=2.0):
-        url = f"http://127.0.0.1:{self.http_ports[name]}/v1/{path}"
-        request = urllib.request.Request(url, body, method=method)
-        with urllib.request.urlopen(request, timeout=timeout) as answer:
-            return answer.read()
+        answer = self[name].request(method, f"/v1/{path}", body, timeout=timeout)
+        expect(answer.ok, f"{name} refuses {method} {path}:", answer)
+        return answer.body
 
     def operate(self, name, command, *words):
         """What `kv-demo cell COMMAND` says at a server, and whether it succeeds."""
-        http_flag = ["--http", f"127.0.0.1:{self.http_ports[name]}"] if name else []
+        http_flag = ["--http", self[name].http_address] if name else []
         ran = subprocess.run([self.program, "cell", command, *words, *http_flag], capture_output=True, text=True, timeout=60)
         return ran.returncode == 0, ran.stdout + ran.stderr
 
@@ -86,7 +60,7 @@ class Cell:
         """None if this server does not answer now."""
         try:
             return self.ask(*question, **more)
-        except (OSError, urllib.error.HTTPError):
+        except Failure:
             return None
 
     def write(self, key, value, stop=None, ticket=""):
@@ -98,22 +72,6 @@ class Cell:
                     return True
             time.sleep(0.01)
         return False
-
-    def servers(self):
-        for name in self.names:
-            answer = self.try_to_ask(name, "GET", "operator/raft/configuration")
-            if answer:
-                return json.loads(answer)["Servers"]
-        return []
-
-    def leader(self):
-        until = time.monotonic() + TIMEOUT_S
-        while time.monotonic() < until:
-            for server in self.servers():
-                if server["Leader"] and server["Node"] in self.running:
-                    return server["Node"]
-            time.sleep(0.05)
-        sys.exit("the cell has no leader")
 
 
 def count(cell, key, acknowledged, stop):
@@ -129,17 +87,19 @@ def kill_under_load(cell, times):
     clients = [threading.Thread(daemon=True, target=count, args=(cell, f"count-{n}", acknowledged, stop)) for n in range(CLIENTS)]
     for client in clients:
         client.start()
+    killed = []
     for _ in range(times):
         time.sleep(random.uniform(0.05, 0.6))
-        name = random.choice(sorted(cell.running))
-        cell.kill(name)
+        name = random.choice([name for name in NAMES if name not in killed])
+        cell[name].kill()
+        killed.append(name)
         # Sometimes the next one dies before this one is back.
-        if random.random() < 0.7 or len(cell.running) < 2:
+        if random.random() < 0.7 or len(NAMES) - len(killed) < 2:
             time.sleep(random.uniform(0, 0.3))
-            for missing in set(NAMES) - set(cell.running):
-                cell.start(missing)
-    for missing in set(NAMES) - set(cell.running):
-        cell.start(missing)
+            while killed:
+                cell[killed.pop()].start()
+    while killed:
+        cell[killed.pop()].start()
     time.sleep(1)
     stop.set()
     for client in clients:
@@ -159,60 +119,45 @@ def kill_under_load(cell, times):
 def kill_leaders(cell, times):
     gaps = []
     for number in range(times):
-        leader = cell.leader()
+        leader = cell.leader().name
         began = time.monotonic()
-        cell.kill(leader)
+        cell[leader].kill()
         others = [name for name in NAMES if name != leader]
         while not any(cell.try_to_ask(name, "PUT", "kv/gap", str(number).encode()) == b"true" for name in others):
             if time.monotonic() - began > TIMEOUT_S:
                 sys.exit(f"no write goes through {TIMEOUT_S} s after the leader's death")
         gaps.append(time.monotonic() - began)
-        cell.start(leader)
-        while sum(server["Alive"] for server in cell.servers()) < len(NAMES):
+        cell[leader].start()
+        while sum(server["Alive"] for server in cell.configuration()) < len(NAMES):
             time.sleep(0.1)
     print(f"{times} dead leaders: writes go on after {statistics.median(gaps):.2f} s (median; at most {max(gaps):.2f})")
 
 
 def damage(cell):
     name = "b"
-    cell.kill(name, signal.SIGTERM)
+    cell[name].stop()
     file = cell.folder / name / "cell.redb"
     whole = file.read_bytes()
     for place in range(0, len(whole), 4096):
         with open(file, "r+b") as opened:
             opened.seek(place)
             opened.write(b"\xa5" * 64)
-    cell.start(name)
-    code = cell.running.pop(name).wait(TIMEOUT_S)
+    cell[name].start()
+    code = cell[name].wait(TIMEOUT_S)
     log = (cell.folder / f"{name}.log").read_text().splitlines()[-1]
     if code == 0 or "damaged" not in log:
         sys.exit(f"a damaged file was taken: exit code {code}, {log!r}")
     file.rename(file.with_suffix(".damaged"))
-    cell.start(name)
+    cell[name].start()
     cell.write("after", "damage")
-    until = time.monotonic() + TIMEOUT_S
-    while cell.try_to_ask(name, "GET", "kv/after?raw&stale") != b"damage":
-        if time.monotonic() > until:
-            sys.exit("a server without its file does not come back from the others")
-        time.sleep(0.1)
+    wait_until(lambda: cell.try_to_ask(name, "GET", "kv/after?raw&stale") == b"damage",
+               "a server without its file comes back from the others", interval=0.1)
     print("a damaged file is refused with a reason, and its server comes back from the others")
-
-
-def expect(is_so, what, *said):
-    if not is_so:
-        sys.exit(" ".join([what, *map(repr, said)]))
-
-
-def wait_until(is_so, what):
-    until = time.monotonic() + TIMEOUT_S
-    while not is_so():
-        expect(time.monotonic() < until, f"waited in vain: {what}")
-        time.sleep(0.05)
 
 
 def restore_over_locks(cell):
     """What sessions hold is left alone, what ended with them stays away, and a backup is restored whole or not at all."""
-    name, file = cell.leader(), str(cell.folder / "backup.json")
+    name, file = cell.leader().name, str(cell.folder / "backup.json")
     cell.ask(name, "DELETE", "kv/?recurse")
     old, gone, deleting = cell.open_session(name), cell.open_session(name), cell.open_session(name, Behavior="delete")
     cell.lock(name, "the/leader", old, b"old-host")
@@ -255,7 +200,7 @@ def recover_from_one(cell):
     token = cell.lock(name, "kept", cell.open_session(name))
     wait_until(lambda: cell.try_to_ask(name, "GET", "kv/kept?stale"), "the last server has all keys")
     for other in lost:
-        cell.kill(other)
+        cell[other].kill()
     wait_until(lambda: cell.try_to_ask(name, "GET", "status/leader") == b'""', "the leader is gone")
     ok, said = cell.operate(name, "status")
     expect(ok and "gone for good" in said and "recover" in said, "no way out is named:", said)
@@ -266,30 +211,30 @@ def recover_from_one(cell):
     folder = ("--data-dir", str(cell.folder / name))
     ok, said = cell.operate(None, "recover", *folder, "--lost", "a,b")
     expect(not ok and "another server uses this folder" in said, "a server that runs is changed:", said)
-    cell.kill(name)
+    cell[name].kill()
     for words in (), ("--lost", "a"):
         ok, said = cell.operate(None, "recover", *folder, *words)
         expect(not ok and "add --lost a,b" in said, "the lost servers need not be named:", said)
     ok, said = cell.operate(None, "recover", *folder, "--lost", "a,b")
     expect(ok, "there is no new cell:", said)
-    cell.start(name)
+    cell[name].start()
     wait_until(lambda: cell.try_to_ask(name, "GET", "kv/last?raw") == b"word", "the new cell has the keys")
     found = json.loads(cell.ask(name, "GET", "kv/kept"))[0]
     expect(found.get("FencingToken") == token, "a lock is lost:", found)
     expect(cell.lock(name, "next", cell.open_session(name)) > token, "tokens do not grow")
 
     # Nobody should start a lost server with its old folder.
-    cell.start("a")
-    code = cell.running.pop("a").wait(TIMEOUT_S)
+    cell["a"].start()
+    code = cell["a"].wait(TIMEOUT_S)
     log = (cell.folder / "a.log").read_text().splitlines()[-1]
     expect(code and "removed from its cell" in log, "a lost server serves the old cell beside the new one:", log)
 
     # With an empty folder the others belong to the new cell, and one of them can fail.
     for other in lost:
         (cell.folder / other).rename(cell.folder / f"{other}-lost")
-        cell.start(other)
-    wait_until(lambda: sum(server["Voter"] for server in cell.servers()) == 3, "the others vote")
-    cell.kill(name)
+        cell[other].start()
+    wait_until(lambda: sum(server["Voter"] for server in cell.configuration()) == 3, "the others vote")
+    cell[name].kill()
     expect(cell.write("after", "all"), "the new cell does not survive a server")
     print("the last of three servers becomes a new cell with its keys and locks, and tokens go on growing")
 
@@ -301,10 +246,10 @@ def main():
     parser.add_argument("--leaders", type=int, default=5)
     args = parser.parse_args()
     with tempfile.TemporaryDirectory() as folder:
-        cell = Cell(args.program, Path(folder))
+        cell = KvCell(args.program, Path(folder))
         try:
             for name in NAMES:
-                cell.start(name)
+                cell[name].start()
             if not cell.write("first", "word"):
                 sys.exit("the servers do not become a cell:\n" + (Path(folder) / "a.log").read_text()[-2000:])
             kill_under_load(cell, args.times)
@@ -313,9 +258,8 @@ def main():
             restore_over_locks(cell)
             recover_from_one(cell)
         finally:
-            for process in cell.running.values():
-                process.kill()
-                process.wait()
+            for server in cell:
+                server.kill()
 
 
 if __name__ == "__main__":

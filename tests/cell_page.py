@@ -3,25 +3,13 @@
 import socket
 import subprocess
 import tempfile
-import time
 import urllib.request
+
+from harness import free_ports, request, wait_until
 
 # Both would leave their mark if they were taken for markup.
 HOSTILE_KEY = "<img src=x onerror=document.title='owned'>"
 HOSTILE_VALUE = "<b id=owned>value</b>"
-
-
-def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    return [found.getsockname()[1] for found in sockets]
-
-
-def wait_for_port(port):
-    for _ in range(200):
-        with socket.socket() as found:
-            if found.connect_ex(("127.0.0.1", port)) == 0:
-                return
-        time.sleep(0.1)
 
 
 def check_queues(page, ports):
@@ -60,7 +48,7 @@ def check(program, open_page, sizes):
                 start("cell", "--name", name, "--expect", "3", "--data-dir", f"{folder}/{name}", "--join", seeds,
                       "--bind", f"127.0.0.1:{port}", "--http", f"127.0.0.1:{http_port}", "--resp", f"127.0.0.1:{resp}")
                 if name == "a":
-                    wait_for_port(http_port)
+                    wait_until(lambda: request("127.0.0.1", http_port, "GET", "/readyz").status, "the server listens", 20, 0.1)
                     page = open_page(f"http://127.0.0.1:{http_port}/", "#warnings li")
                     assert "does not belong to a cell yet" in page.one("#warnings").text
                     assert not page.one("#facts").is_displayed(), "there is no quorum to describe"

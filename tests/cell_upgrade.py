@@ -9,14 +9,14 @@ usage: cell_upgrade.py RELEASED-KV-DEMO THIS-KV-DEMO [--times N]
 import argparse
 import json
 import os
-import signal
 import sys
 import tempfile
 import threading
 import time
 from pathlib import Path
 
-from cell import NAMES, Cell, count
+from cell import NAMES, KvCell, count
+from harness import wait_until
 
 sys.path.append(str(Path(__file__).parent / "redis"))
 from servers import Redis, Refused  # noqa: E402
@@ -32,14 +32,6 @@ COMMANDS = [
 ]
 
 
-def until(what, is_so):
-    end = time.monotonic() + WITHIN_S
-    while not is_so():
-        if time.monotonic() > end:
-            raise AssertionError(f"cell: {what} after {WITHIN_S} s")
-        time.sleep(0.05)
-
-
 def use(cell, name, stop, counted):
     """Counts in a key of its own, again and again, also while the server restarts. `counted` gets the number of increments
     that were answered, and of those that were sent."""
@@ -47,7 +39,7 @@ def use(cell, name, stop, counted):
     connection = None
     while not stop.is_set():
         try:
-            connection = connection or Redis(cell.redis[name])
+            connection = connection or Redis(cell[name].redis_port)
             for command in COMMANDS:
                 connection.ask(*command.format(sent + 1, sent + 1).split())
             sent += 1
@@ -72,34 +64,34 @@ def check_equal(cell, when):
         found[:] = [state(cell, name) for name in NAMES]
         return all(found) and len({one["Index"] for one in found}) == 1
 
-    until("the servers do not come to one index", are_equal)
+    wait_until(are_equal, "the servers come to one index", WITHIN_S)
     if len({one["Hash"] for one in found}) != 1:
         raise AssertionError(f"cell: {when} the servers have different states: {dict(zip(NAMES, found))}")
 
 
 def replaced(programs, folder):
     """One run; returns what it has done."""
-    cell = Cell(programs[0], folder, serves_redis=True)
+    cell = KvCell(programs[0], folder, serves_redis=True)
     acknowledged, counted, stop = {}, {}, threading.Event()
     clients = [threading.Thread(daemon=True, target=count, args=(cell, f"count-{n}", acknowledged, stop)) for n in range(COUNTERS)]
     clients += [threading.Thread(daemon=True, target=use, args=(cell, name, stop, counted)) for name in NAMES]
     try:
         for name in NAMES:
-            cell.start(name)
-        until("it does not serve", lambda: cell.write("first", 1))
+            cell[name].start()
+        wait_until(lambda: cell.write("first", 1), "the cell serves", WITHIN_S)
         for number in range(VALUES):
             value = os.urandom(VALUE_KIB << 10)
-            until("it takes no value", lambda: cell.try_to_ask(NAMES[0], "PUT", f"kv/value/{number}", value) == b"true")
+            wait_until(lambda: cell.try_to_ask(NAMES[0], "PUT", f"kv/value/{number}", value) == b"true", "the cell takes a value", WITHIN_S)
         token = cell.lock(NAMES[0], "held", cell.open_session(NAMES[0], TTL="", Checks=[]))
         for client in clients:
             client.start()
-        cell.program = programs[1]
         for name in NAMES:
+            cell[name].program = programs[1]
             answered = counted.get(name, (0, 0))[0]
-            cell.kill(name, signal.SIGTERM)
-            cell.start(name)
-            until(f"{name} does not serve", lambda: cell.try_to_ask(name, "GET", "kv/first") is not None)
-            until(f"{name} does not serve clients of Redis", lambda: counted.get(name, (0, 0))[0] > answered + 10)
+            cell[name].stop()
+            cell[name].start()
+            wait_until(lambda: cell.try_to_ask(name, "GET", "kv/first") is not None, f"{name} serves", WITHIN_S)
+            wait_until(lambda: counted.get(name, (0, 0))[0] > answered + 10, f"{name} serves clients of Redis", WITHIN_S)
         stop.set()
         for client in clients:
             client.join()
@@ -108,18 +100,17 @@ def replaced(programs, folder):
         if json.loads(cell.ask(NAMES[0], "GET", "kv/held"))[0].get("FencingToken") != token:
             raise AssertionError("cell: a lock was lost")
         for name in NAMES:
-            cell.kill(name, signal.SIGTERM)
-            cell.start(name)
-            until(f"{name} does not come back", lambda: cell.try_to_ask(name, "GET", "kv/first") is not None)
+            cell[name].stop()
+            cell[name].start()
+            wait_until(lambda: cell.try_to_ask(name, "GET", "kv/first") is not None, f"{name} comes back", WITHIN_S)
         check_equal(cell, "after another start")
         check_way_back(cell, programs[0])
         writes, more = sum(acknowledged.values()), sum(answered for answered, _ in counted.values()) * len(COMMANDS)
         return f"cell: {writes} writes by HTTP and {more} by clients of Redis while its servers were replaced; all have the same"
     finally:
         stop.set()
-        for process in cell.running.values():
-            process.kill()
-            process.wait()
+        for server in cell:
+            server.kill()
 
 
 def check_counts(cell, acknowledged, counted):
@@ -128,7 +119,7 @@ def check_counts(cell, acknowledged, counted):
         if found < number:
             raise AssertionError(f"cell: {key} is {found}, and {number} was acknowledged")
     for name, (answered, sent) in counted.items():
-        found = int(Redis(cell.redis[NAMES[0]]).ask("GET", f"count-{name}"))
+        found = int(Redis(cell[NAMES[0]].redis_port).ask("GET", f"count-{name}"))
         if not answered <= found <= sent:
             raise AssertionError(f"cell: a client of Redis has {answered} answers to {sent} increments, and the key is {found}")
 
@@ -137,16 +128,16 @@ def check_way_back(cell, released):
     """There is no promise that the released program opens the files, but it must not misread them."""
     name = NAMES[0]
     before = state(cell, name)
-    cell.kill(name, signal.SIGTERM)
-    cell.program = released
-    cell.start(name)
+    cell[name].stop()
+    cell[name].program = released
+    cell[name].start()
     log = cell.folder / f"{name}.log"
 
     def is_decided():
-        return cell.running[name].poll() is not None or cell.try_to_ask(name, "GET", "kv/first") is not None
+        return not cell[name].is_running or cell.try_to_ask(name, "GET", "kv/first") is not None
 
-    until("the released program neither opens the files nor ends", is_decided)
-    if cell.running[name].poll() is None:
+    wait_until(is_decided, "the released program opens the files or ends", WITHIN_S)
+    if cell[name].is_running:
         after = state(cell, name)
         if after["Index"] == before["Index"] and after["Hash"] != before["Hash"]:
             raise AssertionError("cell: the released program misreads the files")

@@ -11,7 +11,6 @@ usage: crash.py KV-DEMO [--times N] [--seed S]
 
 import argparse
 import random
-import signal
 import sys
 import tempfile
 import threading
@@ -19,7 +18,8 @@ import time
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from store import Connection, Node
+from harness import print_log_tails, scratch_folder
+from store import Connection, new_node, wait_for_members
 
 CLIENTS = 16
 KEYS_EACH = 25
@@ -39,7 +39,7 @@ class Client:
 
     def write(self):
         """Until the node is gone."""
-        connection = Connection(self.node.http)
+        connection = Connection(self.node)
         while True:
             batch = {}
             for key in self.rng.sample(list(self.possible), AT_ONCE):
@@ -57,7 +57,7 @@ class Client:
 
     def check(self):
         """Every key that has none of its possible values."""
-        connection = Connection(self.node.http)
+        connection = Connection(self.node)
         found = [value or "" for value in connection.ask([f"/get?key={key}" for key in self.possible])]
         connection.close()
         lost = []
@@ -75,17 +75,16 @@ def main():
     parser.add_argument("--seed", type=int, default=time.time_ns() // 1_000_000)
     args = parser.parse_args()
     rng = random.Random(args.seed)
-    with tempfile.TemporaryDirectory() as folder, tempfile.TemporaryFile() as log:
-        node = Node(0, args.program, log, "--data-dir", folder, "--fsync", "always")
+    with tempfile.TemporaryDirectory() as folder:
+        node = new_node(0, args.program, scratch_folder(), "--data-dir", folder, "--fsync", "always")
         clients = [Client(node, number, args.seed) for number in range(CLIENTS)]
         try:
             for crash in range(args.times + 1):
                 node.start()
-                node.wait_for()
+                wait_for_members(node)
                 lost = [line for client in clients for line in client.check()]
                 if lost:
-                    log.seek(0)
-                    sys.stderr.buffer.write(log.read()[-2000:])
+                    print_log_tails()
                     sys.exit(f"after {crash} crashes (--seed {args.seed}): {'; '.join(lost)}")
                 if crash == args.times:
                     break
@@ -93,11 +92,11 @@ def main():
                 for thread in threads:
                     thread.start()
                 time.sleep(rng.random() * UPTIME_MAX_S)
-                node.end(signal.SIGKILL)
+                node.kill()
                 for thread in threads:
                     thread.join()
         finally:
-            node.end(signal.SIGKILL)
+            node.kill()
     count = sum(client.acknowledged for client in clients)
     print(f"{args.times} crashes, {count} writes acknowledged, 0 lost")
 

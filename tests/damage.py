@@ -16,17 +16,15 @@ import json
 import os
 import random
 import shutil
-import signal
 import sys
 import tempfile
 import threading
 import time
-import urllib.request
 import uuid
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from cell import NAMES, Cell
+from cell import NAMES, KvCell
 
 CLIENTS = 3
 FILES = ("cell.redb", "cell.journal", "cell.watermark")
@@ -92,7 +90,7 @@ def copies(folder):
 
 class Trial:
     def __init__(self, program, folder, seed):
-        self.rng, self.cell, self.older = random.Random(seed), Cell(program, folder), {}
+        self.rng, self.cell, self.older = random.Random(seed), KvCell(program, folder), {}
         self.clients = [Client(self.cell, number) for number in range(CLIENTS)]
         self.outcomes = collections.Counter()
 
@@ -101,11 +99,7 @@ class Trial:
 
     def is_ready(self, name):
         """False while a server counts as damaged: with a second one, the cell would wait for its operator."""
-        try:
-            urllib.request.urlopen(f"http://127.0.0.1:{self.cell.http_ports[name]}/readyz", timeout=2).close()
-        except OSError:
-            return False
-        return True
+        return self.cell[name].get("/readyz", timeout=2).ok
 
     def round(self):
         """Returns what is lost after it."""
@@ -114,20 +108,22 @@ class Trial:
         for thread in threads:
             thread.start()
         damaged, *others = rng.sample(NAMES, len(NAMES))
+        absent = []
         if rng.random() < 0.6:
-            cell.kill(others[0], rng.choice([signal.SIGTERM, signal.SIGKILL]))
+            rng.choice([cell[others[0]].stop, cell[others[0]].kill])()
+            absent.append(others[0])
             time.sleep(rng.uniform(0.2, 2.5))
         time.sleep(rng.uniform(0.1, 1))
-        hit = list(cell.running) if rng.random() < 0.7 else [damaged]
+        hit = [name for name in NAMES if name not in absent] if rng.random() < 0.7 else [damaged]
         for name in sorted(hit, key=lambda _: rng.random()):
-            cell.kill(name, signal.SIGTERM if rng.random() < 0.1 else signal.SIGKILL)
+            (cell[name].stop if rng.random() < 0.1 else cell[name].kill)()
+            absent.append(name)
         folder = cell.folder / damaged
         now = copies(folder)
         what = damage(rng, folder, rng.choice(FILES), self.older.get(damaged))
         self.older[damaged] = now
-        absent = [name for name in NAMES if name not in cell.running]
-        for name in sorted(absent, key=lambda _: rng.random()):
-            cell.start(name)
+        for name in sorted(sorted(absent), key=lambda _: rng.random()):
+            cell[name].start()
             time.sleep(rng.choice([0, 0, 0.5, 4]))
         outcome = self.wait(damaged)
         self.outcomes[outcome] += 1
@@ -141,19 +137,18 @@ class Trial:
         cell, outcome = self.cell, "starts"
         until = time.monotonic() + WITHIN_S
         while True:
-            if cell.running[damaged].poll() is not None:
+            if not cell[damaged].is_running:
                 last = self.log(damaged)[-1]
                 if "damaged" not in last:
                     sys.exit(f"{damaged} has ended: {last}")
-                cell.running.pop(damaged)
                 file = cell.folder / damaged / "cell.redb"
                 file.rename(file.with_suffix(f".damaged-{time.monotonic_ns()}"))
-                cell.start(damaged)
+                cell[damaged].start()
                 outcome = "refuses its file"
-            ended = [name for name, process in cell.running.items() if process.poll() is not None]
+            ended = [server.name for server in cell if not server.is_running]
             if ended and ended != [damaged]:
                 sys.exit(f"{ended} ended: {[self.log(name)[-1] for name in ended]}")
-            servers = cell.servers()
+            servers = cell.configuration()
             if (sum(it["Voter"] and it["Alive"] for it in servers) == len(servers) == len(NAMES)
                     and all(cell.try_to_ask(name, "PUT", "kv/alive", b"x") for name in NAMES)
                     and all(map(self.is_ready, NAMES))):
@@ -185,7 +180,7 @@ def main():
     trial = Trial(args.program, folder, args.seed)
     try:
         for name in NAMES:
-            trial.cell.start(name)
+            trial.cell[name].start()
         trial.wait(NAMES[0])
         trial.outcomes.clear()
         for number in range(args.rounds):
@@ -196,8 +191,8 @@ def main():
         print(f"the files of --seed {args.seed} are in {folder}", file=sys.stderr)
         raise
     finally:
-        for name in list(trial.cell.running):
-            trial.cell.kill(name)
+        for server in trial.cell:
+            server.kill()
     shutil.rmtree(folder)
     total = sum(client.written for client in trial.clients)
     print(f"{args.rounds} damages under {total} writes, none lost: "

@@ -6,7 +6,7 @@ the script itself carries every packet, of gossip and requests alike: late, or n
 datacentre are used by `?dc=`, also when one of its servers has died. While the line is cut, both go on alone and refuse
 quickly what is for the other. Then they find each other again.
 
-Needs root, iproute2, curl and /dev/net/tun. Without them it says so and succeeds, unless RUMORMILL_REQUIRE_HOSTS=1 makes
+Needs root, iproute2, curl and /dev/net/tun. Without them it is skipped, unless RUMORMILL_REQUIRE_HOSTS=1 makes
 that a failure.
 
 usage: datacenters.py KV-DEMO [--lost]
@@ -30,6 +30,8 @@ from collections import deque
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
+from harness import skip, wait_until
+
 DELAY = 0.1
 TIMEOUT_S = 60
 # Until gossip gives somebody up whom nobody on this side can reach, and until it tries the dead again.
@@ -40,13 +42,6 @@ SERVERS = ("a", "b", "c")
 TUNSETIFF, IFF_TUN, IFF_NO_PI = 0x400454CA, 0x0001, 0x1000
 
 
-def skip(why):
-    if os.environ.get("RUMORMILL_REQUIRE_HOSTS") == "1":
-        sys.exit(f"this must not be skipped (RUMORMILL_REQUIRE_HOSTS=1): {why}")
-    print(f"skipped: {why}")
-    sys.exit(0)
-
-
 def run(*command):
     subprocess.run(command, check=True)
 
@@ -54,10 +49,7 @@ def run(*command):
 def until(what, is_so, timeout_s=TIMEOUT_S):
     """Waits, and tells how long."""
     began = time.monotonic()
-    while not is_so():
-        if time.monotonic() - began > timeout_s:
-            sys.exit(f"waited {timeout_s} s in vain: {what}")
-        time.sleep(0.1)
+    wait_until(is_so, what, timeout_s, 0.1)
     return time.monotonic() - began
 
 
@@ -225,7 +217,7 @@ def main():
     signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     for tool in ("ip", "curl"):
-        shutil.which(tool) or skip(f"no {tool}: apt-get install iproute2 curl")
+        shutil.which(tool) or skip("HOSTS", f"no {tool}: apt-get install iproute2 curl")
     with tempfile.TemporaryDirectory() as name:
         folder = Path(name)
         both = one, other = [Datacenter(args.program, folder, number) for number in (1, 2)]
@@ -233,7 +225,7 @@ def main():
         try:
             line = Line([datacenter.device for datacenter in both])
         except OSError as error:
-            skip(f"no TUN devices: {error}")
+            skip("HOSTS", f"no TUN devices: {error}")
         keys = subprocess.run([args.program, "keygen"], check=True, stdout=subprocess.PIPE).stdout
         (folder / "keys").touch(0o600)
         (folder / "keys").write_bytes(keys)

@@ -7,7 +7,7 @@
 - docs/troubleshooting.md must explain each alert, each metric and each verdict of `doctor`, and no other.
 
 Needs user namespaces or root, iproute2, curl, dig, serf, and the program `sim` beside KV-DEMO. Without them it
-says so and succeeds, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
+is skipped, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 
 usage: docs.py KV-DEMO [--only WALK,...] [--list]
 """
@@ -27,7 +27,9 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
-ROOT = Path(__file__).resolve().parents[2]
+from harness import skip, wait_until
+
+ROOT = Path(__file__).resolve().parents[1]
 PAGES = ["README.md", "SECURITY.md", "CHANGELOG.md", *(str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("docs/**/*.md")))]
 TIMEOUT_S = 60
 WALK_TIMEOUT_S = 400
@@ -38,14 +40,14 @@ ELSEWHERE = [
     ("README.md", r"^cargo (test --workspace|run --release -p kv-demo -- experiment)", ".ci/run"),
     ("docs/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
     ("docs/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
-    ("docs/experiment.md", r"^kv-demo experiment --hosts", "kv-demo/tests/hosts_ssh.sh"),
+    ("docs/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
     ("docs/field-failures.md", r"-- fields", "runtime-sim/tests/fields.rs"),
-    ("docs/figures.md", r"^kv-demo/tests/(large_cell|store|crash).py|^\(cd core/benches/compare", ".ci/run"),
+    ("docs/figures.md", r"^tests/(large_cell|store|crash).py|^\(cd core/benches/compare", ".ci/run"),
     ("docs/figures.md", r"^cargo test -p kv-lab", "kv-demo/lab/tests/simulated/main.rs"),
-    ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^kv-demo/tests/crash.py|sim mutants", ".ci/run"),
+    ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim mutants", ".ci/run"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
-    ("docs/operating.md#two-machines", r"^kv-demo (node|topology)|kv-demo node --config cube|^curl", "kv-demo/tests/two_hosts.sh"),
-    ("docs/redis.md", r"^kv-demo import", "kv-demo/tests/redis/import.py"),
+    ("docs/operating.md#two-machines", r"^kv-demo (node|topology)|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
+    ("docs/redis.md", r"^kv-demo import", "tests/redis/import.py"),
 ]
 
 # Page or section, pattern for its commands, and the reason.
@@ -120,13 +122,6 @@ def section(link):
 SERVER = re.compile(r"\bkv-demo (node|cell --|chat|watch|kv watch)|--watch|^serf agent")
 
 
-def wait_for(what, condition):
-    deadline = time.monotonic() + TIMEOUT_S
-    while not condition():
-        assert time.monotonic() < deadline, f"timeout: {what() if callable(what) else what}"
-        time.sleep(0.2)
-
-
 def http_get(address, path):
     """Returns status and body, or status 0 if nothing answers."""
     connection = http.client.HTTPConnection(address, timeout=5)
@@ -174,7 +169,7 @@ class Machine:
             assert status not in (2, 127), f"{text}\n{output}"
             return status == 0 and re.search(shows, output, re.S)
 
-        wait_for(lambda: f"{text}\nshould succeed and show {shows!r}:\n{output}", succeeds)
+        wait_until(succeeds, lambda: f"{text}\nshould succeed and show {shows!r}:\n{output}", TIMEOUT_S, 0.2)
         return output
 
     def start(self, text, shows=""):
@@ -191,7 +186,7 @@ class Machine:
             self.check_servers()
             return http_get(address, "/")[0] if address else re.search(shows, read(), re.S)
 
-        wait_for(lambda: f"{text}\nshould start and show {shows!r}:\n{read()}", is_up)
+        wait_until(is_up, lambda: f"{text}\nshould start and show {shows!r}:\n{read()}", TIMEOUT_S, 0.2)
         return read()
 
     def check_servers(self):
@@ -207,7 +202,7 @@ class Machine:
             except ProcessLookupError:
                 pass
         self.servers = []
-        wait_for("ports are free", lambda: not has_listeners())
+        wait_until(lambda: not has_listeners(), "ports are free", TIMEOUT_S, 0.2)
 
     def type(self, commands, shows=(), replace=()):
         """Runs commands of a page, and returns the last one's output.
@@ -585,8 +580,7 @@ def main():
     program = args.program.resolve()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
     if obstacle := find_obstacle(program.with_name("sim")):
-        print(f"skipped: {obstacle}")
-        sys.exit(os.environ.get("RUMORMILL_REQUIRE_HOSTS") == "1")
+        skip("HOSTS", obstacle)
     for name in list(os.environ):
         if name.startswith(("KV_DEMO_", "CONSUL_", "SERF_")) or name.lower().endswith("_proxy"):
             del os.environ[name]

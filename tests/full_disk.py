@@ -8,16 +8,15 @@ Needs root, to mount a small tmpfs for each.
 usage: full_disk.py KV-DEMO
 """
 
-import signal
 import subprocess
 import sys
 import tempfile
 import time
-import urllib.error
 from pathlib import Path
 
 sys.dont_write_bytecode = True
-from cell import NAMES, Cell
+from cell import NAMES, KvCell
+from harness import expect, require_root, wait_until
 
 # Of a disk, in MiB: at first, and later.
 SMALL, LARGE = 12, 100
@@ -30,18 +29,9 @@ def mount(folder, mib, *more):
 
 def put(cell, name, key, value):
     """The answer, or why it is refused."""
-    try:
-        return cell.ask(name, "PUT", f"kv/{key}", value, timeout=WITHIN_S).decode()
-    except urllib.error.HTTPError as error:
-        return error.read().decode()
-
-
-def until(what, is_so):
-    end = time.monotonic() + WITHIN_S
-    while not is_so():
-        if time.monotonic() > end:
-            raise AssertionError(f"{what} after {WITHIN_S} s")
-        time.sleep(0.1)
+    answer = cell[name].put(f"/v1/kv/{key}", value, timeout=WITHIN_S)
+    expect(answer.status, f"{name} does not answer:", answer)
+    return answer.text
 
 
 def serves(cell, kept):
@@ -52,7 +42,7 @@ def check(cell):
     for name in NAMES:
         (cell.folder / name).mkdir()
         mount(cell.folder / name, SMALL)
-        cell.start(name)
+        cell[name].start()
     cell.write("first", 1)
     kept, said = ["first"], "true"
     for number in range(200):
@@ -61,22 +51,22 @@ def check(cell):
             break
         kept.append(f"k{number}")
     assert said != "true", "the disks are not full"
-    until("a full disk is not named", lambda: "full" in put(cell, "a", "more", b"x" * 200_000))
+    wait_until(lambda: "full" in put(cell, "a", "more", b"x" * 200_000), "a full disk is named", WITHIN_S, 0.1)
     began = time.monotonic()
     said = put(cell, "a", "more", b"x" * 200_000)
     took = time.monotonic() - began
     assert took < 1, f"a refusal takes {took:.1f} s: {said}"
-    until("reads are not served", lambda: serves(cell, kept))
+    wait_until(lambda: serves(cell, kept), "reads are served", WITHIN_S, 0.1)
     for name in NAMES:
-        cell.kill(name)
+        cell[name].kill()
     for name in NAMES:
-        cell.start(name)
-    until("with full disks, they elect no leader", lambda: serves(cell, kept))
+        cell[name].start()
+    wait_until(lambda: serves(cell, kept), "with full disks, they elect a leader", WITHIN_S, 0.1)
     said_by_status = cell.operate("a", "status")[1]
     assert "disk of a is full" in said_by_status and "recover" not in said_by_status, said_by_status
     for name in NAMES:
         mount(cell.folder / name, LARGE, "remount")
-    until("with room, writes are refused", lambda: put(cell, "b", "last", b"x" * 200_000) == "true")
+    wait_until(lambda: put(cell, "b", "last", b"x" * 200_000) == "true", "with room, writes are taken", WITHIN_S, 0.1)
     assert serves(cell, [*kept, "last"]), "a write is lost"
     print(f"{' '.join(cell.flags)}: {len(kept)} writes filled the disks; then reads were served, and with room all went on ({said.strip()})")
 
@@ -84,10 +74,11 @@ def check(cell):
 def main():
     if len(sys.argv) != 2:
         sys.exit(__doc__.rsplit("\n", 2)[1])
+    require_root()
     for fsync in "always", "everysec":
         with tempfile.TemporaryDirectory() as folder:
             program = str(Path(sys.argv[1]).resolve(strict=True))
-            cell = Cell(program, Path(folder), flags=["--fsync", fsync])
+            cell = KvCell(program, Path(folder), flags=["--fsync", fsync])
             try:
                 check(cell)
             except BaseException:
@@ -96,8 +87,8 @@ def main():
                     print(f"{name}:", *log.splitlines()[-6:], sep="\n", file=sys.stderr)
                 raise
             finally:
-                for name in list(cell.running):
-                    cell.kill(name, signal.SIGKILL)
+                for server in cell:
+                    server.kill()
                 for name in NAMES:
                     subprocess.run(["umount", cell.folder / name], check=False)
 

@@ -3,7 +3,7 @@
 # a real OpenSSH server in each: keys and configuration are the script's own. Then the same by
 # `ip netns exec`, and at last with the wire between the hosts cut in mid-run.
 #
-# Needs root, iproute2 and OpenSSH. Without them it says so and succeeds, unless
+# Needs root, iproute2 and OpenSSH. Without them it says so and exits with 77, unless
 # RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 #
 # usage: hosts_ssh.sh PATH-TO-KV-DEMO
@@ -22,7 +22,7 @@ skip() {
         exit 1
     fi
     echo "skipped: $1"
-    exit 0
+    exit 77
 }
 PATH=$PATH:/usr/sbin:/sbin
 sshd=$(command -v sshd) || skip "no OpenSSH server: apt-get install openssh-server"

@@ -11,26 +11,27 @@ import argparse
 import http.client
 import os
 import re
-import signal
 import sys
 import tempfile
 import threading
 import time
 from pathlib import Path
 
-from cell import NAMES, TIMEOUT_S, Cell
+from cell import NAMES, KvCell
+from harness import TIMEOUT_S, wait_until
 from processes import memory
 
 WRITERS = 4
 # What a server takes that keeps nothing, and what is on its way between clients, servers and disks.
 BASE_MIB = 150
+WITHIN_S = 10 * TIMEOUT_S
 
 
 class Connection:
     """A connection to one server that stays open."""
 
     def __init__(self, cell, name):
-        self.connection = http.client.HTTPConnection("127.0.0.1", cell.http_ports[name], timeout=TIMEOUT_S)
+        self.connection = http.client.HTTPConnection("127.0.0.1", cell[name].http_port, timeout=TIMEOUT_S)
         self.slowest = 0
 
     def put(self, key, value):
@@ -72,17 +73,9 @@ def leaders(cell):
 
 def settled_leader(cell):
     """Who leads, once all servers know it."""
-    leader = cell.leader()
-    wait_until(lambda: all(said and said[-1].endswith(leader) for said in leaders(cell)), "all know who leads")
+    leader = cell.leader().name
+    wait_until(lambda: all(said and said[-1].endswith(leader) for said in leaders(cell)), "all know who leads", WITHIN_S)
     return leader
-
-
-def wait_until(is_so, what):
-    until = time.monotonic() + 10 * TIMEOUT_S
-    while not is_so():
-        if time.monotonic() > until:
-            sys.exit(f"it does not happen: {what}")
-        time.sleep(0.05)
 
 
 def main():
@@ -96,16 +89,16 @@ def main():
     wrong = []
 
     def check_memory(name, when, times=1.5):
-        taken, most = memory(cell.running[name].pid)[1], times * args.mib + BASE_MIB
+        taken, most = memory(cell[name].pid)[1], times * args.mib + BASE_MIB
         print(f"{name} took {taken:.0f} MiB {when}: {taken / args.mib:.2f} bytes for each that is stored")
         if taken > most:
             wrong.append(f"{name} may take {most:.0f} MiB {when}")
 
     with tempfile.TemporaryDirectory() as folder:
-        cell = Cell(args.program, Path(folder))
+        cell = KvCell(args.program, Path(folder))
         try:
             for name in NAMES:
-                cell.start(name)
+                cell[name].start()
             if not cell.write("first", "word"):
                 sys.exit("the servers do not become a cell")
             leader, before = settled_leader(cell), leaders(cell)
@@ -127,16 +120,16 @@ def main():
             for name in NAMES:
                 check_memory(name, "while it was filled")
             again, anew = [name for name in NAMES if name != leader]
-            cell.kill(again, signal.SIGTERM)
-            cell.start(again)
-            wait_until(lambda: cell.try_to_ask(again, "GET", last), f"{again} serves again")
+            cell[again].stop()
+            cell[again].start()
+            wait_until(lambda: cell.try_to_ask(again, "GET", last), f"{again} serves again", WITHIN_S)
             check_memory(again, "to start again", times=2)
-            cell.kill(anew, signal.SIGTERM)
+            cell[anew].stop()
             (cell.folder / anew / "cell.redb").unlink()
             log = cell.folder / f"{anew}.log"
             log.rename(log.with_suffix(".before"))
-            cell.start(anew)
-            wait_until(lambda: cell.try_to_ask(anew, "GET", last), f"{anew} has learned everything")
+            cell[anew].start()
+            wait_until(lambda: cell.try_to_ask(anew, "GET", last), f"{anew} has learned everything", WITHIN_S)
             check_memory(anew, "to learn all from the others")
             if not writer.is_alive():
                 wrong.append("a small write failed")
@@ -144,9 +137,8 @@ def main():
             writer.join()
             print(f"the slowest small write of all: {small.slowest:.2f} s")
         finally:
-            for process in cell.running.values():
-                process.kill()
-                process.wait()
+            for server in cell:
+                server.kill()
     if wrong:
         sys.exit("; ".join(wrong))
 

@@ -17,6 +17,7 @@ import tempfile
 import time
 import urllib.request
 
+from harness import wait_until
 from processes import processor_time
 
 GOSSIP, HTTP = 7946, 30500
@@ -51,10 +52,12 @@ def wait_for_all(nodes, is_reached):
     """Waits for one node after the other, so that polling costs little. Returns the time."""
     until = time.monotonic() + TIMEOUT_S
     for number, process in enumerate(nodes):
-        while not is_reached(number):
+
+        def is_ready():
             assert process.poll() is None, f"node{number} has ended with {process.returncode}"
-            assert time.monotonic() < until, f"node{number} is not ready after {TIMEOUT_S} s"
-            time.sleep(0.02)
+            return is_reached(number)
+
+        wait_until(is_ready, f"node{number} is ready", until - time.monotonic(), 0.02)
     return time.monotonic()
 
 

@@ -6,7 +6,7 @@
 # everywhere within a second, those around the move within ten, and nobody may be taken for dead.
 #
 # The hosts are network namespaces that this script makes and removes. Needs root, iproute2, nftables and curl.
-# Without them it says so and succeeds, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
+# Without them it says so and exits with 77, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 #
 # usage: nat.sh PATH-TO-KV-DEMO [LATE]
 # LATE is how many keys may take up to ten seconds, for a machine that has other work: none unless said.
@@ -25,7 +25,7 @@ skip() {
         exit 1
     fi
     echo "skipped: $1"
-    exit 0
+    exit 77
 }
 for tool in ip nft curl; do
     command -v "$tool" >/dev/null || skip "no $tool: apt-get install iproute2 nftables curl"

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Clients of Redis on two nodes, unchanged: redis-cli, redis-benchmark, redis-py, node-redis, ioredis, go-redis
 # and redis-rs, in the versions that the files in redis/ name. Then a node beside a real redis-server.
-# It installs what it needs by apt where it may. What lacks its tools is left out, and a line says so, unless
+# It installs what it needs by apt where it may. What lacks its tools is left out, and the exit code is 77, unless
 # RUMORMILL_REQUIRE_CLIENTS=1.
 #
 # usage: redis.sh PATH-TO-KV-DEMO
@@ -72,8 +72,10 @@ walk() { # NAME COMMAND...
     passed=$((passed + 1))
     echo "$name: passed in $((SECONDS - since)) s"
 }
+exit_code=0
 left_out() {
-    echo "left out: $1"
+    echo "skipped: $1"
+    exit_code=77
     [ "${RUMORMILL_REQUIRE_CLIENTS:-0}" != 1 ]
 }
 
@@ -177,3 +179,4 @@ else
 fi
 
 echo "all $passed clients passed in $SECONDS s"
+exit "$exit_code"

@@ -14,13 +14,13 @@ usage: rolling.py KV-DEMO [--times N] [--from RELEASED-KV-DEMO]
 
 import argparse
 import http.client
-import signal
-import subprocess
 import sys
 import tempfile
 import threading
 import time
 from pathlib import Path
+
+from harness import Node, print_log_tails, wait_until
 
 NODES = 3
 # Written before the upgrade, so that no node has written all that must be handed over.
@@ -30,34 +30,17 @@ RATE = 50
 READY_WITHIN_S = 90
 
 
-class Node:
-    def __init__(self, number, program, joins, log):
-        self.ip, self.log, self.process = f"127.79.0.{number + 1}", log, None
-        self.command = [program, "node", "--name", f"node{number}"]
-        self.command += ["--bind", f"{self.ip}:7946", "--http", f"{self.ip}:30500"]
-        for other in joins:
-            self.command += ["--join", f"127.79.0.{other + 1}"]
-
-    def start(self):
-        self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL, stderr=self.log)
-
-    def stop(self):
-        """Ends it as an operator does: it hands over, and leaves the cluster."""
-        self.process.send_signal(signal.SIGTERM)
-        assert self.process.wait(timeout=60) == 0, f"{self.ip} does not end well"
-
-    def wait_ready(self):
-        connection, began = Connection(self), time.monotonic()
-        while connection.ask("/readyz")[0] != 200:
-            assert time.monotonic() < began + READY_WITHIN_S, f"{self.ip} is not ready: {connection.ask('/readyz')}"
-            time.sleep(0.05)
+def new_node(number, program, joins, folder):
+    join = [f"127.79.0.{other + 1}" for other in joins]
+    host, ports = f"127.79.0.{number + 1}", (7946, 30500, 6379)
+    return Node(program, folder, f"node{number}", join=join, host=host, ports=ports, serves_redis=False)
 
 
 class Connection:
     """A connection to a node, opened anew when it breaks."""
 
     def __init__(self, node):
-        self.http = http.client.HTTPConnection(node.ip, 30500, timeout=20)
+        self.http = http.client.HTTPConnection(node.host, 30500, timeout=20)
 
     def ask(self, path):
         """Status and body; 0 if nobody answers."""
@@ -91,21 +74,20 @@ class Client(threading.Thread):
                 self.denied.append(old)
 
 
-def upgrade(released, program, is_alike, log):
+def upgrade(released, program, is_alike, folder):
     """One run. Returns how many writes there were."""
     joins = [range(NODES)] * NODES if is_alike else [[], [0], [0]]
-    nodes = [Node(number, released, joins[number], log) for number in range(NODES)]
+    nodes = [new_node(number, released, joins[number], folder) for number in range(NODES)]
     clients = []
     try:
         for node in nodes:
             node.start()
         for node in nodes:
-            node.wait_ready()
+            node.wait_ready(READY_WITHIN_S)
         connections = [Connection(node) for node in nodes]
         until = time.monotonic() + READY_WITHIN_S
-        while any(connection.ask("/members")[1].count('"state":"alive"') != NODES for connection in connections):
-            assert time.monotonic() < until, "the nodes do not find each other"
-            time.sleep(0.05)
+        wait_until(lambda: all(connection.ask("/members")[1].count('"state":"alive"') == NODES for connection in connections),
+                   "the nodes find each other", READY_WITHIN_S)
         old = [f"old{number}" for number in range(KEYS)]
         for number, key in enumerate(old):
             assert connections[number % NODES].ask(f"/add?key={key}&val={key}")[0] == 200
@@ -115,10 +97,10 @@ def upgrade(released, program, is_alike, log):
         for client in clients:
             client.start()
         for node in nodes:
-            node.stop()
-            node.command[0] = program
+            assert node.stop(60) == 0, f"{node.host} does not end well"
+            node.program = program
             node.start()
-            node.wait_ready()
+            node.wait_ready(READY_WITHIN_S)
         end(clients)
         written = old + [key for client in clients for key in client.written]
         # Writes of the last moment are still on their way.
@@ -133,9 +115,7 @@ def upgrade(released, program, is_alike, log):
     finally:
         end(clients)
         for node in nodes:
-            if node.process is not None:
-                node.process.kill()
-                node.process.wait()
+            node.kill()
 
 
 def end(clients):
@@ -157,13 +137,12 @@ def main():
     parser.add_argument("--from", type=program, dest="released")
     args = parser.parse_args()
     for run in range(args.times):
-        with tempfile.TemporaryFile() as log:
+        with tempfile.TemporaryDirectory() as folder:
             began = time.monotonic()
             try:
-                written = upgrade(args.released or args.program, args.program, run % 2 == 1, log)
+                written = upgrade(args.released or args.program, args.program, run % 2 == 1, Path(folder))
             except AssertionError as error:
-                log.seek(0)
-                sys.stderr.buffer.write(log.read()[-6000:])
+                print_log_tails()
                 sys.exit(f"upgrade {run + 1}: {error}")
             print(f"upgrade {run + 1}: {written} writes, 0 lost, {time.monotonic() - began:.0f} s", flush=True)
 

@@ -4,7 +4,7 @@
 # Traefik's provider: they take minutes to build.
 # Each finds a service, and follows one more, a machine that dies, and a service that dies alone. Then two nodes find each
 # other on a local network. All of that is in namespaces of its own.
-# It installs what it needs by apt where it may. What lacks its tools is left out, and a line says so, unless
+# It installs what it needs by apt where it may. What lacks its tools is left out, and the exit code is 77, unless
 # RUMORMILL_REQUIRE_CLIENTS=1.
 #
 # usage: services.sh PATH-TO-KV-DEMO
@@ -15,8 +15,10 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 mkdir "$work/bin"
 
+exit_code=0
 left_out() {
-    echo "left out: $1"
+    echo "skipped: $1"
+    exit_code=77
     [ "${RUMORMILL_REQUIRE_CLIENTS:-0}" != 1 ]
 }
 
@@ -65,3 +67,4 @@ namespaces=(--net --mount --pid --fork --kill-child --mount-proc)
 if [ "$(id -u)" != 0 ]; then namespaces+=(--map-root-user); fi
 unshare "${namespaces[@]}" "$here/walk.sh" "$kv" "$here" "$work" "${clients[@]}"
 echo "all ${#clients[@]} clients passed in $SECONDS s"
+exit "$exit_code"

@@ -17,12 +17,12 @@ import termios
 import threading
 import time
 import urllib.parse
-import urllib.request
 
 from selenium.webdriver.common.by import By
 from selenium.webdriver.support.ui import WebDriverWait
 
 import cell_page
+from harness import Node, expect, scratch_folder
 from page import TIMEOUT_S, start_browser
 
 # Both would leave their mark if they were taken for markup, and the name would turn around what follows.
@@ -32,27 +32,21 @@ HOSTILE_KEY = "<b id=owned>key</b>"
 NARROW, WIDE = (360, 780), (1280, 900)
 
 
-class Node:
-    """A running node, whose ports the system chooses."""
+def start_node(program, name, *flags):
+    node = Node(program, scratch_folder(), name, "--preset", "local", *flags, serves_redis=False)
+    node.start()
+    node.wait_listening(TIMEOUT_S)
+    return node
 
-    def __init__(self, program, name, *flags):
-        listen_flags = ["--bind", "127.0.0.1:0", "--http", "127.0.0.1:0", "--name", name]
-        command = [program, "node", *listen_flags, "--preset", "local", *flags]
-        self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
-        self.gossip = self.process.stdout.readline().split()[2]
-        self.url = self.process.stdout.readline().split()[2].rstrip("/")
 
-    def ask(self, path, accept="*/*"):
-        request = urllib.request.Request(f"{self.url}{path}", headers={"accept": accept})
-        with urllib.request.urlopen(request, timeout=TIMEOUT_S) as answer:
-            return answer.read().decode(), answer.headers
+def ask(node, path, accept="*/*"):
+    answer = node.request("GET", path, headers={"accept": accept}, timeout=TIMEOUT_S)
+    expect(answer.ok, f"{path} is refused:", answer)
+    return answer.text, answer.headers
 
-    def add(self, key, value):
-        self.ask(f"/add?{urllib.parse.urlencode({'key': key, 'val': value})}")
 
-    def kill(self):
-        self.process.kill()
-        self.process.wait()
+def add(node, key, value):
+    ask(node, f"/add?{urllib.parse.urlencode({'key': key, 'val': value})}")
 
 
 class Page:
@@ -113,10 +107,10 @@ def check_members_and_network(page):
 
 def check_pair(program, browser, folder):
     """Two members, of which one reports a damaged disk as a cell's server does. No name covers their link."""
-    a = Node(program, "a-node-with-a-long-name")
-    b = Node(program, "server", "--join", a.gossip, "--tag", "coord-damage=full-disk")
+    a = start_node(program, "a-node-with-a-long-name")
+    b = start_node(program, "server", "--join", a.gossip_address, "--tag", "coord-damage=full-disk")
     try:
-        page = Page(browser, f"{a.url}/", folder)
+        page = Page(browser, f"http://{a.http_address}/", folder)
         page.until("the damage is named", lambda: "server server is full" in page.one("#warnings").text)
         boxes = "return [...document.querySelectorAll(arguments[0])].map(it => it.getBoundingClientRect().toJSON())"
         for size, name in [(NARROW, "narrow"), (WIDE, "wide")]:
@@ -130,11 +124,11 @@ def check_pair(program, browser, folder):
 
 
 def check_writes(page, a, b):
-    a.add("color", "green")
+    add(a, "color", "green")
     page.until("the key appears", lambda: "color\ngreen" in [row[0] for row in page.rows("#latest")])
     timed = page.until("it is timed", lambda: [row for row in page.rows("#writes") if "ms" in row[-1] or " s" in row[-1]])
     assert timed[0][0] == "color", timed
-    b.add(HOSTILE_KEY, "x")
+    add(b, HOSTILE_KEY, "x")
     page.until("a key of another node appears", lambda: HOSTILE_KEY in page.first("#latest"))
     assert page.count("#owned") == 0 and page.count("img") == 0, "names and keys are text"
     assert page.browser.title.startswith("a: "), page.browser.title
@@ -142,8 +136,8 @@ def check_writes(page, a, b):
 
 def check_hang(page, a, c):
     """A write that is not everywhere is not said to be."""
-    c.process.send_signal(signal.SIGSTOP)
-    a.add("late", "x")
+    c.send_signal(signal.SIGSTOP)
+    add(a, "late", "x")
     page.until("somebody lacks the last write", lambda: page.one("#took").text == "1 of 2")
     assert page.one("#until").text.startswith("others have the last write")
 
@@ -152,7 +146,7 @@ def check_deaths(page, a, b, c):
     c.kill()
     page.until("a death is seen", lambda: any("dead" in row[2] for row in page.rows("#members")))
     page.until("and its link goes", lambda: page.count("#net .down") == 1)
-    b.process.terminate()
+    b.send_signal(signal.SIGTERM)
     page.until("a member that left looks different", lambda: page.count("#net .left") == page.count("#net .down") == 1)
     assert page.count("#members .bad") == 1 and "misses answers" not in page.one("#warnings").text
     page.look("left", NARROW)
@@ -211,11 +205,11 @@ def check_crowd(browser, folder, html, headers, status):
 
 def check_top(program, node):
     """It draws again and again until q, and leaves the terminal as it was."""
-    once = subprocess.run([program, "top", node.url], capture_output=True, text=True, check=True).stdout
+    once = subprocess.run([program, "top", f"http://{node.http_address}"], capture_output=True, text=True, check=True).stdout
     assert "color" in once and "a (asked)" in once and "\x1b" not in once, once
     outer, inner = pty.openpty()
     before = termios.tcgetattr(inner)
-    running = subprocess.Popen([program, "top", node.url], stdin=inner, stdout=inner, stderr=inner)
+    running = subprocess.Popen([program, "top", f"http://{node.http_address}"], stdin=inner, stdout=inner, stderr=inner)
     said, end = b"", time.monotonic() + TIMEOUT_S
     while said.count(b"\x1b[H") < 3:
         assert time.monotonic() < end and running.poll() is None, said
@@ -231,12 +225,12 @@ def check_top(program, node):
 
 def main(program, folder=None):
     folder = folder and pathlib.Path(folder)
-    a = Node(program, "a")
-    b = Node(program, "b", "--join", a.gossip, "--tag", "role=web")
-    c = Node(program, HOSTILE_NAME, "--join", a.gossip)
+    a = start_node(program, "a")
+    b = start_node(program, "b", "--join", a.gossip_address, "--tag", "role=web")
+    c = start_node(program, HOSTILE_NAME, "--join", a.gossip_address)
     browser = start_browser()
     try:
-        page = Page(browser, f"{a.url}/", folder)
+        page = Page(browser, f"http://{a.http_address}/", folder)
         check_members_and_network(page)
         check_writes(page, a, b)
         for size, name in [(NARROW, "narrow"), (WIDE, "wide")]:
@@ -245,8 +239,8 @@ def main(program, folder=None):
         print("members, network and writes: ok", flush=True)
         check_top(program, a)
         print("top: ok", flush=True)
-        html, headers = a.ask("/", "text/html")
-        status, _ = a.ask("/status")
+        html, headers = ask(a, "/", "text/html")
+        status, _ = ask(a, "/status")
         check_hang(page, a, c)
         check_deaths(page, a, b, c)
         page.look("gone", NARROW)

@@ -32,6 +32,8 @@ import threading
 import time
 from pathlib import Path
 
+from harness import Node, print_log_tails, skip, wait_until
+
 NODES = 5
 BURST = 20_000
 WRITES_PER_SECOND = 200
@@ -49,8 +51,8 @@ USERS = (42_001, 42_002)
 class Connection:
     """A connection to a node's HTTP port. Many questions go at once, or Python would be slower than the node."""
 
-    def __init__(self, addr):
-        self.addr, self.socket, self.answers = addr, None, None
+    def __init__(self, node):
+        self.addr, self.socket, self.answers = (node.host, node.http_port), None, None
 
     def close(self):
         if self.socket is not None:
@@ -90,47 +92,30 @@ class Connection:
         return line.decode().rstrip()
 
 
-class Node:
-    """A process, with what others need to talk to it."""
+def new_node(number, program, folder, *flags, joins=(), user=None):
+    join = [f"127.78.0.{other + 1}:7946" for other in joins]
+    host, ports = f"127.78.0.{number + 1}", (7946, 30500, 6379)
+    return Node(program, Path(folder), f"node{number}", *flags, join=join, host=host, ports=ports, user=user)
 
-    def __init__(self, number, program, log, *flags, joins=(), user=None):
-        self.ip = f"127.78.0.{number + 1}"
-        self.http, self.log, self.user = (self.ip, 30500), log, user
-        self.command = [program, "node", "--name", f"node{number}", "--bind", f"{self.ip}:7946"]
-        self.command += ["--http", f"{self.ip}:30500", "--resp", f"{self.ip}:6379", *flags]
-        for other in joins:
-            self.command += ["--join", f"127.78.0.{other + 1}:7946"]
-        self.process = None
 
-    def start(self):
-        ids = {} if self.user is None else {"user": self.user, "group": self.user, "extra_groups": []}
-        self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL, stderr=self.log, **ids)
+def wait_for_members(node, live=1):
+    """Waits until it sees so many members, and has what they have."""
+    connection = Connection(node)
 
-    def end(self, sign=signal.SIGTERM):
-        if self.process is not None and self.process.poll() is None:
-            self.process.send_signal(sign)
-            self.process.wait(timeout=60)
+    def sees_them():
+        assert node.is_running, f"{node.host} has ended with {node.popen.returncode}"
+        members, readiness = connection.ask(["/members", "/readyz"]) or ["", None]
+        # One that is alone answers, though it counts as ready only later.
+        return members.count('"state":"alive"') == live and (live == 1 or readiness is not None)
 
-    def wait_for(self, live=1):
-        """Waits until it sees so many members, and has what they have."""
-        connection, until = Connection(self.http), time.monotonic() + START_WITHIN_S
-        while True:
-            members, readiness = connection.ask(["/members", "/readyz"]) or ["", None]
-            # One that is alone answers, though it counts as ready only later.
-            if members.count('"state":"alive"') == live and (live == 1 or readiness is not None):
-                break
-            assert self.process.poll() is None, f"{self.ip} has ended with {self.process.returncode}"
-            assert time.monotonic() < until, f"{self.ip} does not see {live} members after {START_WITHIN_S} s"
-            time.sleep(0.01)
-        connection.close()
+    wait_until(sees_them, f"{node.host} sees {live} members", START_WITHIN_S, 0.01)
+    connection.close()
 
-    def digest(self):
-        """A sum over all that it holds: who has the same has an equal one."""
-        with socket.create_connection((self.ip, 6379), timeout=30) as client:
-            client.sendall(b"GOSSIP DIGEST\r\n")
-            answer = client.makefile("rb")
-            length = int(answer.readline().removeprefix(b"$"))
-            return answer.read(length)
+
+def digest(node):
+    """A sum over all that it holds: who has the same has an equal one."""
+    with node.redis(timeout=30) as client:
+        return client.call("GOSSIP", "DIGEST")
 
 
 class Traffic:
@@ -149,7 +134,7 @@ class Traffic:
             thread.start()
 
     def write(self):
-        connections, turn = [Connection(node.http) for node in self.nodes], 0
+        connections, turn = [Connection(node) for node in self.nodes], 0
         while not self.is_over.wait(1 / WRITES_PER_SECOND):
             turn += 1
             key = f"{self.name}{turn}"
@@ -162,7 +147,7 @@ class Traffic:
                         lacking[key] = time.monotonic()
 
     def look(self, node):
-        connection = Connection(node.http)
+        connection = Connection(node)
         while not (self.is_all_written.wait(LOOK_EVERY_S) and not self.lacking[node]):
             with self.lock:
                 keys = list(self.lacking[node])
@@ -181,7 +166,7 @@ class Traffic:
         until = time.monotonic() + 60
         for thread in self.lookers:
             thread.join(timeout=max(0, until - time.monotonic()))
-        lacking = {node.ip: sorted(keys)[:5] for node, keys in self.lacking.items() if keys}
+        lacking = {node.host: sorted(keys)[:5] for node, keys in self.lacking.items() if keys}
         assert not lacking, f"a minute later some nodes lack writes: {lacking}"
         self.lags.sort()
         return self.lags
@@ -196,25 +181,25 @@ def judge(lags):
 
 def lost(node, keys):
     """How many keys a node does not have."""
-    connection = Connection(node.http)
+    connection = Connection(node)
     count = sum(value != key for key, value in zip(keys, connection.ask([f"/get?key={key}" for key in keys]), strict=True))
     connection.close()
     return count
 
 
 def leave(nodes, _):
-    keys, connection, began = [f"k{number}" for number in range(BURST)], Connection(nodes[2].http), time.monotonic()
+    keys, connection, began = [f"k{number}" for number in range(BURST)], Connection(nodes[2]), time.monotonic()
     assert connection.ask([f"/add?key={key}&val={key}" for key in keys]) == [""] * BURST
     took = time.monotonic() - began
     connection.close()
-    command = [nodes[2].command[0], "leave", "--http", "%s:%d" % nodes[2].http]
+    command = [nodes[2].program, "leave", "--http", nodes[2].http_address]
     said = subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
-    nodes[2].process.wait(timeout=30)
+    nodes[2].wait(timeout=30)
     gone = [lost(node, keys) for node in nodes if node is not nodes[2]]
     assert not any(gone), f"of {BURST} writes the others lack {gone}; it said: {said}"
     nodes[2].start()
     for node in nodes:
-        node.wait_for(NODES)
+        wait_for_members(node, NODES)
     return f"{BURST} writes in {took:.1f} s, 0 lost; it said: {said}"
 
 
@@ -222,9 +207,9 @@ def restart(nodes, _):
     traffic = Traffic(nodes, "r")
     for node in nodes:
         time.sleep(1)
-        node.end()
+        node.stop(60)
         node.start()
-        node.wait_for(NODES)
+        wait_for_members(node, NODES)
     time.sleep(1)
     told = judge(traffic.end())
     gone = [lost(node, traffic.written) for node in nodes]
@@ -233,9 +218,9 @@ def restart(nodes, _):
 
 
 def deaf(nodes, _):
-    rules = ["table inet deaf { chain out { type filter hook output priority 0;", f"ip daddr {nodes[0].ip} meta l4proto udp drop; }}; }}"]
+    rules = ["table inet deaf { chain out { type filter hook output priority 0;", f"ip daddr {nodes[0].host} meta l4proto udp drop; }}; }}"]
     subprocess.run(["nft", " ".join(rules)], check=True)
-    began, connection, command = time.monotonic(), Connection(nodes[0].http), [nodes[0].command[0], "doctor", "--http", "%s:%d" % nodes[0].http]
+    began, connection, command = time.monotonic(), Connection(nodes[0]), [nodes[0].program, "doctor", "--http", nodes[0].http_address]
     said = {"/readyz": "", "doctor": ""}
     while "only UDP or only TCP" not in said["/readyz"] or "UDP does not" not in said["doctor"]:
         assert time.monotonic() < began + NAMED_WITHIN_S, f"after {NAMED_WITHIN_S} s nobody names what is blocked: {said}"
@@ -253,7 +238,7 @@ def part(nodes):
     """Cuts the two users' nodes off from each other, and returns both sides."""
     # What a user's sockets send to the addresses of the other ones is lost.
     rules = [
-        f"meta skuid {user} ip daddr {{ {', '.join(node.ip for node in nodes if node.user != user)} }} drop"
+        f"meta skuid {user} ip daddr {{ {', '.join(node.host for node in nodes if node.user != user)} }} drop"
         for user in USERS
     ]
     table = ["table inet cut {", "chain out {", "type filter hook output priority 0", *rules, "}", "}"]
@@ -275,7 +260,7 @@ def cut(nodes, seconds):
     assert all(apart), f"the halves were not cut off: {apart}"
     heal()
     began = time.monotonic()
-    while len({node.digest() for node in nodes}) > 1:
+    while len({digest(node) for node in nodes}) > 1:
         assert time.monotonic() < began + 60, "not all hold the same after a minute"
         time.sleep(LOOK_EVERY_S)
     took = time.monotonic() - began
@@ -287,8 +272,8 @@ def cut(nodes, seconds):
 
 
 def services(nodes, seconds):
-    connections = {node.ip: Connection(node.http) for node in nodes}
-    offer = lambda node: subprocess.run([node.command[0], "service", "add", "web", "--http", "%s:%d" % node.http], check=True)
+    connections = {node.host: Connection(node) for node in nodes}
+    offer = lambda node: subprocess.run([node.program, "service", "add", "web", "--http", node.http_address], check=True)
 
     def until(expected, within, reached=None):
         """Waits until nodes see the services that they should, and returns how long that took."""
@@ -296,11 +281,11 @@ def services(nodes, seconds):
         while True:
             is_as_expected = True
             for node, offering in expected.items():
-                found = json.loads(connections[node.ip].ask(["/v1/health/service/web?passing"])[0])
+                found = json.loads(connections[node.host].ask(["/v1/health/service/web?passing"])[0])
                 found = {entry["Node"]["Address"] for entry in found}
-                missing = {other.ip for other in (reached or {}).get(node, ())} - found
-                assert not missing, f"{node.ip} misses {missing}, which it reaches"
-                is_as_expected &= found == {other.ip for other in offering}
+                missing = {other.host for other in (reached or {}).get(node, ())} - found
+                assert not missing, f"{node.host} misses {missing}, which it reaches"
+                is_as_expected &= found == {other.host for other in offering}
             took = time.monotonic() - began
             assert took <= within, f"after {within} s not all nodes see what they should"
             if is_as_expected:
@@ -311,14 +296,14 @@ def services(nodes, seconds):
     until({node: nodes for node in nodes}, START_WITHIN_S)
     told, last, others = [], nodes[-1], nodes[:-1]
     for sign, within in ((signal.SIGKILL, KILLED_WITHIN_S), (signal.SIGTERM, LEFT_WITHIN_S)):
-        last.process.send_signal(sign)
+        last.send_signal(sign)
         left = {node: others for node in others}
         told.append(until(left, within, left))
-        last.end()
-        connections[last.ip].close()
+        last.stop(60)
+        connections[last.host].close()
         last.start()
         for node in nodes:
-            node.wait_for(NODES)
+            wait_for_members(node, NODES)
         offer(last)
         until({node: nodes for node in nodes}, START_WITHIN_S)
     sides = part(nodes)
@@ -357,29 +342,27 @@ def main():
     unable = {"deaf", "cut", "services"} & set(args.only) if why_not else set()
     if unable:
         args.only = [name for name in args.only if name not in unable]
-        if os.environ.get("RUMORMILL_REQUIRE_HOSTS") == "1":
-            sys.exit(f"this must not be skipped (RUMORMILL_REQUIRE_HOSTS=1): {unable}: {why_not}")
-        print(f"{unable} skipped: {why_not}")
-    with tempfile.TemporaryFile() as log, tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as folder:
         # The other users may not enter the folder in which it was built.
         os.chmod(folder, 0o755)
         program = shutil.copy(args.program, folder)
         user = (lambda number: None) if why_not else (lambda number: USERS[number % 2])
-        nodes = [Node(n, program, log, joins=[(n + 1) % NODES, (n + 3) % NODES], user=user(n)) for n in range(NODES)]
+        nodes = [new_node(n, program, folder, joins=[(n + 1) % NODES, (n + 3) % NODES], user=user(n)) for n in range(NODES)]
         try:
             for node in nodes:
                 node.start()
             for node in nodes:
-                node.wait_for(NODES)
+                wait_for_members(node, NODES)
             for name in args.only:
                 print(f"{name}: {scenes[name](nodes, args.cut)}", flush=True)
         except AssertionError as error:
-            log.seek(0)
-            sys.stderr.buffer.write(log.read()[-4000:])
+            print_log_tails()
             sys.exit(f"{name}: {error}")
         finally:
             for node in nodes:
-                node.end(signal.SIGKILL)
+                node.kill()
+    if unable:
+        skip("HOSTS", f"{unable}: {why_not}")
 
 
 if __name__ == "__main__":

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # The walk of docs/operating.md between two hosts, of which one gets another address meanwhile. They are two
-# network namespaces that this script makes and removes. Needs root and iproute2; without them it says so and succeeds.
+# network namespaces that this script makes and removes. Needs root and iproute2; without them it says so and
+# exits with 77, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 #
 # usage: two_hosts.sh PATH-TO-KV-DEMO
 set -euo pipefail
@@ -14,7 +15,8 @@ pids=()
 if [ "$(id -u)" != 0 ] || ! command -v ip >/dev/null || ! ip netns add "$tag-a" 2>/dev/null; then
     echo "skipped: network namespaces need root and iproute2"
     rm -rf "$work"
-    exit 0
+    [ "${RUMORMILL_REQUIRE_HOSTS:-0}" != 1 ] || exit 1
+    exit 77
 fi
 
 clean_up() {

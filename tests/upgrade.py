@@ -16,9 +16,6 @@ usage: upgrade.py RELEASED-KV-DEMO THIS-KV-DEMO [--lossy RUNS] [--only upgrade,l
 """
 
 import argparse
-import http.client
-import os
-import signal
 import statistics
 import subprocess
 import sys
@@ -28,6 +25,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from cell_upgrade import replaced
+from harness import HttpConnection, Node, print_log_tails, scratch_folder, skip, wait_until
 from store import own_network
 
 NODES = 8
@@ -47,41 +45,25 @@ LOSSY = len(CLUSTERS)
 LOSSY_KEYS = 300
 
 
-class Node:
-    """A process, and a connection to its HTTP port that is opened anew when it breaks."""
+class Member(Node):
+    """A node of the ring, and a connection to its HTTP port that is opened anew when it breaks."""
 
-    def __init__(self, cluster, number, program, mode, log):
-        self.addr = lambda n: f"127.77.{cluster}.{n % NODES + 1}"
-        self.number, self.log = number, log
-        self.command = [program, "node", "--name", f"node{number}"]
+    def __init__(self, cluster, number, program, mode, folder):
+        addr = lambda n: f"127.77.{cluster}.{n % NODES + 1}"
+        join = [f"{addr(number + 1)}:7946", f"{addr(number + 3)}:7946"]
+        super().__init__(program, folder, f"node{number}", join=join, host=addr(number), ports=(7946, 30500, 6379), serves_redis=False)
+        self.number = number
         if mode != NO_MODE:
-            self.command += ["--mode", mode]
-        self.command += ["--bind", f"{self.addr(number)}:7946", "--http", f"{self.addr(number)}:30500"]
-        self.command += ["--join", f"{self.addr(number + 1)}:7946", "--join", f"{self.addr(number + 3)}:7946"]
+            self.flags += ["--mode", mode]
         if mode == "matching":
             for neighbour in (number + 1, number - 1):
-                self.command += ["--neighbor", f"{self.addr(neighbour)}:7946"]
-        self.connection = http.client.HTTPConnection(self.addr(number), 30500, timeout=5)
-        self.process = None
-
-    def start(self):
-        self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL, stderr=self.log)
-
-    def stop(self):
-        """Ends it as an operator does: it leaves the cluster."""
-        self.process.send_signal(signal.SIGTERM)
-        self.process.wait(timeout=30)
+                self.flags += ["--neighbor", f"{addr(neighbour)}:7946"]
+        self.connection = HttpConnection(self.host, self.http_port, timeout=5)
 
     def ask(self, path):
         """The answer's text; `None` while nobody answers, or for an error."""
-        try:
-            self.connection.request("GET", path)
-            response = self.connection.getresponse()
-            body = response.read().decode()
-            return body if response.status == 200 else None
-        except (OSError, http.client.HTTPException):
-            self.connection.close()
-            return None
+        response = self.connection.request("GET", path)
+        return response.text if response.ok else None
 
     def sees(self, live):
         members = self.ask("/members")
@@ -91,12 +73,13 @@ class Node:
 class Cluster:
     """Eight nodes, and how long each key took to reach all of them."""
 
-    def __init__(self, number, old, modes, programs, log):
+    def __init__(self, number, old, modes, programs):
+        folder = scratch_folder()
         self.name = f"{old} old and {NODES - old} new, {' and '.join(modes)}"
         # Old and new ones stand next to each other as often as can be.
         is_old = [n * old % NODES < old for n in range(NODES)]
         self.nodes = [
-            Node(number, n, programs[0 if is_old[n] else 1], modes[n // 2 % len(modes)], log) for n in range(NODES)
+            Member(number, n, programs[0 if is_old[n] else 1], modes[n // 2 % len(modes)], folder) for n in range(NODES)
         ]
         self.halves = [[n for n in self.nodes if is_old[n.number] == which] for which in (True, False)]
         self.lacking, self.written, self.took = {}, 0, []
@@ -137,11 +120,7 @@ class Cluster:
         try:
             for node in self.nodes:
                 node.start()
-            until = time.monotonic() + START_WITHIN_S
-            while not all(node.sees(NODES) for node in self.nodes):
-                if time.monotonic() > until:
-                    raise AssertionError(f"{self.name}: not all see all after {START_WITHIN_S} s")
-                time.sleep(0.1)
+            wait_until(lambda: all(node.sees(NODES) for node in self.nodes), f"all see all ({self.name})", START_WITHIN_S, 0.1)
             scene(self)
             while self.lacking:
                 self.look()
@@ -157,20 +136,18 @@ class Cluster:
             return told
         finally:
             for node in self.nodes:
-                if node.process is not None and node.process.poll() is None:
-                    node.process.kill()
-                    node.process.wait()
+                node.kill()
 
 
-def lossy(programs, log, folder):
+def lossy(programs, folder):
     """Four of each that lose messages and exchange no states."""
-    cluster = Cluster(LOSSY, 4, [NO_MODE], programs, log)
+    cluster = Cluster(LOSSY, 4, [NO_MODE], programs)
     cluster.name += ", 5 % lost"
     file = Path(folder, "nodes.toml")
-    nodes = "".join(f'[nodes.node{n.number}]\nbind = "{n.addr(n.number)}:7946"\n' for n in cluster.nodes)
+    nodes = "".join(f'[nodes.node{n.number}]\nbind = "{n.gossip_address}"\n' for n in cluster.nodes)
     file.write_text(f"[defaults]\npush_pull_interval_ms = 0\n{nodes}")
     for node in cluster.nodes:
-        node.command += ["--config", str(file)]
+        node.flags += ["--config", str(file)]
     return cluster.run(lambda cluster: cluster.write(LOSSY_KEYS))
 
 
@@ -199,26 +176,25 @@ def main():
     parser.add_argument("--only", type=lambda names: names.split(","), default=["upgrade", "cell", "lossy"])
     args = parser.parse_args()
     why_not = own_network()
-    if why_not and "lossy" in args.only:
+    is_unable = why_not and "lossy" in args.only
+    if is_unable:
         args.only.remove("lossy")
-        if os.environ.get("RUMORMILL_REQUIRE_HOSTS") == "1":
-            sys.exit(f"this must not be skipped (RUMORMILL_REQUIRE_HOSTS=1): lossy: {why_not}")
-        print(f"lossy: skipped: {why_not}")
-    with tempfile.TemporaryFile() as log, tempfile.TemporaryDirectory() as folder:
+    with tempfile.TemporaryDirectory() as folder:
         is_well = []
         if "upgrade" in args.only:
-            clusters = [Cluster(place, *kind, args.programs, log) for place, kind in enumerate(CLUSTERS)]
+            clusters = [Cluster(place, *kind, args.programs) for place, kind in enumerate(CLUSTERS)]
             with ThreadPoolExecutor(max_workers=2) as pool:
                 is_well += [tell(run.result) for run in [pool.submit(cluster.run) for cluster in clusters]]
         if "cell" in args.only:
             is_well.append(tell(lambda: replaced(args.programs, Path(folder))))
         if "lossy" in args.only:
             lose()
-            is_well += [tell(lambda: lossy(args.programs, log, folder)) for _ in range(args.lossy)]
+            is_well += [tell(lambda: lossy(args.programs, folder)) for _ in range(args.lossy)]
         if not all(is_well):
-            log.seek(0)
-            sys.stderr.buffer.write(log.read()[-4000:])
+            print_log_tails()
             sys.exit(1)
+    if is_unable:
+        skip("HOSTS", f"lossy: {why_not}")
 
 
 if __name__ == "__main__":

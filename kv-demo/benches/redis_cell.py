@@ -16,7 +16,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-SCRIPTS = Path(__file__).resolve().parents[1] / "tests"
+SCRIPTS = Path(__file__).resolve().parents[2] / "tests"
 sys.path += [str(SCRIPTS), str(SCRIPTS / "redis")]
 from processes import processor_time  # noqa: E402
 from servers import redis_server, serving  # noqa: E402
@@ -51,11 +51,11 @@ class Server:
 
 def compare(cell, theirs, args):
     """Prints a line for each test. Returns what is not as it should be."""
-    leader, missed = cell.leader(), []
-    pids = {name: process.pid for name, process in cell.running.items()}
+    leader, missed = cell.leader().name, []
+    pids = {server.name: server.pid for server in cell}
     follower = next(name for name in pids if name != leader)
     ours = {
-        role: Server(cell.redis[name], pids[name], [pid for other, pid in pids.items() if other != name])
+        role: Server(cell[name].redis_port, pids[name], [pid for other, pid in pids.items() if other != name])
         for role, name in (("leader", leader), ("follower", follower))
     }
     print(f"{'':18}{'cell':>9}{'Redis':>9}{'ratio':>7}   {'µs: cell, Redis':21}ratio of each turn")
@@ -74,7 +74,7 @@ def compare(cell, theirs, args):
             print(f"{name:18}{rate:9.0f}{their_rate:9.0f}{ratio:7.2f}   {costs:21}{each}", flush=True)
             if pipeline == 1 and least and ratio < least:
                 missed.append(f"{name}: {ratio:.2f} of Redis, not {least}")
-    if cell.leader() != leader:
+    if cell.leader().name != leader:
         missed.append("another server leads now")
     return missed
 

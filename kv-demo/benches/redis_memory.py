@@ -15,7 +15,7 @@ import tempfile
 import time
 from pathlib import Path
 
-sys.path.append(str(Path(__file__).resolve().parents[1] / "tests/redis"))
+sys.path.append(str(Path(__file__).resolve().parents[2] / "tests/redis"))
 from servers import TIMEOUT_S, Redis, Refused, free_ports, redis_server, serving  # noqa: E402
 
 # Time for a server to write its files and release its buffers.
@@ -42,7 +42,7 @@ ROWS = [
 @contextlib.contextmanager
 def cell(program, folder):
     with serving(program, Path(folder), "a", FSYNC) as running:
-        yield running.redis["a"], running.running["a"].pid
+        yield running["a"].redis_port, running["a"].pid
 
 
 @contextlib.contextmanager

@@ -2,13 +2,14 @@
 
 from .cell import Cell
 from .checks import TIMEOUT_S, Failure, expect, wait_until
+from .cleanup import scratch_folder
 from .commands import Output, run
 from .http_client import HttpConnection, Response, request
 from .metrics import Metrics
 from .namespaces import enter_namespaces
 from .node import Node, Server
 from .ports import free_port, free_ports
-from .process import Process
+from .process import Process, print_log_tails
 from .redis_client import Redis, RedisError
 from .scenarios import Context, main
 from .skipping import SKIPPED, require, require_programs, require_root, skip
@@ -33,11 +34,13 @@ __all__ = [
     "free_port",
     "free_ports",
     "main",
+    "print_log_tails",
     "request",
     "require",
     "require_programs",
     "require_root",
     "run",
+    "scratch_folder",
     "skip",
     "wait_until",
 ]

@@ -7,7 +7,8 @@ from .checks import Failure
 
 # These lie below the kernel's ephemeral ports, so no outgoing connection takes the port of a server that restarts.
 # The odd thousands are left out, because a cell's server also listens on its gossip port plus 1000.
-CANDIDATES = [port for port in range(10_000, 20_000) if port // 1000 % 2 == 0]
+# The range starts above 10080, to which browsers refuse to connect.
+CANDIDATES = [port for port in range(10_100, 20_000) if port // 1000 % 2 == 0]
 
 _reservations: list[socket.socket] = []
 

@@ -110,4 +110,4 @@ def print_log_tails() -> None:
     for path in _logs:
         if path.exists():
             lines = path.read_text(errors="replace").splitlines()[-TAIL_LINES:]
-            print(f"--- the end of {path.name}", *lines, sep="\n", file=sys.stderr)
+            print(f"--- the end of {path}", *lines, sep="\n", file=sys.stderr)

@@ -3,10 +3,10 @@
 //
 // Each server has a network and a disk of its own. The disk loses what was not synced when its power fails.
 //
-// Needs root, iproute2, nftables, /dev/fuse and Debian's faketime. Without them it says so and succeeds, unless
+// Needs root, iproute2, nftables, /dev/fuse and Debian's faketime. Without them it says so and exits with 77, unless
 // RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 //
-// usage: go run -C kv-demo/tests/linear . [--runs N] [--seconds N] [--keep FOLDER] KV-DEMO [FLAGS OF ITS SERVERS]
+// usage: go run -C tests/linear . [--runs N] [--seconds N] [--keep FOLDER] KV-DEMO [FLAGS OF ITS SERVERS]
 package main
 
 import (
@@ -74,7 +74,7 @@ func enter() int {
 			if os.Getenv("RUMORMILL_REQUIRE_HOSTS") == "1" {
 				return 1
 			}
-			return 0
+			return 77
 		}
 	}
 	self, err := os.Executable()

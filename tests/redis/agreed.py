@@ -43,7 +43,7 @@ class Client(threading.Thread):
             }[what]
             asked = time.monotonic()
             try:
-                connection = connection or Redis(random.choice(list(self.cell.redis.values())))
+                connection = connection or Redis(random.choice([server.redis_port for server in self.cell]))
             except OSError:
                 time.sleep(0.01)
                 continue

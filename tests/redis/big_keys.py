@@ -8,14 +8,13 @@ usage: big_keys.py KV-DEMO [--elements N] [--within-ms N] [--kinds set,hash,zset
 
 import argparse
 import multiprocessing
-import re
-import subprocess
 import sys
 import tempfile
 import time
 from pathlib import Path
 
 from servers import Redis, Refused
+from harness import Node, wait_until  # Found through the path that `servers` adds.
 
 NAMES = ("a", "b", "c")
 # Elements in one command of the client that fills.
@@ -24,42 +23,32 @@ TOGETHER = 1_000
 STEP_S, BASE_S = 120, 20
 
 
-class Node:
+class Cache(Node):
     """One that answers clients of Redis, and how long they waited."""
 
     def __init__(self, program, folder, name, seed):
-        self.log = folder / f"{name}.log"
-        command = [program, "node", "--cache", "--name", name, "--bind", "127.0.0.1:0"]
-        command += ["--http", "127.0.0.1:0", "--resp", "127.0.0.1:0", *(["--join", seed] if seed else [])]
-        with open(self.log, "w") as out:
-            self.process = subprocess.Popen(command, stdout=out, stderr=out)
-        self.bind, port = wait_until(self.addresses, "the node starts", BASE_S)
-        self.port = int(port)
+        super().__init__(program, folder, name, "--cache", join=[seed] if seed else [])
+        self.start()
+        self.wait_listening(BASE_S)
         self.slowest = multiprocessing.Value("d", 0)
         wait_until(lambda: self.answers("SET", f"ready-{name}", 1), "the node answers", BASE_S)
         self.clients = [
-            multiprocessing.Process(target=client, args=(self.port, self.slowest), daemon=True)
+            multiprocessing.Process(target=client, args=(self.redis_port, self.slowest), daemon=True)
             for client in (ping, write)
         ]
         for client in self.clients:
             client.start()
 
-    def addresses(self):
-        assert self.process.poll() is None, self.log.read_text()
-        found = re.search(r"gossip on (\S+).*Redis clients on \S+:(\d+)", self.log.read_text(), re.S)
-        return found and found.groups()
-
     def answers(self, *words):
         try:
-            return Redis(self.port).ask(*words)
+            return Redis(self.redis_port).ask(*words)
         except (OSError, Refused):
             return None
 
     def end(self):
         for client in self.clients:
             client.kill()
-        self.process.kill()
-        self.process.wait()
+        self.kill()
 
 
 def ping(port, slowest):
@@ -78,15 +67,6 @@ def write(port, _):
         client.ask("SET", f"small-{port}-{number % 1000}", number)
         number += 1
         time.sleep(0.005)
-
-
-def wait_until(found, what, within_s):
-    until = time.monotonic() + within_s
-    while not (answer := found()):
-        if time.monotonic() > until:
-            sys.exit(f"it does not happen: {what}")
-        time.sleep(0.05)
-    return answer
 
 
 COUNTS = {"set": "SCARD", "hash": "HLEN", "zset": "ZCARD"}
@@ -122,7 +102,7 @@ def main():
         act()
         answered = time.monotonic() - began
         for node in nodes:
-            wait_until(lambda: is_done(node), f"{what}, at {node.log.stem}", step_s)
+            wait_until(lambda: is_done(node), f"{what}, at {node.name}", step_s)
         took = time.monotonic() - began
         waits = [round(node.slowest.value * 1000) for node in nodes]
         print(f"{what:24} {answered:6.2f} s, everywhere after {took:6.2f} s; longest PING in ms: {waits}", flush=True)
@@ -135,8 +115,8 @@ def main():
     with tempfile.TemporaryDirectory() as folder:
         try:
             for name in NAMES:
-                nodes.append(Node(args.program, Path(folder), name, nodes[0].bind if nodes else None))
-            client = Redis(nodes[0].port)
+                nodes.append(Cache(args.program, Path(folder), name, nodes[0] if nodes else None))
+            client = Redis(nodes[0].redis_port)
             client.socket.settimeout(step_s)
             for kind in args.kinds.split(","):
                 size = COUNTS[kind]
@@ -149,7 +129,7 @@ def main():
                 step(f"{kind} renamed", lambda: client.ask("RENAME", kind, "other"), has(size, "other", count))
                 step(f"{kind} deleted", lambda: client.ask("DEL", "other"), has(size, "other", 0))
                 step(f"{kind} filled at last", lambda: fill(client, kind, kind, count), full)
-            step("a node joins", lambda: nodes.append(Node(args.program, Path(folder), "d", nodes[0].bind)), full)
+            step("a node joins", lambda: nodes.append(Cache(args.program, Path(folder), "d", nodes[0])), full)
             digests = wait_until(lambda: same_digest(nodes), "all nodes hold the same", step_s)
             print(f"all hold the same: {digests}")
         finally:

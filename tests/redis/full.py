@@ -9,7 +9,6 @@ usage: full.py KV-DEMO [--keys N]
 
 import argparse
 import os
-import signal
 import socket
 import sys
 import tempfile
@@ -20,7 +19,8 @@ from pathlib import Path
 from servers import NAMES, Redis, Refused, redis_server, serving
 
 sys.path.append(str(Path(__file__).parents[1]))
-from large_cell import leaders, settled_leader, wait_until  # noqa: E402
+from harness import wait_until  # noqa: E402
+from large_cell import WITHIN_S, leaders, settled_leader  # noqa: E402
 from processes import memory  # noqa: E402
 
 TIMES_MAX = 1.5
@@ -79,34 +79,34 @@ class Writer(threading.Thread):
 def check(cell, port, pid, keys):
     """Fills the cell, and the redis-server of this port and process. Returns what is wrong."""
     wrong, leader, before = [], settled_leader(cell), leaders(cell)
-    writer = Writer(cell.redis[leader])
+    writer = Writer(cell[leader].redis_port)
     writer.start()
-    took, theirs = fill(cell.redis[leader], keys), fill(port, keys)
+    took, theirs = fill(cell[leader].redis_port, keys), fill(port, keys)
     print(f"{keys} keys in {took:.0f} s, redis-server in {theirs:.0f} s", flush=True)
     taken, _ = memory(pid)
     for name in NAMES:
-        ours, most = memory(cell.running[name].pid)
+        ours, most = memory(cell[name].pid)
         print(f"{name} has {ours:.0f} MiB in memory (at most {most:.0f}), redis-server {taken:.0f}: "
               f"{ours / taken:.2f} times as much")
         if ours > TIMES_MAX * taken + BASE_MIB:
             wrong.append(f"{name} takes more than {TIMES_MAX} times the memory of redis-server")
     anew = next(name for name in NAMES if name != leader)
-    cell.kill(anew, signal.SIGTERM)
+    cell[anew].stop()
     (cell.folder / anew / "cell.redb").unlink()
     began = time.monotonic()
-    cell.start(anew)
+    cell[anew].start()
 
     def has_all():
         try:
-            replica = Redis(cell.redis[anew])
+            replica = Redis(cell[anew].redis_port)
             replica.ask("READONLY")
             return replica.ask("DBSIZE") > keys
         except (OSError, Refused):
             return False
 
-    wait_until(has_all, f"{anew} has learned everything")
+    wait_until(has_all, f"{anew} has learned everything", WITHIN_S)
     took = time.monotonic() - began
-    _, most = memory(cell.running[anew].pid)
+    _, most = memory(cell[anew].pid)
     print(f"{anew} has joined with everything after {took:.1f} s; at most {most:.0f} MiB")
     if took > JOINED_WITHIN_S:
         wrong.append(f"{anew} has joined after more than {JOINED_WITHIN_S} s")

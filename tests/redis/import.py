@@ -8,6 +8,9 @@ Needs micromamba, which installs the servers from conda-forge into ~/.cache/rumo
 RUMORMILL_SERVERS names; those that are there are taken as they are."""
 import argparse, collections, os, shutil, signal, socket, subprocess, sys, tempfile, time
 
+sys.path.append(os.path.dirname(os.path.dirname(os.path.realpath(__file__))))
+from harness import free_ports, require_programs
+
 PACKAGES = {"redis-6.2": "redis-server=6.2.6", "redis-7.0": "redis-server=7.0.12", "redis-8.6": "redis-server=8.6.2",
             "valkey-9.1": "valkey-server=9.1.0"}
 SERVERS = os.environ.get("RUMORMILL_SERVERS") or os.path.expanduser("~/.cache/rumormill-servers")
@@ -56,17 +59,10 @@ def program(name):
     home = f"{SERVERS}/{package}"
     path = f"{home}/bin/{package.split('=')[0]}"
     if not os.path.exists(path):
+        require_programs("micromamba", need="CLIENTS")
         subprocess.run(["micromamba", "create", "-y", "-q", "-p", home, "-c", "conda-forge", package], check=True,
                        stdout=subprocess.DEVNULL)
     return path
-
-
-def free_ports(count):
-    sockets = [socket.create_server(("127.0.0.1", 0)) for _ in range(count)]
-    ports = [one.getsockname()[1] for one in sockets]
-    for one in sockets:
-        one.close()
-    return ports
 
 
 def answering(port, log):

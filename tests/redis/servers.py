@@ -9,7 +9,8 @@ import time
 from pathlib import Path
 
 sys.path.append(str(Path(__file__).resolve().parents[1]))
-from cell import NAMES, TIMEOUT_S, Cell, free_ports  # noqa: E402
+from cell import NAMES, KvCell  # noqa: E402
+from harness import TIMEOUT_S, free_ports, wait_until  # noqa: E402
 
 
 class Refused(Exception):
@@ -48,7 +49,7 @@ class Redis:
         return rest.decode()
 
 
-class RedisCell(Cell):
+class RedisCell(KvCell):
     """One that is asked by clients of Redis."""
 
     def command(self, *words):
@@ -57,7 +58,7 @@ class RedisCell(Cell):
         while time.monotonic() < until:
             for name in random.sample(self.names, len(self.names)):
                 try:
-                    connection = Redis(self.redis[name])
+                    connection = Redis(self[name].redis_port)
                     answer = connection.ask(*words)
                     connection.close()
                     return answer
@@ -68,21 +69,19 @@ class RedisCell(Cell):
 
     def leader(self):
         """As clients of Sentinel find it."""
-        until = time.monotonic() + TIMEOUT_S
-        while time.monotonic() < until:
+
+        def find():
             found = self.command("SENTINEL", "get-master-addr-by-name", "any")
-            names = [name for name in self.running if found and int(found[1]) == self.redis[name]]
-            if names:
-                return names[0]
-            time.sleep(0.05)
-        sys.exit("the cell has no leader")
+            return next((server for server in self.running() if found and int(found[1]) == server.redis_port), None)
+
+        return wait_until(find, "the cell has a leader")
 
     def restart_leader(self):
         """Kills it, and starts it again within a second."""
         leader = self.leader()
-        self.kill(leader)
+        leader.kill()
         time.sleep(random.uniform(0, 1))
-        self.start(leader)
+        leader.start()
 
 
 @contextlib.contextmanager
@@ -91,12 +90,12 @@ def serving(program, folder, names=NAMES, flags=()):
     cell = RedisCell(program, folder, names, serves_redis=True, flags=flags)
     try:
         for name in names:
-            cell.start(name)
+            cell[name].start()
         cell.command("SET", "first", 1)
         yield cell
     finally:
-        for name in list(cell.running):
-            cell.kill(name)
+        for server in cell:
+            server.kill()
 
 
 @contextlib.contextmanager
@@ -106,11 +105,9 @@ def redis_server(folder, *flags, port=None):
     command = ["redis-server", "--bind", "127.0.0.1", "--port", str(port), "--dir", folder, "--save", "", *flags]
     server = subprocess.Popen(command, stdout=subprocess.DEVNULL)
     try:
-        until = time.monotonic() + TIMEOUT_S
-        while not is_open(port):
-            if server.poll() is not None or time.monotonic() > until:
-                sys.exit("redis-server does not start")
-            time.sleep(0.05)
+        wait_until(lambda: is_open(port) or server.poll() is not None, "redis-server listens")
+        if server.poll() is not None:
+            sys.exit("redis-server does not start")
         yield port, server.pid
     finally:
         server.kill()

@@ -110,7 +110,7 @@ def main():
         # Tests are about answers, and redis-server keeps nothing on a disk here.
         cell = serving(args.program, folder, "abcde"[: args.servers], ["--fsync", "everysec"])
         with redis_server(folder) as (port, _), cell as cell:
-            is_enough = compare(args, checkouts, [port, cell.redis["a"]])
+            is_enough = compare(args, checkouts, [port, cell["a"].redis_port])
     sys.exit(not is_enough)
 
 

@@ -10,10 +10,10 @@ import ssl
 import subprocess
 import sys
 import tempfile
-import time
 from pathlib import Path
 
 from servers import TIMEOUT_S, Redis, Refused, free_ports
+from harness import wait_until  # Found through the path that `servers` adds.
 
 LONG = "x" * 1_000_000
 
@@ -41,19 +41,18 @@ class Sealed(Redis):
         self.lines = self.socket.makefile("rb")
 
 
-def wait_for(what, look):
-    until = time.monotonic() + TIMEOUT_S
-    while time.monotonic() < until:
+def answered(what, look):
+    """What `look` returns, once the server no longer refuses."""
+    def found():
         with contextlib.suppress(OSError, Refused):
-            if found := look():
-                return found
-        time.sleep(0.05)
-    sys.exit(f"there is no {what}")
+            return look()
+
+    return wait_until(found, f"the {what} is there")
 
 
 def check(port, folder, authority):
     """Tries at one port all that TLS could break, and renews its certificate."""
-    wait_for("answer", lambda: Sealed(port, authority).ask("SET", "k", "v"))
+    answered("answer", lambda: Sealed(port, authority).ask("SET", "k", "v"))
     asked = subprocess.run(["redis-cli", "-p", str(port), "--tls", "--cacert", authority, "get", "k"],
                            capture_output=True, text=True, timeout=TIMEOUT_S)
     assert asked.stdout.strip() == "v", asked
@@ -64,7 +63,7 @@ def check(port, folder, authority):
     client.socket.sendall(50 * words)
     assert all(client.read() == LONG for _ in range(50))
     client.ask("SUBSCRIBE", "news")
-    assert wait_for("listener", lambda: Sealed(port, authority).ask("PUBLISH", "news", "hello"))
+    assert answered("listener", lambda: Sealed(port, authority).ask("PUBLISH", "news", "hello"))
     assert client.read()[-1] == "hello"
     try:
         Redis(port).ask("GET", "k")
@@ -74,7 +73,7 @@ def check(port, folder, authority):
     renewed = certify(folder, "renewed")
     for kind in ("key", "pem"):
         (folder / f"renewed.{kind}").replace(folder / f"first.{kind}")
-    assert wait_for("new certificate", lambda: Sealed(port, renewed).ask("GET", "k") == "v")
+    assert answered("new certificate", lambda: Sealed(port, renewed).ask("GET", "k") == "v")
 
 
 def main():

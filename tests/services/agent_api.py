@@ -4,6 +4,10 @@ import json
 import sys
 import time
 import urllib.request
+from pathlib import Path
+
+sys.path.append(str(Path(__file__).resolve().parents[1]))
+from harness import wait_until  # noqa: E402
 
 TIMEOUT = 180
 
@@ -19,12 +23,14 @@ def ask(port, path, body=None):
 def wait_for(what, condition):
     """Returns the first true value of `condition`. A server that does not answer yet counts as false."""
     began, error = time.monotonic(), ""
-    while time.monotonic() < began + TIMEOUT:
+
+    def attempt():
+        nonlocal error
         try:
-            if value := condition():
-                print(f"{time.monotonic() - began:5.1f} s  {what}", flush=True)
-                return value
+            return condition()
         except OSError as failure:
             error = f" ({failure})"
-        time.sleep(0.2)
-    sys.exit(f"not within {TIMEOUT} s: {what}{error}")
+
+    value = wait_until(attempt, lambda: f"{what}{error}", TIMEOUT, 0.2)
+    print(f"{time.monotonic() - began:5.1f} s  {what}", flush=True)
+    return value

@@ -18,6 +18,7 @@ from pathlib import Path
 
 sys.dont_write_bytecode = True
 from agent_api import ask, wait_for  # noqa: E402
+from harness import require, require_programs  # noqa: E402
 
 NOMAD = "nomad=1.11.3"
 PATRONI = ["patroni==4.1.5", "py-consul==1.8.0", "psycopg2-binary==2.9.13"]
@@ -35,14 +36,14 @@ NODE, CELL, NOMAD_HTTP = 8500, 8510, 4646
 
 def install_nomad():
     if not NOMAD_PROGRAM.exists():
+        require_programs("micromamba", need="CLIENTS")
         subprocess.run(["micromamba", "create", "-y", "-q", "-p", SERVERS / NOMAD, "-c", "conda-forge", NOMAD],
                        check=True, stdout=subprocess.DEVNULL)
 
 
 def install_patroni():
     if not glob.glob(POSTGRESQL):
-        if os.getuid() != 0:
-            sys.exit("PostgreSQL is missing: apt-get install postgresql")
+        require(os.getuid() == 0, "CLIENTS", "PostgreSQL is missing: apt-get install postgresql")
         apt = ["apt-get", "install", "-qq", "-y", "--no-install-recommends"]
         quiet = {"check": True, "stdout": subprocess.DEVNULL, "env": {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}}
         subprocess.run(["apt-get", "update", "-qq"], **quiet)

@@ -2,7 +2,7 @@
 # Members of ours and of memberlist 0.7.0 in one cluster for a while, each in a network namespace of
 # its own, with LAN timings, and 5 % of all that reaches half of them lost. Each of 300 messages, started by
 # all in turn, must be heard by all others. Nobody may take anybody for dead, and all must agree at the end. Needs root, iproute2, nftables and Go; without them it says
-# so and succeeds, unless RUMORMILL_REQUIRE_PEERS is 1.
+# so and exits with 77, unless RUMORMILL_REQUIRE_PEERS is 1.
 #
 # usage: soak.sh [--seconds N] [--each N]
 set -euo pipefail
@@ -33,7 +33,7 @@ skip() {
         exit 1
     fi
     echo "skipped: the soak needs $1"
-    exit 0
+    exit 77
 }
 [ "$(id -u)" = 0 ] || skip root
 for tool in ip nft go cargo; do command -v $tool >/dev/null || skip $tool; done

@@ -44,7 +44,7 @@ def main():
     options = options.parse_args()
     left_out = () if options.java else ("Redisson",)
     with installed(options, programs, HERE, left_out) as (folder, chosen), serving(options.program, folder) as cell:
-        ports, commands = [str(port) for port in cell.redis.values()], {}
+        ports, commands = [str(server.redis_port) for server in cell], {}
         for number, (name, program) in enumerate(chosen.items()):
             # The first port is another one for each.
             first = number % len(ports)

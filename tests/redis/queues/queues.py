@@ -154,7 +154,7 @@ def work(chosen, address, folder, cut, options):
 
 def at_cell(chosen, folder, options):
     with serving(options.program, folder) as cell:
-        ports = list(cell.redis.values())
+        ports = [server.redis_port for server in cell]
         return work(chosen, lambda db: f"127.0.0.1:{ports[db % len(ports)]}", folder, cell.restart_leader, options)
 
 

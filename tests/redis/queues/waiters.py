@@ -25,7 +25,7 @@ TOGETHER = 100
 
 
 def worked(cell):
-    return [processor_time(process.pid) for process in cell.running.values()]
+    return [processor_time(server.pid) for server in cell]
 
 
 def waiting(ports):
@@ -46,7 +46,7 @@ def main():
 
 
 def wait_and_push(cell, options):
-    ports, selector = list(cell.redis.values()), selectors.DefaultSelector()
+    ports, selector = [server.redis_port for server in cell], selectors.DefaultSelector()
     for number in range(options.clients):
         client = socket.create_connection(("127.0.0.1", ports[number % len(ports)]))
         client.sendall(b"BLPOP jobs 0\r\n")
