@@ -248,18 +248,9 @@ fn build_client() -> Result<PathBuf, String> {
 }
 
 #[test]
-#[ignore = "half a minute with Consul's Go client: `.ci/run` does it"]
+#[ignore = "needs Go, for Consul's client"]
 fn consuls_own_client_works_unchanged() {
-    let client = match build_client() {
-        Ok(client) => client,
-        Err(missing) => {
-            let required = std::env::var("RUMORMILL_REQUIRE_PEERS").is_ok_and(|value| value == "1");
-            assert!(!required, "{missing}, and RUMORMILL_REQUIRE_PEERS is 1");
-            // Past the test harness, which shows what is printed by tests that fail only.
-            let _ = writeln!(std::io::stderr(), "skipped: {missing}");
-            return;
-        }
-    };
+    let client = build_client().expect("this test needs Go, see https://go.dev/doc/install");
     let mut cell = Cell::start("consul", None);
     // The leader comes last.
     let leader = cell.leader();

@@ -2,8 +2,8 @@
 //! field, and Serf. Both sides are processes.
 //!
 //! `cargo test --release -p rumormill-mio --test main -- --ignored --nocapture` prints the matrix. It
-//! needs Go and Debian's `serf`, and says so if they are missing; with `RUMORMILL_REQUIRE_PEERS=1` it
-//! fails then. Without being asked for it does not run, because it builds and starts other people's
+//! needs Go and Debian's `serf`, and fails if they are missing.
+//! Without being asked for it does not run, because it builds and starts other people's
 //! programs for a minute: what they once sent is tested by the core, in `core/tests/captured.rs`.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -76,9 +76,9 @@ fn judge(peers: &Peers, kind: Kind, trial: Trial) -> Verdict {
 }
 
 #[test]
-#[ignore = "a minute with real peers: `.ci/run` does it"]
+#[ignore = "needs Go and serf"]
 fn the_matrix_of_peers() {
-    let Some(peers) = peers::find() else { return };
+    let peers = peers::find();
     let cells: Vec<_> = ROWS.iter().flat_map(|row| row.trials.into_iter().zip(Kind::ALL)).collect();
     let next = Mutex::new(cells.iter().enumerate());
     let verdicts = Mutex::new(vec![Verdict::NotApplicable; cells.len()]);
@@ -101,10 +101,10 @@ fn the_matrix_of_peers() {
 
 /// Ten members each, of which memberlist's are a fifth or four fifths.
 #[test]
-#[ignore = "a minute with real peers: `.ci/run` does it"]
+#[ignore = "needs Go and serf"]
 fn every_node_of_a_mixed_cluster_gets_every_message() {
     use self::mixed::{Case, Links};
-    let Some(peers) = peers::find() else { return };
+    let peers = peers::find();
     let case = |links, ours, relay| Case { links, ours, theirs: 10 - ours, relay };
     let cases = [
         case(Links::Ring, 8, true),
@@ -136,9 +136,9 @@ const DATAGRAMS: usize = if cfg!(debug_assertions) { 1_250 } else { 12_500 };
 
 /// One datagram in four is read by the oldest version, which knows no labels.
 #[test]
-#[ignore = "a minute with real peers: `.ci/run` does it"]
+#[ignore = "needs Go and serf"]
 fn a_hundred_thousand_datagrams_of_ours_are_read_as_meant() {
-    let Some(peers) = peers::find() else { return };
+    let peers = peers::find();
     let all = &packets::KEYS[..];
     let runs = [
         ("", &all[..0], &peers.newest),

@@ -21,20 +21,16 @@ fn on_disk(dir: &Dir, taken: &str, resp: u16) -> Command {
     command
 }
 
-fn may_mount() -> bool {
+fn assert_may_mount() {
     let mount = ["-rm", "mount", "-t", "tmpfs", "disk", "/mnt"];
     let may = Command::new("unshare").args(mount).status().is_ok_and(|status| status.success());
-    if !may {
-        eprintln!("skipped: this needs unshare and mount, and the right to use them");
-    }
-    may
+    assert!(may, "this needs unshare and mount, and the right to use them");
 }
 
 #[test]
+#[ignore = "needs unshare and mount"]
 fn a_full_disk_refuses_writes_is_named_and_serves_again_when_it_has_room() {
-    if !may_mount() {
-        return;
-    }
+    assert_may_mount();
     let dir = Dir::new("full-disk");
     let resp = free_ports(1);
     let node = Node::spawn(&dir, "a", &mut on_disk(&dir, "9M", resp));
@@ -58,10 +54,9 @@ fn a_full_disk_refuses_writes_is_named_and_serves_again_when_it_has_room() {
 }
 
 #[test]
+#[ignore = "needs unshare and mount"]
 fn a_start_on_a_full_disk_asks_for_room_and_calls_nothing_damaged() {
-    if !may_mount() {
-        return;
-    }
+    assert_may_mount();
     let dir = Dir::new("start-full-disk");
     let said = refusal(on_disk(&dir, "12M", free_ports(1)).env("RUST_LOG", "off"));
     assert!(said.contains("make room") && !said.contains("damaged"), "{said}");

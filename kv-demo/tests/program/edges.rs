@@ -59,6 +59,7 @@ fn commands_at_a_wrong_port_name_the_protocol_that_answers() {
 
 /// In a network namespace of its own.
 #[test]
+#[ignore = "needs unshare and ip"]
 fn a_host_with_ipv6_alone_listens_there_by_itself() {
     const HOST: &str = "ip link set lo up && ip addr add fd00:93::1/128 dev lo nodad";
     let own_network = || {
@@ -66,10 +67,8 @@ fn a_host_with_ipv6_alone_listens_there_by_itself() {
         command.args(["-rn", "--pid", "--fork", "--kill-child", "sh", "-c"]);
         command
     };
-    if !own_network().arg(HOST).status().is_ok_and(|status| status.success()) {
-        eprintln!("skipped: this needs unshare and ip, and the right to use them");
-        return;
-    }
+    let has_namespaces = own_network().arg(HOST).status().is_ok_and(|status| status.success());
+    assert!(has_namespaces, "this needs unshare and ip, and the right to use them");
     let dir = Dir::new("ipv6");
     let script = format!("{HOST}; exec \"$0\" node --http 127.0.0.1:0");
     let node = Node::spawn(&dir, "a", own_network().arg(script).arg(binary().get_program()));

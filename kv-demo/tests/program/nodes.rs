@@ -306,6 +306,7 @@ fn two_nodes_of_one_name_both_say_so() {
 /// others need, until it has reached its seed.
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "needs unshare and ip"]
 fn a_host_without_a_default_route_advertises_the_address_that_leads_to_its_seed() {
     const HOST: &str = "ip link set lo up && ip addr add 10.8.0.1/32 dev lo && \
                         ip addr add 10.9.0.1/32 dev lo";
@@ -314,10 +315,8 @@ fn a_host_without_a_default_route_advertises_the_address_that_leads_to_its_seed(
         command.args(["-rn", "--pid", "--fork", "--kill-child", "sh", "-c"]);
         command
     };
-    if !own_network().arg(HOST).status().is_ok_and(|status| status.success()) {
-        eprintln!("skipped: this needs unshare and ip, and the right to use them");
-        return;
-    }
+    let has_namespaces = own_network().arg(HOST).status().is_ok_and(|status| status.success());
+    assert!(has_namespaces, "this needs unshare and ip, and the right to use them");
     let dir = Dir::new("route");
     let seed = "\"$0\" node --bind 10.9.0.1:7946 --name a --http 127.0.0.1:1025 >/dev/null 2>&1 &";
     let node = "exec \"$0\" node --bind 0.0.0.0:7947 --name b --join 10.9.0.1:7946";

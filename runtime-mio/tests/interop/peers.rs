@@ -1,7 +1,5 @@
-//! Finding and building the peers. What is missing is named; `RUMORMILL_REQUIRE_PEERS=1` makes that
-//! a failure.
+//! Finding and building the peers.
 
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::OnceLock;
@@ -40,31 +38,20 @@ pub(crate) struct Peers {
     pub(crate) serf: PathBuf,
 }
 
-/// All programs, or `None` with a line that says which one is missing. They are built once for all
-/// tests of a run.
+/// All programs. They are built once for all tests of a run.
 ///
 /// # Panics
 ///
-/// If one is missing that must not, or cannot be built.
-pub(crate) fn find() -> Option<&'static Peers> {
-    static FOUND: OnceLock<Option<Peers>> = OnceLock::new();
-    FOUND.get_or_init(build).as_ref()
+/// If a program is missing, or cannot be built.
+pub(crate) fn find() -> &'static Peers {
+    static FOUND: OnceLock<Peers> = OnceLock::new();
+    FOUND.get_or_init(|| build().expect("these tests need Go and Debian's serf"))
 }
 
-fn build() -> Option<Peers> {
-    let found = on_path("go").and_then(|go| Ok((go, on_path("serf")?)));
-    let peers = found.and_then(|(go, serf)| {
-        let (newest, oldest) = (build_go(&go, None)?, build_go(&go, Some("v0.2.2"))?);
-        Ok(Peers { ours: build_ours(), newest, oldest, serf })
-    });
-    peers
-        .map_err(|missing| {
-            let required = std::env::var("RUMORMILL_REQUIRE_PEERS").is_ok_and(|value| value == "1");
-            assert!(!required, "{missing}, and RUMORMILL_REQUIRE_PEERS is 1");
-            // Past the test harness, which shows what is printed by tests that fail only.
-            let _ = writeln!(std::io::stderr(), "skipped: {missing}");
-        })
-        .ok()
+fn build() -> Outcome<Peers> {
+    let (go, serf) = (on_path("go")?, on_path("serf")?);
+    let (newest, oldest) = (build_go(&go, None)?, build_go(&go, Some("v0.2.2"))?);
+    Ok(Peers { ours: build_ours(), newest, oldest, serf })
 }
 
 fn on_path(program: &str) -> Outcome<PathBuf> {
