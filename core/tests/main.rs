@@ -16,7 +16,6 @@ mod graves;
 mod healing;
 mod hostile;
 mod hubs;
-mod imports;
 mod join;
 mod laws;
 mod leave;
@@ -37,7 +36,6 @@ mod watch;
 mod wire_framing;
 mod wire_properties;
 mod wire_vectors;
-mod workspace;
 
 /// Whether all is to be tried, with `RUMORMILL_WHOLE=1`, and not only a part that shows most faults.
 fn is_whole() -> bool {

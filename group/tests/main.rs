@@ -10,7 +10,6 @@ mod driver;
 mod election;
 mod fuzzed;
 mod multicast;
-mod mutants;
 mod order;
 
 /// The seeds to try: so many in the whole form, a third of them otherwise, unless the environment names how many, or a

@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use crate::files::root;
 
 /// Maximum number of files in an import cycle.
 const CIRCLE_MAX: usize = 2;
@@ -16,7 +18,7 @@ struct Imports(BTreeMap<String, BTreeSet<String>>);
 
 #[test]
 fn no_crate_has_a_large_circle_of_imports() {
-    let workspace = [env!("CARGO_MANIFEST_DIR"), ".."].iter().collect::<PathBuf>();
+    let workspace = root();
     let manifest = fs::read_to_string(workspace.join("Cargo.toml")).unwrap();
     let members = manifest.split("members = [").nth(1).unwrap().split(']').next().unwrap();
     let mut large = Vec::new();
@@ -73,7 +75,7 @@ fn is_within(module: &str, parent: &str) -> bool {
 
 impl Imports {
     fn of_the_core() -> Self {
-        Self::read(Path::new(env!("CARGO_MANIFEST_DIR")))
+        Self::read(&root().join("core"))
     }
 
     fn read(crate_folder: &Path) -> Self {

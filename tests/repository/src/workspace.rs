@@ -2,25 +2,9 @@
 //! copies are tried, and every file of tests is in some program.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
-fn root() -> PathBuf {
-    [env!("CARGO_MANIFEST_DIR"), ".."].iter().collect()
-}
-
-fn read(path: &str) -> String {
-    fs::read_to_string(root().join(path)).unwrap_or_default()
-}
-
-/// All files but those that git ignores.
-fn files() -> Vec<String> {
-    let mut git = Command::new("git");
-    git.current_dir(root()).args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]);
-    let listed = String::from_utf8(git.output().unwrap().stdout).unwrap();
-    let files = listed.split_terminator('\0').filter(|file| root().join(file).is_file());
-    files.map(str::to_owned).collect()
-}
+use crate::files::{files, read, root};
 
 fn pages() -> Vec<String> {
     files().into_iter().filter(|file| file.ends_with(".md")).collect()
@@ -109,7 +93,8 @@ fn pages_that_sources_name_exist() {
 
 #[test]
 fn commands_of_the_readme_for_tests_and_experiment_are_those_of_ci() {
-    let (readme, ci) = (read("README.md"), read(".ci/run"));
+    let scripts = files().into_iter().filter(|file| file.starts_with(".ci/"));
+    let (readme, ci) = (read("README.md"), scripts.map(|file| read(&file)).collect::<String>());
     for what in ["cargo test", "-- experiment"] {
         let commands = lines(&readme, true).into_iter().filter(|line| line.contains(what));
         let commands: Vec<_> =
@@ -118,7 +103,7 @@ fn commands_of_the_readme_for_tests_and_experiment_are_those_of_ci() {
         for command in commands {
             // CI may add what makes it shorter.
             let is_tried = ci.lines().any(|line| line.trim().starts_with(command));
-            assert!(is_tried, "`{command}` is not in .ci/run");
+            assert!(is_tried, "`{command}` is in no step of .ci/run");
         }
     }
 }

@@ -10,7 +10,6 @@ mod fuzzed;
 mod hostile;
 mod latest;
 mod lifecycle;
-mod mutants;
 mod plain;
 mod saved;
 mod semantics;

@@ -1,0 +1,8 @@
+//! Lints of the whole repository, written as tests. `.ci/run repository` runs them.
+
+#![cfg(test)]
+
+mod files;
+mod imports;
+mod mutants;
+mod workspace;
