@@ -1,0 +1,123 @@
+# shellcheck shell=bash
+# Checks that run none of the project's code
+
+PYTHON_LINTERS=(ruff==0.17.8 mypy==2.5.0)
+
+# Rust is formatted, in every workspace.
+step_format() {
+    local lock_file
+    check cargo fmt --all -- --check
+    for lock_file in $(git ls-files '*/Cargo.lock'); do
+        check cargo fmt --manifest-path "${lock_file%.lock}.toml" -- --check
+    done
+}
+
+# Scripts pass ruff, mypy and shellcheck, except for the older ones in .ci/unlinted.
+step_scripts() {
+    local file first_line python=() typed=() shell=() linters
+    linters=$CACHE/linters-$(echo "${PYTHON_LINTERS[*]}" | cksum | cut -d ' ' -f 1)
+    if [ ! -x "$linters/bin/mypy" ] || [ ! -x "$linters/bin/ruff" ]; then
+        python3 -m venv "$linters"
+        "$linters/bin/pip" install -q --disable-pip-version-check "${PYTHON_LINTERS[@]}"
+    fi
+
+    while read -r file; do
+        [ -f "$file" ] || fail "$file does not exist: correct or remove its line in .ci/unlinted"
+    done < <(grep -v '^#' .ci/unlinted)
+
+    while read -r file; do
+        if [[ ! -f $file || ! ($file = *.py || $file = *.sh || -x $file) ]]; then continue; fi
+        first_line=$(head -n 1 "$file")
+        if [[ $file = *.py || $first_line = '#!'*python* ]]; then
+            python+=("$file")
+            if [[ $file = tests/harness/* || /$file != */tests/* ]]; then typed+=("$file"); fi
+        elif [[ $file != .ci/runner.sh && $file != .ci/steps/* && ($file = *.sh || $first_line = '#!'*sh) ]]; then
+            shell+=("$file")
+        fi
+    done < <(git ls-files --cached --others --exclude-standard | grep -vxFf .ci/unlinted)
+
+    check "$linters/bin/ruff" check --no-cache "${python[@]}"
+    check "$linters/bin/ruff" format --no-cache --check "${python[@]}"
+    check "$linters/bin/mypy" --strict --scripts-are-modules --cache-dir "$OUT/mypy" "${typed[@]}"
+    # The runner and the steps share variables, so they are checked as the parts of .ci/run that they are.
+    check shellcheck --external-sources --check-sourced "${shell[@]}"
+}
+
+# The core and the groups use no clock, socket, thread, file or ambient randomness.
+step_sans_io() {
+    local groups
+    groups=$(package_field rumormill-group folder)
+    grep -rnE 'Instant::now|SystemTime|std::(net|thread|time|io|fs|env)|println!|thread_rng|rand::' core/src "$groups/src" \
+        >"$OUT/impure" || [ $? = 1 ]
+    if grep -vE '^[^:]+:[0-9]+:\s*//|^core/src/time/std_clock.rs:[0-9]+:use std::time::Instant as StdInstant;$' "$OUT/impure"; then
+        fail "the core must not use these: let a runtime pass in what they give"
+    fi
+}
+
+# Imports run one way, links lead somewhere, and the planted bugs still apply.
+step_repository() {
+    cargo test --locked --manifest-path tests/repository/Cargo.toml
+}
+
+# Cargo lets one command at a time into a target directory, so the checks that run beside the tests have their own.
+use_checks_directory() {
+    export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/checked
+}
+
+# Clippy finds nothing.
+step_clippy() {
+    local folder
+    use_checks_directory
+    check cargo clippy --workspace --all-targets -- -D warnings
+    # The image has no laboratory, and users of the simulator do not get our test tools.
+    check cargo clippy --package kv-demo --no-default-features --bins -- -D warnings
+    check cargo clippy --package rumormill-sim --no-default-features -- -D warnings
+    for folder in core/benches/compare core/benches/worlds tests/repository; do
+        check cargo clippy --manifest-path "$folder/Cargo.toml" --locked --all-targets -- -D warnings
+    done
+}
+
+# The core and the groups compile without an operating system.
+step_no_std() {
+    local target
+    use_checks_directory
+    for target in thumbv7em-none-eabihf wasm32-unknown-unknown; do
+        check cargo check --package rumormill --package rumormill-group --target "$target"
+    done
+}
+
+# The documentation builds without warnings.
+step_rustdoc() {
+    use_checks_directory
+    RUSTDOCFLAGS="-D warnings" cargo doc --workspace --no-deps --document-private-items
+}
+
+# The examples of all releases compile with today's libraries.
+step_released_examples() {
+    local release file package programs=$OUT/programs
+    needs history
+    use_checks_directory
+    mkdir -p "$programs/examples"
+    for release in "${RELEASES[@]}"; do
+        # These paths are those of the release, whose folders may lie elsewhere than today's.
+        git ls-tree -r --name-only "$release" | grep -E '(^|/)(core|runtime-mio|runtime-tokio|group)/examples/[^/]+\.rs$' \
+            | while read -r file; do
+                git show "$release:$file" >"$programs/examples/${release}_$(basename "$file")"
+            done
+    done
+    cp Cargo.lock "$programs"
+    {
+        printf '[workspace]\n[package]\nname = "programs"\nedition = "2024"\n[dependencies]\nbytes = "1"\n'
+        printf 'tokio = { version = "1", features = ["io-std", "io-util", "macros", "rt-multi-thread", "time"] }\n'
+        for package in rumormill rumormill-mio rumormill-tokio rumormill-group; do
+            printf '%s = { path = "%s" }\n' $package "$(package_field $package folder)"
+        done
+    } >"$programs/Cargo.toml"
+    cargo check --manifest-path "$programs/Cargo.toml" --examples
+}
+
+# The public API is compatible with that of the latest release.
+step_api() {
+    use_checks_directory
+    .ci/api
+}

@@ -1,0 +1,118 @@
+# shellcheck shell=bash
+# The long parts, of which each commit draws one; `bugs` runs only with `all`
+
+# Every fuzz target survives 20 s.
+step_fuzz() {
+    local target first second
+    install_fuzzer
+    cargo +nightly fuzz build --sanitizer none --all-features
+    # Two run at a time.
+    (for target in packet envelope network store disk; do run_fuzzer $target --all-features; done) &
+    first=$!
+    (for target in stream roundtrip node cell group; do run_fuzzer $target --all-features; done) &
+    second=$!
+    wait $first || first=failed
+    wait $second
+    [ $first != failed ]
+}
+
+# Counts the instructions per packet, and takes times beside foca and memberlist.
+step_speed() {
+    local version
+    if ! command -v gungraun-runner >/dev/null; then
+        version=$(sed -n '/^name = "gungraun-runner"$/{n;s/version = "\(.*\)"/\1/p}' core/benches/compare/Cargo.lock)
+        cargo install gungraun-runner --version "$version" --locked --debug
+    fi
+    check core/benches/instructions.sh
+    # The exit code 1 stands for a missed time, which a busy machine may cause. Any other code is a failure.
+    cargo run --release --manifest-path core/benches/compare/Cargo.toml --locked || [ $? = 1 ]
+}
+
+# A soak beside memberlist, a swarm of 200 seeds, and a thousand nodes in virtual time.
+step_worlds() {
+    local part sim=$RELEASE_DIR/sim
+    needs build release
+    check runtime-mio/tests/interop/soak.sh --seconds 40
+
+    cargo build --release --package kv-demo --package rumormill-sim --bin sim
+    "$DEBUG_DIR/sim" swarm --seeds 20 --format json >"$OUT/debug.json"
+    "$sim" swarm --seeds 20 --format json >"$OUT/release.json"
+    check cmp "$OUT/debug.json" "$OUT/release.json"
+    for part in 0 100; do
+        "$sim" swarm --start $((COMMIT_NUMBER + part)) --seeds 100 --format json >"$OUT/part$part.json"
+    done
+    check "$sim" merge "$OUT"/part*.json
+    check "$sim" crowd --nodes 200 --seconds 5
+    check "$RELEASE_DIR/kv-demo" experiment --runtime sim --dim 10 --repeat 1 --keep figures --out "$OUT/thousand"
+    if is_whole; then check cargo test --release --package kv-lab --test simulated -- --ignored quiet; fi
+}
+
+LIBRARIES=(rumormill rumormill-mio rumormill-tokio rumormill-sim rumormill-group rumormill-lock rumormill-store rumormill-redis)
+
+# The libraries have fitting licences, build with the oldest Rust, and work as packages and as git dependencies.
+step_packages() {
+    local oldest
+    command -v cargo-deny >/dev/null || cargo install cargo-deny --locked --debug
+    check cargo deny check --hide-inclusion-graph licenses bans sources
+
+    oldest=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
+    rustup toolchain list | grep "^$oldest" >/dev/null || rustup toolchain install "$oldest" --profile minimal
+    check cargo "+$oldest" check "${LIBRARIES[@]/#/--package=}"
+
+    use_packages
+    use_git_dependencies
+}
+
+use_packages() {
+    local version library patches=() packages=$CARGO_TARGET_DIR/package
+    version=$(package_field rumormill version)
+    # Cargo knows a package by its version and by the path at which it was packed, and would build on the package of
+    # another commit. So each run has a path of its own.
+    mkdir -p "$OUT/packing" "$CARGO_TARGET_DIR"
+    ln -s "$CARGO_TARGET_DIR" "$OUT/packing/target"
+    CARGO_TARGET_DIR=$OUT/packing/target cargo package "${LIBRARIES[@]/#/--package=}"
+    cargo publish --dry-run --no-verify "${LIBRARIES[@]/#/--package=}"
+    for library in rumormill rumormill-group rumormill-mio rumormill-store; do
+        patches+=(--config "patch.crates-io.$library.path='$packages/$library-$version'")
+    done
+    cargo run --manifest-path "$packages/rumormill-tokio-$version/Cargo.toml" "${patches[@]}" --example two_members
+}
+
+use_git_dependencies() {
+    local library example url=file://$PWD program=$OUT/program
+    mkdir -p "$program/src/bin"
+    cp runtime-mio/examples/two_nodes.rs runtime-tokio/examples/two_members.rs "$program/src/bin"
+    cp Cargo.lock "$program"
+    {
+        printf '[workspace]\n[package]\nname = "program"\nedition = "2024"\n[dependencies]\n'
+        printf 'tokio = { version = "1", features = ["macros", "rt-multi-thread"] }\n'
+        # The store goes by its released name.
+        for library in "${LIBRARIES[@]/rumormill-store/kv-store}" rumormill-coord; do
+            echo "$library = { git = '$url' }"
+        done
+    } >"$program/Cargo.toml"
+    for example in two_nodes two_members; do
+        cargo run --manifest-path "$program/Cargo.toml" --bin $example
+    done
+    cargo run --locked --manifest-path runtime-tokio/examples/quic/Cargo.toml
+    cargo install --git "$url" --locked --debug --root "$OUT/installed" rumormill-sim
+    "$OUT/installed/bin/rumormill-sim" run --seed 1 >/dev/null
+}
+
+# The image works and is joined by a host name, and the files beside it fit the program.
+step_image() {
+    needs_program release
+    check deploy/test.sh "$KV"
+}
+
+# The cell's tests pass with the published raft-proto, which git dependents get.
+step_unpatched() {
+    .ci/unpatched
+}
+
+# A test finds each planted bug.
+step_bugs() {
+    local crate
+    cargo build --release --package rumormill-sim
+    for crate in core group coord store; do check "$RELEASE_DIR/sim" mutants --crate $crate; done
+}

@@ -1,0 +1,149 @@
+# shellcheck shell=bash
+# Tests with real processes: the scripts in tests/
+
+# The harness works, and the scenarios that are written on it pass.
+step_scenarios() {
+    needs_program
+    check tests/check_harness.py "$KV"
+    # Add each new script of tests/ here, with a line like the one above.
+}
+
+# What the store acknowledged outlives kill -9.
+step_crash() {
+    needs_program
+    check tests/crash.py "$KV" --times 20
+}
+
+# A cell loses nothing when its servers are killed under load.
+step_cell() {
+    needs_program
+    check tests/cell.py "$KV" --times 20
+    check tests/redis/agreed.py "$KV" --times 5
+}
+
+# A cell that is filled keeps its leader, and its memory is bounded.
+step_large_cell() {
+    needs_program
+    check tests/large_cell.py "$KV" --mib 40
+    check tests/redis/full.py "$KV" --keys 20000
+}
+
+# A cell survives disks that are damaged or full.
+step_disks() {
+    needs_program
+    check tests/damage.py "$KV" --rounds 10
+    check tests/full_disk.py "$KV"
+}
+
+# What clients of a cell see under faults and power cuts is linearizable.
+step_linearizable() {
+    needs_program
+    # `go run` would turn the exit code of a skipped test into a failure.
+    go build -C tests/linear -buildvcs=false -o "$OUT/linear" .
+    check "$OUT/linear" --seconds 10 "$KV"
+}
+
+# A rolling restart as in docs/operating.md loses nothing under load.
+step_rolling() {
+    needs_program
+    check tests/rolling.py "$KV" --times "$(rolling_runs)"
+}
+
+rolling_runs() {
+    if is_whole; then echo 50; else echo 2; fi
+}
+
+# Two datacentres work together, and apart when the line between them is cut.
+step_datacenters() {
+    needs_program
+    check tests/datacenters.py "$KV"
+}
+
+# The walk of docs/operating.md works between two hosts, and the experiment over OpenSSH.
+step_hosts() {
+    needs_program
+    check tests/two_hosts.sh "$KV"
+    check tests/hosts_ssh.sh "$KV"
+}
+
+# The pages work in a browser, and `kv-demo top` in a terminal.
+step_browser() {
+    needs_program
+    check tests/page.sh "$KV"
+    check tests/status.sh "$KV"
+}
+
+# The commands of the README and of docs/ work.
+step_docs() {
+    needs_program
+    check tests/docs.py "$KV"
+}
+
+# The package works on a clean Debian.
+step_debian() {
+    needs_program
+    check deploy/test-package.sh "$KV"
+}
+
+# Clients of Redis work unchanged, and get the same replies as from a real redis-server.
+step_redis_clients() {
+    needs_program
+    check tests/redis.sh "$KV"
+    check tests/redis/tls.py "$KV"
+}
+
+# Keys come over from today's Redis and Valkey.
+step_redis_import() {
+    needs_program
+    check tests/redis/import.py "$KV" --keys 2000 --from redis-8.6 valkey-9.1
+}
+
+# Programs with caches, locks, limits and jobs go on while a node or a cell's leader is killed.
+step_redis_programs() {
+    needs_program
+    check tests/redis/caches/programs.py "$KV" --times 2
+    check tests/redis/cell/programs.py "$KV" --times 2 --pause 5
+    check tests/redis/queues/queues.py "$KV" --only arq --times 2
+    check tests/redis/queues/waiters.py "$KV" --clients 1000 --seconds 5
+}
+
+# Clients of Consul's agents follow services unchanged.
+step_consul_clients() {
+    needs_program
+    check tests/services.sh "$KV"
+    check tests/services/tls_and_terminal.py "$KV"
+}
+
+# Nomad places a job, and Patroni fails over, with a node and a cell in Consul's place.
+step_consul_programs() {
+    needs_program
+    check tests/services/programs.py "$KV"
+}
+
+# Nodes work behind NAT, with two addresses, and with a new address.
+step_nat() {
+    needs_program
+    check tests/nat.sh "$KV" 2
+}
+
+# What the store acknowledged survives a leave, restarts and a partition.
+step_store() {
+    needs_program
+    check tests/store.py "$KV" --cut 10
+}
+
+# Each of a thousand clients, services and elements costs as much as each of a hundred.
+step_crowds() {
+    needs_program release
+    check tests/crowds.py "$KV" --clients 1000 --keys 1000 --rounds 1 --lenient
+    check tests/services/crowd.py "$KV" --rounds 1 --lenient
+    check tests/redis/big_keys.py "$KV" --elements 50000 --kinds set --within-ms 500
+}
+
+# Clusters and cells of the latest release roll to this commit without loss.
+step_upgrade() {
+    needs history released-program
+    needs_program release
+    check tests/upgrade.py "$RELEASED_KV" "$KV"
+    check tests/rolling.py "$KV" --times "$(rolling_runs)" --from "$RELEASED_KV"
+}

@@ -1,0 +1,105 @@
+# shellcheck shell=bash
+# Tests in Rust, the simulator and the experiment
+
+# The README's test command passes.
+step_test() {
+    needs build
+    cargo test --workspace ${KEEP_GOING:+--no-fail-fast}
+}
+
+# The Rust tests pass that are ignored because they need a foreign program: Go, serf, redis-server or unshare.
+step_foreign_test() {
+    local names name
+    needs build
+    # Cargo cannot select tests by the reason for which they are ignored, and other ignored tests write files.
+    mapfile -t names < <(git grep --untracked -h -A 3 '^ *#\[ignore = "needs ' -- '*.rs' \
+        | awk '/#\[ignore/ { is_ignored = 1 } is_ignored && sub(/^ *(async )?fn /, "") { sub(/\(.*/, ""); print; is_ignored = 0 }')
+    [ "${#names[@]}" != 0 ] || fail "no test is ignored with a reason that begins with 'needs'"
+    cargo test --workspace --tests --no-fail-fast -- --ignored "${names[@]}" | tee "$OUT/foreign-test.log"
+    for name in "${names[@]}"; do
+        grep -qE "test (.*::)?$name \.\.\." "$OUT/foreign-test.log" || fail "the test $name did not run"
+    done
+}
+
+# The examples run on std's sockets, tokio, threads and mio.
+step_runtimes() {
+    local example
+    needs build
+    check core/tests/two_std_members.sh "$DEBUG_DIR/examples/std_udp"
+    "$DEBUG_DIR/examples/two_members" >/dev/null
+    for example in watch_tokio watch_threads watch_mio; do
+        "$DEBUG_DIR/examples/$example" ada localhost:0 </dev/null >/dev/null
+    done
+    check runtime-tokio/tests/service.sh "$DEBUG_DIR/examples/service"
+}
+
+# The page to play with builds.
+step_play() {
+    use_checks_directory
+    play/build "$OUT/play.html"
+}
+
+# The committed page is the one that its sources make.
+step_same_page() {
+    local page seeds=()
+    needs build play
+    # Another compiler makes other bytes of the same simulator. So its behaviour is compared, and the rest as text.
+    diff <(grep -v 'id="core"' play/play.html) <(grep -v 'id="core"' "$OUT/play.html") \
+        || fail "the page is stale: run play/build"
+    if is_whole; then seeds=(1000); fi
+    for page in play/play.html "$OUT/play.html"; do
+        check node play/same.mjs "$page" "$DEBUG_DIR/sim" "${seeds[@]}"
+    done
+}
+
+# The README's experiment runs in its quick form, and also optimised.
+step_experiment() {
+    local build
+    needs release
+    cargo run -p kv-demo -- experiment --quick --out "$OUT/quick-debug"
+    cargo run --release -p kv-demo -- experiment --quick --out "$OUT/quick-release"
+    for build in debug release; do
+        test -s "$OUT/quick-$build/results.json"
+        "$CARGO_TARGET_DIR/$build/kv-demo" report "$OUT/quick-$build" >/dev/null
+    done
+}
+
+# In virtual time, a seed gives the same bytes in the debug and the optimised build; 20 new seeds hold.
+step_determinism() {
+    local build
+    needs build release
+    for build in debug release; do
+        "$CARGO_TARGET_DIR/$build/kv-demo" experiment --runtime sim --seed 7 --format json --out "$OUT/$build" >"$OUT/$build.json"
+    done
+    check cmp "$OUT/debug.json" "$OUT/release.json"
+    check "$DEBUG_DIR/sim" swarm --start "$COMMIT_NUMBER" --seeds 20
+}
+
+# The packet decoder survives 20 s of fuzzing.
+step_fuzz_packet() {
+    install_fuzzer
+    cargo +nightly fuzz build --sanitizer none packet
+    run_fuzzer packet
+}
+
+install_fuzzer() {
+    rustup toolchain list | grep '^nightly' >/dev/null || rustup toolchain install nightly --profile minimal
+    # It only starts other programs, so optimising it would take longer than all that it does here.
+    command -v cargo-fuzz >/dev/null || cargo install cargo-fuzz --locked --debug
+}
+
+run_fuzzer() { # TARGET CARGO-FLAG...
+    local target=$1 found captured=() search=()
+    found=$(mktemp -d "$OUT/found-$target-XXXX")
+    # What real peers sent, beside the seeds.
+    case $target in packet | stream) captured=("$PWD"/core/tests/captured/*/"${target}s") ;; esac
+    # Hardly two runs have the same hit counts, so only the set of edges reached counts.
+    if [ "$target" = node ]; then search=(-use_counters=0 -len_control=0 -max_len=256); fi
+    # A backtrace would push the finding out of the end of the log.
+    if ! RUST_BACKTRACE=0 cargo +nightly fuzz run --sanitizer none "${@:2}" "$target" "$found" "$PWD/fuzz/corpus/$target" \
+        "${captured[@]}" -- "${search[@]}" -max_total_time=20 -rss_limit_mb=256 -print_final_stats=1 >"$found.log" 2>&1; then
+        tail -40 "$found.log"
+        fail "fuzzing $target failed"
+    fi
+    echo "$target: $(grep -E '^(Done|inputs per run)' "$found.log" | tail -2 | paste -sd ' ')"
+}
