@@ -64,7 +64,7 @@ def check_equal(cell, when):
         found[:] = [state(cell, name) for name in NAMES]
         return all(found) and len({one["Index"] for one in found}) == 1
 
-    wait_until(are_equal, "the servers come to one index", WITHIN_S)
+    wait_until(are_equal, lambda: f"the servers come to one index: {found}", WITHIN_S)
     if len({one["Hash"] for one in found}) != 1:
         raise AssertionError(f"cell: {when} the servers have different states: {dict(zip(NAMES, found))}")
 
