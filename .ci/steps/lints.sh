@@ -108,7 +108,7 @@ step_released_examples() {
     cp Cargo.lock "$programs"
     {
         printf '[workspace]\n[package]\nname = "programs"\nedition = "2024"\n[dependencies]\nbytes = "1"\n'
-        printf 'tokio = { version = "1", features = ["io-std", "io-util", "macros", "rt-multi-thread", "time"] }\n'
+        printf 'tokio = { version = "1", features = ["io-std", "io-util", "macros", "rt-multi-thread", "signal", "time"] }\n'
         for package in rumormill rumormill-mio rumormill-tokio rumormill-group; do
             printf '%s = { path = "%s" }\n' $package "$(package_field $package folder)"
         done
