@@ -13,6 +13,7 @@ import sys
 import tempfile
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from cell import NAMES, KvCell, count
@@ -61,7 +62,9 @@ def check_equal(cell, when):
     found = []
 
     def are_equal():
-        found[:] = [state(cell, name) for name in NAMES]
+        # All servers are asked at once: a hash can take so long that the index moves on between two answers.
+        with ThreadPoolExecutor(len(NAMES)) as pool:
+            found[:] = pool.map(lambda name: state(cell, name), NAMES)
         return all(found) and len({one["Index"] for one in found}) == 1
 
     wait_until(are_equal, lambda: f"the servers come to one index: {found}", WITHIN_S)
