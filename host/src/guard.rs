@@ -1,17 +1,14 @@
 //! Access control of HTTP and Redis ports: passwords, tokens, and requests that foreign web pages cause.
 
-use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use std::sync::{Mutex, PoisonError};
 
 use axum::extract::ConnectInfo;
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use sha2::{Digest as _, Sha256};
+pub use rumormill_basics::password::{CONSUL_TOKEN, Password, fits_header};
 use tokio::time::Instant;
 
 use crate::http_error::HttpError;
@@ -22,47 +19,6 @@ use crate::throttle::Throttle;
 pub const PASSWORD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay of the response to a wrong password, against guessing.
 pub const WRONG_PASSWORD_DELAY: Duration = Duration::from_secs(1);
-
-/// Hash of a password or token.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Password([u8; 32]);
-
-impl Password {
-    /// Hashes a password.
-    #[must_use]
-    pub fn new(text: &[u8]) -> Self {
-        Self(Sha256::digest(text).into())
-    }
-
-    /// Compares a password in constant time, as only hashes are compared.
-    #[must_use]
-    pub fn matches(&self, text: &[u8]) -> bool {
-        *self == Self::new(text)
-    }
-
-    /// Compares the token of an HTTP request; `None` if the request has none. Programs send it as a bearer token or in
-    /// Consul's header, browsers by basic authentication, which counts only if `accepts_basic`.
-    #[must_use]
-    pub fn matches_request(&self, headers: &HeaderMap, accepts_basic: bool) -> Option<bool> {
-        match request_token(headers) {
-            Some(token) => Some(self.matches(token)),
-            None => basic_password(headers).filter(|_| accepts_basic).map(|it| self.matches(&it)),
-        }
-    }
-
-    #[doc(hidden)]
-    #[deprecated = "renamed to `matches`"]
-    #[must_use]
-    pub fn is(&self, text: &[u8]) -> bool {
-        self.matches(text)
-    }
-}
-
-impl fmt::Debug for Password {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Password")
-    }
-}
 
 /// Logs a failed authentication. Returns the delay for the response.
 #[must_use]
@@ -88,41 +44,11 @@ pub fn is_local(head: &Parts) -> bool {
     client_addr(head).is_some_and(|addr| addr.ip().to_canonical().is_loopback())
 }
 
-/// Returns whether a password can be sent in a header, which allows only printable ASCII.
-#[must_use]
-pub fn fits_header(text: &str) -> bool {
-    !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic())
-}
-
-/// Returns the credentials in `Authorization: SCHEME CREDENTIALS`.
-#[must_use]
-fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
-    let (given, credentials) =
-        headers.get(header::AUTHORIZATION)?.to_str().ok()?.split_once(' ')?;
-    given.eq_ignore_ascii_case(scheme).then(|| credentials.trim())
-}
-
-/// Header in which Consul's clients send the token.
-pub const CONSUL_TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
-
-/// Returns the token of a request, from Consul's header or as a bearer token.
-fn request_token(headers: &HeaderMap) -> Option<&[u8]> {
-    let token = headers.get(CONSUL_TOKEN).map(HeaderValue::as_bytes);
-    token.or_else(|| authorization(headers, "bearer").map(str::as_bytes))
-}
-
 /// Responds with status 401, which makes a browser ask for the token. The user name is ignored.
 pub fn ask_for_token(why: impl Into<String>) -> Response {
     let challenge = "Basic realm=\"kv-demo: any name, the token as password\"";
     ([(header::WWW_AUTHENTICATE, challenge)], HttpError::new(StatusCode::UNAUTHORIZED, why))
         .into_response()
-}
-
-/// Returns the password that a user has entered in the browser.
-fn basic_password(headers: &HeaderMap) -> Option<Vec<u8>> {
-    let pair = BASE64_STANDARD.decode(authorization(headers, "basic")?).ok()?;
-    let end_of_name = pair.iter().position(|&byte| byte == b':')?;
-    Some(pair[end_of_name + 1..].to_vec())
 }
 
 /// Returns whether a page of another site caused this request (cross-site request forgery), as far as browsers reveal
@@ -250,24 +176,6 @@ mod tests {
         for program in [&node_js[..], &[("user-agent", "python-requests/2.32")], &[]] {
             assert!(!is_browser("node-1:30500", program), "{program:?}");
         }
-    }
-
-    #[test]
-    fn the_token_is_read_from_bearer_and_basic_authentication() {
-        let token = Password::new(b"s3:cret");
-        let check = |value, accepts_basic| {
-            token.matches_request(&headers(&[("authorization", value)]), accepts_basic)
-        };
-        assert_eq!(check("Bearer s3:cret", false), Some(true));
-        assert_eq!(check("bearer  s3:cret", false), Some(true));
-        assert_eq!(check("Bearer s3", false), Some(false));
-        // `me:s3:cret`
-        assert_eq!(check("Basic bWU6czM6Y3JldA==", true), Some(true));
-        assert_eq!(check("Basic bWU6czM6Y3JldA==", false), None);
-        for other in ["s3:cret", "Digest s3:cret", "Basic s3:cret", "Basic"] {
-            assert_eq!(check(other, true), None, "{other}");
-        }
-        assert_eq!(token.matches_request(&HeaderMap::new(), true), None);
     }
 
     #[test]

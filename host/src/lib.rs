@@ -5,13 +5,11 @@
 //! | [`http_server`], `connection_limit`, `measured_io`, `error_texts` | HTTP server with limits on time, memory and connections |
 //! | [`blocking`] | blocking queries |
 //! | [`guard`] | passwords, tokens, and protection from foreign web pages |
-//! | [`file_limit`] | limit of open files, and so of connections |
 //! | [`socket`] | options of TCP sockets: backlog, keepalive, timeouts |
 //! | [`client_memory`] | limit of the memory for all clients |
 //! | [`page`], [`metrics`] | HTML pages; metrics for Prometheus |
-//! | [`duration`] | durations in Go's format |
 //! | [`query`] | query parameters |
-//! | [`http_error`], [`escape`] | error responses; escaping of untrusted text |
+//! | [`http_error`] | error responses |
 //! | [`consul`] | responses and headers of Consul's API |
 //! | [`forward`] | forwarding of requests to another server |
 //! | [`throttle`] | rate limit of log messages |
@@ -23,10 +21,7 @@ pub mod blocking;
 pub mod client_memory;
 mod connection_limit;
 pub mod consul;
-pub mod duration;
 mod error_texts;
-pub mod escape;
-pub mod file_limit;
 pub mod forward;
 pub mod guard;
 pub mod http_error;
@@ -40,3 +35,5 @@ pub mod storage;
 pub mod throttle;
 pub mod tls;
 pub mod watermark;
+
+pub use rumormill_basics::{duration, escape, file_limit};

@@ -9,7 +9,7 @@ use kv_config::program::rename;
 use kv_config::table::{Column, Sheet, width};
 use kv_config::tag::Tag;
 use kv_config::terminal::{escape, escape_json};
-use rumormill_host::duration;
+use rumormill_basics::duration;
 use serde_json::{Value, json};
 
 use crate::client::{NodeClient, RequestError, encode_path};

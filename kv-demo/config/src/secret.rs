@@ -3,8 +3,8 @@
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
-pub use rumormill_host::guard::Password;
-use rumormill_host::guard::fits_header;
+pub use rumormill_basics::password::Password;
+use rumormill_basics::password::fits_header;
 use thiserror::Error;
 use zeroize::Zeroizing;
 

@@ -18,8 +18,8 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::Duration;
 
-use rumormill_host::escape::escape_with;
-pub use rumormill_host::escape::{escape, needs_escape};
+use rumormill_basics::escape::escape_with;
+pub use rumormill_basics::escape::{escape, needs_escape};
 
 use crate::program;
 

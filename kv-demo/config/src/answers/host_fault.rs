@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use rumormill_host::file_limit;
+use rumormill_basics::file_limit;
 
 /// Open files and connections that a node needs at least to serve clients and gossip at the same time.
 const FILES_MIN: u64 = 128;

@@ -1,0 +1,16 @@
+//! Internal to Rumormill: small parts that settings, commands and servers all use.
+//!
+//! Nothing here needs an HTTP server, a database or an async runtime, so that reading settings needs none of them
+//! either.
+//!
+//! | module | content |
+//! |---|---|
+//! | [`duration`] | durations in Go's format |
+//! | [`escape`] | escaping of untrusted text |
+//! | [`file_limit`] | limit of open files, and so of connections |
+//! | [`password`] | passwords and tokens |
+
+pub mod duration;
+pub mod escape;
+pub mod file_limit;
+pub mod password;
