@@ -47,17 +47,23 @@
 // | `clock` | clocks with offset and drift |
 // | `network`, `regions` | latency and faults of links |
 // | `chance` | seeded random number generators |
-// | `check` | invariants, checked from outside the nodes |
 // | `trace` | the running hash, and a readable trace |
-// | `scenario` | a configuration with faults, drawn from a seed |
-// | `swarm` | results of many seeds |
 // | `graphs` | regular topologies |
 // | `play` | interactive clusters, for the page or a terminal |
+//
+// The feature `tools` adds what tests Rumormill itself:
+//
+// | module | contents |
+// |---|---|
+// | `check` | invariants, checked from outside the nodes |
+// | `scenario` | a configuration with faults, drawn from a seed |
+// | `swarm` | results of many seeds |
 // | `fields` | reproductions of failures that users have reported |
 // | `crowd` | formation, broadcasts and churn of a large cluster |
 // | `mutants` | mutation testing |
 #[doc(hidden)]
 pub mod chance;
+#[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod check;
 #[doc(hidden)]
@@ -65,12 +71,15 @@ pub mod clock;
 #[cfg(feature = "program")]
 #[doc(hidden)]
 pub mod commands;
+#[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod crowd;
+#[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod fields;
 #[doc(hidden)]
 pub mod graphs;
+#[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod mutants;
 #[doc(hidden)]
@@ -81,8 +90,10 @@ pub mod play;
 pub mod process;
 #[doc(hidden)]
 pub mod regions;
+#[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod scenario;
+#[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod swarm;
 #[doc(hidden)]
