@@ -6,6 +6,7 @@
 //! | [`exchange`] | anti-entropy between replicas |
 //! | `exchange::fetch` | fetches of missing writes |
 //! | `exchange::initial_sync`, `exchange::handoff` | the first synchronization, and the handoff before a node leaves |
+//! | `driver` | runs a replica on a gossip node |
 //! | [`hlc`] | the hybrid logical clock that orders writes |
 //! | [`vector`], [`origin`], `received` | version vectors, and the writes that have arrived from each node |
 //! | `out_of_order` | checksum of the writes beyond a gap |
@@ -32,6 +33,9 @@ mod batch;
 mod cells;
 mod describe;
 mod digest;
+// For our own runtimes and programs: it changes with them.
+#[doc(hidden)]
+pub mod driver;
 mod element;
 pub mod exchange;
 mod former_names;

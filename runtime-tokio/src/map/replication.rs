@@ -6,11 +6,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kv_store::{
-    FullPolicy, KeyEvent, Limits, Now, Origin, OutgoingMessage, Replica, SHORT_MAX, SetOptions,
-    Store, WriteError,
-};
-use rumormill::{Channel, Delivery, Event, EventKind, Instant, Node, NodeName, SendError};
+use kv_store::driver::ReplicaDriver;
+use kv_store::{FullPolicy, KeyEvent, Limits, Now, Origin, Replica, SetOptions, Store, WriteError};
+use rumormill::{Channel, Event, Instant, Node};
 
 /// Channel of the messages of all maps.
 const CHANNEL: Channel = Channel(0xfff2);
@@ -18,13 +16,6 @@ const CHANNEL: Channel = Channel(0xfff2);
 const VERSION: u8 = 1;
 /// Maximum memory of a map in bytes, with some overhead for each key and for recently removed keys.
 pub const MAP_BYTES_MAX: usize = 64 << 20;
-/// Maximum number of broadcasts per second, so that the application's own broadcasts keep their place in the queue.
-/// Members fetch all other writes.
-const BROADCASTS_PER_SECOND: usize = 100;
-/// Maximum number of new writes that are encoded for broadcasts at a time.
-const BROADCAST_WRITES_MAX: u64 = 1_000;
-/// Interval between requests for the members' status during a handoff.
-const HANDOFF_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Time of a call by both clocks.
 #[derive(Clone, Copy, Debug)]
@@ -45,17 +36,11 @@ impl From<Time> for Now {
 #[derive(Debug)]
 pub(super) struct Replication {
     replica: Replica,
+    driver: ReplicaDriver,
     /// Tag of the members that have the map.
     tag: String,
-    header: Vec<u8>,
     /// Version of the node's member list that the replica knows.
     members_version: Option<u64>,
-    /// Number of the last own write that was broadcast, or left to be fetched.
-    published: u64,
-    broadcasts_left: usize,
-    refill_at: Instant,
-    /// Time of the next request for the members' status. `None` before the handoff.
-    handoff_at: Option<Instant>,
 }
 
 impl Replication {
@@ -68,16 +53,10 @@ impl Replication {
         let mut store = Store::new(own, limits, seed);
         store.keep_events(true);
         let len = u8::try_from(tag.len()).expect("the length of the name was checked");
-        Self {
-            replica: Replica::new(store, seed),
-            header: [&[VERSION, len], tag.as_bytes()].concat(),
-            tag,
-            members_version: None,
-            published: 0,
-            broadcasts_left: 0,
-            refill_at: time.now,
-            handoff_at: None,
-        }
+        let header = [&[VERSION, len], tag.as_bytes()].concat();
+        let replica = Replica::new(store, seed);
+        let driver = ReplicaDriver::new(&replica, CHANNEL, header.into());
+        Self { replica, driver, tag, members_version: None }
     }
 
     pub(super) fn get(&self, key: &str) -> Option<Bytes> {
@@ -115,18 +94,8 @@ impl Replication {
 
     /// Handles an event of the node. Returns `true` for a message to this map.
     pub(super) fn on_event(&mut self, time: Time, event: &Event) -> bool {
-        let (payload, delivery) = match &event.fact {
-            EventKind::Rumor { channel: CHANNEL, payload, .. } => (payload, Delivery::BestEffort),
-            EventKind::Message { channel: CHANNEL, payload, delivery, .. } => (payload, *delivery),
-            _ => return false,
-        };
-        if !payload.starts_with(&self.header) {
+        let Some(received) = self.driver.on_event(&mut self.replica, time.into(), event) else {
             return false;
-        }
-        let message = payload.slice(self.header.len()..);
-        let received = match delivery {
-            Delivery::BestEffort => self.replica.receive(time.into(), &message),
-            Delivery::Reliable => self.replica.receive_by_stream(time.into(), &message),
         };
         if let Err(error) = received {
             tracing::debug!(map = self.tag, %error, "dropped a message");
@@ -143,23 +112,22 @@ impl Replication {
             let others = others.filter(|member| member.tag(&self.tag).is_some());
             self.replica.set_members(time.into(), others.map(|member| member.name.as_bytes()));
         }
-        self.broadcast_writes(node, time.now);
+        for payload in self.driver.take_broadcasts(&mut self.replica, node, time.now, |_| false) {
+            // Members fetch what no broadcast has brought.
+            let _ = node.broadcast(time.now, CHANNEL, &payload);
+        }
         if Now::from(time).steady_ms >= self.replica.wake_at() {
             self.replica.tick(time.into());
         }
-        if self.handoff_at.is_some_and(|at| at <= time.now) {
-            self.handoff_at = Some(time.now + HANDOFF_INTERVAL);
-            self.replica.request_statuses(time.into());
-        }
+        self.driver.poll_handoff(&mut self.replica, time.now, time.into());
         while let Some(message) = self.replica.poll() {
-            self.send(node, time.now, &message);
+            self.driver.send(node, time.now, &message);
         }
     }
 
     /// Latest time of the next [`turn`](Self::turn).
     pub(super) fn wake_at(&self) -> Instant {
-        let tick_at = Instant::ZERO + Duration::from_millis(self.replica.wake_at());
-        self.handoff_at.map_or(tick_at, |at| at.min(tick_at))
+        self.driver.wake_at(&self.replica)
     }
 
     /// Returns whether the replica has the values that the node's members had when they met, or has given up on them.
@@ -171,48 +139,11 @@ impl Replication {
 
     /// Starts to ask the members whether they have all values.
     pub(super) fn start_handoff(&mut self, now: Instant) {
-        self.handoff_at = Some(now);
-        self.replica.start_handoff();
+        self.driver.start_handoff(&mut self.replica, now);
     }
 
     /// Returns whether another member has all values, or there is no other member.
     pub(super) fn is_handed_off(&self) -> bool {
         self.replica.is_handed_off() || self.replica.members() == 0
-    }
-
-    /// Broadcasts the writes since the last call, as far as the limits allow.
-    fn broadcast_writes(&mut self, node: &mut Node, now: Instant) {
-        let last = self.replica.store().last_write();
-        let after = std::mem::replace(&mut self.published, last);
-        if now >= self.refill_at {
-            self.broadcasts_left = BROADCASTS_PER_SECOND;
-            self.refill_at = now + Duration::from_secs(1);
-        }
-        let has_recipients = self.replica.members() > 0;
-        if !(1..=BROADCAST_WRITES_MAX).contains(&(last - after))
-            || self.broadcasts_left == 0
-            || !has_recipients
-        {
-            return;
-        }
-        let room = node.broadcast_len_max().saturating_sub(self.header.len()).min(SHORT_MAX);
-        let parts = self.replica.store_mut().news(after, room).into_iter();
-        for part in parts.filter(|part| part.len() <= room).take(self.broadcasts_left) {
-            self.broadcasts_left -= 1;
-            // Members fetch what no broadcast has brought.
-            let _ = node.broadcast(now, CHANNEL, &[&self.header[..], &part].concat());
-        }
-    }
-
-    /// Sends a message to a member. The replica asks again for what is lost.
-    fn send(&self, node: &mut Node, now: Instant, message: &OutgoingMessage) {
-        let Ok(to) = NodeName::new(&message.to) else { return };
-        let payload = [&self.header[..], &message.message].concat();
-        let mut send = |delivery| node.send(now, &to, CHANNEL, &payload, delivery);
-        if message.by_stream
-            || matches!(send(Delivery::BestEffort), Err(SendError::TooLarge { .. }))
-        {
-            let _ = send(Delivery::Reliable);
-        }
     }
 }

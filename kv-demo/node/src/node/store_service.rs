@@ -11,14 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_config::answers::HostFault;
 use kv_config::member_role::is_node;
+use kv_store::driver::ReplicaDriver;
 use kv_store::plain::{Entry, Version};
-use kv_store::{
-    Limits, Now, Origin, OutgoingMessage, Replica, SHORT_MAX, SetOptions, Store, WireError,
-    WriteReceipt,
-};
-use rumormill::{
-    Channel, Delivery, Event, Fact, Instant, Member, Node, NodeName, RumorId, SendError,
-};
+use kv_store::{Limits, Now, Origin, Replica, SetOptions, Store, WireError, WriteReceipt};
+use rumormill::{Channel, Event, Fact, Instant, Member, Node, NodeName, RumorId};
 use rumormill_host::throttle::Throttle;
 use rumormill_mio::{Ctl, NodeKey};
 
@@ -34,10 +30,6 @@ use crate::channels::STORE;
 use crate::disk::Saved;
 use crate::resp::StoreAccess;
 
-/// Rate limit of rumours with writes; other nodes fetch the remaining writes.
-const RUMORS_PER_SECOND: u32 = 100;
-/// Maximum number of writes per turn that are broadcast. Larger batches are left to be fetched.
-const BROADCAST_WRITES_MAX: u64 = 1_000;
 /// Maximum number of changes in a batch for the disk: encoding a larger batch would stall the event loop.
 const UNQUEUED_CHANGES_MAX: usize = 5_000;
 /// Maximum time that a leaving node waits for one member to acknowledge all its writes.
@@ -46,7 +38,6 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const DRAIN_ALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without any answer after which a leaving node considers itself isolated.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(2);
-const ACK_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the node's delegate versions. The raised maximum tells other nodes, from the join on, that this node has a
 /// store with sequence numbers. The current version is unchanged, or older nodes would refuse the node.
@@ -64,29 +55,20 @@ fn has_store(member: &Member<'_>, own: &Member<'_>) -> bool {
 #[derive(Debug)]
 pub(crate) struct StoreService {
     replica: Replica,
+    driver: ReplicaDriver,
     /// Replication in the thesis' format; `None` in other modes.
     thesis_sync: Option<ThesisSync>,
     /// Rumours started in this turn, with their payloads, for the observer.
     started_rumors: Vec<(RumorId, Bytes)>,
     name: Bytes,
-    /// Local writes up to this sequence number have been broadcast, or are left to be fetched.
-    broadcast_up_to: u64,
     write_latency: WriteLatencies,
-    rumors_left: u32,
     large_rumors: LargeRumorLimiter,
-    refill_at: Instant,
     is_membership_new: bool,
     warning_throttle: Throttle,
-    drain: Option<Drain>,
+    /// Start of the handoff before the node leaves.
+    draining_since: Option<Instant>,
     disk: Option<Persistence>,
     bulk_writes: BulkWriteTracker,
-}
-
-/// Progress of the handoff before the node leaves.
-#[derive(Clone, Copy, Debug)]
-struct Drain {
-    since: Instant,
-    poll_at: Instant,
 }
 
 /// Outcome of the handoff: how many members have all writes of the leaving node.
@@ -133,19 +115,18 @@ impl StoreService {
         if disk.is_some() {
             store.keep_changes();
         }
+        let replica = Replica::new(store, seed);
         Ok(Self {
-            broadcast_up_to: store.last_write(),
-            write_latency: WriteLatencies::new(store.last_write()),
-            replica: Replica::new(store, seed),
+            driver: ReplicaDriver::new(&replica, STORE, Bytes::new()),
+            write_latency: WriteLatencies::new(replica.store().last_write()),
+            replica,
             thesis_sync: (!has_channels).then(|| ThesisSync::new(name)),
             started_rumors: Vec::new(),
             name: Bytes::copy_from_slice(name),
-            rumors_left: RUMORS_PER_SECOND,
             large_rumors: LargeRumorLimiter::default(),
-            refill_at: Instant::ZERO,
             is_membership_new: true,
             warning_throttle: Throttle::default(),
-            drain: None,
+            draining_since: None,
             disk,
             bulk_writes: BulkWriteTracker::default(),
         })
@@ -281,11 +262,19 @@ impl StoreService {
 
     pub(crate) fn on_event(&mut self, now: Instant, event: &Event) {
         match &event.fact {
-            Fact::Rumor { channel, payload, .. } => {
-                self.receive(now, *channel, payload, Delivery::BestEffort);
+            Fact::Rumor { channel: Channel::BARE, payload, .. }
+            | Fact::Message { channel: Channel::BARE, payload, .. } => {
+                let result =
+                    thesis_sync::apply_message(self.replica.store_mut(), store_time(now), payload);
+                self.warn_on_error(result);
             }
-            Fact::Message { channel, payload, delivery, .. } => {
-                self.receive(now, *channel, payload, *delivery);
+            Fact::Rumor { .. } | Fact::Message { .. } => {
+                // The driver skips other channels, which belong to Pub/Sub, elections and other programs.
+                if let Some(result) =
+                    self.driver.on_event(&mut self.replica, store_time(now), event)
+                {
+                    self.warn_on_error(result.map_err(|error| error.to_string()));
+                }
             }
             Fact::PeerState { channel: STORE, bytes, .. } => {
                 let result =
@@ -301,23 +290,6 @@ impl StoreService {
             | Fact::Resync { .. } => self.is_membership_new = true,
             _ => {}
         }
-    }
-
-    fn receive(&mut self, now: Instant, channel: Channel, payload: &Bytes, delivery: Delivery) {
-        let now = store_time(now);
-        let result = match channel {
-            STORE => {
-                let result = match delivery {
-                    Delivery::BestEffort => self.replica.receive(now, payload),
-                    Delivery::Reliable => self.replica.receive_by_stream(now, payload),
-                };
-                result.map_err(|error| error.to_string())
-            }
-            Channel::BARE => thesis_sync::apply_message(self.replica.store_mut(), now, payload),
-            // Other channels belong to Pub/Sub, elections and other programs.
-            _ => Ok(()),
-        };
-        self.warn_on_error(result);
     }
 
     fn warn_on_error(&mut self, result: Result<(), String>) {
@@ -353,7 +325,7 @@ impl StoreService {
         let has_bulk_progress = self.tick(now);
         self.write_latency.on_turn(now, store_time(now), &mut self.replica);
         while let Some(message) = self.replica.poll() {
-            ctl.act(key, |node, now| send(node, now, &message));
+            ctl.act(key, |node, now| self.driver.send(node, now, &message));
         }
         if let Some(disk) = &mut self.disk {
             if self.replica.store().count_changes() > UNQUEUED_CHANGES_MAX {
@@ -379,7 +351,7 @@ impl StoreService {
         self.replica.tick(store_time(now));
         if has_bulk_progress {
             // Leave these writes to be fetched: as rumours they would delay the writes of clients.
-            self.broadcast_up_to = self.replica.store().last_write();
+            self.driver.skip_broadcasts(&self.replica);
         }
         has_bulk_progress
     }
@@ -397,54 +369,27 @@ impl StoreService {
 
     /// Broadcasts the local writes since the last call, within the rate limits.
     fn broadcast_writes(&mut self, ctl: &mut Ctl<'_>, key: NodeKey) {
-        let written = self.replica.store().last_write();
-        let broadcast_up_to = core::mem::replace(&mut self.broadcast_up_to, written);
-        let now = ctl.now();
-        if now >= self.refill_at {
-            (self.rumors_left, self.refill_at) = (RUMORS_PER_SECOND, now + Duration::from_secs(1));
-        }
-        // Members that join later fetch the whole store.
-        let is_alone = self.replica.members() == 0;
-        if written == broadcast_up_to
-            || written - broadcast_up_to > BROADCAST_WRITES_MAX
-            || self.rumors_left == 0
-            || is_alone
-        {
-            return;
-        }
-        let len_max = ctl.node(key).broadcast_len_max();
-        let parts = self.replica.store_mut().news(broadcast_up_to, len_max.min(SHORT_MAX));
-        for part in parts.into_iter().filter(|part| part.len() <= len_max) {
-            if part.len() > SHORT_MAX && !self.large_rumors.try_admit(now, part.len()) {
-                continue;
-            }
-            let Some(left) = self.rumors_left.checked_sub(1) else { break };
-            self.rumors_left = left;
+        let (node, now) = (ctl.node(key), ctl.now());
+        let admit_large = |len| self.large_rumors.try_admit(now, len);
+        for part in self.driver.take_broadcasts(&mut self.replica, node, now, admit_large) {
             let rumor = ctl.act(key, |node, now| node.broadcast(now, STORE, &part));
             self.started_rumors.extend(rumor.ok().map(|rumor| (rumor, part)));
         }
     }
 
     pub(crate) fn wake_at(&self) -> Option<Instant> {
-        let exchange = Instant::ZERO + Duration::from_millis(self.replica.wake_at());
-        let drain = self.drain.map(|drain| drain.poll_at);
+        let exchange = self.driver.wake_at(&self.replica);
         let disk = self.disk.as_ref().and_then(Persistence::wake_at);
         let all = self.thesis_sync.as_ref().and_then(|it| it.wake_at(self.replica.store()));
-        drain
-            .into_iter()
-            .chain(all)
-            .chain(disk)
-            .chain(self.write_latency.wake_at())
-            .chain([exchange])
-            .min()
+        all.into_iter().chain(disk).chain(self.write_latency.wake_at()).chain([exchange]).min()
     }
 
     // ── Leaving ─────────────────────────────────────────────────────────────────────────────────
 
     /// Starts the handoff; [`poll_drain`](Self::poll_drain) reports its end.
     pub(crate) fn start_drain(&mut self, now: Instant) {
-        self.drain.get_or_insert(Drain { since: now, poll_at: now });
-        self.replica.start_handoff();
+        self.draining_since.get_or_insert(now);
+        self.driver.start_handoff(&mut self.replica, now);
     }
 
     /// Returns whether data would be lost if the node stopped now.
@@ -455,10 +400,10 @@ impl StoreService {
     /// Returns the outcome once the handoff is complete or has timed out.
     pub(crate) fn poll_drain(&mut self, now: Instant) -> Option<HandoffOutcome> {
         let needs_handoff = self.needs_handoff();
-        let drain = self.drain.as_mut()?;
+        let since = self.draining_since?;
         let written = self.replica.store().last_write();
         let (acked_by, members) = (self.replica.count_acks(written), self.replica.members());
-        let waited = now.saturating_since(drain.since);
+        let waited = now.saturating_since(since);
         let is_replicated =
             written == 0 || acked_by == members || acked_by > 0 && waited >= DRAIN_ALL_TIMEOUT;
         // An isolated node must not wait too long: the leave message should go out before members declare the node
@@ -466,14 +411,12 @@ impl StoreService {
         let is_isolated = waited >= ISOLATION_TIMEOUT && self.replica.is_isolated();
         let is_over = is_replicated && (!needs_handoff || is_isolated) || waited >= DRAIN_TIMEOUT;
         if is_over {
-            self.drain = None;
+            self.draining_since = None;
+            self.driver.stop_handoff();
             let is_on_disk = self.disk.is_some() && self.disk_fault().is_none();
             return Some(HandoffOutcome { written, acked_by, members, is_on_disk });
         }
-        if now >= drain.poll_at {
-            drain.poll_at = now + ACK_POLL_INTERVAL;
-            self.replica.request_statuses(store_time(now));
-        }
+        self.driver.poll_handoff(&mut self.replica, now, store_time(now));
         None
     }
 }
@@ -506,14 +449,4 @@ fn restore_store(
 /// Returns the current time in the store's form.
 fn store_time(now: Instant) -> Now {
     Now { wall_ms: wall().ms(), steady_ms: now.as_micros() / 1_000 }
-}
-
-/// Sends a replication message to a member. Errors are ignored: anti-entropy repairs losses.
-fn send(node: &mut Node, now: Instant, message: &OutgoingMessage) {
-    let Ok(to) = NodeName::new(&message.to) else { return };
-    let delivery = if message.by_stream { Delivery::Reliable } else { Delivery::BestEffort };
-    let sent = node.send(now, &to, STORE, &message.message, delivery);
-    if matches!(sent, Err(SendError::TooLarge { .. })) && !message.by_stream {
-        let _ = node.send(now, &to, STORE, &message.message, Delivery::Reliable);
-    }
 }
