@@ -16,7 +16,11 @@ mkdir "$work/none" "$work/all"
 find "corpus/$target" -type f -regextype posix-egrep -regex '.*/[0-9a-f]{40}' \
     -exec mv {} "$work/all/" \;
 cp -n "$found"/* "$work/all/"
-cargo +nightly fuzz run --sanitizer none "$target" "$work/none" "corpus/$target" "$work/all" -- \
+case $target in
+    network | store | cell | disk | group) features=${target/disk/cell} ;;
+    *) features= ;;
+esac
+cargo +nightly fuzz run --sanitizer none --features "$features" "$target" "$work/none" "corpus/$target" "$work/all" -- \
     -merge=1 -use_counters=0 -merge_control_file="$work/control" 2>"$work/log" \
     || { tail -20 "$work/log" >&2; exit 1; }
 

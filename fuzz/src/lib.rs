@@ -9,7 +9,8 @@
 //! | [`roundtrip`] | random bytes | any message, envelope, sections or tag, in any layers, comes back as the same |
 //! | [`node`] | random bytes | three nodes get packets real and forged, streams, time, their users; whatever happens they keep their invariants and limits, and never ask to be woken at once |
 //!
-//! Five more targets need other crates. Their checks stand elsewhere, and tests of those crates run them too:
+//! Five more targets need other crates, and so a feature: `--features store`, or `--all-features`. Their checks stand
+//! elsewhere, and tests of those crates run them too:
 //!
 //! | target | an input is | checked by |
 //! |---|---|---|
