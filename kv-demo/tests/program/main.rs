@@ -4,6 +4,7 @@
 
 mod bad_input;
 mod cells;
+mod chat;
 mod commands;
 mod common;
 mod disk_full;
@@ -25,6 +26,7 @@ mod operate;
 mod pages;
 mod pipes;
 mod redis_cells;
+mod redis_clients;
 mod redis_streams;
 mod reports;
 mod seeds;

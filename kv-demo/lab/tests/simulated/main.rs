@@ -8,6 +8,7 @@ mod cities;
 mod hostile;
 mod idle;
 mod kept;
+mod network_corpus;
 mod replicas;
 mod theory;
 

@@ -278,7 +278,6 @@ impl Cell {
     }
 
     /// Process id.
-    #[allow(dead_code, reason = "two test programs share this file, and one of them asks")]
     pub(crate) fn id(&self) -> u32 {
         self.process.id()
     }

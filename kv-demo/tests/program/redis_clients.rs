@@ -1,11 +1,5 @@
 //! The Redis port, as bytes on its connections.
 
-#![allow(clippy::unwrap_used, reason = "this is test code")]
-
-#[allow(dead_code, reason = "other tests need the rest")]
-#[path = "program/common/mod.rs"]
-mod common;
-#[path = "redis/limits.rs"]
 mod limits;
 
 use std::io::{ErrorKind, Read as _};
@@ -15,8 +9,8 @@ use std::time::Duration;
 use rumormill::Instant;
 use rumormill_mio::Clock;
 
-use common::redis::Client;
-use common::{Dir, Node, binary, free_ports, refusal, wait_for};
+use crate::common::redis::Client;
+use crate::common::{Dir, Node, binary, free_ports, refusal, wait_for};
 
 /// A node with a Redis port, and its address.
 fn start(dir: &Dir, name: &str, arguments: &[&str]) -> (Node, SocketAddr) {

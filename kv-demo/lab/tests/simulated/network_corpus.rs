@@ -1,8 +1,6 @@
 //! What the fuzzer checks of networks in files, on stable Rust: its corpus, whole and cut off.
 
-#![allow(clippy::unwrap_used, reason = "this is test code")]
-
-#[path = "../../../fuzz/src/network.rs"]
+#[path = "../../../../fuzz/src/network.rs"]
 #[allow(unreachable_pub, reason = "the fuzzer's target includes the same file")]
 mod network;
 

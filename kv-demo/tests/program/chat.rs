@@ -1,16 +1,10 @@
 //! Processes that chat, over a link that loses a third of what they say and takes its time with the rest.
 
-#![allow(clippy::unwrap_used, reason = "this is test code")]
-
-#[allow(dead_code, reason = "other tests need the rest")]
-#[path = "program/common/mod.rs"]
-mod common;
-
 use std::fs::File;
 use std::io::Write as _;
 use std::process::{Child, ChildStdin, ExitStatus, Stdio};
 
-use common::{Dir, binary, free_ports, misuse, signal_process, wait_for};
+use crate::common::{Dir, binary, free_ports, misuse, signal_process, wait_for};
 
 /// A link as bad as in the example that the chat stands beside: datagrams take 0.3 s on average, and 30 % are lost.
 const ROUGH: [&str; 4] = ["--delay", "300ms", "--drop", "30%"];
