@@ -51,7 +51,7 @@ pub use consensus::ServerId;
 #[doc(hidden)]
 pub use parcel::{LongReader, Parcel};
 #[doc(hidden)]
-pub use rumormill_group::codec;
+pub use rumormill::codec;
 
 /// Compiles the README.
 #[cfg(doctest)]

@@ -75,6 +75,9 @@ extern crate alloc;
 extern crate std;
 
 mod broadcast;
+// For our own protocols and servers. The core has it so that none of them needs another one for it.
+#[doc(hidden)]
+pub mod codec;
 mod config;
 mod context;
 mod datagram;

@@ -17,16 +17,12 @@ extern crate alloc;
 #[cfg(test)]
 extern crate std;
 
-// The form of messages, for our own crates.
-#[doc(hidden)]
-pub mod codec;
 pub mod driver;
 pub mod election;
 pub mod machine;
 pub mod multicast;
 pub mod votes;
 
-pub use codec::Malformed;
 /// Former name of [`driver`].
 #[doc(no_inline)]
 pub use driver as seat;
@@ -34,6 +30,11 @@ pub use driver::MachineDriver;
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use driver::Seat;
 pub use machine::{Machine, Output, Peer};
+// The form of messages, for our own crates.
+#[doc(hidden)]
+pub use rumormill::codec;
+#[doc(inline)]
+pub use rumormill::codec::Malformed;
 
 /// Compiles the README.
 #[cfg(doctest)]
