@@ -85,8 +85,9 @@ pub enum VoteMessage {
 }
 
 /// Former name of [`VoteMessage`].
-#[deprecated = "use `VoteMessage`"]
-pub type Word = VoteMessage;
+// A type alias could be deprecated, but variants cannot be imported through one.
+#[doc(no_inline)]
+pub use VoteMessage as Word;
 
 impl VoteMessage {
     const fn epoch(&self) -> u64 {

@@ -22,11 +22,12 @@ impl Transaction {
     pub fn add(&mut self, words: &[Bytes]) -> Result<Reply, Fault> {
         if self.is_broken {
             // The transaction will not be executed, so there is no need to store commands.
+            self.abort();
             return Ok(Reply::Word("QUEUED"));
         }
         self.cost += size_of::<Vec<Bytes>>() + words.iter().map(cost).sum::<usize>();
         if self.cost > COMMAND_LEN_MAX {
-            self.refuse();
+            self.abort();
             return Err("the transaction is too long".into());
         }
         // The words are slices of a longer buffer, and would keep the whole buffer in memory.
@@ -34,8 +35,14 @@ impl Transaction {
         Ok(Reply::Word("QUEUED"))
     }
 
-    /// Makes `EXEC` fail because a command was refused.
-    pub fn refuse(&mut self) {
+    /// Makes `EXEC` fail because a command was refused. The queued commands are freed at the next
+    /// [`add`](Self::add).
+    pub const fn refuse(&mut self) {
+        self.is_broken = true;
+    }
+
+    /// Makes `EXEC` fail, and frees the queued commands at once, which a `const` function cannot do.
+    pub(crate) fn abort(&mut self) {
         *self = Self { is_broken: true, ..Self::default() };
     }
 
@@ -129,12 +136,15 @@ mod tests {
 
     #[test]
     fn an_aborted_transaction_stores_no_commands() {
+        const fn refuse(transaction: &mut Transaction) {
+            transaction.refuse();
+        }
         let mut transaction = Transaction::default();
         transaction.add(&words("set a 1")).unwrap();
         let before = transaction.bytes();
         transaction.add(&words("set b 1")).unwrap();
         assert_eq!(transaction.bytes(), 2 * before);
-        transaction.refuse();
+        refuse(&mut transaction);
         assert_eq!(transaction.add(&words("set c 1")), Ok(Reply::Word("QUEUED")));
         assert_eq!(transaction.bytes(), 0);
         assert!(transaction.commands().is_err());

@@ -74,6 +74,10 @@ mod transport;
 pub mod tutorial;
 mod watch;
 
+/// Former name of [`GroupEvent`].
+// A type alias could be deprecated, but variants cannot be imported through one.
+#[doc(no_inline)]
+pub use GroupEvent as Heard;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use cluster::Cluster;
@@ -84,8 +88,6 @@ pub use events::{EVENT_BYTES_MAX, EVENTS_MAX, Events};
 pub use join::JoinError;
 pub use keys::{Keys, RotateError};
 pub use map::{MAP_BYTES_MAX, Map, MapError, MapWatch};
-#[allow(deprecated, reason = "programs of earlier versions use it")]
-pub use multicast::Heard;
 pub use multicast::{Group, GroupEvent};
 pub use participation::ParticipationError;
 pub use rumormill;

@@ -35,10 +35,6 @@ pub enum GroupEvent {
     Serves(bool),
 }
 
-/// Former name of [`GroupEvent`].
-#[deprecated = "renamed to `GroupEvent`"]
-pub type Heard = GroupEvent;
-
 impl GroupEvent {
     fn len(&self) -> usize {
         // Memory per event besides its content.

@@ -206,3 +206,9 @@ proptest! {
         let _ = VoteMessage::read(&mut Reader::new(&noise));
     }
 }
+
+#[test]
+fn variants_can_be_imported_through_the_former_name() {
+    use super::Word::Yes;
+    assert!(matches!(Yes { epoch: 1, is_trial: false }, VoteMessage::Yes { epoch: 1, .. }));
+}

@@ -99,7 +99,7 @@ impl Connection {
             && outcome.is_err()
             && !is_transaction_command
         {
-            transaction.refuse();
+            transaction.abort();
         }
         self.db = ctx.db;
         outcome.unwrap_or_else(Reply::Fault)

@@ -29,12 +29,12 @@ impl Session {
                 return Err(Reply::Fault(fault.aborted()));
             }
             Err(fault) => {
-                self.transaction.iter_mut().for_each(Transaction::refuse);
+                self.transaction.iter_mut().for_each(Transaction::abort);
                 return Err(Reply::Fault(fault));
             }
         };
         match &mut self.transaction {
-            Some(transaction) if command.run.refusal().is_some() => transaction.refuse(),
+            Some(transaction) if command.run.refusal().is_some() => transaction.abort(),
             Some(transaction) if command.kind != CommandKind::Transaction => {
                 return Err(transaction.add(words).unwrap_or_else(Reply::Fault));
             }

@@ -28,6 +28,8 @@ pub(crate) struct Collections {
     /// Number of changes so far.
     changes: u64,
     cause: Cause,
+    /// Item keys of the elements that changed since the last call of `take_elements`. `None` before the first call.
+    pub(super) changed_keys: Option<Vec<Bytes>>,
 }
 
 /// Reason for the current changes of elements.
@@ -285,7 +287,10 @@ impl Store {
             return;
         };
         let (number, clock_ms) = (self.table.owner(kind, key), self.now.wall_ms);
-        let Collections { live, owners, changes, cause } = &mut self.collections;
+        let Collections { live, owners, changes, cause, changed_keys } = &mut self.collections;
+        if let Some(changed_keys) = changed_keys.as_mut().filter(|_| !is_same) {
+            changed_keys.extend(self.table.key(id).map(Bytes::copy_from_slice));
+        }
         *live += usize::from(after.is_some());
         *live -= usize::from(before.is_some());
         // Readers go by the clock.
