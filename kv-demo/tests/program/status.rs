@@ -55,6 +55,23 @@ fn browsers_get_a_page_and_all_others_the_help() {
 }
 
 #[test]
+fn the_flag_the_status_and_a_metric_show_the_version() {
+    let version = env!("CARGO_PKG_VERSION");
+    let output = binary().arg("--version").output().unwrap();
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), format!("kv-demo {version}\n"));
+
+    let dir = Dir::new("build-info");
+    let a = Node::start(&dir, "a", &[]);
+    let body: serde_json::Value = serde_json::from_str(&a.get("/status").1).unwrap();
+    assert_eq!(body["version"], version);
+    // Clients that know no such field still read the answer.
+    assert_eq!(status(&a).cluster.members.len(), 1);
+    let metrics = a.get("/metrics").1;
+    let expected = format!("rumormill_build_info{{version=\"{version}\"}} 1");
+    assert!(metrics.lines().any(|line| line == expected), "{metrics}");
+}
+
+#[test]
 fn names_and_keys_of_others_stay_text() {
     let dir = Dir::new("hostile-names");
     let a = Node::start(&dir, "a", &[]);

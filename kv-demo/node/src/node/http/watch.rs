@@ -13,6 +13,7 @@ use kv_config::answers::{
 use kv_config::terminal::escape;
 use rumormill_group::election::Algorithm;
 use rumormill_mio::Handle;
+use serde::Serialize;
 
 use super::guard::ReadAccess;
 use super::query::QueryParams;
@@ -23,6 +24,9 @@ use crate::node::metrics;
 use crate::node::rtt::round_trip;
 use crate::services::{first_service_names, service_names, services_named};
 use rumormill_host::http_error::HttpError;
+
+/// Version of the program, which all packages of the workspace share.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(super) const HELP: &str = "GET /members           the members, JSON\n\
      GET /services          the names of all services, JSON; ?name=S for those of a name\n\
@@ -148,6 +152,8 @@ async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, Ht
         metrics::collect(snapshot.node, snapshot.store_service, snapshot.clients)
     })
     .await?;
+    let build_info = format!("build_info{{version=\"{VERSION}\"}}");
+    metrics.add(&build_info, "Always 1; the label is the version of the program.", 1);
     let catalog = Arc::clone(&state.catalog.borrow());
     // Omit service metrics until the catalog is loaded: wrong values would trigger alerts.
     if catalog.has_begun() {
@@ -156,10 +162,18 @@ async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, Ht
     Ok(metrics)
 }
 
+/// Response body of `/status`. [`StatusView`] is public and exhaustive, so new fields stand beside it.
+#[derive(Serialize)]
+struct StatusBody {
+    version: &'static str,
+    #[serde(flatten)]
+    view: StatusView,
+}
+
 async fn status(
     State(state): State<HttpState>,
     reader: Result<ReadAccess, HttpError>,
-) -> Result<Json<StatusView>, HttpError> {
+) -> Result<Json<StatusBody>, HttpError> {
     let Json(mut view) = read_node(&state.handle, |snapshot| Json(snapshot.status())).await?;
     // The status page works under any host name, but shows no keys or values if that may be DNS rebinding.
     if let Some(store) = view.store.as_mut().filter(|_| reader.is_err()) {
@@ -168,5 +182,5 @@ async fn status(
     }
     (view.services, view.services_left_out) = first_service_names(&state.catalog.borrow());
     view.file_errors = state.agent.file_errors();
-    Ok(Json(view))
+    Ok(Json(StatusBody { version: VERSION, view }))
 }
