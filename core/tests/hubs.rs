@@ -41,7 +41,7 @@ fn trees_named_to(cluster: &Cluster, index: usize) -> BTreeSet<u8> {
     trees
 }
 
-/// Release 1d04a009 refuses a whole message that names the hubs' tree.
+/// Release 0.1.2 refuses a whole message that names the hubs' tree.
 #[test]
 fn members_without_hubs_get_each_rumour_and_never_the_number_of_the_hubs_tree() {
     let mut cluster = elected(6, |index, config| match index {

@@ -6,7 +6,7 @@
 //!           after no messages also: (kind | clients, 4 bytes | length of the topic, 2 bytes | topic)...
 //! ```
 //!
-//! Nodes of release 8ddb103 stop reading at END, which they take for the length of a channel name that exceeds the
+//! Nodes of release 0.1.1 stop reading at END, which they take for the length of a channel name that exceeds the
 //! payload.
 
 use std::collections::BTreeSet;
@@ -37,7 +37,7 @@ pub(crate) struct Stamp {
 pub(super) struct Payload {
     /// Pairs of channel and message.
     pub(super) messages: Vec<(Bytes, Bytes)>,
-    /// `None` from nodes of release 8ddb103.
+    /// `None` from nodes of release 0.1.1.
     pub(super) stamp: Option<Stamp>,
     /// The sender's subscriber counts. Only present in payloads without messages.
     pub(super) counts: Counts,
@@ -46,7 +46,7 @@ pub(super) struct Payload {
 /// Name and boot epoch of another node. A restarted node is another peer.
 pub(super) type Peer = (NodeName, Option<BootEpoch>);
 
-/// Returns whether a live node may run release 1d04a009 or an earlier one. Members advertise no release, so the test is
+/// Returns whether a live node may run release 0.1.2 or an earlier one. Members advertise no release, so the test is
 /// a capability that those releases lack.
 pub(super) fn has_older_nodes(node: &Node) -> bool {
     let is_older = |member: &Member<'_>| {
@@ -229,23 +229,23 @@ mod tests {
         }
     }
 
-    /// Decodes a payload as release 8ddb103 does.
-    fn read_by_8ddb103(mut bytes: Bytes) -> Vec<(Bytes, Bytes)> {
+    /// Decodes a payload as release 0.1.1 does.
+    fn read_by_0_1_1(mut bytes: Bytes) -> Vec<(Bytes, Bytes)> {
         core::iter::from_fn(|| unpack_message(&mut bytes)).collect()
     }
 
     #[test]
-    fn nodes_of_8ddb103_and_of_today_understand_each_other() {
+    fn nodes_of_0_1_1_and_of_today_understand_each_other() {
         let pair = (Bytes::from_static(b"news"), Bytes::from_static(b"hello"));
         let payload = pack(vec![pair.clone()], &stamp(), 1_000).remove(0).freeze();
-        assert_eq!(read_by_8ddb103(payload.clone()), vec![pair.clone()]);
+        assert_eq!(read_by_0_1_1(payload.clone()), vec![pair.clone()]);
         let old = payload.slice(..15);
         assert_eq!(unpack(old), Payload { messages: vec![pair], ..Payload::default() });
         let topics: Vec<Topic> = (0..9_000)
             .map(|number| (TopicKind::Channel, Bytes::from(format!("room-{number}"))))
             .collect();
         let counts = pack_counts(&stamp(), topics.iter().map(|topic| (topic, 2))).freeze();
-        assert_eq!(read_by_8ddb103(counts.clone()), []);
+        assert_eq!(read_by_0_1_1(counts.clone()), []);
         let decoded = unpack(counts);
         assert!(decoded.counts.len() > 3_000 && decoded.counts[&topics[0]] == 2);
     }
