@@ -1,4 +1,5 @@
-//! The simulator for a page: a few functions over numbers, and one piece of memory that both sides read and write.
+//! Internal to Rumormill. The simulator for a page: a few functions over numbers, and one piece of memory that both
+//! sides read and write.
 //!
 //! A page asks for [`room`] for a text, writes it there, and calls what reads it. Answers that are no number lie in
 //! memory, too: the function returns where, and [`answer_len`] says how long they are.

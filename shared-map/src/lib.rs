@@ -1,6 +1,6 @@
-//! Sorted map with cheap copies. A copy shares all parts with the original that have not changed since. So a cell's
-//! snapshots and long answers are encoded from a copy while entries of the log change the original, and a catalog of
-//! services is in use while the next one is built.
+//! Internal to Rumormill: a sorted map with cheap copies. A copy shares all parts with the original that have not
+//! changed since. So a cell's snapshots and long answers are encoded from a copy while entries of the log change the
+//! original, and a catalog of services is in use while the next one is built.
 //!
 //! The map is a B-tree with entries in its leaves. A change copies only shared nodes on the path to the leaf, and
 //! modifies others in place. Each branch stores the latest change below it, so changes in a range of keys are found

@@ -1,4 +1,4 @@
-//! Commands that query or control a running node through its HTTP API.
+//! Internal to Rumormill: commands that query or control a running node through its HTTP API.
 //!
 //! | module | commands |
 //! |---|---|

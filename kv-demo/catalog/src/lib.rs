@@ -1,4 +1,4 @@
-//! Services of a cluster: an immutable catalog, its replication between nodes, and a DNS zone.
+//! Internal to Rumormill. Services of a cluster: an immutable catalog, its replication between nodes, and a DNS zone.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,5 +1,5 @@
-//! Cells on the command line: `kv-demo cell` runs a server and operates a cell, `kv-demo lock` runs a command under a
-//! lock.
+//! Internal to Rumormill. Cells on the command line: `kv-demo cell` runs a server and operates a cell, `kv-demo lock`
+//! runs a command under a lock.
 
 pub mod backup;
 pub mod chubbygo;

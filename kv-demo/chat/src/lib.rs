@@ -1,4 +1,5 @@
-//! `kv-demo chat`: sends lines of standard input to all members of a group, with a choice of delivery orders.
+//! Internal to Rumormill: `kv-demo chat`, which sends lines of standard input to all members of a group, with a choice of
+//! delivery orders.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! Configuration, addresses, key files and terminal output, shared by all commands of `kv-demo`.
+//! Internal to Rumormill: configuration, addresses, key files and terminal output, shared by all commands of `kv-demo`.
 //!
 //! The root module has a node's configuration file and its value types: modes, presets, seeds, addresses.
 //!

@@ -1,4 +1,5 @@
-//! Laboratory: builds clusters of nodes, applies load and faults, and measures the spread of messages.
+//! Internal to Rumormill: the laboratory, which builds clusters of nodes, applies load and faults, and measures the
+//! spread of messages.
 //!
 //! | module | contents |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! A node of the gossip key-value store.
+//! Internal to Rumormill: a node of the gossip key-value store.
 //!
 //! | module | contents |
 //! |---|---|

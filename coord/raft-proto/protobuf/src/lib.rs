@@ -1,4 +1,4 @@
-//! The part of the crate `protobuf` that `raft` uses. The messages are in `raft-proto`.
+//! Internal to Rumormill: the part of the crate `protobuf` that `raft` uses. The messages are in `raft-proto`.
 
 use core::fmt;
 
