@@ -10,6 +10,7 @@ linked into a single crate, whose top-level modules are the offered libraries. A
 public exactly if an offered library re-exports it, and is compared under the paths that users write.
 """
 
+import gc
 import json
 import sys
 from collections.abc import Iterator
@@ -45,6 +46,23 @@ def read_libraries(folder: Path) -> dict[str, Json]:
         for target in package["targets"]
         if LIBRARY_KINDS.intersection(target["kind"])
     }
+
+
+def prune_item(index: Json, item: Json) -> None:
+    """Removes the children of an item that say nothing about the API. They would take most of the check's time."""
+    ((kind, inner),) = item["inner"].items()
+    if kind in ("struct", "enum", "union"):
+        # Rustdoc repeats each `impl<T> Trait for T` at every type.
+        inner["impls"] = [it for it in inner["impls"] if not index[str(it)]["inner"]["impl"]["blanket_impl"]]
+    elif kind == "impl" and "automatically_derived" in item["attrs"]:
+        inner["items"] = []
+    elif kind == "module" or (kind == "impl" and inner["trait"] is None):
+        public = [index[str(it)] for it in inner["items"] if index[str(it)]["visibility"] == "public"]
+        # A private item hides an item of the same name that a glob re-exports.
+        if not any(it["inner"].get("use", {}).get("is_glob") for it in public):
+            inner["items"] = [it["id"] for it in public]
+    if kind == "module":
+        inner["is_crate"] = False
 
 
 class Linker:
@@ -87,7 +105,7 @@ class Linker:
         return self.ids[key]
 
     def renumber(self, name: str, value: Json) -> Json:
-        """Copies a part of an item with new numbers. In the parts that this is used for, each integer is an item's."""
+        """Copies an item's `inner`, or a part of it, with new numbers. Each integer there refers to an item."""
         if type(value) is int:
             return self.resolve(name, str(value))
         if isinstance(value, list):
@@ -100,15 +118,11 @@ class Linker:
         name, old = self.definitions[new]
         index = self.crates[name]["index"]
         item = index[old]
-        ((kind, inner),) = item["inner"].items()
-        if kind == "module":
-            inner["is_crate"] = False
-        if kind in ("struct", "enum", "union"):
-            # Rustdoc repeats each `impl<T> Trait for T` at every type. These copies are most of the file, and say
-            # nothing about the type.
-            inner["impls"] = [it for it in inner["impls"] if not index[str(it)]["inner"]["impl"]["blanket_impl"]]
-        renumbered = {part: self.renumber(name, item[part]) for part in ("inner", "visibility")}
-        return item | renumbered | {"id": new, "crate_id": 0, "docs": None, "links": {}}
+        prune_item(index, item)
+        # Only `pub` matters, and `pub(in path)` would refer to a module that is left out.
+        visibility = item["visibility"] if isinstance(item["visibility"], str) else "crate"
+        inner = self.renumber(name, item["inner"])
+        return item | {"id": new, "crate_id": 0, "docs": None, "links": {}, "visibility": visibility, "inner": inner}
 
     def link(self, offered: list[str]) -> Json:
         """Returns a crate that has the crates `offered` as modules, and all items that those refer to."""
@@ -197,6 +211,8 @@ def check_packages(baseline: dict[str, Json], current: dict[str, Json]) -> Itera
 
 
 def main() -> int:
+    # The collector would traverse the millions of parsed objects again and again, and none of them is in a cycle.
+    gc.disable()
     baseline_folder, current_folder, baseline_file, current_file = map(Path, sys.argv[1:])
     baseline_libraries, current_libraries = read_libraries(baseline_folder), read_libraries(current_folder)
     baseline = link_workspace(baseline_folder, baseline_libraries)
