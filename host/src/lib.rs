@@ -1,4 +1,4 @@
-//! Parts that nodes and cells share to serve clients and to store data.
+//! Internal to Rumormill: parts that nodes and cells share to serve clients and to store data.
 //!
 //! | module | content |
 //! |---|---|

@@ -1,4 +1,5 @@
-//! Imports all keys from a running Redis, Valkey or KeyDB, and follows its changes until clients switch over.
+//! Internal to Rumormill: imports all keys from a running Redis, Valkey or KeyDB, and follows its changes until clients
+//! switch over.
 //!
 //! | module | purpose |
 //! |---|---|
