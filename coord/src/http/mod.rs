@@ -148,6 +148,10 @@ pub struct HttpPort {
     thread: JoinHandle<()>,
 }
 
+// A thread's handle lacks these traits, which released programs rely on. No panic can leave a port half changed.
+impl std::panic::UnwindSafe for HttpPort {}
+impl std::panic::RefUnwindSafe for HttpPort {}
+
 impl HttpPort {
     /// Address of the port.
     #[must_use]
@@ -432,6 +436,12 @@ impl ApiState {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_open_port_may_cross_catch_unwind() {
+        const fn assert_unwind_safe<T: std::panic::UnwindSafe + std::panic::RefUnwindSafe>() {}
+        assert_unwind_safe::<HttpPort>();
+    }
 
     #[test]
     fn a_port_that_other_hosts_can_reach_needs_a_token() {

@@ -45,7 +45,6 @@ use std::sync::Arc;
 
 use rumormill::{Instant, NameError};
 use rumormill_mio::{entropy, wall_clock};
-#[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use rumormill_redis::data::NoPolicy;
 pub use rumormill_redis::data::{Memory, Policy, UnknownPolicy};
 use rumormill_tokio::{Cluster, NodeOptions, StartError};
