@@ -400,29 +400,65 @@ impl Default for Config {
     }
 }
 
+/// Settings of a node that [`Config`] cannot take, because programs write that struct as a literal.
+///
+/// All settings that are added from now on go here; there are none yet. Start from [`default`](Self::default), assign
+/// the fields that you need, and pass the value to [`Params::with`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ExtraConfig {}
+
 /// A checked [`Config`]: proof that a node can run with the values.
 ///
 /// Dereferences to the configuration for reading.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Params(Config);
+pub struct Params {
+    config: Config,
+    extra: ExtraConfig,
+}
 
 impl Params {
     /// Parameters for a local network: [`Config::lan`] unchanged, without the need of a check.
     #[must_use]
     pub fn lan() -> Self {
-        Self(Config::lan())
+        Self { config: Config::lan(), extra: ExtraConfig::default() }
     }
 
     /// Parameters of [`Config::quick`], which need no check either.
     #[must_use]
     pub fn quick() -> Self {
-        Self(Config::quick())
+        Self { config: Config::quick(), extra: ExtraConfig::default() }
     }
 
-    /// Gives the configuration back, to change and check it anew.
+    /// Replaces the [`ExtraConfig`], and checks all settings anew.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`], which names the invalid setting.
+    pub fn with(self, extra: ExtraConfig) -> Result<Self, ConfigError> {
+        Self::check(self.config, extra)
+    }
+
+    /// Changes single settings of the [`Config`], keeps the [`ExtraConfig`], and checks all settings anew.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`], which names the invalid setting.
+    pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Result<Self, ConfigError> {
+        change(&mut self.config);
+        Self::check(self.config, self.extra)
+    }
+
+    /// Settings that were passed to [`with`](Self::with), or their defaults.
+    #[must_use]
+    pub const fn extra(&self) -> &ExtraConfig {
+        &self.extra
+    }
+
+    /// Gives the configuration back, without the [`ExtraConfig`]. [`configure`](Self::configure) keeps that.
     #[must_use]
     pub fn into_config(self) -> Config {
-        self.0
+        self.config
     }
 
     /// Rules of the mode.
@@ -438,7 +474,7 @@ impl Params {
 
     /// Returns whether a bare message in a datagram is for all members.
     pub(crate) fn spreads_bare(&self) -> bool {
-        let Config { advertise, serf_intents, spread_bare, .. } = self.0;
+        let Config { advertise, serf_intents, spread_bare, .. } = self.config;
         spread_bare.unwrap_or(!self.mode().has_envelopes || !advertise || serf_intents)
     }
 
@@ -484,7 +520,7 @@ impl Params {
 
     /// Returns whether this node finds its links itself.
     pub(crate) fn finds_links(&self) -> bool {
-        let Config { coordinates, neighbors, find_links, .. } = &self.0;
+        let Config { coordinates, neighbors, find_links, .. } = &self.config;
         self.has_overlay() && *coordinates && find_links.unwrap_or(neighbors.is_empty())
     }
 
@@ -496,7 +532,7 @@ impl Params {
     /// Returns whether [`Config::allowed_networks`] permits a member at this address.
     #[must_use]
     pub fn allows(&self, ip: IpAddr) -> bool {
-        let Some(networks) = &self.0.allowed_networks else { return true };
+        let Some(networks) = &self.config.allowed_networks else { return true };
         let ip = ip.to_canonical();
         networks.iter().any(|network| network.contains(&ip))
     }
@@ -505,7 +541,7 @@ impl Params {
     /// in bytes.
     #[must_use]
     pub const fn packet_size_max(&self) -> usize {
-        self.0.packet_size_max
+        self.config.packet_size_max
     }
 }
 
@@ -513,7 +549,7 @@ impl Deref for Params {
     type Target = Config;
 
     fn deref(&self) -> &Config {
-        &self.0
+        &self.config
     }
 }
 
@@ -533,6 +569,15 @@ mod tests {
         assert_eq!((wan.suspicion_mult, local.suspicion_mult), (6, 3));
         assert_eq!((lan.gossip_fanout, wan.gossip_fanout, local.gossip_fanout), (3, 4, 3));
         assert_eq!((local.retransmit_mult, local.indirect_checks), (2, 1));
+    }
+
+    #[test]
+    fn extra_settings_keep_the_preset_and_changes_are_checked() {
+        let params = Params::quick().with(ExtraConfig::default()).unwrap();
+        assert_eq!(params, Params::quick());
+        let params = params.configure(|config| config.gossip_fanout = 7).unwrap();
+        assert_eq!(*params, Config { gossip_fanout: 7, ..Config::quick() });
+        assert!(params.configure(|config| config.gossip_fanout = 0).is_err());
     }
 
     #[test]

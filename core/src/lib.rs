@@ -110,7 +110,9 @@ pub use EventKind as Fact;
 pub use TreeControl as Said;
 pub use broadcast::epidemic::{Epidemic, Exchange, Stop};
 pub use broadcast::rumor::{RumorId, ShortId};
-pub use config::{Config, ConfigError, Mode, NEIGHBORS_MAX, NETWORKS_MAX, Params, Stagger};
+pub use config::{
+    Config, ConfigError, ExtraConfig, Mode, NEIGHBORS_MAX, NETWORKS_MAX, Params, Stagger,
+};
 pub use datagram::{Cause, Datagram, TreeControl};
 pub use errors::{ACK_PAYLOAD_MAX, AckPayloadTooLong, BroadcastError, MetaError, SendError};
 pub use event::{Delivery, Event, EventKind, RemoteMember, Sender, StreamFailure};

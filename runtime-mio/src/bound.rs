@@ -6,7 +6,7 @@ use rumormill::{BootEpoch, Identity, Incarnation, Instant, Node, NodeName, Param
 
 use crate::clock::{entropy, wall_clock};
 use crate::error::StartError;
-use crate::options::NodeOptions;
+use crate::options::{ExtraOptions, NodeOptions};
 use crate::socket::{self, AdvertisedAddr};
 
 /// Sockets and identity of a node, for authors of other runtimes. [`Runtime::add`](crate::Runtime::add) needs none of
@@ -35,6 +35,17 @@ impl NodeOptions {
     ///
     /// [`StartError`], whose message names the fix. No socket stays bound.
     pub fn bind(self) -> Result<Bound, StartError> {
+        self.bind_with(&ExtraOptions::default())
+    }
+
+    /// Like [`bind`](Self::bind), with further settings.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`bind`](Self::bind).
+    pub fn bind_with(self, extra: &ExtraOptions) -> Result<Bound, StartError> {
+        // The pattern names every field, so that the compiler reports a new setting that is not applied.
+        let ExtraOptions {} = extra;
         let socket::Sockets { udp, tcp, local } = socket::bind(self.bind)?;
         let advertised = socket::advertise(self.advertise, local)?;
         let is_addr_guessed = matches!(advertised, AdvertisedAddr::Guessed(_));

@@ -16,7 +16,7 @@ use crate::handle::{Handle, Inbox, Request};
 use crate::loop_status::TurnGuard;
 use crate::node_io::NodeIo;
 use crate::nodes::Nodes;
-use crate::options::NodeOptions;
+use crate::options::{ExtraOptions, NodeOptions};
 use crate::poller::{NodeKey, Target};
 
 /// Maximum number of readiness events per turn.
@@ -61,7 +61,7 @@ impl<A: App> Runtime<A> {
         options: NodeOptions,
         app: impl FnOnce(NodeKey) -> A,
     ) -> Result<(Self, Handle<A::Command>), StartError> {
-        Self::build(|nodes| Ok(app(nodes.add(options)?)))
+        Self::build(|nodes| Ok(app(nodes.add(options.bind()?)?)))
     }
 
     fn build(
@@ -83,7 +83,20 @@ impl<A: App> Runtime<A> {
     ///
     /// [`StartError`], whose message names the fix. No socket stays bound.
     pub fn add(&mut self, options: NodeOptions) -> Result<NodeKey, StartError> {
-        self.nodes.add(options)
+        self.add_with(options, &ExtraOptions::default())
+    }
+
+    /// Like [`add`](Self::add), with further settings.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`add`](Self::add).
+    pub fn add_with(
+        &mut self,
+        options: NodeOptions,
+        extra: &ExtraOptions,
+    ) -> Result<NodeKey, StartError> {
+        self.nodes.add(options.bind_with(extra)?)
     }
 
     /// Runs until the application calls [`Ctl::stop`], or until all nodes have left their clusters after

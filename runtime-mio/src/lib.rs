@@ -94,7 +94,7 @@ pub use common::RuntimeStats;
 pub use driver::Runtime;
 pub use error::StartError;
 pub use handle::{COMMANDS_MAX, Handle, HandleError, Stopped};
-pub use options::NodeOptions;
+pub use options::{ExtraOptions, NodeOptions};
 pub use poller::NodeKey;
 pub use resolve::{resolve, resolve_for};
 pub use rumormill;

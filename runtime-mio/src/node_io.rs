@@ -14,7 +14,6 @@ use self::streams::AcceptPause;
 use crate::common::Common;
 use crate::delay::DelayQueue;
 use crate::error::StartError;
-use crate::options::NodeOptions;
 use crate::poller::{NodeKey, Target};
 use crate::send_guard::{RETRY_AFTER, SendOutcome};
 use crate::tcp::Connection;
@@ -47,13 +46,12 @@ pub(crate) struct NodeIo<S = UdpSocket> {
 }
 
 impl NodeIo {
-    /// Binds the sockets of a node and registers them with the poll.
+    /// Registers the sockets of a node with the poll.
     pub(crate) fn start(
         key: NodeKey,
-        options: NodeOptions,
+        bound: crate::Bound,
         common: &mut Common,
     ) -> Result<Self, StartError> {
-        let bound = options.bind()?;
         let (local, is_addr_guessed) = (bound.local, bound.is_addr_guessed);
         let (node, udp, listener) = bound.into_node(common.clock.now());
         let (mut udp, mut listener) = (UdpSocket::from_std(udp), TcpListener::from_std(listener));

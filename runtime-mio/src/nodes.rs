@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use rumormill::{Instant, Node};
 
+use crate::bound::Bound;
 use crate::common::Common;
 use crate::error::StartError;
 use crate::node_io::NodeIo;
-use crate::options::NodeOptions;
 use crate::poller::{NodeKey, Target};
 
 #[derive(Debug)]
@@ -33,9 +33,9 @@ impl Nodes {
         }
     }
 
-    pub(crate) fn add(&mut self, options: NodeOptions) -> Result<NodeKey, StartError> {
+    pub(crate) fn add(&mut self, bound: Bound) -> Result<NodeKey, StartError> {
         let key = NodeKey(self.all.len());
-        self.all.push(NodeIo::start(key, options, &mut self.common)?);
+        self.all.push(NodeIo::start(key, bound, &mut self.common)?);
         Ok(key)
     }
 

@@ -23,6 +23,15 @@ pub struct NodeOptions {
     pub incarnation: Option<Incarnation>,
 }
 
+/// Settings of a new node that [`NodeOptions`] cannot take, because programs write that struct as a literal.
+///
+/// All settings of sockets and runtimes that are added from now on go here; there are none yet. Start from
+/// [`default`](Self::default), assign the fields that you need, and pass the value to
+/// [`Runtime::add_with`](crate::Runtime::add_with), or to `Cluster::start_with` of `rumormill_tokio`.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct ExtraOptions {}
+
 impl NodeOptions {
     /// Options of a node that advertises the address that it binds.
     #[must_use]
@@ -73,8 +82,6 @@ impl NodeOptions {
     ///
     /// [`ConfigError`], which names the invalid setting.
     pub fn configure(self, change: impl FnOnce(&mut Config)) -> Result<Self, ConfigError> {
-        let mut config = self.params.into_config();
-        change(&mut config);
-        Ok(Self { params: Params::try_from(config)?, ..self })
+        Ok(Self { params: self.params.configure(change)?, ..self })
     }
 }

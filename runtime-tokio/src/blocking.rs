@@ -17,7 +17,7 @@ use bytes::Bytes;
 use rumormill::{BroadcastError, Channel, Event, Instant, Key, Keyring, MetaError, Node, RumorId};
 use rumormill_group::election::Leadership;
 use rumormill_group::multicast::Order;
-use rumormill_mio::{NodeOptions, StartError};
+use rumormill_mio::{ExtraOptions, NodeOptions, StartError};
 use tokio::runtime::{Builder, Handle};
 
 use crate::{ElectionMethod, GroupEvent, JoinError, MapError, Member, RotateError};
@@ -187,9 +187,18 @@ impl Cluster {
     ///
     /// [`StartError`], whose message names the fix. No socket stays bound.
     pub fn start(options: NodeOptions) -> Result<Self, StartError> {
+        Self::start_with(options, &ExtraOptions::default())
+    }
+
+    /// Like [`start`](Self::start), with further settings.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`start`](Self::start).
+    pub fn start_with(options: NodeOptions, extra: &ExtraOptions) -> Result<Self, StartError> {
         let system = |source| StartError::System { what: "start a thread", source };
         let runtime = Builder::new_current_thread().enable_all().build().map_err(system)?;
-        let cluster = runtime.block_on(crate::Cluster::start(options))?;
+        let cluster = runtime.block_on(crate::Cluster::start_with(options, extra))?;
         let (handle, ended) = (runtime.handle().clone(), cluster.ended());
         let live = move || runtime.block_on(ended);
         thread::Builder::new().name("rumormill".to_owned()).spawn(live).map_err(system)?;

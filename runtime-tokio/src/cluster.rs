@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use rumormill::{BroadcastError, Channel, Instant, MetaError, Node, Output, OwnedMember, RumorId};
-use rumormill_mio::{NodeOptions, StartError};
+use rumormill_mio::{ExtraOptions, NodeOptions, StartError};
 use tokio::net::{TcpListener, UdpSocket};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant as Clock;
@@ -46,7 +46,19 @@ impl Cluster {
     ///
     /// If tokio's runtime was built without I/O or time.
     pub async fn start(options: NodeOptions) -> Result<Self, StartError> {
-        let bound = options.bind()?;
+        Self::start_with(options, &ExtraOptions::default()).await
+    }
+
+    /// Like [`start`](Self::start), with further settings.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`start`](Self::start).
+    pub async fn start_with(
+        options: NodeOptions,
+        extra: &ExtraOptions,
+    ) -> Result<Self, StartError> {
+        let bound = options.bind_with(extra)?;
         let (local, is_addr_guessed) = (bound.local, bound.is_addr_guessed);
         let (node, udp, tcp) = bound.into_node(Instant::ZERO);
         let system = |source| StartError::System { what: "watch a socket", source };

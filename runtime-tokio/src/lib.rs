@@ -95,7 +95,7 @@ pub use rumormill;
 pub use rumormill::OwnedMember as Member;
 pub use rumormill_group;
 #[doc(inline)]
-pub use rumormill_mio::{NodeOptions, StartError, resolve};
+pub use rumormill_mio::{ExtraOptions, NodeOptions, StartError, resolve};
 pub use transport::Transport;
 pub use watch::Watch;
 

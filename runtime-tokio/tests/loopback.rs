@@ -60,6 +60,15 @@ async fn until(cluster: &Cluster, what: &str, reached: impl Fn(&Cluster) -> bool
     timeout(TIMEOUT, waiting).await.unwrap_or_else(|_| panic!("timed out: {what}"));
 }
 
+#[tokio::test]
+async fn a_member_with_extra_options_joins_one_without() {
+    let a = start("a", Config::quick()).await;
+    let options = NodeOptions::quick("b", "127.0.0.1:0").unwrap();
+    let b = Cluster::start_with(options, &rumormill_tokio::ExtraOptions::default()).await.unwrap();
+    b.join(&[a.local_addr()]).await.unwrap();
+    until(&a, "a sees b", |seen| seen.members().len() == 2).await;
+}
+
 async fn hears(events: &mut Events, wanted: impl Fn(&EventKind) -> bool) -> EventKind {
     let waiting = async {
         loop {

@@ -5,7 +5,7 @@ use core::time::Duration;
 
 use thiserror::Error;
 
-use super::{Config, NEIGHBORS_MAX, NETWORKS_MAX, Params};
+use super::{Config, ExtraConfig, NEIGHBORS_MAX, NETWORKS_MAX, Params};
 use crate::broadcast::epidemic::Stop;
 use crate::wire::control::TREES;
 use crate::wire::{self, packet};
@@ -93,6 +93,13 @@ impl TryFrom<Config> for Params {
     type Error = ConfigError;
 
     fn try_from(config: Config) -> Result<Self, ConfigError> {
+        Self::check(config, ExtraConfig::default())
+    }
+}
+
+impl Params {
+    /// Checks all settings together, because a setting of one struct may depend on a setting of the other.
+    pub(super) fn check(config: Config, extra: ExtraConfig) -> Result<Self, ConfigError> {
         check_durations(&config)?;
         check_numbers(&config)?;
         let [min, max, current] = config.delegate_version;
@@ -109,7 +116,7 @@ impl TryFrom<Config> for Params {
             let (knob, feature) = ("compression", "compression");
             return Err(ConfigError::NotBuiltIn { knob, feature });
         }
-        Ok(Self(config))
+        Ok(Self { config, extra })
     }
 }
 
