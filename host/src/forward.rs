@@ -8,8 +8,8 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 use axum::response::Response;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::{Builder, SendRequest};
+use rumormill_lock::connector;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Headers that concern a single connection, and that a proxy must not forward (RFC 9110, section 7.6.1).
@@ -56,10 +56,8 @@ impl Upstream {
         addr: SocketAddr,
         stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     ) -> Result<Self, String> {
-        let started = http1::handshake(TokioIo::new(stream)).await;
-        let (sender, connection) = started.map_err(|error| error.to_string())?;
-        // If the connection breaks, the pending request reports the error.
-        tokio::spawn(async move { drop(connection.await) });
+        let started = connector::start_client(&Builder::new(), stream).await;
+        let sender = started.map_err(|error| error.to_string())?;
         Ok(Self { addr, sender })
     }
 

@@ -64,21 +64,9 @@ where
 
 /// Sets options of a connection to a server whose response may take long. If the server's machine vanishes, the
 /// connection ends after some seconds, so that the client can try another server.
-pub fn set_client_options<'s, S>(stream: &'s S)
-where
-    SockRef<'s>: From<&'s S>,
-{
-    const KEEPALIVE_AFTER: Duration = Duration::from_secs(5);
-    const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-    #[cfg(target_os = "linux")]
-    const TIMEOUT: Duration = Duration::from_secs(10);
-    let socket = SockRef::from(stream);
-    let keepalive =
-        TcpKeepalive::new().with_time(KEEPALIVE_AFTER).with_interval(KEEPALIVE_INTERVAL);
+pub fn set_client_options(stream: &tokio::net::TcpStream) {
     // Without these options, the client waits for a lost response until its own timeout.
-    let _ = socket.set_tcp_keepalive(&keepalive);
-    #[cfg(target_os = "linux")]
-    let _ = socket.set_tcp_user_timeout(Some(TIMEOUT));
+    let _ = rumormill_lock::connector::set_keepalive(stream);
 }
 
 #[cfg(test)]

@@ -6,26 +6,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Bytes;
-use hyper::client::conn::http1::{self, SendRequest};
+use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper::header::{HOST, HeaderValue};
 use hyper::{Response, StatusCode};
-use hyper_util::rt::TokioIo;
-use socket2::{SockRef, TcpKeepalive};
 use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::ClientError;
+use crate::{ClientError, connector};
 
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Idle time before the first TCP keepalive probe.
-const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
-/// Interval between keepalive probes.
-const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
-/// Time without acknowledgement after which a connection fails.
-#[cfg(target_os = "linux")]
-const USER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the body of a response, after its first byte.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum length of a response, in bytes. Large, because a server returns all data of Redis clients at once.
@@ -94,19 +85,6 @@ pub(crate) enum RequestError {
     BrokenOff(Box<dyn core::error::Error + Send + Sync>),
 }
 
-/// Prepares a connection for short requests whose responses may take minutes. Keepalive probes close the connection
-/// some seconds after the server's machine has vanished, so that the next server is asked.
-fn prepare(stream: &TcpStream) -> io::Result<()> {
-    // Small requests must not wait for more data to fill a packet.
-    stream.set_nodelay(true)?;
-    let socket = SockRef::from(stream);
-    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
-    socket.set_tcp_keepalive(&keepalive)?;
-    #[cfg(target_os = "linux")]
-    socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
-    Ok(())
-}
-
 fn is_address(server: &str) -> bool {
     server.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty() && !host.contains('/') && port.parse::<u16>().is_ok()
@@ -171,10 +149,10 @@ impl ConnectionPool {
         }
         let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(server));
         let stream = stream.await.map_err(|_| RequestError::TimedOut)??;
-        prepare(&stream)?;
-        let (mut connection, driver) = http1::handshake(TokioIo::new(stream)).await?;
-        // Errors of the connection also reach the request.
-        tokio::spawn(async move { drop(driver.await) });
+        // Small requests must not wait for more data to fill a packet.
+        stream.set_nodelay(true)?;
+        connector::set_keepalive(&stream)?;
+        let mut connection = connector::start_client(&Builder::new(), stream).await?;
         let response = connection.send_request(request).await?;
         Ok((connection, response))
     }
@@ -183,14 +161,6 @@ impl ConnectionPool {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn keepalive_detects_a_vanished_server() {
-        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let stream = TcpStream::connect(server.local_addr().unwrap()).await.unwrap();
-        prepare(&stream).unwrap();
-        assert!(SockRef::from(&stream).keepalive().unwrap());
-    }
 
     #[test]
     fn an_address_has_a_host_and_a_port() {

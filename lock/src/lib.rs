@@ -45,6 +45,10 @@ mod session;
 mod tickets;
 mod tree;
 
+// For our own servers: it changes with them.
+#[doc(hidden)]
+pub mod connector;
+
 pub use client::Client;
 pub use datacenter::{Datacenter, NoDatacenter};
 pub use error::ClientError;

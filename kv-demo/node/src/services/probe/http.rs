@@ -7,9 +7,9 @@ use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, 
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::Builder;
-use hyper_util::rt::TokioIo;
 use kv_catalog::Health;
 use kv_catalog::service::OUTPUT_LEN_MAX;
+use rumormill_lock::connector;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
@@ -139,9 +139,7 @@ async fn exchange(
     request: Request<Body>,
 ) -> hyper::Result<Response<Incoming>> {
     // Go writes `User-Agent`, and simple servers compare the case.
-    let (mut sender, connection) =
-        Builder::new().title_case_headers(true).handshake(TokioIo::new(stream)).await?;
-    // The task ends when the response is dropped.
-    tokio::spawn(connection);
+    let mut sender =
+        connector::start_client(Builder::new().title_case_headers(true), stream).await?;
     sender.send_request(request).await
 }

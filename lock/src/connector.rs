@@ -1,0 +1,71 @@
+//! Sets up HTTP/1.1 client connections: for this library, and for the proxies and health checks of nodes and cells.
+
+use core::error::Error;
+use core::time::Duration;
+use std::io;
+
+use hyper::body::Body;
+use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper_util::rt::TokioIo;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+
+/// Idle time before the first TCP keepalive probe.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(5);
+/// Interval between keepalive probes.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(1);
+/// Time without acknowledgement after which a connection fails.
+#[cfg(target_os = "linux")]
+const USER_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Turns on keepalive probes for a connection whose responses may take minutes. The probes close the connection some
+/// seconds after the server's machine has vanished, so that the client can try another server.
+///
+/// # Errors
+///
+/// If the system refuses an option. The other options are set nevertheless.
+pub fn set_keepalive(stream: &TcpStream) -> io::Result<()> {
+    let socket = SockRef::from(stream);
+    let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL);
+    let results = [
+        socket.set_tcp_keepalive(&keepalive),
+        #[cfg(target_os = "linux")]
+        socket.set_tcp_user_timeout(Some(USER_TIMEOUT)),
+    ];
+    results.into_iter().collect()
+}
+
+/// Starts a client on a connected stream, in a task of its own. The task ends when the returned sender and the last
+/// response are dropped.
+///
+/// # Errors
+///
+/// If hyper cannot start the connection.
+pub async fn start_client<B>(
+    options: &Builder,
+    stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+) -> hyper::Result<SendRequest<B>>
+where
+    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    let (sender, connection) = options.handshake(TokioIo::new(stream)).await?;
+    // If the connection breaks, the pending request reports the error.
+    tokio::spawn(async move { drop(connection.await) });
+    Ok(sender)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn keepalive_detects_a_vanished_server() {
+        let server = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let stream = TcpStream::connect(server.local_addr().unwrap()).await.unwrap();
+        set_keepalive(&stream).unwrap();
+        assert!(SockRef::from(&stream).keepalive().unwrap());
+        #[cfg(target_os = "linux")]
+        assert_eq!(SockRef::from(&stream).tcp_user_timeout().unwrap(), Some(USER_TIMEOUT));
+    }
+}
