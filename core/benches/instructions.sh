@@ -9,7 +9,7 @@ for tool in valgrind gungraun-runner; do
     if ! command -v "$tool" >/dev/null; then
         echo "skipped: instructions per packet: $tool is not installed" \
             "(valgrind, and cargo install gungraun-runner --version $version --locked)"
-        exit 0
+        exit 77
     fi
 done
 

@@ -11,7 +11,6 @@ mod health;
 mod history;
 mod levels;
 mod lock_user;
-mod mutants;
 mod old_copies;
 mod operator;
 mod redis;

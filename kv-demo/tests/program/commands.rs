@@ -136,6 +136,7 @@ fn started_as_rumormill_the_program_calls_itself_so() {
 /// In a network namespace of its own, where 10.91.0.2 is this host and 10.91.0.1 another.
 #[test]
 #[cfg(target_os = "linux")]
+#[ignore = "needs unshare and ip"]
 fn a_loopback_node_that_is_to_join_only_other_hosts_ends_with_the_reason() {
     const HOST: &str = "ip link set lo up && ip addr add 10.91.0.2/32 dev lo";
     let in_own_network = |script: &str| {
@@ -145,10 +146,8 @@ fn a_loopback_node_that_is_to_join_only_other_hosts_ends_with_the_reason() {
         command.env("RUST_LOG", "off");
         command
     };
-    if !in_own_network("true").status().is_ok_and(|status| status.success()) {
-        eprintln!("skipped: this needs unshare and ip, and the right to use them");
-        return;
-    }
+    let has_namespaces = in_own_network("true").status().is_ok_and(|status| status.success());
+    assert!(has_namespaces, "this needs unshare and ip, and the right to use them");
     let node = |flags: &str| in_own_network(&format!("exec timeout 60 \"$0\" node {flags}"));
     for own in ["--bind 127.0.0.1", "--advertise 127.0.0.1"] {
         for seeds in ["10.91.0.1:7946", "10.91.0.1", "a/10.91.0.1,[fd00::1]:1"] {

@@ -10,8 +10,9 @@ use crate::common::{Dir, Node, binary, free_ports};
 use process::Process;
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_node_names_what_it_does_not_keep_before_the_copy_begins() {
-    let Some(source) = Process::start(&[]) else { return };
+    let source = Process::start(&[]);
     let dir = Dir::new("import");
     let resp_addr = SocketAddr::from(([127, 0, 0, 1], free_ports(1)));
     let _node = Node::start(&dir, "a", &["--resp", &resp_addr.to_string()]);

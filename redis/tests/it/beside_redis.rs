@@ -292,8 +292,9 @@ fn from_script(words: Vec<Bytes>) -> Vec<Bytes> {
 
 #[cfg(feature = "scripts")]
 #[test]
+#[ignore = "needs redis-server"]
 fn scripts_have_the_same_results_as_in_redis() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     for version in ["2", "3"] {
         let scripts = SCRIPTS
             .lines()
@@ -326,8 +327,9 @@ fn assert_no_difference(server: &mut Server, lines: impl Iterator<Item = String>
 
 /// Random commands leave all sketches small. These grow until they are dense.
 #[test]
+#[ignore = "needs redis-server"]
 fn hyperloglogs_have_the_same_bytes_as_in_redis() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     let lines = (0..150_usize).flat_map(|round| {
         let elements =
             (0..round * round / 20 + 1).map(|number| format!("{round}:{}", number * 7_919));
@@ -346,8 +348,9 @@ fn hyperloglogs_have_the_same_bytes_as_in_redis() {
 
 /// Random commands leave all sorted sets packed. These outgrow that by their number of members, and by a long member.
 #[test]
+#[ignore = "needs redis-server"]
 fn sorted_sets_keep_their_members_when_they_grow_and_shrink() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     let mut random = Draw::new(1).random;
     let lines = (0..1_200).flat_map(|round| {
         let (member, score) = (random.below(200), random.below(30));
@@ -370,8 +373,9 @@ fn sorted_sets_keep_their_members_when_they_grow_and_shrink() {
 
 /// Random commands leave all sets small. This one has positions all over the map.
 #[test]
+#[ignore = "needs redis-server"]
 fn searches_find_the_same_members_as_in_redis() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     let mut random = Draw::new(1).random;
     let mut degrees = |max: usize| (random.below(2_000_000 * max) as f64) / 1e6 - max as f64;
     let lines = (0..3_000).map(|number| {
@@ -408,17 +412,13 @@ fn read_everything() -> Commands {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn commands_have_the_same_replies_as_in_redis() {
     let number = |name, otherwise| {
         std::env::var(name).map_or(otherwise, |text: String| text.parse::<u64>().unwrap())
     };
     let (wanted, seed) = (number("REDIS_COMMANDS", 40_000), number("REDIS_SEED", 1));
-    let Some(mut server) = Server::start() else {
-        let is_needed = std::env::var("RUMORMILL_REQUIRE_CLIENTS").is_ok_and(|value| value == "1");
-        assert!(!is_needed, "this needs redis-server: apt-get install redis-server");
-        eprintln!("left out: this needs Debian's redis-server");
-        return;
-    };
+    let mut server = Server::start();
     let is_before_7_2 = server.is_before_7_2();
     let (mut asked, mut round, mut shown) = (0, 0, BTreeMap::new());
     while asked < wanted && shown.len() < SHOWN_MAX {

@@ -64,8 +64,9 @@ fn restore(key: &Bytes, dump: &Bytes) -> Vec<Bytes> {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn dumps_are_restored_by_redis_and_the_other_way_round() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     for seed in 0..8 {
         let (mut dataset, mut ctx) = drawn(seed);
         for (key, ours) in dumps(&mut dataset, &mut ctx) {

@@ -83,11 +83,9 @@ fn flags(answer: &Answer, found: &mut BTreeMap<Bytes, bool>) {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn the_same_commands_as_in_redis_need_memory() {
-    let Some(mut server) = Server::start() else {
-        eprintln!("skipped: there is no redis-server");
-        return;
-    };
+    let mut server = Server::start();
     let mut theirs = BTreeMap::new();
     flags(&server.ask(&[words("command")])[0], &mut theirs);
     for command in COMMANDS.iter() {

@@ -86,8 +86,9 @@ fn load(first_line: &str, source: &str) -> Vec<Bytes> {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn functions_have_the_same_results_as_in_redis() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     let (sources, mut random) = (SOURCES.lines().collect::<Vec<_>>(), Random(1));
     for version in ["2", "3"] {
         let mut commands = vec![command(&format!("HELLO {version}"))];
@@ -197,8 +198,9 @@ fn a_library_of_the_second_format_opens() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn dumps_of_libraries_are_restored_by_redis_and_the_other_way_round() {
-    let Some(mut server) = Server::start() else { return };
+    let mut server = Server::start();
     let restore = |dump: Bytes, policy: &'static str| {
         [command("FUNCTION RESTORE"), vec![dump, policy.into()]].concat()
     };

@@ -27,11 +27,9 @@ fn key_positions(info: &Answer) -> (&[Answer], bool) {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn commands_have_the_same_key_positions_as_in_redis() {
-    let Some(mut server) = Server::start() else {
-        eprintln!("skipped: there is no redis-server");
-        return;
-    };
+    let mut server = Server::start();
     let differing = COMMANDS.iter().map(|command| command.name).filter(|name| {
         let question = words(&format!("command info {name}"));
         key_positions(&explain(&question)) != key_positions(&server.ask(&[question])[0])
@@ -41,11 +39,9 @@ fn commands_have_the_same_key_positions_as_in_redis() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn valid_commands_have_the_same_keys_as_in_redis() {
-    let Some(mut server) = Server::start() else {
-        eprintln!("skipped: there is no redis-server");
-        return;
-    };
+    let mut server = Server::start();
     let (mut draw, mut compared) = (Draw::new(1), BTreeSet::new());
     for _ in 0..20_000 {
         let command = draw.command();

@@ -38,7 +38,7 @@ fn resident() -> usize {
 #[test]
 #[ignore = "it takes a minute, and measures the whole process"]
 fn a_million_keys_take_at_most_half_more_memory_than_in_redis() {
-    let mut server = Server::start().expect("this needs redis-server");
+    let mut server = Server::start();
     let used = |server: &mut Server| {
         let Answer::Text(info) = &server.ask(&[vec!["INFO".into(), "memory".into()]])[0] else {
             panic!("no text")

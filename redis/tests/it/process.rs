@@ -21,21 +21,22 @@ impl Drop for Process {
 }
 
 impl Process {
-    /// Starts the program. `None`: not installed.
-    pub(crate) fn start(flags: &[&str]) -> Option<Self> {
+    /// Starts the program. Panics if it is not installed, so mark the test as ignored with that need.
+    pub(crate) fn start(flags: &[&str]) -> Self {
         let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
         let folder = std::env::temp_dir().join(format!("rumormill-redis-{port}"));
         std::fs::create_dir_all(&folder).unwrap();
         let mut command = Command::new("redis-server");
         command.args(["--bind", "127.0.0.1", "--appendonly", "no", "--save", "", "--port"]);
         command.arg(port.to_string()).arg("--dir").arg(&folder).args(flags).stdout(Stdio::null());
-        let child = command.spawn().ok()?;
+        let child =
+            command.spawn().expect("this test needs redis-server: apt-get install redis-server");
         let process = Self { child, addr: format!("127.0.0.1:{port}"), folder };
         let accepts_clients = (0..3_000).any(|_| {
             std::thread::sleep(Duration::from_millis(10));
             TcpStream::connect(&process.addr).is_ok()
         });
         assert!(accepts_clients, "redis-server does not accept clients");
-        Some(process)
+        process
     }
 }

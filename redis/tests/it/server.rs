@@ -23,10 +23,10 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts the program. `None`: not installed.
-    pub(crate) fn start() -> Option<Self> {
-        let process = Process::start(&[])?;
-        Some(Self { socket: TcpStream::connect(&process.addr).unwrap(), _process: process })
+    /// Starts the program. Panics if it is not installed, so mark the test as ignored with that need.
+    pub(crate) fn start() -> Self {
+        let process = Process::start(&[]);
+        Self { socket: TcpStream::connect(&process.addr).unwrap(), _process: process }
     }
 
     /// Returns whether the program is older than Redis 7.2, as Debian's is.

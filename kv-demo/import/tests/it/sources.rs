@@ -36,19 +36,21 @@ fn is_closed(addr: &str) -> bool {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_replica_names_its_master() {
-    let Some(master) = Process::start(&[]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let master = Process::start(&[]);
+    let target = Process::start(&[]);
     let place = master.addr.replace(':', " ");
-    let replica = Process::start(&["--replicaof", &place]).unwrap();
+    let replica = Process::start(&["--replicaof", &place]);
     let refused = switch(&import(&replica, &target)).0.unwrap_err();
     assert!(refused.to_string().contains(&master.addr), "{refused}");
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_target_with_one_database_takes_one() {
-    let Some(source) = Process::start(&[]) else { return };
-    let target = Process::start(&["--databases", "1"]).unwrap();
+    let source = Process::start(&[]);
+    let target = Process::start(&["--databases", "1"]);
     let (mut client, mut there) = (fill(&source.addr), Client::open(&target.addr));
     client.ask_all(&["SELECT 3", "SET a 3", "SET c 3"].map(Into::into));
     let all = import(&source, &target);
@@ -79,19 +81,21 @@ fn client_of(server: &Process, line: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn the_only_database_with_keys_needs_no_name() {
-    let Some(source) = Process::start(&[]) else { return };
-    let target = Process::start(&["--databases", "1"]).unwrap();
+    let source = Process::start(&[]);
+    let target = Process::start(&["--databases", "1"]);
     Client::open(&source.addr).ask_all(&["SELECT 3", "SET a 3"].map(Into::into));
     assert_eq!(switch(&import(&source, &target)).0.unwrap().keys, (1, 1));
     assert_eq!(client_of(&target, "GET a"), "3");
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_flushed_source_leaves_no_keys_behind() {
     for events in [false, true] {
-        let Some(source) = Process::start(&[]) else { return };
-        let target = Process::start(&[]).unwrap();
+        let source = Process::start(&[]);
+        let target = Process::start(&[]);
         let mut client = fill(&source.addr);
         if events {
             client.ask("ACL SETUSER default -psync");
@@ -111,9 +115,10 @@ fn a_flushed_source_leaves_no_keys_behind() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_source_is_closed_whatever_its_settings_were() {
-    let Some(source) = Process::start(&["--min-replicas-max-lag", "0"]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&["--min-replicas-max-lag", "0"]);
+    let target = Process::start(&[]);
     let mut client = fill(&source.addr);
     let outcome = switch(&import(&source, &target)).0.unwrap();
     assert!(is_closed(&source.addr));
@@ -127,13 +132,14 @@ fn a_source_is_closed_whatever_its_settings_were() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_managed_source_needs_no_settings_and_no_replicas() {
     let gone = ["CONFIG", "PSYNC", "SYNC", "REPLCONF"];
     let gone = gone.iter().flat_map(|name| ["--rename-command", name, ""]);
     for events in [&[][..], &["--notify-keyspace-events", "AKE"]] {
         let flags: Vec<&str> = gone.clone().chain(events.iter().copied()).collect();
-        let Some(source) = Process::start(&flags) else { return };
-        let target = Process::start(&[]).unwrap();
+        let source = Process::start(&flags);
+        let target = Process::start(&[]);
         drop(fill(&source.addr));
         let (outcome, told) = switch(&import(&source, &target));
         let outcome = outcome.unwrap();
@@ -144,10 +150,11 @@ fn a_managed_source_needs_no_settings_and_no_replicas() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_source_that_cannot_be_closed_is_compared_while_nobody_writes() {
     let gone = ["CONFIG", "PSYNC", "CLIENT"].iter().flat_map(|name| ["--rename-command", name, ""]);
-    let Some(source) = Process::start(&gone.collect::<Vec<_>>()) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&gone.collect::<Vec<_>>());
+    let target = Process::start(&[]);
     drop(fill(&source.addr));
     let import = import(&source, &target);
     assert!(switch(&import).0.unwrap().reopening.is_none());
@@ -170,9 +177,10 @@ fn a_source_that_cannot_be_closed_is_compared_while_nobody_writes() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn an_idle_connection_may_be_ended() {
-    let Some(source) = Process::start(&["--timeout", "1"]) else { return };
-    let target = Process::start(&["--timeout", "1"]).unwrap();
+    let source = Process::start(&["--timeout", "1"]);
+    let target = Process::start(&["--timeout", "1"]);
     drop(fill(&source.addr));
     let steps = Cell::new(0);
     let intent = || {
@@ -187,9 +195,10 @@ fn an_idle_connection_may_be_ended() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_user_of_the_acl_needs_a_few_permissions() {
-    let Some(source) = Process::start(&[]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&[]);
+    let target = Process::start(&[]);
     let mut client = fill(&source.addr);
     let rules = "on >secret allkeys allchannels -@all +@read +@connection +info +psync +replconf +config|get +config|set +time +del";
     assert_eq!(client.ask(&format!("ACL SETUSER mover {rules}")), "+OK");
@@ -207,9 +216,10 @@ fn load(name: &str, result: u8) -> String {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn functions_are_imported_with_their_last_changes() {
-    let Some(source) = Process::start(&[]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&[]);
+    let target = Process::start(&[]);
     fill(&source.addr).ask_all(&[load("kept", 1), load("changed", 1), load("deleted", 1)]);
     let change = std::sync::Once::new();
     let intent = || {
@@ -225,14 +235,15 @@ fn functions_are_imported_with_their_last_changes() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn functions_that_cannot_be_copied_stay_behind_only_with_partial() {
     let (plain, hidden) = (&[][..], &["--rename-command", "FUNCTION", ""][..]);
     for (rule, target_flags, cause) in [
         ("+function", hidden, "prices (the target has none)"),
         ("-function", plain, "1 libraries, as the source does not list them"),
     ] {
-        let Some(source) = Process::start(&[]) else { return };
-        let target = Process::start(target_flags).unwrap();
+        let source = Process::start(&[]);
+        let target = Process::start(target_flags);
         let setup = [load("prices", 1), format!("ACL SETUSER default {rule}")];
         assert_eq!(fill(&source.addr).ask_all(&setup), ["prices", "+OK"]);
         let refused = switch(&import(&source, &target)).0.unwrap_err();
@@ -247,9 +258,10 @@ fn functions_that_cannot_be_copied_stay_behind_only_with_partial() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn functions_may_move_between_libraries() {
-    let Some(source) = Process::start(&[]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&[]);
+    let target = Process::start(&[]);
     let swapped = |name: &str, other: &str| load(name, 1).replace(&format!("={name}"), other);
     Client::open(&target.addr).ask_all(&[swapped("a", "=b"), swapped("b", "=a")]);
     fill(&source.addr).ask_all(&[load("a", 2), load("b", 3)]);
@@ -258,10 +270,11 @@ fn functions_may_move_between_libraries() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_refused_question_is_not_taken_for_an_answer() {
     for (at_source, at_target) in [("-pttl", "+pttl"), ("+pttl", "-dbsize")] {
-        let Some(source) = Process::start(&[]) else { return };
-        let target = Process::start(&[]).unwrap();
+        let source = Process::start(&[]);
+        let target = Process::start(&[]);
         fill(&source.addr).ask(&format!("ACL SETUSER default {at_source}"));
         client_of(&target, &format!("ACL SETUSER default {at_target}"));
         let refused = switch(&import(&source, &target)).0;
@@ -270,9 +283,10 @@ fn a_refused_question_is_not_taken_for_an_answer() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn a_key_that_the_target_fails_to_delete_is_reported() {
-    let Some(source) = Process::start(&[]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&[]);
+    let target = Process::start(&[]);
     client_of(&source, "SET gone 1");
     let is_deleted = Cell::new(false);
     let intent = || {
@@ -310,12 +324,13 @@ fn start_rewriting_proxy(server: &str, from: Vec<u8>, to: &'static [u8]) -> Stri
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn expiry_times_of_fields_are_reported_even_if_the_survey_missed_them() {
     /// Valkey 9's dump of a hash with a field that expires. Older servers cannot create such a hash.
     const HASH: &[u8] = b"\x16\x02\x01f\x01v\x56\xad\x33\xa1\xa2\x01\x00\x00\x01g\xc0\x07\xff\xff\xff\xff\xff\xff\xff\
         \xff\x50\x00\xd2\x2c\xc0\xf0\xbf\x05\x0c\x73";
-    let Some(source) = Process::start(&["--rdbcompression", "no"]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&["--rdbcompression", "no"]);
+    let target = Process::start(&[]);
     // The dump of a string has a type, a length, the value, and 10 bytes for version and checksum.
     let value = "x".repeat(HASH.len() - 12);
     client_of(&source, &format!("SET cart {value}"));

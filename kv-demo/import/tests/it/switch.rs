@@ -64,16 +64,15 @@ fn write(source: &str, target: &str, state: &SharedState) {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn programs_switch_over_and_nothing_is_missing() {
-    match Process::start(&["--repl-timeout", "10"]) {
-        Some(source) => take_over(&source),
-        None => eprintln!("left out: this needs Debian's redis-server"),
-    }
+    take_over(&Process::start(&["--repl-timeout", "10"]));
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn who_takes_no_replicas_names_keys_that_change() {
-    let Some(source) = Process::start(&[]) else { return };
+    let source = Process::start(&[]);
     let mut client = Client::open(&source.addr);
     client.ask("ACL SETUSER default -psync");
     take_over(&source);
@@ -82,7 +81,7 @@ fn who_takes_no_replicas_names_keys_that_change() {
 }
 
 fn take_over(source: &Process) {
-    let target = Process::start(&[]).unwrap();
+    let target = Process::start(&[]);
     let to = std::env::var("IMPORT_TO").unwrap_or_else(|_| target.addr.clone());
     let keys: u64 = std::env::var("IMPORT_KEYS").map_or(20_000, |text| text.parse().unwrap());
     let mut client = Client::open(&source.addr);
@@ -134,9 +133,10 @@ fn take_over(source: &Process) {
 
 /// Comparing this key takes longer than the interval between two writes to it.
 #[test]
+#[ignore = "needs redis-server"]
 fn a_large_key_that_is_written_all_the_time_holds_nobody_up() {
-    let Some(source) = Process::start(&[]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&[]);
+    let target = Process::start(&[]);
     let mut client = Client::open(&source.addr);
     let field = |number: u64| format!("HSET large field{} {number:0100}", number % 200_000);
     for first in (0..200_000).step_by(1_000) {
@@ -165,9 +165,10 @@ fn a_large_key_that_is_written_all_the_time_holds_nobody_up() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn who_refuses_is_left_as_it_is() {
-    let Some(source) = Process::start(&["--requirepass", "secret"]) else { return };
-    let target = Process::start(&[]).unwrap();
+    let source = Process::start(&["--requirepass", "secret"]);
+    let target = Process::start(&[]);
     let run = |import: &Import| import.run(|| Intent::Stop, |_| {});
     let stranger = import(&source, &target);
     assert!(matches!(run(&stranger), Err(ImportError::Password { .. })));
@@ -183,8 +184,9 @@ fn who_refuses_is_left_as_it_is() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn nobody_replaces_the_source_by_itself() {
-    let Some(source) = Process::start(&[]) else { return };
+    let source = Process::start(&[]);
     let mut client = Client::open(&source.addr);
     client.ask("SET a 1");
     let to = endpoint(&source.addr.replace("127.0.0.1", "localhost"));
@@ -195,15 +197,16 @@ fn nobody_replaces_the_source_by_itself() {
 }
 
 #[test]
+#[ignore = "needs redis-server"]
 fn nobody_switches_over_to_a_target_without_room() {
-    let Some(source) = Process::start(&[]) else { return };
+    let source = Process::start(&[]);
     let mut client = Client::open(&source.addr);
     let long = "x".repeat(10_000);
     let lines: Vec<String> = (0..1_000).map(|number| format!("SET {number} {long}")).collect();
     client.ask_all(&lines);
     let run = |policy| {
         let flags = ["--maxmemory", "5mb", "--maxmemory-policy", policy];
-        switch(&import(&source, &Process::start(&flags).unwrap())).0
+        switch(&import(&source, &Process::start(&flags))).0
     };
     assert!(matches!(run("allkeys-lru"), Err(ImportError::Evicts(_))));
     assert_eq!(client.ask("SET 0 1"), "+OK", "it is open");
