@@ -155,7 +155,7 @@ fn one_of_two_hubs_of_a_region_resigns_after_a_partition() {
     }
 }
 
-/// Without coordinates a member advertises what those of release 1d04a009 do: links, but no hubs.
+/// Without coordinates a member advertises what those of release 0.1.2 do: links, but no hubs.
 #[test]
 fn a_member_that_follows_links_without_hubs_keeps_the_cluster_on_trees() {
     let mut cast = elected(0, MS, |index, config| config.coordinates = index != 0);
