@@ -42,8 +42,8 @@ ELSEWHERE = [
     ("docs/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
     ("docs/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
     ("docs/field-failures.md", r"-- fields", "runtime-sim/tests/fields.rs"),
-    ("docs/figures.md", r"^tests/(large_cell|store|crash).py|^\(cd core/benches/compare", ".ci/run"),
-    ("docs/figures.md", r"^cargo test -p kv-lab", "kv-demo/lab/tests/simulated/main.rs"),
+    ("docs/figures.md", r"^tests/(large_cell|store|crash).py|^\(cd lab/compare", ".ci/run"),
+    ("docs/figures.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
     ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim mutants", ".ci/run"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
     ("docs/operating.md#two-machines", r"^kv-demo (node|topology)|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
@@ -57,7 +57,7 @@ NOT_RUN = [
     ("docs/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
     ("docs/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
-    ("docs/figures.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd core/benches/worlds|--ignored", "a benchmark: minutes of an idle machine"),
+    ("docs/figures.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
     ("docs/figures.md", r"^awk ", "writes the input of a benchmark"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),
@@ -496,7 +496,7 @@ def check_verdicts():
 
     admin = ROOT / "kv-demo/admin/src"
     doctor = "\n".join(read_source(path) for path in sorted(admin.glob("doctor*/**/*.rs")) + sorted(admin.glob("doctor.rs")) if path.stem != "tests")
-    faults = read_source(ROOT / "kv-demo/config/src/answers/host_fault.rs")
+    faults = read_source(ROOT / "server/config/src/answers/host_fault.rs")
     # A verdict's text stands in its `Finding::new(..)`, or between that and the previous one of the function.
     verdicts = []
     for function in re.split(r"\n(?:pub\S* )?fn ", doctor):

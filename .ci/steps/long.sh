@@ -20,12 +20,12 @@ step_fuzz() {
 step_speed() {
     local version
     if ! command -v gungraun-runner >/dev/null; then
-        version=$(sed -n '/^name = "gungraun-runner"$/{n;s/version = "\(.*\)"/\1/p}' core/benches/compare/Cargo.lock)
+        version=$(sed -n '/^name = "gungraun-runner"$/{n;s/version = "\(.*\)"/\1/p}' lab/compare/Cargo.lock)
         cargo install gungraun-runner --version "$version" --locked --debug
     fi
-    check core/benches/instructions.sh
+    check lab/compare/instructions.sh
     # The exit code 1 stands for a missed time, which a busy machine may cause. Any other code is a failure.
-    cargo run --release --manifest-path core/benches/compare/Cargo.toml --locked || [ $? = 1 ]
+    cargo run --release --manifest-path lab/compare/Cargo.toml --locked || [ $? = 1 ]
 }
 
 # A soak beside memberlist, a swarm of 200 seeds, and a thousand nodes in virtual time.

@@ -36,7 +36,7 @@ step_runtimes() {
 # The page to play with builds.
 step_play() {
     use_checks_directory
-    play/build "$OUT/play.html"
+    lab/play/build "$OUT/play.html"
 }
 
 # The committed page is the one that its sources make.
@@ -44,11 +44,11 @@ step_same_page() {
     local page seeds=()
     needs build play
     # Another compiler makes other bytes of the same simulator. So its behaviour is compared, and the rest as text.
-    diff <(grep -v 'id="core"' play/play.html) <(grep -v 'id="core"' "$OUT/play.html") \
-        || fail "the page is stale: run play/build"
+    diff <(grep -v 'id="core"' lab/play/play.html) <(grep -v 'id="core"' "$OUT/play.html") \
+        || fail "the page is stale: run lab/play/build"
     if is_whole; then seeds=(1000); fi
-    for page in play/play.html "$OUT/play.html"; do
-        check node play/same.mjs "$page" "$DEBUG_DIR/sim" "${seeds[@]}"
+    for page in lab/play/play.html "$OUT/play.html"; do
+        check node lab/play/same.mjs "$page" "$DEBUG_DIR/sim" "${seeds[@]}"
     done
 }
 

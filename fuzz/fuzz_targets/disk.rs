@@ -2,7 +2,7 @@
 #![no_main]
 
 #[allow(dead_code, reason = "the tests of the crate use the rest")]
-#[path = "../../coord/tests/state/fuzzed.rs"]
+#[path = "../../server/cell/tests/state/fuzzed.rs"]
 mod fuzzed;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| fuzzed::disk(bytes));

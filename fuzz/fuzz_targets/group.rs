@@ -1,7 +1,7 @@
 //! Runs of three members that send each other messages, or elect a leader.
 #![no_main]
 
-#[path = "../../group/tests/fuzzed/runs.rs"]
+#[path = "../../protocols/group/tests/fuzzed/runs.rs"]
 mod runs;
 
 libfuzzer_sys::fuzz_target!(|bytes: &[u8]| match bytes.split_first() {

@@ -1,7 +1,7 @@
 //! A message to a node's store.
 #![no_main]
 
-#[path = "../../kv-demo/store/tests/it/fuzzed.rs"]
+#[path = "../../protocols/store/tests/it/fuzzed.rs"]
 mod fuzzed;
 
 // One state for each input: whole nodes cost far more than decoding does.

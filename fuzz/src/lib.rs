@@ -15,9 +15,9 @@
 //! | target | an input is | checked by |
 //! |---|---|---|
 //! | `network` | a file with a network | `fuzz/src/network.rs` |
-//! | `store` | a message to a node's store | `kv-demo/store/tests/it/fuzzed.rs` |
-//! | `cell`, `disk` | messages to a server of a cell, and what its disk holds | `coord/tests/state/fuzzed.rs` |
-//! | `group` | random bytes: three members elect a leader or send each other messages | `group/tests/fuzzed/runs.rs` |
+//! | `store` | a message to a node's store | `protocols/store/tests/it/fuzzed.rs` |
+//! | `cell`, `disk` | messages to a server of a cell, and what its disk holds | `server/cell/tests/state/fuzzed.rs` |
+//! | `group` | random bytes: three members elect a leader or send each other messages | `protocols/group/tests/fuzzed/runs.rs` |
 //!
 //! Whole nodes cost far more than decoding does, and a fuzzer sees more if only some inputs go to
 //! them: [`Nodes`].

@@ -51,7 +51,7 @@ for (let from = 0; from < links.length; from += 50) {
 }
 if (differ.length) {
   console.error(`${differ.length} of ${links.length} runs differ, first: sim run '${differ[0]}'`);
-  console.error("If the core has changed, build the page anew: play/build");
+  console.error("If the core has changed, build the page anew: lab/play/build");
   process.exit(1);
 }
 console.log(`${links.length} runs in both modes are the same natively and in ${process.version}`);

@@ -1,6 +1,6 @@
 //! `kv-demo import` from a running Redis.
 
-#[path = "../../../redis/tests/it/process.rs"]
+#[path = "../../../server/redis/tests/it/process.rs"]
 mod process;
 
 use std::net::SocketAddr;

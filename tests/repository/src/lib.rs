@@ -4,5 +4,6 @@
 
 mod files;
 mod imports;
+mod layers;
 mod mutants;
 mod workspace;

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
 mod client;
-#[path = "../../../../redis/tests/it/process.rs"]
+#[path = "../../../../server/redis/tests/it/process.rs"]
 mod process;
 mod sources;
 mod switch;

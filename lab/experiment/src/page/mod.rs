@@ -23,8 +23,8 @@ use crate::summary::{GroupSummary, median_run};
 use crate::topology::{Graph, Topology};
 use crate::world::Delay;
 
-/// The interactive page, as built by `play/build`.
-pub const PLAY: &str = include_str!("../../../../play/play.html");
+/// The interactive page, as built by `lab/play/build`.
+pub const PLAY: &str = include_str!("../../../play/play.html");
 
 /// Maximum number of nodes in a drawn network. More could not be distinguished on a screen. Larger networks appear in
 /// the table only.

@@ -16,9 +16,9 @@ impl TargetCrate {
     pub(super) const fn mutants(self) -> &'static str {
         match self {
             Self::Core => "runtime-sim/mutants",
-            Self::Group => "group/mutants",
-            Self::Coord => "coord/mutants",
-            Self::Store => "kv-demo/store/mutants",
+            Self::Group => "protocols/group/mutants",
+            Self::Coord => "server/cell/mutants",
+            Self::Store => "protocols/store/mutants",
         }
     }
 
@@ -27,9 +27,9 @@ impl TargetCrate {
     pub(super) const fn packages(self) -> &'static [[&'static str; 3]] {
         match self {
             Self::Core => &[["core", "rumormill", "it"], ["runtime-sim", "rumormill-sim", "it"]],
-            Self::Group => &[["group", "rumormill-group", "main"]],
-            Self::Coord => &[["coord", "rumormill-coord", "it"]],
-            Self::Store => &[["kv-demo/store", "rumormill-store", "it"]],
+            Self::Group => &[["protocols/group", "rumormill-group", "main"]],
+            Self::Coord => &[["server/cell", "rumormill-coord", "it"]],
+            Self::Store => &[["protocols/store", "rumormill-store", "it"]],
         }
     }
 }

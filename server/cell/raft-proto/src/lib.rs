@@ -1,6 +1,6 @@
 //! Internal to Rumormill: messages of the crate `raft`. The published `raft-proto` generates the same types with a
 //! protobuf compiler, and takes longer to build than Raft itself. A cell has an own encoding
-//! (`coord/src/consensus/message.rs`), so this replacement needs only structs with accessors.
+//! (`server/cell/src/consensus/message.rs`), so this replacement needs only structs with accessors.
 
 mod change;
 pub mod eraftpb;

@@ -19,7 +19,7 @@ use super::fuzzed::{self, SERVERS, Server, VICTIM, hand_over};
 const CUTS: usize = 64;
 
 fn corpus(target: &str) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus").join(target)
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz/corpus").join(target)
 }
 
 fn survive(target: &str, survive: fn(&[u8])) {

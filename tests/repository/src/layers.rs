@@ -1,0 +1,134 @@
+//! The dependencies between our packages run one way, as `docs/hacking.md#where-things-are` lists the folders.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::process::Command;
+use std::sync::LazyLock;
+
+use serde_json::Value;
+
+use crate::files::{files, root};
+
+/// The top folders that hold packages. A package may depend on its own folder, and on those before it.
+const LAYERS: [&str; 10] = [
+    "core",
+    "protocols",
+    "runtime-mio",
+    "runtime-sim",
+    "runtime-tokio",
+    "server",
+    "lab",
+    "kv-demo",
+    "fuzz",
+    "tests",
+];
+
+/// What `cargo metadata` says about the packages of all workspaces in the repository.
+static PACKAGES: LazyLock<Vec<Value>> = LazyLock::new(|| {
+    let mut packages: Vec<Value> = Vec::new();
+    for manifest in files().into_iter().filter(|file| file.ends_with("/Cargo.toml")) {
+        let path = root().join(&manifest).canonicalize().unwrap();
+        if packages.iter().any(|package| Path::new(text(&package["manifest_path"])) == path) {
+            continue;
+        }
+        let mut cargo = Command::new(env!("CARGO"));
+        cargo.args(["metadata", "--format-version=1", "--no-deps", "--manifest-path"]).arg(path);
+        let output = cargo.output().unwrap();
+        assert!(output.status.success(), "{manifest}: {}", String::from_utf8_lossy(&output.stderr));
+        let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
+        packages.extend_from_slice(metadata["packages"].as_array().unwrap());
+    }
+    packages
+});
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap()
+}
+
+fn find_package(name: &str) -> &'static Value {
+    let package = PACKAGES.iter().find(|package| package["name"] == name);
+    package.unwrap_or_else(|| panic!("no package is called {name}"))
+}
+
+/// The dependencies of a package, without those of its tests and examples.
+fn dependencies(package: &Value) -> impl Iterator<Item = &Value> {
+    let all = package["dependencies"].as_array().unwrap();
+    all.iter().filter(|dependency| dependency["kind"] != "dev")
+}
+
+fn is_ours(dependency: &Value) -> bool {
+    dependency["path"].is_string()
+}
+
+/// The names of the crates that a package depends on, directly or through our other packages.
+fn reachable_crates(name: &str) -> BTreeSet<&'static str> {
+    let mut names = BTreeSet::new();
+    for dependency in dependencies(find_package(name)) {
+        let name = text(&dependency["name"]);
+        if names.insert(name) && is_ours(dependency) {
+            names.extend(reachable_crates(name));
+        }
+    }
+    names
+}
+
+/// The index in [`LAYERS`] of the top folder of a path.
+fn find_layer(path: &Value) -> usize {
+    let path = Path::new(text(path)).strip_prefix(root().canonicalize().unwrap()).unwrap();
+    let layer = LAYERS.iter().position(|layer| path.starts_with(layer));
+    layer.unwrap_or_else(|| panic!("add the folder of {} to LAYERS", path.display()))
+}
+
+#[test]
+fn a_folder_depends_only_on_those_above_it() {
+    let mut used = BTreeSet::new();
+    let mut upward = Vec::new();
+    for package in PACKAGES.iter() {
+        let layer = find_layer(&package["manifest_path"]);
+        used.insert(layer);
+        for dependency in dependencies(package).filter(|dependency| is_ours(dependency)) {
+            if find_layer(&dependency["path"]) > layer {
+                upward.push((text(&package["name"]), text(&dependency["name"])));
+            }
+        }
+    }
+    assert!(upward.is_empty(), "these packages depend on a later folder: {upward:?}");
+    assert_eq!(used.len(), LAYERS.len(), "a folder in LAYERS has no package");
+}
+
+#[test]
+fn settings_need_neither_the_http_server_nor_the_database() {
+    let (of_settings, of_node) = (reachable_crates("kv-config"), reachable_crates("kv-node"));
+    for name in ["rumormill-host", "axum", "hyper", "rustls", "redb"] {
+        assert!(of_node.contains(name), "a node no longer uses {name}: update this list");
+        assert!(!of_settings.contains(name), "kv-config depends on {name}");
+    }
+}
+
+/// The cell still gets that crate through the tokio runtime, which offers elections.
+#[test]
+fn the_cell_does_not_use_the_groups() {
+    let mut of_cell = dependencies(find_package("rumormill-coord"));
+    assert!(of_cell.all(|dependency| dependency["name"] != "rumormill-group"));
+}
+
+#[test]
+fn no_package_compiles_the_test_tools_of_the_simulator() {
+    assert!(find_package("rumormill-sim")["features"]["tools"].is_array());
+    for package in PACKAGES.iter() {
+        for simulator in dependencies(package).filter(|it| it["name"] == "rumormill-sim") {
+            let has_features = simulator["uses_default_features"] == true
+                || !simulator["features"].as_array().unwrap().is_empty();
+            assert!(!has_features, "{} turns on features of the simulator", package["name"]);
+        }
+    }
+}
+
+#[test]
+fn the_fuzz_targets_of_the_core_need_only_the_core() {
+    let fuzz = find_package("rumormill-fuzz");
+    assert!(fuzz["features"]["default"].is_null(), "a default feature is built for every target");
+    let required = dependencies(fuzz).filter(|it| is_ours(it) && it["optional"] == false);
+    let names: Vec<_> = required.map(|dependency| text(&dependency["name"])).collect();
+    assert_eq!(names, ["rumormill"]);
+}
