@@ -157,6 +157,8 @@ pub struct Cell {
     term_and_leader: (u64, Option<ServerId>),
     /// Number of elected leaders that this server has learned of since its start.
     leader_changes: u64,
+    /// Term of the last leader that `leader_changes` has counted. Finding the same leader again is no change.
+    counted_term: u64,
     leader_heard_at: Instant,
     /// The highest commit index that a leader has told this server.
     leader_commit: u64,
@@ -230,6 +232,7 @@ impl Cell {
             leases: None,
             term_and_leader: (0, None),
             leader_changes: 0,
+            counted_term: 0,
             leader_heard_at: now,
             leader_commit: 0,
             lags: BTreeMap::new(),
@@ -400,7 +403,8 @@ impl Cell {
             self.pending_entries.clear();
             self.pending_batches.clear();
             if term_and_leader.1.is_some() {
-                self.leader_changes += 1;
+                let counted_term = core::mem::replace(&mut self.counted_term, term_and_leader.0);
+                self.leader_changes += u64::from(counted_term != term_and_leader.0);
                 self.writes.send_all_again();
                 self.blocking_commands.send_all_again();
                 self.reads.restart_confirmation();
