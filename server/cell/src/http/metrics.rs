@@ -28,6 +28,8 @@ pub(super) async fn handle(api: &ApiState) -> Result<Response, HttpError> {
     metrics.add_histogram("cell_commit_seconds", help, &writes.commits);
     metrics.add_histogram("cell_sync_seconds", "Duration of the disk's syncs.", &writes.syncs);
     add_usage(&mut metrics, state.usage());
+    let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
+    metrics.add("packets_shed_total", help, api.cluster.datagrams_shed());
     redis_stats::add_metrics(&mut metrics, api).await?;
     let (help, version) = ("The program's version, as a label.", env!("CARGO_PKG_VERSION"));
     metrics.add_labelled("build_info", help, "version", [(version, 1)]);
