@@ -325,3 +325,27 @@ fn a_long_file_with_little_data_shrinks_at_the_start() {
     assert!(saved.entries.into_iter().eq(last.entries));
     fs::remove_dir_all(folder).unwrap();
 }
+
+#[test]
+fn a_snapshot_that_waited_for_another_is_written_without_a_further_write() {
+    let folder = folder("two-snapshots");
+    let (disk, _, saved_numbers) = open(&folder);
+    // Holds the disk's thread in its first commit, until the second snapshot is queued.
+    let gate = Arc::new(std::sync::Barrier::new(2));
+    let (held, once) = (Arc::clone(&gate), std::sync::Once::new());
+    disk.observe_syncs(move |_| {
+        once.call_once(|| {
+            held.wait();
+            held.wait();
+        });
+    });
+    disk.write(long_snapshot(1));
+    gate.wait();
+    disk.write(long_snapshot(2));
+    gate.wait();
+    for number in [1, 2] {
+        assert_eq!(saved_numbers.recv_timeout(Duration::from_secs(120)), Ok(Ok(number)));
+    }
+    drop(disk);
+    fs::remove_dir_all(folder).unwrap();
+}

@@ -133,8 +133,9 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
     fn work(&mut self, work: &Receiver<DiskWrite>) -> Result<(), redb::Error> {
         loop {
             let next_sync = [self.sync_at, self.watermark_sync_at].into_iter().flatten().min();
+            let has_snapshot = self.background.is_some() || self.next_background.is_some();
             let first = match next_sync {
-                _ if self.background.is_some() => work.recv_timeout(Duration::ZERO),
+                _ if has_snapshot => work.recv_timeout(Duration::ZERO),
                 None => work.recv().map_err(|_| RecvTimeoutError::Disconnected),
                 Some(at) => work.recv_timeout(at.saturating_since(self.clock.now())),
             };
