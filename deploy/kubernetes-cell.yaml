@@ -121,4 +121,5 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 4Gi}
+          # Five times the limit of 1 GiB of data, and 1 GiB more: see docs/deploying.md.
+          requests: {storage: 6Gi}
