@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from harness import Context, enter_namespaces, expect, main, run, wait_until
+from harness import Context, Node, enter_namespaces, expect, main, run, wait_until
 
 MIB = 1 << 20
 VALUE_LEN = 400_000
@@ -103,6 +103,22 @@ def recover_on_half_full_disk(context: Context) -> None:
     expect(output.ok and "25 keys" in output.text, "the cell is not recovered:", output)
 
 
+def first_start_on_full_disk(context: Context) -> None:
+    """A node that had no space for its new store starts when there is some, and takes writes when there is enough."""
+    disk = mount_disk(context)
+    (disk / "other").write_bytes(bytes(MIB))
+    leave_free(disk, 0)
+    node = Node(context.program, context.folder, "a", data_dir=disk / "a")
+    node.start()
+    expect(node.wait() == 1 and "make room" in node.log(), "the node does not ask for space")
+    leave_free(disk, 3 * MIB)
+    node.start()
+    wait_until(lambda: "is full" in node.get("/readyz").text, "/readyz says that the disk is full")
+    expect(node.put("/kv/key", "x").status == 507, "a write is not refused")
+    leave_free(disk, 20 * MIB)
+    wait_until(lambda: node.put("/kv/key", "x").ok, "the node takes writes")
+
+
 def cell_files_shrink(context: Context) -> None:
     """A server's files are under 100 MiB after all keys were deleted and the server was restarted."""
     cell = context.cell(["a"]).start()
@@ -149,6 +165,7 @@ if __name__ == "__main__":
         damaged_server_on_half_full_disk,
         damaged_node_on_half_full_disk,
         recover_on_half_full_disk,
+        first_start_on_full_disk,
         cell_files_shrink,
         node_files_shrink,
         add_arguments=add_arguments,

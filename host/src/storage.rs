@@ -83,7 +83,14 @@ pub fn open(path: &Path) -> Result<Database, StorageError> {
     if let Some(folder) = path.parent() {
         create_directory(folder).map_err(StorageError::Folder)?;
     }
-    open_database(open_file(path).map_err(StorageError::Folder)?)
+    let file = open_file(path).map_err(StorageError::Folder)?;
+    let is_new = file.metadata().map_err(StorageError::Folder)?.len() == 0;
+    let opened = open_database(file);
+    if is_new && matches!(opened, Err(StorageError::Folder(_))) {
+        // The next start would take a database that was only half created, as on a full disk, for a damaged one.
+        let _ = fs::remove_file(path);
+    }
+    opened
 }
 
 /// Opens a database again after a failed write or sync, as redb refuses everything after that. The database then has
