@@ -237,9 +237,10 @@ def cell_metrics_quorum(context: Context) -> None:
     term, changes = metric(survivor, "term"), metric(survivor, "leader_changes_total")
     leader.kill()
     wait_until(lambda: metric(survivor, "leader_changes_total") > changes, "the new leader is counted")
+    # A follower only learns of the death by gossip, which may take longer than the election.
+    wait_until(lambda: metric(survivor, "server_healthy", server="b") == 0, "the dead server counts as unhealthy")
     wait_for_metrics(survivor, has_leader=1, voters=3, healthy_voters=2, failure_tolerance=0)
     expect(metric(survivor, "term") > term, "the term has not grown")
-    expect(metric(survivor, "server_healthy", server="b") == 0, "the dead server counts as healthy")
 
     cell["c"].kill()
     wait_for_metrics(survivor, has_leader=0, is_leader=0, voters=3, healthy_voters=0, failure_tolerance=0)
