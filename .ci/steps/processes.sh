@@ -5,7 +5,22 @@
 step_scenarios() {
     needs_program
     check tests/check_harness.py "$KV"
-    # Add each new script of tests/ here, with a line like the one above.
+    check tests/startup.py "$KV"
+    check tests/key_rotation.py "$KV"
+    check tests/node_backup.py "$KV"
+    check tests/vanished_hosts.py "$KV"
+    check tests/suspend.py "$KV"
+    check tests/import_functions.py "$KV"
+}
+
+# A sick server does not harm its cell, and the alerts show it.
+step_sick_servers() {
+    local alerts=(servers-die disk-gets-sick)
+    needs_program
+    check tests/cell_health.py "$KV"
+    check tests/cell_voters.py "$KV"
+    if is_whole; then alerts+=(store-fills-up); fi
+    check tests/cell_alerts.py "$KV" "${alerts[@]}"
 }
 
 # What the store acknowledged outlives kill -9.
@@ -28,11 +43,13 @@ step_large_cell() {
     check tests/redis/full.py "$KV" --keys 20000
 }
 
-# A cell survives disks that are damaged or full.
+# Cells and nodes survive disks that are damaged, full, hang or fail a sync, and their files shrink.
 step_disks() {
     needs_program
     check tests/damage.py "$KV" --rounds 10
     check tests/full_disk.py "$KV"
+    check tests/failing_disks.py "$KV"
+    check tests/disk_space.py "$KV"
 }
 
 # What clients of a cell see under faults and power cuts is linearizable.
