@@ -339,5 +339,6 @@ async fn the_members_own_start_is_no_event() {
 #[test]
 fn variants_of_group_events_can_be_imported_through_the_former_name() {
     use rumormill_tokio::Heard::Missed;
-    assert!(matches!(Missed, GroupEvent::Missed));
+    let event: GroupEvent = Missed;
+    assert!(matches!(event, Missed));
 }

@@ -210,5 +210,6 @@ proptest! {
 #[test]
 fn variants_can_be_imported_through_the_former_name() {
     use super::Word::Yes;
-    assert!(matches!(Yes { epoch: 1, is_trial: false }, VoteMessage::Yes { epoch: 1, .. }));
+    let message: VoteMessage = Yes { epoch: 1, is_trial: false };
+    assert!(matches!(message, Yes { epoch: 1, .. }));
 }
