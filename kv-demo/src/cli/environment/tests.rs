@@ -54,7 +54,7 @@ fn outcome(words: &[&str], variables: &[(&str, &str)]) -> Result<String, String>
         }
         Subcommand::Cell(args) => {
             let setup = args.setup().map_err(|error| error.to_string())?;
-            Ok(format!("{setup:?} {:?}", args.extra_settings()))
+            Ok(format!("{setup:?}"))
         }
         _ => panic!("a server"),
     }

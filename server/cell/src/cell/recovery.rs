@@ -290,21 +290,27 @@ impl Cell {
         recovery.propose_at = self.now + PROPOSE_AGAIN;
         let marker = vec![recovery.marker.clone()];
         let (has_loss, vote_at) = (recovery.loss.is_some(), recovery.vote_at);
-        let may_lead_alone = !has_loss && recovery.alone_at <= self.now;
         match self.consensus.leader() {
             // A rejected marker is proposed again.
             Some(me) if me == self.settings.id => _ = self.consensus.propose(marker),
             Some(leader) => self.send_to_cell(leader, MessageBody::Propose(marker)),
-            // An only voter would win at once, so it waits until no other server can be expected to object.
-            None if self.is_only_voter() => {
-                if may_lead_alone && self.has_applied_all() && self.uncleared_servers().is_empty() {
-                    let skipped_terms = seed_half(self.settings.seed, 0) % OWN_TERMS;
-                    self.consensus.campaign_alone(skipped_terms as u64);
-                }
-            }
+            None if self.is_only_voter() => self.lead_alone_if_safe(),
             // The campaign shows the end of this server's log to the other voters.
             None if has_loss || self.now < vote_at => self.consensus.campaign(),
             None => {}
+        }
+    }
+
+    /// Elects an only voter. It would win at once, so it waits until no other server can be expected to object.
+    fn lead_alone_if_safe(&mut self) {
+        let has_waited =
+            |recovery: &LogRecovery| recovery.loss.is_none() && recovery.alone_at <= self.now;
+        if self.recovery.as_ref().is_some_and(has_waited)
+            && self.has_applied_all()
+            && self.uncleared_servers().is_empty()
+        {
+            let skipped_terms = seed_half(self.settings.seed, 0) % OWN_TERMS;
+            self.consensus.campaign_alone(skipped_terms as u64);
         }
     }
 

@@ -181,6 +181,33 @@ pub enum ServeError {
     Failed(String),
 }
 
+/// Opens the server's files. The disk's thread reports finished writes to the driver, and its syncs to `metrics`.
+fn open_disk(
+    options: &Options,
+    to_driver: mpsc::WeakSender<Input>,
+    metrics: Arc<WriteMetrics>,
+) -> Result<(Disk, Saved), DiskError> {
+    let on_saved = move |saved| {
+        if let Some(inputs) = to_driver.upgrade() {
+            let _ = inputs.blocking_send(Input::Saved(saved));
+        }
+    };
+    let (disk, saved) = Disk::open(&options.folder, options.fsync, on_saved)?;
+    disk.observe_syncs(move |duration| metrics.syncs.observe(duration));
+    Ok((disk, saved))
+}
+
+/// Joins the seeds in the background. The first server to start finds no other, so the join is retried forever.
+fn start_joining(cluster: &Cluster, seeds: &[SocketAddr], has_named_seeds: bool) {
+    if has_named_seeds {
+        // `Cluster::join` would log that the server has no seeds, because it does not know of the names.
+        cluster.call(|node, now| node.join(now, seeds));
+    } else {
+        let (cluster, seeds) = (cluster.clone(), seeds.to_vec());
+        tokio::spawn(async move { cluster.join(&seeds).await });
+    }
+}
+
 /// Opens the state machine from the saved state, with a runner that executes Redis commands while the server leads.
 fn open_cell(
     options: &Options,
@@ -277,19 +304,10 @@ impl Server {
     async fn open(options: Options, extra: ExtraOptions) -> Result<Self, ServeError> {
         let ExtraOptions { memory, has_named_seeds } = extra;
         let (sender, inputs) = mpsc::channel(INPUTS_MAX);
-        let to_driver = sender.downgrade();
-        let on_saved = move |saved| {
-            if let Some(inputs) = to_driver.upgrade() {
-                let _ = inputs.blocking_send(Input::Saved(saved));
-            }
-        };
-        let fsync = options.fsync;
-        let (disk, saved) = Disk::open(&options.folder, fsync, on_saved)?;
+        let (fsync, write_metrics) = (options.fsync, Arc::new(WriteMetrics::default()));
+        let (disk, saved) = open_disk(&options, sender.downgrade(), Arc::clone(&write_metrics))?;
         let (seeds, stats) = (seeds::read(&options.folder), Arc::new(CommandStats::new(memory)));
         let (id, mut cell) = open_cell(&options, &disk, saved, &stats)?;
-        let write_metrics = Arc::new(WriteMetrics::default());
-        let observed = Arc::clone(&write_metrics);
-        disk.observe_syncs(move |duration| observed.syncs.observe(duration));
         let pubsub = Arc::new(PubSub::new());
         cell.set_audience(Arc::<PubSub>::clone(&pubsub));
         let gossip_port = options.node.bind.port();
@@ -334,14 +352,7 @@ impl Server {
         tokio::spawn(peers::listen(listener, cluster.clone(), sender.downgrade()));
         let seeds = seeds::SeedFile::new(options.folder, seeds);
         tokio::spawn(gossip::run(cluster.clone(), advert, seeds, sender.downgrade()));
-        // The first server to start finds no other, so the join is retried forever.
-        if has_named_seeds {
-            // `Cluster::join` would log that the server has no seeds, because it does not know of the names.
-            cluster.call(|node, now| node.join(now, &called));
-        } else {
-            let (joining, seeds) = (cluster.clone(), called.clone());
-            tokio::spawn(async move { joining.join(&seeds).await });
-        }
+        start_joining(&cluster, &called, has_named_seeds);
         let driver_task = tokio::spawn(driver.run());
         let handle = Handle(sender);
         Ok(Self {

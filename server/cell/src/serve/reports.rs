@@ -146,7 +146,7 @@ impl Reports {
             match (sickness.is_due(*health != Health::Healthy), health.problem()) {
                 (true, Some(problem)) => tracing::warn!("server {} {problem}", join_names([name])),
                 (_, None) if was_logged => {
-                    tracing::info!("server {} is healthy again", join_names([name]))
+                    tracing::info!("server {} is healthy again", join_names([name]));
                 }
                 _ => {}
             }

@@ -214,7 +214,7 @@ impl Faults {
             }
             Fault::SlowDisk => world.servers.get_mut(&one).unwrap().disk_is_slow_until = until,
             Fault::HangingDisk | Fault::FullDisk | Fault::FailedSync => {
-                strike_disk(world, fault, [one, leader])
+                strike_disk(world, fault, [one, leader]);
             }
             Fault::Transfer => self.operate(world, Operation::Transfer(None)),
             Fault::Join => self.join(world),

@@ -30,7 +30,7 @@ struct SyncError(io::Error);
 /// Returns whether an error is that of a failed sync.
 #[must_use]
 pub fn is_failed_sync(error: &io::Error) -> bool {
-    error.get_ref().is_some_and(|inner| inner.is::<SyncError>())
+    matches!(error.get_ref(), Some(inner) if inner.is::<SyncError>())
 }
 
 /// Returns whether an error says that the file system had no space for a write. A failed sync never counts as that.

@@ -196,7 +196,7 @@ impl Writer {
                 }
                 // The changes stay pending.
                 Err(error) => {
-                    self.on_failure(&error, RETRY_AFTER.max(began.elapsed() * RETRY_FACTOR))
+                    self.on_failure(&error, RETRY_AFTER.max(began.elapsed() * RETRY_FACTOR));
                 }
             }
             self.report_progress();
