@@ -5,8 +5,8 @@
 # The processes of one run share the folder $OUT.
 
 export CARGO_TERM_COLOR=never
-# A clone is built once.
-export CARGO_INCREMENTAL=0
+# A clone is built once. With CARGO_INCREMENTAL=1, the steps reuse the debug build of a working copy.
+export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # All workspaces share one target directory, because their dependencies are mostly the same.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 export PATH=$PATH:/usr/sbin:/sbin

@@ -292,6 +292,12 @@ fn describe_quorum(servers: &[Server], has_leader: bool) -> String {
             "no leader, so that nothing can be changed: {quorum} of {all} must run and reach each other. Start the others \
              again with their --data-dir"
         ));
+        if dead.is_empty() {
+            lines.push(
+                "if all servers run: check their --peers ports, and whether their disks are slow"
+                    .to_owned(),
+            );
+        }
     }
     let waits_for = dead.iter().map(|server| escape(&server.name)).collect::<Vec<_>>().join(", ");
     let waits_for = if has_leader || dead.is_empty() { "the leader" } else { &waits_for };

@@ -261,7 +261,10 @@ impl Cell {
         let log = match message.get_msg_type() {
             MessageType::MsgRequestVote | MessageType::MsgRequestPreVote => {
                 let log = (message.log_term, message.index);
-                loss.logs.insert(ServerId(message.from), log);
+                // Two damaged servers may both lack the same entry, so neither can vouch for the other.
+                if loss.kind == LossKind::Copy || !consensus::is_from_damaged_candidate(message) {
+                    loss.logs.insert(ServerId(message.from), log);
+                }
                 Some(log)
             }
             MessageType::MsgRequestPreVoteResponse | MessageType::MsgTimeoutNow => {

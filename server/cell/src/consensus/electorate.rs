@@ -1,15 +1,19 @@
 //! The voters that a candidate names in its vote requests. A server that has lost entries may have lost changes of the
-//! voters with them, so it must not decide by its own list whose logs it has to compare.
+//! voters with them, so it must not decide by its own list whose logs it has to compare. It must also
+//! know whether the candidate has lost entries too.
 
 use raft::eraftpb::{Entry, Message};
 
 use super::acks::is_vote_request;
 use super::membership::{MembershipChange, read_change};
-use super::{Consensus, PEERS_MAX, ServerId};
+use super::{Consensus, LossKind, PEERS_MAX, ServerId};
 use crate::codec::Reader;
 use crate::form::{Form as _, List};
 
 type Servers = List<ServerId, { 2 * PEERS_MAX }>;
+
+/// Context of the electorate's entry if the candidate is known to lack entries.
+const DAMAGED: &[u8] = &[1];
 
 impl Consensus {
     /// Adds the electorate to a vote request: the voters, and the servers that get a vote by an entry that has not been
@@ -28,7 +32,12 @@ impl Consensus {
         }
         let mut data = Vec::new();
         Servers::write(&electorate, &mut data);
-        message.mut_entries().push(Entry { data: data.into(), ..Entry::default() });
+        let context = if self.loss() == Some(LossKind::Damage) { DAMAGED } else { &[] };
+        message.mut_entries().push(Entry {
+            data: data.into(),
+            context: context.into(),
+            ..Entry::default()
+        });
     }
 }
 
@@ -36,4 +45,9 @@ impl Consensus {
 pub(crate) fn electorate(message: &Message) -> Option<Vec<ServerId>> {
     let entry = message.entries.first().filter(|_| is_vote_request(message))?;
     Servers::read(&mut Reader::new(&entry.data), "electorate").ok()
+}
+
+/// Returns whether a vote request says that its candidate lacks entries that it had acknowledged.
+pub(crate) fn is_from_damaged_candidate(message: &Message) -> bool {
+    message.entries.first().is_some_and(|entry| entry.context == DAMAGED)
 }

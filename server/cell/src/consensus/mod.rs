@@ -21,7 +21,7 @@ use raft::{RawNode, StateRole};
 
 use crate::codec::Malformed;
 pub(crate) use acks::{acknowledged_index, is_vote_request};
-pub(crate) use electorate::electorate;
+pub(crate) use electorate::{electorate, is_from_damaged_candidate};
 pub(crate) use guard::CONTRADICTS;
 pub(crate) use log::{Log, LossKind, size};
 pub(crate) use membership::MembershipChange;
@@ -40,6 +40,8 @@ pub struct ServerId(pub u64);
 const HEARTBEAT_TICKS: usize = 2;
 /// Minimum number of ticks without a heartbeat after which a follower starts an election. The maximum is twice as many.
 const ELECTION_TICKS: usize = 10;
+/// Maximum number of ticks that a candidate waits for votes beyond its election timeout.
+const EXTRA_TICKS_MAX: usize = 100;
 /// Maximum size in bytes of the entries in a message, except for a single longer entry.
 const MESSAGE_BYTES: u64 = 1 << 20;
 /// Maximum number of unacknowledged messages with entries per follower.
@@ -57,6 +59,11 @@ pub(crate) struct Consensus {
     rng: ChaCha8Rng,
     /// Term and role for which the current election timeout was drawn.
     timeout_drawn_for: (u64, StateRole),
+    /// Number of elections that this server has started since it last knew a leader.
+    elections: usize,
+    /// Ticks by which this candidate's election timeout is still put off. Each vote needs a sync, and on slow disks all
+    /// votes would otherwise arrive after the candidate has given up.
+    extra_ticks: usize,
     /// Disk writes in progress, with the messages that wait for them.
     unsaved: VecDeque<Unsaved>,
     /// Messages that can be sent now.
@@ -157,6 +164,8 @@ impl Consensus {
             logger,
             rng: ChaCha8Rng::from_seed(seed),
             timeout_drawn_for: (u64::MAX, StateRole::Follower),
+            elections: 0,
+            extra_ticks: 0,
             unsaved: VecDeque::new(),
             ready_messages: Vec::new(),
             diverging_leader: None,
@@ -179,6 +188,16 @@ impl Consensus {
             self.timeout_drawn_for = now;
             let more = usize::try_from(self.rng.next_u64() % ELECTION_TICKS as u64);
             raft.set_randomized_election_timeout(ELECTION_TICKS + more.unwrap_or_default());
+            let is_candidate = raft.state == StateRole::Candidate;
+            self.extra_ticks = if is_candidate {
+                (self.elections * ELECTION_TICKS).min(EXTRA_TICKS_MAX)
+            } else {
+                0
+            };
+            self.elections += usize::from(is_candidate);
+        }
+        if raft.leader_id != raft::INVALID_ID {
+            self.elections = 0;
         }
     }
 
@@ -197,7 +216,12 @@ impl Consensus {
     /// Advances the time by one tick. A follower with unfinished disk writes skips the tick: it should not become
     /// leader, and `raft` panics if an only voter elects itself before older entries are saved.
     pub(crate) fn tick(&mut self) {
-        if self.leads() || self.has_all_saved() {
+        if self.node.raft.state == StateRole::Candidate && !self.has_all_saved() {
+            // The voters' disks are probably as slow as this one, and may have to finish another write first.
+            self.extra_ticks = (self.extra_ticks + 2).min(EXTRA_TICKS_MAX);
+        } else if self.extra_ticks > 0 {
+            self.extra_ticks -= 1;
+        } else if self.leads() || self.has_all_saved() {
             self.node.tick();
         }
         self.is_ack_table_due = true;

@@ -168,3 +168,19 @@ fn copied_folders_elect_the_best_log_when_all_voters_are_there() {
     cell.run(10 * SECOND, World::is_restored);
     assert!(cell.world.last_state().unwrap().get(b"key").is_some());
 }
+
+#[test]
+fn a_cell_of_two_damaged_servers_waits() {
+    let mut cell = Trio::without_servers(1);
+    let servers = ["a", "b"].map(|name| cell.world.add_server(name.into(), 2, 1 << 20, 0));
+    cell.run(10 * SECOND, World::is_healthy);
+    let older = servers.map(|server| cell.world.servers[&server].disk().clone());
+    cell.ask(servers[0], put("key")).unwrap();
+    for (server, older) in servers.into_iter().zip(older) {
+        cell.world.stop(server);
+        cell.world.damage(server, older);
+        cell.world.start_at(server, cell.world.now);
+    }
+    cell.wait(60 * SECOND);
+    assert_eq!(cell.world.leader(), None);
+}

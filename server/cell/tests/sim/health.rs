@@ -167,3 +167,20 @@ fn a_damaged_server_that_missed_a_removal_votes_for_the_only_other_voter() {
         assert!(cell.world.cell(damaged).state().get(b"key").is_some(), "seed {seed}");
     }
 }
+
+#[test]
+fn a_leader_is_elected_although_a_sync_takes_longer_than_the_election_timeout() {
+    for seed in 1..=20 {
+        let (mut cell, leader, others) = healthy_trio(seed);
+        // In half of the cells only one voter is slow, so that the candidate cannot judge by its own disk.
+        let slow = if seed % 2 == 0 { vec![leader, others[0], others[1]] } else { vec![others[0]] };
+        for server in slow {
+            cell.world.servers.get_mut(&server).unwrap().disk_takes_at_least = 1_200 * MS;
+        }
+        cell.world.stop(leader);
+        cell.run(20 * SECOND, |world| world.leader().is_some());
+        let (leader, _) = cell.servers();
+        cell.wait(10 * SECOND);
+        assert_eq!(cell.world.leader(), Some(leader), "seed {seed}");
+    }
+}

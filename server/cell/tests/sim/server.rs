@@ -34,6 +34,8 @@ pub(crate) struct Server {
     slow: Option<DiskWrite>,
     /// Maximum duration of a sync.
     pub(crate) disk_takes: Time,
+    /// Minimum duration of a sync.
+    pub(crate) disk_takes_at_least: Time,
     /// Time at which all pending writes are synced.
     pub(crate) synced_at: Time,
     pub(crate) asked: BTreeMap<CallId, PendingCall>,
@@ -75,6 +77,7 @@ impl Server {
             unsynced: VecDeque::new(),
             slow: None,
             disk_takes: rng.pick(&[MS, 4 * MS, 4 * MS, 100 * MS]),
+            disk_takes_at_least: 0,
             synced_at: 0,
             asked: BTreeMap::new(),
             stands_until: 0,
@@ -169,7 +172,7 @@ impl Server {
 
     /// Queues a disk write, and returns the time at which it is synced.
     pub(crate) fn save(&mut self, now: Time, takes: Time, save: DiskWrite) -> Time {
-        let synced_at = self.synced_at.max(now + takes);
+        let synced_at = self.synced_at.max(now + takes.max(self.disk_takes_at_least));
         if save.may_wait {
             self.slow = Some(save);
             return synced_at + 20 * takes;
