@@ -203,7 +203,7 @@ def recover_from_one(cell):
         cell[other].kill()
     wait_until(lambda: cell.try_to_ask(name, "GET", "status/leader") == b'""', "the leader is gone")
     ok, said = cell.operate(name, "status")
-    expect(ok and "gone for good" in said and "recover" in said, "no way out is named:", said)
+    expect(not ok and "gone for good" in said and "recover" in said, "no way out is named:", said)
     ok, said = cell.operate(name, "backup", "--stale", str(cell.folder / "last.json"))
     kept = json.loads((cell.folder / "last.json").read_text()) if ok else []
     expect("last" in [entry["key"] for entry in kept], "the last server gives no backup:", said)
