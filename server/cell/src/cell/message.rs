@@ -250,7 +250,7 @@ impl Cell {
         // Entries would pile up in memory while the disk hangs. The leader sends them again later.
         let has_data =
             matches!(message.get_msg_type(), MessageType::MsgAppend | MessageType::MsgSnapshot);
-        let is_dropped = has_data && self.saves.overdue_ticks(self.ticks).is_some();
+        let is_dropped = has_data && self.saves.is_hanging(self.ticks);
         let leader_commit = consensus::leader_commit(&message);
         if !is_dropped && self.accepts_message(&mut message) {
             let received = self.consensus.receive(message, payload);

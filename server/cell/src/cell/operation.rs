@@ -73,7 +73,7 @@ impl Cell {
                 "this server does not respond, so it cannot become leader"
             }
             Operation::Transfer(Some(server)) if !self.can_lead(server) => {
-                "this server has a problem with its disk, so it cannot become leader: `kv-demo cell status` names it"
+                "the chosen server has a problem with its disk, so it cannot become leader: `kv-demo cell status` names it"
             }
             Operation::Transfer(None) if self.successors(leader).next().is_none() => {
                 "no other voter responds and has a healthy disk, so none can become leader"

@@ -18,9 +18,9 @@ const SNAPSHOT_BYTES_PER_TICK: usize = 500_000;
 /// Number of ticks for which a disk still counts as stalled after it has caught up. Without them, a disk that is merely
 /// very slow would change its state with every write.
 const RECOVERY_TICKS: u64 = 20;
-/// Number of ticks that a write may be overdue before the server sends its clients elsewhere. For a shorter stall,
-/// clients are better served by a delay than by an error.
-const REFUSE_AFTER_TICKS: u64 = 60;
+/// Number of ticks that a write may be overdue before the disk counts as hanging. The server then takes no more entries,
+/// and sends its clients elsewhere. A disk that is only slow serves clients and the cell better than no disk.
+const HANG_TICKS: u64 = 60;
 
 /// Error at a server with a full disk. Other servers may still accept the request.
 const DISK_IS_FULL: &str = "this server's disk is full: make room, and it takes writes again";
@@ -61,8 +61,12 @@ pub(super) struct Saves {
 
 impl Saves {
     /// Number of ticks by which the oldest write is overdue. `None` if no write is overdue.
-    pub(super) fn overdue_ticks(&self, tick: u64) -> Option<u64> {
+    fn overdue_ticks(&self, tick: u64) -> Option<u64> {
         tick.checked_sub(self.pending.iter().find_map(|save| save.due_at)?)
+    }
+
+    pub(super) fn is_hanging(&self, tick: u64) -> bool {
+        self.overdue_ticks(tick).is_some_and(|ticks| ticks >= HANG_TICKS)
     }
 
     pub(super) const fn is_stalled(&self, tick: u64) -> bool {
@@ -140,7 +144,7 @@ impl Cell {
 
     /// Returns whether the disk has hung for long, while the other servers go on without it.
     pub(super) fn is_left_behind(&self) -> bool {
-        self.saves.overdue_ticks(self.ticks).is_some_and(|ticks| ticks >= REFUSE_AFTER_TICKS)
+        self.saves.is_hanging(self.ticks)
             && self.applied < self.consensus.committed().max(self.leader_commit)
     }
 

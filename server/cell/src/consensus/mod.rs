@@ -190,7 +190,7 @@ impl Consensus {
             raft.set_randomized_election_timeout(ELECTION_TICKS + more.unwrap_or_default());
             let is_candidate = raft.state == StateRole::Candidate;
             self.extra_ticks = if is_candidate {
-                (self.elections * ELECTION_TICKS).min(EXTRA_TICKS_MAX)
+                (self.elections * 2 * ELECTION_TICKS).min(EXTRA_TICKS_MAX)
             } else {
                 0
             };

@@ -76,10 +76,10 @@ fn a_follower_whose_disk_hangs_sends_clients_elsewhere_and_collects_no_entries()
     cell.wait(SECOND);
     let early_read =
         cell.begin(sick, ClientRequest::Read { freshness: Freshness::Agreed, until: None });
-    let queued = cell.world.servers[&sick].queued_writes();
     let early_write = cell.begin(sick, put("early"));
     assert!(matches!(cell.answer(early_read).0, Err(RequestError::Refused(_))));
     assert_eq!(cell.answer(early_write).0, Err(RequestError::LeftBehind));
+    let queued = cell.world.servers[&sick].queued_writes();
     for _ in 0..50 {
         cell.ask(leader, put("key")).unwrap();
         cell.wait(100 * MS);
