@@ -39,8 +39,9 @@ const UNSYNCED_MAX: usize = 8 << 20;
 /// acknowledged writes must fit onto the disk.
 const ROOM_TO_WAIT: u64 = 64 << 20;
 /// Maximum size in bytes of the data that a running server compacts. No write is acknowledged during a compaction, so a
-/// database with more data shrinks only at the next start.
-const COMPACTED_MAX: usize = 32 << 20;
+/// database with more data shrinks only at the next start. The limit is below the first snapshot of a growing cell, whose
+/// file would only grow again.
+const COMPACTED_MAX: usize = 8 << 20;
 /// Minimum interval between compactions, so that a busy server does not shrink and grow its file at every snapshot.
 const COMPACTION_PAUSE: Duration = Duration::from_secs(60);
 
