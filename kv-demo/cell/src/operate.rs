@@ -1,9 +1,10 @@
-//! `kv-demo cell status` and the other commands for a running cell.
+//! The commands for a running cell: its list of servers, and changes of that list.
+
+mod status;
 
 use std::io::{self, Write};
 use std::time::Duration;
 
-use kv_config::table::{Column, Sheet};
 use kv_config::terminal::{escape, tell};
 use rumormill_coord::cell::Health;
 use rumormill_lock::ClientError;
@@ -11,8 +12,7 @@ use rumormill_lock::blocking::Client;
 use serde_json::Value;
 use thiserror::Error;
 
-use crate::members::Members;
-use crate::redis_stats::RedisStatistics;
+pub use self::status::{status, write_status};
 pub(crate) use crate::redis_stats::parse;
 
 /// Reports that no server has answered, and that the request is repeated.
@@ -28,9 +28,6 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 const CHECKS_MAX: usize = 50;
 /// Number of checks without a leader after which this is no ordinary election.
 const ELECTION_CHECKS: usize = 15;
-/// Number of checks for which `cell status` waits for servers that catch up or look for the leader. Every server does
-/// so for a moment after an election, and gossip reports the end of that moment late.
-const SETTLING_CHECKS: usize = 10;
 
 /// Reason why an operation failed: one line that names the fix.
 #[derive(Debug, Error)]
@@ -192,164 +189,6 @@ fn count_voters(servers: &[Server]) -> VoterCounts {
     VoterCounts { all, alive, healthy, quorum: all / 2 + 1 }
 }
 
-/// Prints the servers of a cell, the number that may fail, and statistics about clients of Redis.
-///
-/// # Errors
-///
-/// [`OperateError::Unhealthy`] unless the cell has a leader and all its servers are healthy, so that a script which
-/// restarts servers can stop. Any other [`OperateError`] if the status cannot be read.
-pub fn status(client: &Client, width: usize, out: &mut impl Write) -> Result<(), OperateError> {
-    let is_settling =
-        |server: &Server| matches!(server.health, Health::CatchingUp | Health::NoLeader);
-    let mut list = query_servers(client)?;
-    for _ in 0..SETTLING_CHECKS {
-        if !matches!(&list, ServerList::Agreed(servers) if servers.iter().any(is_settling)) {
-            break;
-        }
-        std::thread::sleep(CHECK_INTERVAL);
-        list = query_servers(client)?;
-    }
-    let is_healthy = write_servers(client, list, width, out)?;
-    is_healthy.then_some(()).ok_or(OperateError::Unhealthy)
-}
-
-/// Prints the same as [`status`], at once and whatever the health of the cell is.
-///
-/// # Errors
-///
-/// [`OperateError`]
-pub fn write_status(
-    client: &Client,
-    width: usize,
-    out: &mut impl Write,
-) -> Result<(), OperateError> {
-    write_servers(client, query_servers(client)?, width, out).map(drop)
-}
-
-/// Prints the status, and returns whether the cell is healthy.
-fn write_servers(
-    client: &Client,
-    list: ServerList,
-    width: usize,
-    out: &mut impl Write,
-) -> Result<bool, OperateError> {
-    let (mut servers, has_leader) = match list {
-        ServerList::Agreed(servers) => (servers, true),
-        ServerList::Leaderless(servers) => (servers, false),
-    };
-    let members = Members::fetch(client)?;
-    for server in servers.iter_mut().filter(|server| server.health == Health::Healthy) {
-        server.health = members.damage(&server.id).unwrap_or(Health::Healthy);
-    }
-    let role = |server: &Server| match (server.health, server.leads, server.votes) {
-        (Health::Unreachable, ..) => "dead",
-        (_, true, _) => "leads",
-        (_, _, true) => "votes",
-        _ => "learns",
-    };
-    let row = |server: &Server| {
-        vec![
-            escape(&server.name).into_owned(),
-            role(server).to_owned(),
-            server.address.clone(),
-            server.id.clone(),
-        ]
-    };
-    let columns = ["server", "role", "address", "id"].map(Column::words);
-    let table = Sheet::new(&columns, servers.iter().map(row).collect());
-    write!(out, "{}", table.to_text(width))?;
-    let split_brain = members.warning();
-    write!(out, "{}{split_brain}", describe_quorum(&servers, has_leader))?;
-    let are_healthy = servers.iter().all(|server| server.health == Health::Healthy);
-    write!(out, "{}", RedisStatistics::fetch(client, !has_leader || !are_healthy)?.lines())?;
-    Ok(has_leader && are_healthy && split_brain.is_empty())
-}
-
-/// Describes the failure tolerance, or why there is no leader, and names the fix.
-fn describe_quorum(servers: &[Server], has_leader: bool) -> String {
-    let VoterCounts { all, healthy, quorum, .. } = count_voters(servers);
-    let voters_with =
-        |health| servers.iter().filter(move |server| server.votes && server.health == health);
-    let dead: Vec<_> = voters_with(Health::Unreachable).collect();
-    let lost_entries: Vec<_> =
-        voters_with(Health::Restoring).map(|server| escape(&server.name)).collect();
-    if !has_leader && dead.is_empty() && lost_entries.len() >= quorum {
-        return format!(
-            "\nno leader: {} lost entries of the log, and no server is sure to have all that was acknowledged. If this \
-             lasts, stop all servers: `kv-demo cell recover --data-dir DIR` tells what each has, and makes a new cell of \
-             the one that you choose\n",
-            lost_entries.join(", ")
-        );
-    }
-    let mut lines = vec![String::new()];
-    if has_leader && healthy < quorum {
-        lines.push(format!("{quorum} of {all} must run and be healthy, and the number of healthy ones is {healthy}: writes may fail"));
-    } else if has_leader {
-        let spare = healthy.saturating_sub(quorum);
-        lines.push(format!("{quorum} of {all} must run; {spare} more can fail"));
-    } else {
-        lines.push(format!(
-            "no leader, so that nothing can be changed: {quorum} of {all} must run and reach each other. Start the others \
-             again with their --data-dir"
-        ));
-        if dead.is_empty() {
-            lines.push(
-                "if all servers run: check their --peers ports, and whether their disks are slow"
-                    .to_owned(),
-            );
-        }
-    }
-    let waits_for = dead.iter().map(|server| escape(&server.name)).collect::<Vec<_>>().join(", ");
-    let waits_for = if has_leader || dead.is_empty() { "the leader" } else { &waits_for };
-    lines.extend(
-        servers.iter().filter_map(|server| describe_problem(server, has_leader, waits_for)),
-    );
-    let newcomer = servers.iter().find(|server| server.is_alive && !server.votes);
-    let awaits_disk =
-        voters_with(Health::DiskFull).chain(voters_with(Health::DiskStalled)).next().is_some();
-    match (dead.first().map(|dead| escape(&dead.name)), newcomer) {
-        (Some(name), Some(new)) if has_leader => {
-            lines.push(format!("{} takes the place of {name} soon", escape(&new.name)));
-        }
-        (Some(name), None) if has_leader => lines.push(format!(
-            "if {name} is gone for good: start a new server, or `kv-demo cell remove {name}`"
-        )),
-        // Servers with full or stalled disks come back.
-        _ if !has_leader && !awaits_disk => lines.push(
-            "if they are gone for good: `kv-demo cell backup --stale FILE` saves what this server has; then stop it, and \
-             `kv-demo cell recover --data-dir DIR` makes a new cell of it"
-                .to_owned(),
-        ),
-        _ => {}
-    }
-    lines.join("\n") + "\n"
-}
-
-/// Describes what is wrong with a server that runs. `waits_for` names those who can restore lost entries.
-fn describe_problem(server: &Server, has_leader: bool, waits_for: &str) -> Option<String> {
-    let name = escape(&server.name);
-    Some(match server.health {
-        Health::DiskFull => {
-            format!("the disk of {name} is full: make room, and it goes on by itself")
-        }
-        Health::DiskStalled => format!(
-            "the disk of {name} hangs or is very slow: check that disk, or replace the server"
-        ),
-        Health::Restoring => format!(
-            "the disk of {name} has lost entries that it had acknowledged: it votes when others have restored them, and \
-             waits for {waits_for}"
-        ),
-        Health::CatchingUp => format!("{name} is catching up with the log"),
-        Health::NoLeader if has_leader => format!(
-            "{name} does not hear the leader: check that the leader reaches its --peers port"
-        ),
-        Health::Unreachable if !server.votes => {
-            format!("{name} has no vote and does not answer: the cell removes it by itself")
-        }
-        Health::NoLeader | Health::Unreachable | Health::Healthy => return None,
-    })
-}
-
 /// Finds the server with this name or id. While a server is being replaced, two may have the same name: then
 /// the only one to which the operation can apply.
 fn choose(
@@ -445,45 +284,10 @@ pub fn transfer(
 mod tests {
     use super::*;
 
-    fn server(id: &str, name: &str, is_alive: bool) -> Server {
+    pub(super) fn server(id: &str, name: &str, is_alive: bool) -> Server {
         let [id, name, address] = [id, name, ""].map(str::to_owned);
         let health = if is_alive { Health::Healthy } else { Health::Unreachable };
         Server { id, name, address, leads: false, votes: true, is_alive, health }
-    }
-
-    #[test]
-    fn status_names_damaged_servers_and_what_they_wait_for() {
-        use Health::{CatchingUp, DiskFull, DiskStalled, Healthy, Restoring, Unreachable};
-        let describe = |healths: &[Health], has_leader| {
-            let with_health = |(name, &health): (&str, &Health)| Server {
-                health,
-                ..server(name, name, health != Unreachable)
-            };
-            let servers: Vec<_> =
-                ["a", "b", "c"].into_iter().zip(healths).map(with_health).collect();
-            describe_quorum(&servers, has_leader)
-        };
-        let lost = describe(&[Restoring, Healthy, Unreachable], false);
-        assert!(lost.contains("disk of a has lost") && lost.contains("waits for c\n"), "{lost}");
-        assert!(lost.contains("cell recover"), "{lost}");
-        let full = describe(&[DiskFull, Healthy, Unreachable], false);
-        assert!(full.contains("disk of a is full") && !full.contains("recover"), "{full}");
-        let old_leader = describe(&[Restoring, Healthy, Healthy], true);
-        assert!(
-            old_leader.contains("0 more can fail") && old_leader.contains("waits for the leader"),
-            "{old_leader}"
-        );
-        let stuck = describe(&[Restoring, Restoring, Healthy], false);
-        assert!(stuck.contains("a, b lost entries") && stuck.contains("cell recover"), "{stuck}");
-        let alone = describe(&[Restoring], false);
-        assert!(alone.contains("a lost entries") && !alone.contains("others"), "{alone}");
-        for (health, text) in [(DiskStalled, "disk of b hangs"), (CatchingUp, "b is catching up")] {
-            let sick = describe(&[Healthy, health, Healthy], true);
-            assert!(sick.contains("0 more can fail") && sick.contains(text), "{sick}");
-        }
-        let below_quorum = describe(&[DiskStalled, DiskStalled, Healthy], true);
-        assert!(below_quorum.contains("writes may fail"), "{below_quorum}");
-        assert_eq!(describe(&[Healthy; 3], true), "\n2 of 3 must run; 1 more can fail\n");
     }
 
     #[test]
