@@ -19,6 +19,7 @@ step_fuzz() {
 # Counts the instructions per packet, and takes times beside foca and memberlist.
 step_speed() {
     local version
+    needs go
     if ! command -v gungraun-runner >/dev/null; then
         version=$(sed -n '/^name = "gungraun-runner"$/{n;s/version = "\(.*\)"/\1/p}' lab/compare/Cargo.lock)
         cargo install gungraun-runner --version "$version" --locked --debug

@@ -227,9 +227,8 @@ parser.add_argument("--keys", type=int, default=20_000)
 parser.add_argument("--from", dest="sources", nargs="+", default=list(PACKAGES), choices=list(PACKAGES))
 parser.add_argument("--to", nargs="+", default=["cell", "node"], choices=["cell", "node"])
 arguments = parser.parse_args()
-if not shutil.which("micromamba") and not all(os.path.exists(f"{SERVERS}/{PACKAGES[name]}") for name in arguments.sources):
-    print("left out: this needs micromamba, which installs the servers")
-    sys.exit(0)
+if not all(os.path.exists(f"{SERVERS}/{PACKAGES[name]}") for name in arguments.sources):
+    require_programs("micromamba", need="CLIENTS")
 wrong = [fault for name in arguments.sources for target in arguments.to
          for fault in move(arguments.kv, name, target, arguments.keys)]
 sys.exit(1 if wrong else 0)
