@@ -311,6 +311,8 @@ impl Cell {
                 self.check_members();
             } else if !self.serves_cell() {
                 self.progress_founding();
+            } else {
+                self.finish_removal();
             }
         }
     }

@@ -293,7 +293,8 @@ impl Cell {
         recovery.propose_at = self.now + PROPOSE_AGAIN;
         let marker = vec![recovery.marker.clone()];
         let (has_loss, vote_at) = (recovery.loss.is_some(), recovery.vote_at);
-        match self.consensus.leader() {
+        // An only voter runs no election timeout, and so would never forget a leader that has been removed meanwhile.
+        match self.consensus.leader().filter(|_| self.hears_leader() || !self.is_only_voter()) {
             // A rejected marker is proposed again.
             Some(me) if me == self.settings.id => _ = self.consensus.propose(marker),
             Some(leader) => self.send_to_cell(leader, MessageBody::Propose(marker)),
@@ -310,6 +311,7 @@ impl Cell {
             |recovery: &LogRecovery| recovery.loss.is_none() && recovery.alone_at <= self.now;
         if self.recovery.as_ref().is_some_and(has_waited)
             && self.has_applied_all()
+            && self.leader_commit <= self.consensus.log_end().1
             && self.uncleared_servers().is_empty()
         {
             let skipped_terms = seed_half(self.settings.seed, 0) % OWN_TERMS;

@@ -20,6 +20,8 @@ const LAG_MAX: u64 = 1_000;
 const DEAD_FOR: Duration = Duration::from_secs(10);
 /// Maximum time since the last message of a responsive server.
 const RESPONSIVE_FOR: Duration = Duration::from_millis(600);
+/// Time without a leader after which one of two voters commits the removal of the other by itself.
+const ABANDONED_AFTER: Duration = Duration::from_secs(3);
 /// Maximum number of removed servers that are remembered.
 const REMOVED_MAX: usize = 1_024;
 
@@ -312,6 +314,14 @@ impl Cell {
         let change = self.roster.next_change(self.now, cell, id, level, &self.consensus, &view);
         if let Some(change) = change {
             self.propose_change(change, false);
+        }
+    }
+
+    /// Completes the removal of one of two voters. The removed server exits when it has applied its removal, perhaps
+    /// before this server has heard of the commit. This server would then wait for the other's vote forever.
+    pub(super) fn finish_removal(&mut self) {
+        if self.leader().is_none() && self.last_contact() >= ABANDONED_AFTER {
+            self.consensus.commit_removal_of_other_voter();
         }
     }
 

@@ -64,6 +64,30 @@ impl Consensus {
         self.node.propose_conf_change(context, proposed).is_ok()
     }
 
+    /// Commits the removal of the only other voter, if that is the next change in this server's log. With two voters,
+    /// every leader needs this server's vote and so has its log: no entry of that log can ever be replaced.
+    pub(crate) fn commit_removal_of_other_voter(&mut self) {
+        let (voters, me) = (self.voters(), ServerId(self.node.raft.id));
+        if voters.len() != 2
+            || !voters.contains(&me)
+            || self.loss().is_some()
+            || !self.has_all_saved()
+        {
+            return;
+        }
+        let next =
+            self.node.store().entries_after(self.node.raft.raft_log.applied).find_map(|entry| {
+                let (change, _) = read_change(entry).ok()??;
+                Some((change, entry.index))
+            });
+        if let Some((MembershipChange::Remove(server), index)) = next
+            && server != me
+            && voters.contains(&server)
+        {
+            self.node.raft.raft_log.commit_to(index);
+        }
+    }
+
     /// Applies a committed change of members. Returns the change with the `context_suffix` of its proposal, or `None`
     /// for other entries.
     ///

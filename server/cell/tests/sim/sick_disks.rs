@@ -26,6 +26,14 @@ fn sick_disks_break_no_promise_and_stop_no_server() {
     tell_all("sick_disks", Story::with_sick_disks, Story::tell_of_sick_disks);
 }
 
+/// In these worlds one of two voters is removed while it leads, and exits before or after the other has heard of the commit.
+#[test]
+fn the_last_voter_leads_when_the_other_has_left() {
+    for seed in [166, 277, 315, 357] {
+        Story::with_sick_disks(seed, false).tell_of_sick_disks();
+    }
+}
+
 impl Story {
     fn with_sick_disks(seed: u64, is_traced: bool) -> Self {
         let mut story = Self::with_faults(seed, is_traced, Faults::of_disks);
