@@ -27,15 +27,16 @@ export "CC_${target//-/_}=$compiler"
 rustup target add "$target" >&2
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 
-# Small where time hardly counts. The levels of other packages in Cargo.toml hold here, too.
+# The image must stay small, so nearly all crates are optimised for size. Packages that are not named here keep their
+# levels from Cargo.toml.
 small=(--config 'profile.release.debug=false' --config 'profile.release.strip="symbols"' --config 'profile.release.opt-level="z"' \
     --config 'profile.release.lto="fat"' --config 'profile.release.codegen-units=1')
-for crate in rumormill rumormill-coord rumormill-group rumormill-host rumormill-mio rumormill-sim rumormill-store kv-catalog kv-node \
-    raft redb simple-dns tokio; do
+for crate in rumormill rumormill-coord rumormill-group rumormill-host rumormill-mio rumormill-redis rumormill-sim rumormill-store \
+    kv-catalog kv-node raft redb simple-dns tokio; do
     small+=(--config "profile.release.package.$crate.opt-level=\"z\"")
 done
-# Each has much code that runs seldom.
-for crate in mlua-sys rumormill-redis; do
+# The allocator and Lua are in C, and keep a little more speed.
+for crate in libmimalloc-sys mlua-sys; do
     small+=(--config "profile.release.package.$crate.opt-level=\"s\"")
 done
 # Packed, the addresses that a static program corrects when it starts take 0.3 MB less. On ARM it has none.
