@@ -42,7 +42,7 @@ impl NodeOptions {
     ///
     /// # Errors
     ///
-    /// Those of [`bind`](Self::bind).
+    /// Returns the same errors as [`bind`](Self::bind).
     pub fn bind_with(self, extra: &ExtraOptions) -> Result<Bound, StartError> {
         // The pattern names every field, so that the compiler reports a new setting that is not applied.
         let ExtraOptions {} = extra;

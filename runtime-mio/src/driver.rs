@@ -90,7 +90,7 @@ impl<A: App> Runtime<A> {
     ///
     /// # Errors
     ///
-    /// Those of [`add`](Self::add).
+    /// Returns the same errors as [`add`](Self::add).
     pub fn add_with(
         &mut self,
         options: NodeOptions,

@@ -194,7 +194,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub fn start_with(options: NodeOptions, extra: &ExtraOptions) -> Result<Self, StartError> {
         let system = |source| StartError::System { what: "start a thread", source };
         let runtime = Builder::new_current_thread().enable_all().build().map_err(system)?;

@@ -53,7 +53,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// Those of [`start`](Self::start).
+    /// Returns the same errors as [`start`](Self::start).
     pub async fn start_with(
         options: NodeOptions,
         extra: &ExtraOptions,

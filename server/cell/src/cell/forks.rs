@@ -28,7 +28,7 @@ const ASK_AGAIN_TICKS: u32 = 5;
 /// that has merely been deposed steps down within one.
 const RIVAL_REPORTS_MAX: usize = 12;
 
-/// What a server tells about its log.
+/// A server's report on its log and its leader, from which the receiver can detect a fork.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LogReport {
     /// Term and index of the last committed entry.

@@ -162,7 +162,7 @@ pub struct Cell {
     leader_heard_at: Instant,
     /// The highest commit index that a leader has told this server.
     leader_commit: u64,
-    /// Who keeps up with the log: at the leader the followers that respond, and at a follower the server itself.
+    /// Progress through the log: at the leader for each follower that responds, and at a follower for itself.
     lags: BTreeMap<ServerId, Lag>,
     /// Snapshots being sent, with the time of the timeout.
     sent_snapshots: BTreeMap<ServerId, Instant>,

@@ -80,7 +80,7 @@ impl LastingCondition {
     }
 }
 
-/// What has been logged already.
+/// The conditions that have been logged already, so that none is logged twice.
 #[derive(Debug, Default)]
 pub(super) struct Reports {
     had_loss: bool,

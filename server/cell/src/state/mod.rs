@@ -69,7 +69,7 @@ pub struct State {
     bytes: usize,
 }
 
-/// What a state holds, without Redis' data.
+/// Size of a state and numbers of its sessions and locks, without Redis' data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
     /// Approximate memory of keys, locks and sessions.
