@@ -5,18 +5,22 @@
 //! counts.
 
 use alloc::vec::Vec;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::config::Params;
+use crate::datagram::{Cause, Datagram};
 use crate::event::{EventKind, EventQueue};
 use crate::hash::Keyed;
-use crate::identity::SeqNo;
-use crate::log::log_fact;
+use crate::identity::{AskId, SeqNo};
+use crate::log::{log_fact, trace};
 use crate::outbox::{Intent, Outbox};
+use crate::output::Output;
 use crate::packing::Packing;
 use crate::rng::{Rng, RngStream, Rngs};
 use crate::stats::Stats;
 use crate::time::Instant;
+use crate::wire::Full;
 use crate::wire::packet::{Checksum, PacketWriter};
 
 /// State shared by all parts of a node; passed as `cx`.
@@ -33,6 +37,10 @@ pub(crate) struct Context {
     pub(crate) outbox: Outbox,
     pub(crate) events: EventQueue,
     pub(crate) stats: Stats,
+    /// Cause and content of the datagram that is being composed, or was composed last.
+    pub(crate) datagram: Datagram,
+    /// Number of the next question to the application.
+    next_ask: u64,
 }
 
 impl Context {
@@ -48,6 +56,8 @@ impl Context {
             outbox: Outbox::default(),
             events: EventQueue::new(params.events_max),
             stats: Stats::default(),
+            datagram: Datagram::default(),
+            next_ask: 0,
             params,
         }
     }
@@ -75,6 +85,13 @@ impl Context {
     pub(crate) fn emit(&mut self, fact: EventKind) {
         log_fact(&fact);
         self.stats.events_dropped += self.events.push(self.now, fact);
+    }
+
+    /// Returns the id for a new question to the application.
+    pub(crate) const fn take_ask_id(&mut self) -> AskId {
+        let id = AskId(self.next_ask);
+        self.next_ask += 1;
+        id
     }
 
     /// Queues an action. Returns `false` if the outbox is full and the action was dropped.
@@ -106,6 +123,40 @@ impl Context {
     pub(crate) fn datagram_room(&self, header: usize) -> usize {
         let around = self.packing.datagram_overhead(&self.params) + 1 + header;
         self.params.packet_size_max().saturating_sub(around)
+    }
+
+    /// Completes a datagram and counts it; `None` if nothing was written.
+    pub(crate) fn finish(
+        &mut self,
+        to: SocketAddr,
+        writer: &mut PacketWriter<'_>,
+    ) -> Option<Output> {
+        let len = self.packing.finish(&self.params, writer);
+        if len == 0 {
+            return None;
+        }
+        self.stats.packets_sent += 1;
+        self.stats.bytes_sent += len as u64;
+        let copies = self.datagram.copies();
+        match self.datagram.cause {
+            Cause::Tick => self.stats.rumor_copies_tick += copies,
+            Cause::Forward => self.stats.rumor_copies_forwarded += copies,
+            // `count_supplied` counts such copies, because the kind of repair is known there.
+            Cause::Repair => {}
+            Cause::Control => {
+                self.stats.control_sent += 1;
+                self.stats.control_bytes_sent += len as u64;
+            }
+            _ => self.stats.rumor_copies_piggybacked += copies,
+        }
+        trace!(%to, len, cause = ?self.datagram.cause, "datagram sent");
+        Some(Output::Send { to, len })
+    }
+
+    /// Counts a datagram that cannot be sent for lack of room.
+    pub(crate) fn expect_fit(&mut self, written: Result<(), Full>) -> Option<()> {
+        self.stats.packets_unfit += u64::from(written.is_err());
+        written.ok()
     }
 }
 

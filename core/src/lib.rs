@@ -97,6 +97,7 @@ mod serf;
 mod stats;
 mod streams;
 mod time;
+mod transmit_queue;
 mod watch;
 // For our own simulator, fuzzers and programs: it changes with the protocol.
 #[doc(hidden)]
@@ -125,7 +126,7 @@ pub use membership::approvals::{ASK_MEMBERS_MAX, ASK_TIMEOUT, ASKED_JOINS_MAX, V
 pub use membership::coordinates::vivaldi::Coordinate;
 pub use membership::member::{Member, MemberState, Members, OwnedMember, Reach};
 pub use membership::push_pull::SEEDS_MAX;
-pub use node::Roster;
+pub use node::{Node, Roster};
 pub use output::Output;
 pub use stats::Stats;
 pub use streams::StreamInput;
@@ -138,71 +139,6 @@ pub use wire::{
     stream::StreamError,
     tags::Tags,
 };
-
-use broadcast::overlay::Overlay;
-use broadcast::rumors::Rumors;
-use context::Context;
-use membership::anti_entropy::AntiEntropy;
-use membership::approvals::Approvals;
-use membership::coordinates::Coordinates;
-use membership::detection::prober::Prober;
-use membership::detection::reach::Reachability;
-use membership::detection::refutation::Refutations;
-use membership::detection::relays::Relays;
-use membership::detection::suspicions::Suspicions;
-use membership::healer::Healer;
-use membership::leaving::Leaving;
-use membership::local_node::LocalNode;
-use membership::names::NameClaim;
-use membership::plausibility::Plausibility;
-use membership::push_pull::Seeds;
-use membership::source_addresses::SourceAddresses;
-use membership::table::Table;
-use membership::updates::Updates;
-use node::timers::Ticks;
-use serf::intents::Serf;
-use serf::queries::Queries;
-use streams::Streams;
-
-/// A member of a cluster, as a pure state machine. See the [crate documentation](crate) for the
-/// contract and the loop around it.
-///
-/// A node is made of parts that own their data. `node.rs` has the entry points; the folder of each concept has the
-/// other methods concerned.
-#[derive(Debug)]
-pub struct Node {
-    cx: Context,
-    me: LocalNode,
-    ticks: Ticks,
-    leaving: Leaving,
-
-    // Members.
-    table: Table,
-    updates: Updates,
-    prober: Prober,
-    relays: Relays,
-    suspicions: Suspicions,
-    refutations: Refutations,
-    plausibility: Plausibility,
-    name_claim: NameClaim,
-    reachability: Reachability,
-    source_addresses: SourceAddresses,
-    coordinates: Coordinates,
-
-    // Addresses to meet, streams, and questions.
-    seeds: Seeds,
-    healer: Healer,
-    anti_entropy: AntiEntropy,
-    streams: Streams,
-    approvals: Approvals,
-    serf: Serf,
-    queries: Queries,
-
-    // Rumours.
-    rumors: Rumors,
-    overlay: Overlay,
-    datagram: Datagram,
-}
 
 /// Compiles the README.
 #[cfg(doctest)]

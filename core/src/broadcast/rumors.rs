@@ -9,10 +9,10 @@ use super::rumor::{
     Arrival, Rumor, RumorId, RumorKey, ShortId, Source, Topic, came_bare, content_key, numbered_key,
 };
 use super::seen::SeenCache;
-use super::transmit_queue::TransmitQueue;
 use crate::config::Params;
 use crate::identity::{BootEpoch, Channel, NodeName};
 use crate::time::Instant;
+use crate::transmit_queue::TransmitQueue;
 
 /// Maximum delay of a forwarded rumour's retransmission; applies if gossip ticks are disabled.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(10);

@@ -10,16 +10,17 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
+use super::Membership;
 use super::claim::{Claim, OwnedClaim};
+use super::exchange::StateExchange;
 use super::local_node::LocalNode;
 use super::member::MemberState;
 use super::statements::Approval;
-use crate::Node;
 use crate::context::Context;
-use crate::event::{EventKind, RemoteMember, StreamFailure};
+use crate::event::{EventKind, RemoteMember};
 use crate::hash::Keyed;
 use crate::identity::{AskId, NodeName};
-use crate::streams::StateExchange;
+use crate::streams::Streams;
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, NodeState};
 use crate::wire::stream::{Inbox, PushPull, StreamMessage};
@@ -82,11 +83,9 @@ struct DelayedTakeover {
 /// All pending approvals and delayed takeovers.
 #[derive(Debug)]
 pub(crate) struct Approvals {
-    next_id: u64,
     joins: BTreeMap<AskId, PendingJoin>,
     join_names: BTreeMap<NodeName, AskId>,
     merges: BTreeMap<AskId, PendingMerge>,
-    merge_bytes: usize,
     takeovers: BTreeMap<NodeName, DelayedTakeover>,
     refused: BTreeMap<u64, Instant>,
     refused_order: VecDeque<u64>,
@@ -96,11 +95,9 @@ pub(crate) struct Approvals {
 impl Approvals {
     pub(crate) fn new(rng_seed: [u8; 32]) -> Self {
         Self {
-            next_id: 0,
             joins: BTreeMap::new(),
             join_names: BTreeMap::new(),
             merges: BTreeMap::new(),
-            merge_bytes: 0,
             takeovers: BTreeMap::new(),
             refused: BTreeMap::new(),
             refused_order: VecDeque::new(),
@@ -129,17 +126,6 @@ impl Approvals {
         joins.into_iter().chain(merges).chain(takeovers).min()
     }
 
-    /// Bytes of the pending member lists; they count towards the streams' limit.
-    pub(crate) const fn merge_bytes(&self) -> usize {
-        self.merge_bytes
-    }
-
-    pub(crate) fn take_id(&mut self) -> AskId {
-        let id = AskId(self.next_id);
-        self.next_id += 1;
-        id
-    }
-
     /// Hash of a newcomer's statement, without the incarnation, because that changes by itself.
     fn fingerprint(&self, claim: &Claim<'_>) -> u64 {
         let port = claim.addr.port.to_be_bytes();
@@ -164,12 +150,6 @@ impl Approvals {
     fn take_join(&mut self, id: AskId) -> Option<PendingJoin> {
         let ask = self.joins.remove(&id)?;
         self.join_names.remove(&ask.claim.name);
-        Some(ask)
-    }
-
-    fn take_merge(&mut self, id: AskId) -> Option<PendingMerge> {
-        let ask = self.merges.remove(&id)?;
-        self.merge_bytes -= ask.inbox.len();
         Some(ask)
     }
 
@@ -208,7 +188,7 @@ impl Approvals {
             return;
         }
         let Some(claim) = OwnedClaim::copy(claim) else { return };
-        let ask = self.take_id();
+        let ask = cx.take_ask_id();
         cx.emit(EventKind::AskJoin {
             ask,
             name: claim.name.clone(),
@@ -224,6 +204,7 @@ impl Approvals {
     fn ask_merge(
         &mut self,
         cx: &mut Context,
+        streams: &mut Streams,
         me: &LocalNode,
         exchange: StateExchange,
         inbox: Inbox,
@@ -233,7 +214,7 @@ impl Approvals {
             cx.stats.asks_dropped += 1;
             return Err(exchange);
         }
-        let ask = self.take_id();
+        let ask = cx.take_ask_id();
         let fact = EventKind::AskMerge {
             ask,
             peer: exchange.peer,
@@ -242,7 +223,7 @@ impl Approvals {
             total: list.node_count(),
         };
         cx.emit(fact);
-        self.merge_bytes += inbox.len();
+        streams.hold_bytes(inbox.len());
         // The peer waits no longer than a stream may take.
         let until = cx.now + cx.params.stream_timeout.min(ASK_TIMEOUT);
         self.merges.insert(ask, PendingMerge { exchange, inbox, until });
@@ -274,73 +255,73 @@ impl Approvals {
         joins.chain(merges).filter(|&(_, until)| until <= now).map(|(id, _)| id).collect()
     }
 
-    pub(crate) fn check(&self) {
+    pub(crate) fn check(&self, held_bytes: usize) {
         assert_eq!(self.joins.len(), self.join_names.len(), "every asked newcomer has one name");
         assert!(self.joins.len() <= ASKED_JOINS_MAX, "the asked newcomers stay within their limit");
         assert!(self.takeovers.len() <= TAKEOVERS_MAX, "delayed takeovers stay within their limit");
         assert_eq!(self.refused.len(), self.refused_order.len(), "every refusal has its turn");
         let bytes: usize = self.merges.values().map(|ask| ask.inbox.len()).sum();
-        assert_eq!(bytes, self.merge_bytes, "the bytes of the lists are counted");
+        assert_eq!(bytes, held_bytes, "the bytes of the lists are counted");
     }
 }
 
-impl Node {
+impl Membership {
     /// Lets the application judge a peer's list of members.
-    pub(crate) fn ask_merge(&mut self, exchange: StateExchange, inbox: Inbox) {
-        let asked = self.approvals.ask_merge(&mut self.cx, &self.me, exchange, inbox);
+    pub(crate) fn ask_merge(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        exchange: StateExchange,
+        inbox: Inbox,
+    ) {
+        let asked = self.approvals.ask_merge(cx, streams, &self.me, exchange, inbox);
         if let Err(exchange) = asked {
-            self.refuse_exchange(exchange);
+            self.refuse_exchange(cx, streams, exchange);
         }
     }
 
-    /// Applies a verdict. Returns `false` if the request is no longer pending.
-    pub(crate) fn on_verdict(&mut self, id: AskId, verdict: Verdict) -> bool {
-        if let Some(ask) = self.approvals.take_join(id) {
-            self.settle_join(&ask, verdict);
-            return true;
+    /// Applies the verdict on a newcomer. Returns `false` if no newcomer waits under this id.
+    pub(crate) fn settle_join(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        id: AskId,
+        verdict: Verdict,
+    ) -> bool {
+        let Some(ask) = self.approvals.take_join(id) else { return false };
+        match verdict {
+            // Judge the claim again: other statements about the name may have arrived since.
+            Verdict::Accept => {
+                self.apply_claim(cx, streams, &ask.claim.as_claim(), Approval::Given);
+            }
+            Verdict::Refuse => {
+                cx.stats.joins_refused += 1;
+                self.approvals.remember_refusal(ask.fingerprint, cx.now);
+            }
         }
-        let Some(ask) = self.approvals.take_merge(id) else { return false };
-        self.settle_merge(&ask, verdict);
         true
     }
 
-    fn settle_join(&mut self, ask: &PendingJoin, verdict: Verdict) {
-        match verdict {
-            // Judge the claim again: other statements about the name may have arrived since.
-            Verdict::Accept => self.apply_claim(&ask.claim.as_claim(), Approval::Given),
-            Verdict::Refuse => {
-                self.cx.stats.joins_refused += 1;
-                self.approvals.remember_refusal(ask.fingerprint, self.cx.now);
-            }
-        }
+    /// Takes out the exchange that waits for a verdict under this id, with the peer's half.
+    pub(crate) fn take_pending_merge(
+        &mut self,
+        streams: &mut Streams,
+        id: AskId,
+    ) -> Option<(StateExchange, Inbox)> {
+        let PendingMerge { exchange, inbox, .. } = self.approvals.merges.remove(&id)?;
+        streams.release_bytes(inbox.len());
+        Some((exchange, inbox))
     }
 
-    fn settle_merge(&mut self, ask: &PendingMerge, verdict: Verdict) {
-        let Some(StreamMessage::PushPull(list)) = ask.inbox.message() else { return };
-        let failure = match verdict {
-            Verdict::Accept => match self.accept_exchange(ask.exchange, &list) {
-                Ok(()) => return,
-                Err(error) => StreamFailure::Answer(error),
-            },
-            Verdict::Refuse => {
-                self.cx.stats.merges_refused += 1;
-                self.refuse_exchange(ask.exchange);
-                StreamFailure::Vetoed
-            }
-        };
-        if let Some(seed) = ask.exchange.seed() {
-            self.seed_failed(seed, failure);
-        }
+    /// Returns the questions to the application that have timed out.
+    pub(crate) fn overdue_asks(&self, cx: &Context) -> Vec<AskId> {
+        self.approvals.overdue(cx.now)
     }
 
-    /// Refuses requests without an answer in time, and applies delayed takeovers.
-    pub(crate) fn run_approvals(&mut self) {
-        for id in self.approvals.overdue(self.cx.now) {
-            self.cx.stats.asks_expired += 1;
-            self.on_verdict(id, Verdict::Refuse);
-        }
-        while let Some(claim) = self.approvals.take_due_takeover(self.cx.now) {
-            self.apply_claim(&claim.as_claim(), Approval::Needed);
+    /// Applies the delayed takeovers that are due.
+    pub(crate) fn run_takeovers(&mut self, cx: &mut Context, streams: &mut Streams) {
+        while let Some(claim) = self.approvals.take_due_takeover(cx.now) {
+            self.apply_claim(cx, streams, &claim.as_claim(), Approval::Needed);
         }
     }
 }

@@ -2,9 +2,10 @@
 
 use core::time::Duration;
 
+use super::Membership;
 use super::member::MemberState;
 use super::updates::Update;
-use crate::Node;
+use crate::context::Context;
 use crate::event::EventKind;
 use crate::time::Instant;
 
@@ -40,34 +41,36 @@ impl Leaving {
     }
 }
 
-impl Node {
-    pub(crate) fn begin_leaving(&mut self) {
+impl Membership {
+    pub(crate) fn begin_leaving(&mut self, cx: &mut Context) {
         if self.leaving.has_begun() {
             return;
         }
-        self.leaving = Leaving::Until(self.cx.now + LEAVE_TIMEOUT);
+        self.leaving = Leaving::Until(cx.now + LEAVE_TIMEOUT);
         self.seeds.clear();
         self.healer.clear();
-        self.table.set_state(self.me.id, MemberState::Left, self.cx.now);
-        self.end_inquiry();
+        self.table.set_state(self.me.id, MemberState::Left, cx.now);
+        self.end_inquiry(cx);
         if self.name_claim.is_lost() {
             // The leave message would apply to the name's new owner.
             self.updates.remove(self.me.id);
             return;
         }
         let leave = Update::Dead { member: self.me.id, from: self.me.name.clone() };
-        self.updates.add_urgent(&mut self.cx, &self.table, leave);
+        self.updates.add_urgent(cx, &self.table, leave);
     }
 
-    /// Reports the end of leaving when the leave message has been sent often enough.
-    pub(crate) fn finish_leaving(&mut self) {
-        let Some(deadline) = self.leaving.deadline() else { return };
+    /// Reports the end of leaving when the leave message has been sent often enough. Returns `true` if leaving
+    /// has ended with this call.
+    pub(crate) fn finish_leaving(&mut self, cx: &mut Context) -> bool {
+        let Some(deadline) = self.leaving.deadline() else { return false };
         let is_sent = !self.updates.has(self.me.id);
         let is_alone = self.table.live() == 0;
-        if is_sent || is_alone || deadline <= self.cx.now {
+        let is_done = is_sent || is_alone || deadline <= cx.now;
+        if is_done {
             self.leaving = Leaving::Done;
-            self.overlay.requests.take();
-            self.cx.emit(EventKind::LeaveDone);
+            cx.emit(EventKind::LeaveDone);
         }
+        is_done
     }
 }

@@ -2,19 +2,19 @@
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
-use core::time::Duration;
 
+use super::Membership;
 use super::claim::Claim;
 use super::member::MemberId;
 use super::table::Record;
 use super::updates::Update;
-use crate::Node;
 use crate::config::Params;
+use crate::context::Context;
 use crate::errors::MetaError;
-use crate::identity::{BootEpoch, Identity, Incarnation, NodeName, Zone};
+use crate::identity::{BootEpoch, Identity, Incarnation, NodeName, SeqNo, Zone};
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, Ping, Source, Versions};
-use crate::wire::tags::{Advert, ROLE_HUB, write_tags};
+use crate::wire::tags::{Advert, ROLE_HUB};
 use crate::wire::{META_LEN_MAX, PORTS_SINCE};
 
 /// Identity of the local node. Fields that change with each statement are in its record.
@@ -24,28 +24,12 @@ pub(crate) struct LocalNode {
     pub(crate) name: NodeName,
     pub(crate) addr: NodeAddr,
     pub(crate) epoch: BootEpoch,
-    /// Time until which this node states its name in its messages.
-    named_until: Option<Instant>,
 }
-
-/// Time for which a node names itself after a request. Members to which it rarely sends should learn the name, too.
-const NAMED_FOR: Duration = Duration::from_secs(60);
 
 impl LocalNode {
     pub(crate) fn new(id: MemberId, identity: Identity) -> Self {
         let Identity { name, addr, boot_epoch: epoch, .. } = identity;
-        Self { id, name, addr: addr.into(), epoch, named_until: None }
-    }
-
-    /// Names this node in its messages for a while, after a request or for a new link. Behind a router, this node may
-    /// send from a known address of another member, and then no request comes.
-    pub(crate) fn start_sending_name(&mut self, now: Instant) {
-        self.named_until = Some(now + NAMED_FOR);
-    }
-
-    /// Returns whether this node names itself now.
-    pub(crate) fn is_sending_name(&self, now: Instant) -> bool {
-        self.named_until.is_some_and(|until| now < until)
+        Self { id, name, addr: addr.into(), epoch }
     }
 
     /// Returns whether a ping is for this node. A ping without a name is for any recipient.
@@ -68,18 +52,16 @@ impl LocalNode {
         let is_shared = params.protocol_version < PORTS_SINCE;
         if port == 0 || is_shared { self.addr.port } else { port }
     }
+
+    /// Creates a ping from this node to a member.
+    pub(crate) fn ping<'a>(&'a self, target: &'a Record, seq: SeqNo) -> Ping<'a> {
+        Ping { seq, node: target.name.as_bytes().into(), source: self.source() }
+    }
 }
 
-impl Node {
-    /// Changes this node's meta as seen by other members: up to 512 bytes of any form. If empty or in Serf's tag form,
-    /// our own tag is added if there is room; any other meta is sent unchanged. [`set_tags`](Self::set_tags) writes
-    /// that form.
-    ///
-    /// # Errors
-    ///
-    /// [`MetaError`]; nothing changed.
-    pub fn set_meta(&mut self, now: Instant, meta: &[u8]) -> Result<(), MetaError> {
-        self.enter(now);
+impl Membership {
+    /// Announces a new meta of this node.
+    pub(crate) fn set_meta(&mut self, cx: &mut Context, meta: &[u8]) -> Result<(), MetaError> {
         if self.leaving.has_begun() {
             return Err(MetaError::Left);
         }
@@ -87,36 +69,12 @@ impl Node {
         if len > max {
             return Err(MetaError::TooLong { len, max });
         }
-        self.advertise(meta, self.my_record().is_hub());
+        self.advertise(cx, meta, self.my_record().is_hub());
         Ok(())
     }
 
-    /// Announces that this node has become a hub, or has resigned.
-    pub(crate) fn advertise_hub(&mut self, is_hub: bool) {
-        let meta = self.my_record().meta().to_vec();
-        self.advertise(&meta, is_hub);
-    }
-
-    /// Announces a meta, with our own tag if it has room.
-    fn advertise(&mut self, meta: &[u8], is_hub: bool) {
-        let role = if is_hub { ROLE_HUB } else { 0 };
-        let (tagged, versions) =
-            advertised(meta, self.me.epoch, role, self.my_record().versions, &self.cx.params);
-        if let Some(record) = self.table.get_mut(self.me.id) {
-            record.set_meta(&tagged);
-            record.versions = versions;
-        }
-        self.bump_incarnation();
-    }
-
-    /// Changes the advertised address of this node, and announces the change. Members that know the node as alive
-    /// accept the new address only after finding the old one dead.
-    ///
-    /// A new stream shows its local address. If that differs, call this before you pass on
-    /// [`StreamInput::Connected`](crate::streams::StreamInput::Connected): then the node states the right address
-    /// there.
-    pub fn set_addr(&mut self, now: Instant, addr: SocketAddr) {
-        self.enter(now);
+    /// Announces a new address of this node.
+    pub(crate) fn set_addr(&mut self, cx: &mut Context, addr: SocketAddr) {
         let addr = addr.into();
         if self.leaving.has_begun() || self.me.addr == addr {
             return;
@@ -124,39 +82,26 @@ impl Node {
         self.name_claim.weaken();
         if self.table.set_addr(self.me.id, addr).is_ok() {
             self.me.addr = addr;
-            self.bump_incarnation();
+            self.bump_incarnation(cx);
         }
     }
 
-    /// Changes this node's tags as seen by other members, such as the services that run beside it. The tags are Serf's:
-    /// its agents list ours, and [`Member::tag`](crate::Member::tag) reads theirs.
-    ///
-    /// ```
-    /// # use rumormill::{BootEpoch, Config, Identity, Incarnation, Instant, Node, NodeName, Params};
-    /// # let name = NodeName::new("a")?;
-    /// # let addr = "127.0.0.1:7946".parse()?;
-    /// # let identity = Identity { name, addr, incarnation: Incarnation(1), boot_epoch: BootEpoch(1) };
-    /// # let (now, params) = (Instant::ZERO, Params::try_from(Config::lan())?);
-    /// # let mut node = Node::new(now, identity, params, [0; 32]);
-    /// node.set_tags(now, [("role", "web"), ("port", "8080")])?;
-    /// let web: Vec<_> = node.members().live().with("role", "web").map(|member| member.addr).collect();
-    /// # assert_eq!(web, [addr]);
-    /// # Ok::<(), Box<dyn std::error::Error>>(())
-    /// ```
-    ///
-    /// The tags replace all earlier ones and any meta of [`set_meta`](Self::set_meta), because both use the same 512
-    /// bytes. Each tag takes two bytes more than its texts, or up to six with a text of 32 bytes or more.
-    ///
-    /// # Errors
-    ///
-    /// [`MetaError`]; nothing changed.
-    pub fn set_tags<K: AsRef<str>, V: AsRef<str>>(
-        &mut self,
-        now: Instant,
-        tags: impl IntoIterator<Item = (K, V)>,
-    ) -> Result<(), MetaError> {
-        let meta = write_tags(tags).ok_or(MetaError::OwnTag)?;
-        self.set_meta(now, &meta)
+    /// Announces that this node has become a hub, or has resigned.
+    pub(crate) fn advertise_hub(&mut self, cx: &mut Context, is_hub: bool) {
+        let meta = self.my_record().meta().to_vec();
+        self.advertise(cx, &meta, is_hub);
+    }
+
+    /// Announces a meta, with our own tag if it has room.
+    fn advertise(&mut self, cx: &mut Context, meta: &[u8], is_hub: bool) {
+        let role = if is_hub { ROLE_HUB } else { 0 };
+        let (tagged, versions) =
+            advertised(meta, self.me.epoch, role, self.my_record().versions, &cx.params);
+        if let Some(record) = self.table.get_mut(self.me.id) {
+            record.set_meta(&tagged);
+            record.versions = versions;
+        }
+        self.bump_incarnation(cx);
     }
 
     pub(crate) fn my_record(&self) -> &Record {
@@ -164,23 +109,23 @@ impl Node {
     }
 
     /// Announces this node with a new incarnation.
-    pub(super) fn announce_as(&mut self, incarnation: Incarnation) {
+    pub(super) fn announce_as(&mut self, cx: &mut Context, incarnation: Incarnation) {
         if let Some(record) = self.table.get_mut(self.me.id) {
             record.incarnation = incarnation;
         }
-        self.announce_myself();
+        self.announce_myself(cx);
     }
 
-    pub(crate) fn announce_myself(&mut self) {
+    pub(crate) fn announce_myself(&mut self, cx: &mut Context) {
         if !self.name_claim.is_lost() {
-            self.queue_update(Update::Alive(self.me.id));
+            self.queue_update(cx, Update::Alive(self.me.id));
         }
     }
 
     /// Announces a changed statement of this node with a new incarnation.
-    fn bump_incarnation(&mut self) {
+    fn bump_incarnation(&mut self, cx: &mut Context) {
         let next = self.my_record().incarnation.0.saturating_add(1);
-        self.announce_as(Incarnation(next));
+        self.announce_as(cx, Incarnation(next));
     }
 }
 

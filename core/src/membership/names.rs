@@ -10,11 +10,13 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::Membership;
 use super::claim::Claim;
 use super::member::MemberId;
-use crate::Node;
+use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::SeqNo;
+use crate::streams::Streams;
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, NodeState};
 use crate::wire::stream::{PushPull, StreamMessage};
@@ -92,11 +94,13 @@ impl NameClaim {
     }
 }
 
-impl Node {
+impl Membership {
     /// Checks this node's name in the member list that a peer has answered with. `is_join`: the application waits for
     /// the outcome.
-    pub(crate) fn check_own_name_in_answer(
+    pub(super) fn check_own_name_in_answer(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         peer: SocketAddr,
         list: &PushPull<'_>,
         is_join: bool,
@@ -104,77 +108,92 @@ impl Node {
         if self.leaving.has_begun() || self.name_claim.state == ClaimState::Known {
             return;
         }
-        let addr = self.addr_of_own_name(list);
+        let addr = self.addr_of_own_name(cx, list);
         if addr == Some(self.me.addr.socket_addr()) {
             // Otherwise this node may have connected to itself, at another of its addresses.
-            if self.live_addrs(list).any(|(_, addr)| addr == peer) {
+            if self.live_addrs(cx, list).any(|(_, addr)| addr == peer) {
                 self.confirm_name();
             }
         } else if let Some(rival) = addr {
             if is_join || self.name_claim.owner != addr {
-                self.start_inquiry(rival, list);
+                self.start_inquiry(cx, streams, rival, list);
             }
         } else {
-            self.regain_name();
+            self.regain_name(cx);
         }
     }
 
     /// Confirms this node's name if a difference lists it at this node's address. A rival needs a whole list, which
     /// has arbiters.
-    pub(crate) fn check_own_name_in_difference(&mut self, peer: SocketAddr, list: &PushPull<'_>) {
+    pub(super) fn check_own_name_in_difference(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        peer: SocketAddr,
+        list: &PushPull<'_>,
+    ) {
         if !self.name_claim.is_known()
-            && self.addr_of_own_name(list) == Some(self.me.addr.socket_addr())
+            && self.addr_of_own_name(cx, list) == Some(self.me.addr.socket_addr())
         {
-            self.check_own_name_in_answer(peer, list, false);
+            self.check_own_name_in_answer(cx, streams, peer, list, false);
         }
     }
 
     /// Reclaims the name, which no other node seems to own any more.
-    fn regain_name(&mut self) {
+    fn regain_name(&mut self, cx: &mut Context) {
         if self.name_claim.owner.take().is_some() {
-            self.announce_myself();
+            self.announce_myself(cx);
         }
     }
 
     /// Checks this node's name in the member list of a peer that started an exchange.
-    pub(crate) fn check_own_name_in_request(&mut self, list: &PushPull<'_>) {
+    pub(super) fn check_own_name_in_request(
+        &mut self,
+        cx: &Context,
+        streams: &Streams,
+        list: &PushPull<'_>,
+    ) {
         let is_open = self.name_claim.owner.is_none() && self.name_claim.inquiry.is_none();
         if self.name_claim.state != ClaimState::New || !is_open {
             return;
         }
-        let Some(rival) = self.addr_of_own_name(list) else { return };
+        let Some(rival) = self.addr_of_own_name(cx, list) else { return };
         // If two nodes ask each other at the same time, both must come to the same result.
-        let is_first = !self.is_exchanging_with(rival) || self.me.addr.socket_addr() < rival;
-        if is_first && self.arbiters(rival, list).is_empty() {
+        let is_first = !streams.is_exchanging_with(rival) || self.me.addr.socket_addr() < rival;
+        if is_first && self.arbiters(cx, rival, list).is_empty() {
             self.name_claim.state = ClaimState::Settled;
         }
     }
 
     /// Returns whether a record has the name of a live member at another address.
-    pub(crate) fn is_conflicting(&self, NodeState { alive, .. }: &NodeState<'_>) -> bool {
-        let port = self.me.port_or_own(&self.cx.params, alive.port);
+    pub(super) fn is_conflicting(
+        &self,
+        cx: &Context,
+        NodeState { alive, .. }: &NodeState<'_>,
+    ) -> bool {
+        let port = self.me.port_or_own(&cx.params, alive.port);
         self.table.find_record(&alive.node).is_some_and(|(_, record)| {
             record.state.is_live() && NodeAddr::from_wire(&alive.addr, port) != Some(record.addr)
         })
     }
 
     /// Reports that another address claims the name of a member.
-    pub(super) fn report_conflict(&mut self, id: MemberId, claim: &Claim<'_>) {
-        self.cx.stats.conflicts += 1;
+    pub(super) fn report_conflict(&mut self, cx: &mut Context, id: MemberId, claim: &Claim<'_>) {
+        cx.stats.conflicts += 1;
         let reported_at = self.name_claim.conflict_reported_at;
-        let due = reported_at.is_none_or(|at| at + CONFLICT_PAUSE <= self.cx.now);
+        let due = reported_at.is_none_or(|at| at + CONFLICT_PAUSE <= cx.now);
         let Some(record) = self.table.get(id).filter(|_| due) else { return };
         let fact = EventKind::Conflict {
             name: record.name.clone(),
             existing: record.addr.socket_addr(),
             other: claim.addr.socket_addr(),
         };
-        self.name_claim.conflict_reported_at = Some(self.cx.now);
-        self.cx.emit(fact);
+        self.name_claim.conflict_reported_at = Some(cx.now);
+        cx.emit(fact);
     }
 
     /// Notes that other members know this node by its name.
-    pub(crate) fn confirm_name(&mut self) {
+    pub(super) fn confirm_name(&mut self) {
         if !self.leaving.has_begun() && self.name_claim.state != ClaimState::Known {
             self.name_claim.state = ClaimState::Known;
             self.name_claim.owner = None;
@@ -184,109 +203,121 @@ impl Node {
     }
 
     /// The addresses of the live members of a list, and whether each has this node's name.
-    fn live_addrs(&self, list: &PushPull<'_>) -> impl Iterator<Item = (bool, SocketAddr)> {
+    fn live_addrs(
+        &self,
+        cx: &Context,
+        list: &PushPull<'_>,
+    ) -> impl Iterator<Item = (bool, SocketAddr)> {
         let live = list.nodes().filter(|node| node.state.is_live());
         live.filter_map(|NodeState { alive, .. }| {
             let addr =
-                NodeAddr::from_wire(&alive.addr, self.me.port_or_own(&self.cx.params, alive.port))?;
+                NodeAddr::from_wire(&alive.addr, self.me.port_or_own(&cx.params, alive.port))?;
             Some((*alive.node == *self.me.name.as_bytes(), addr.socket_addr()))
         })
     }
 
-    fn addr_of_own_name(&self, list: &PushPull<'_>) -> Option<SocketAddr> {
-        self.live_addrs(list).find(|&(is_ours, _)| is_ours).map(|(_, addr)| addr)
+    fn addr_of_own_name(&self, cx: &Context, list: &PushPull<'_>) -> Option<SocketAddr> {
+        self.live_addrs(cx, list).find(|&(is_ours, _)| is_ours).map(|(_, addr)| addr)
     }
 
     /// Members that can say which node is known by this node's name.
-    fn arbiters(&self, rival: SocketAddr, list: &PushPull<'_>) -> Vec<SocketAddr> {
+    fn arbiters(&self, cx: &Context, rival: SocketAddr, list: &PushPull<'_>) -> Vec<SocketAddr> {
         let parties = [rival, self.me.addr.socket_addr()];
-        let addrs = self.live_addrs(list).map(|(_, addr)| addr);
+        let addrs = self.live_addrs(cx, list).map(|(_, addr)| addr);
         addrs.filter(|addr| !parties.contains(addr)).take(ARBITERS_MAX).collect()
     }
 
     /// Starts an inquiry, because a member list has this node's name at another address.
-    fn start_inquiry(&mut self, rival: SocketAddr, list: &PushPull<'_>) {
+    fn start_inquiry(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        rival: SocketAddr,
+        list: &PushPull<'_>,
+    ) {
         if self.name_claim.inquiry.is_some() {
             return;
         }
-        let arbiters = self.arbiters(rival, list);
+        let arbiters = self.arbiters(cx, rival, list);
         // If there are only these two nodes, one of them was there when the other came.
         let is_alone = arbiters.is_empty();
         if is_alone && self.name_claim.state != ClaimState::New {
-            self.regain_name();
+            self.regain_name(cx);
             return;
         }
-        let (ping, balance) = (self.cx.pings.next(), i32::from(is_alone));
-        let until = self.cx.now + (2 * self.cx.params.usual_probe_interval()).min(INQUIRY_MAX);
+        let (ping, balance) = (cx.pings.next(), i32::from(is_alone));
+        let until = cx.now + (2 * cx.params.usual_probe_interval()).min(INQUIRY_MAX);
         self.name_claim.inquiry = Some(Inquiry { rival, ping, arbiters, balance, until });
-        if !self.query_name_owner(rival, Some(ping), until) {
-            self.on_inquiry_answer(rival, None);
+        if !self.query_name_owner(cx, streams, rival, Some(ping), until) {
+            self.on_inquiry_answer(cx, streams, rival, None);
         }
     }
 
     /// Handles the answer to a query of the inquiry, or its failure.
     pub(crate) fn on_inquiry_answer(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         peer: SocketAddr,
         answer: Option<&StreamMessage<'_>>,
     ) {
         let Some(mut inquiry) = self.name_claim.inquiry.take() else { return };
         let rival = inquiry.rival;
         if let Some(StreamMessage::PushPull(list)) = answer {
-            inquiry.balance += if self.addr_of_own_name(list) == Some(rival) { 1 } else { -1 };
+            inquiry.balance += if self.addr_of_own_name(cx, list) == Some(rival) { 1 } else { -1 };
         }
         if self.name_claim.state == ClaimState::Known {
             // The claim was confirmed meanwhile.
         } else if peer == rival && !matches!(answer, Some(StreamMessage::Ack(_))) {
-            self.regain_name();
-            self.insist_on_name();
+            self.regain_name(cx);
+            self.insist_on_name(cx);
         } else {
             while let Some(arbiter) = inquiry.arbiters.pop() {
-                if self.query_name_owner(arbiter, None, inquiry.until) {
+                if self.query_name_owner(cx, streams, arbiter, None, inquiry.until) {
                     self.name_claim.inquiry = Some(inquiry);
                     return;
                 }
             }
             if inquiry.balance > 0 {
-                self.lose_name(rival);
+                self.lose_name(cx, rival);
             } else {
-                self.regain_name();
+                self.regain_name(cx);
             }
         }
-        self.end_inquiry();
+        self.end_inquiry(cx);
     }
 
     /// Ends the inquiry, and reports the seeds that have answered meanwhile.
-    pub(super) fn end_inquiry(&mut self) {
+    pub(super) fn end_inquiry(&mut self, cx: &mut Context) {
         self.name_claim.inquiry = None;
         for seed in core::mem::take(&mut self.name_claim.seeds) {
-            self.cx.emit(EventKind::SeedReached { seed });
+            cx.emit(EventKind::SeedReached { seed });
         }
     }
 
-    fn lose_name(&mut self, by: SocketAddr) {
+    fn lose_name(&mut self, cx: &mut Context, by: SocketAddr) {
         // Each copy would cause another conflict.
         self.updates.remove(self.me.id);
         self.name_claim.owner = Some(by);
-        self.cx.emit(EventKind::NameTaken { by });
+        cx.emit(EventKind::NameTaken { by });
     }
 
     /// Repeats this node's address because no node answers at the address known for its name. If no node is there, the
     /// members will detect that, and then accept the new address. This happens once, because the other node may live
     /// where this node cannot reach it.
-    fn insist_on_name(&mut self) {
+    fn insist_on_name(&mut self, cx: &Context) {
         if !core::mem::replace(&mut self.name_claim.has_insisted, true) {
-            let pause = self.cx.params.usual_probe_interval();
-            let until = self.cx.now + 2 * self.suspicion_bounds().max;
-            self.refutations.repeat_every(pause, self.cx.now, until);
+            let pause = cx.params.usual_probe_interval();
+            let until = cx.now + 2 * self.suspicion_bounds(cx).max;
+            self.refutations.repeat_every(pause, cx.now, until);
         }
     }
 
     /// Reports that a seed has answered, as soon as it is clear whether this node's name is taken.
-    pub(crate) fn seed_answered(&mut self, seed: SocketAddr) {
+    pub(super) fn seed_answered(&mut self, cx: &mut Context, seed: SocketAddr) {
         self.name_claim.seeds.push(seed);
         if self.name_claim.inquiry.is_none() {
-            self.end_inquiry();
+            self.end_inquiry(cx);
         }
     }
 }

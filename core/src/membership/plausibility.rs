@@ -7,11 +7,13 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::Membership;
 use super::member::MemberId;
 use super::precedence::{Reclaim, judge_takeover};
 use super::table::Record;
-use crate::Node;
+use crate::context::Context;
 use crate::identity::Incarnation;
+use crate::streams::Streams;
 use crate::time::Instant;
 
 /// Allowed distance of an incarnation above our own start value and the seconds since. A node refutes at most a few
@@ -82,11 +84,13 @@ pub(crate) enum Provenance {
     FirstHand,
 }
 
-impl Node {
+impl Membership {
     /// Returns whether a statement's incarnation is too high to be believed, and if so asks the member. `home` is the
     /// stated address, if the statement says that the member is alive.
     pub(super) fn is_implausible(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         name: &[u8],
         stated: Incarnation,
         home: Option<SocketAddr>,
@@ -94,58 +98,64 @@ impl Node {
     ) -> bool {
         let known = self.table.find(name);
         let known = known.and_then(|id| Some((id, self.table.get(id)?)));
-        let Some((id, record)) = known.filter(|(_, record)| !self.is_free(record)) else {
+        let Some((id, record)) = known.filter(|(_, record)| !self.is_free(cx, record)) else {
             if stated.0 <= UNKNOWN_MAX || provenance == Provenance::FirstHand {
                 return false;
             }
-            self.cx.stats.implausible_incarnations += 1;
-            home.into_iter().for_each(|home| self.verify_unknown_node(home));
+            cx.stats.implausible_incarnations += 1;
+            home.into_iter().for_each(|home| self.verify_unknown_node(cx, streams, home));
             return true;
         };
         let sender = match provenance {
-            Provenance::Hearsay(from) if stated > self.horizon(record) => from,
+            Provenance::Hearsay(from) if stated > self.horizon(cx, record) => from,
             Provenance::Hearsay(_) | Provenance::FirstHand => return false,
         };
-        self.cx.stats.implausible_incarnations += 1;
-        self.verify_member(id, sender.and_then(|from| self.table.find_addr(from)));
+        cx.stats.implausible_incarnations += 1;
+        self.verify_member(cx, streams, id, sender.and_then(|from| self.table.find_addr(from)));
         true
     }
 
     /// Highest incarnation of a known member that is believed of others.
-    pub(super) fn horizon(&self, record: &Record) -> Incarnation {
-        let window = self.plausibility.clock(self.cx.now).0.saturating_add(WINDOW);
+    pub(super) fn horizon(&self, cx: &Context, record: &Record) -> Incarnation {
+        let window = self.plausibility.clock(cx.now).0.saturating_add(WINDOW);
         Incarnation(window.max(record.incarnation.0.saturating_add(STEP)))
     }
 
     /// Returns whether a name is free. The next owner may count from another start, and a member that moved while it
     /// counted as dead cannot be asked at its old address.
-    fn is_free(&self, record: &Record) -> bool {
+    fn is_free(&self, cx: &Context, record: &Record) -> bool {
         if record.state.is_live() {
             return false;
         }
-        let left_after = self.suspicion_bounds().min;
-        let reclaim = Reclaim { dead_after: self.cx.params.reclaim_after, left_after };
-        judge_takeover(record, record.incarnation, reclaim, self.cx.now).is_none()
+        let left_after = self.suspicion_bounds(cx).min;
+        let reclaim = Reclaim { dead_after: cx.params.reclaim_after, left_after };
+        judge_takeover(record, record.incarnation, reclaim, cx.now).is_none()
     }
 
     /// Asks a member for its own state. About this node, asks the member that made the statement, or any other.
-    fn verify_member(&mut self, id: MemberId, sender: Option<MemberId>) {
-        if !self.plausibility.may_ask(self.cx.now, id == self.me.id) {
+    fn verify_member(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        id: MemberId,
+        sender: Option<MemberId>,
+    ) {
+        if !self.plausibility.may_ask(cx.now, id == self.me.id) {
             return;
         }
         let to_ask =
             if id == self.me.id { sender.filter(|&member| member != id) } else { Some(id) };
         match to_ask {
-            Some(member) => self.pull_state_from(member),
-            None => self.push_pull_with_random_member(),
+            Some(member) => self.pull_state_from(cx, streams, member),
+            None => self.push_pull_with_random_member(cx, streams),
         }
     }
 
     /// Asks an unknown node at its stated address.
-    fn verify_unknown_node(&mut self, home: SocketAddr) {
-        let may_be_there = self.cx.params.allows(home.ip()) && home != self.me.addr.socket_addr();
-        if may_be_there && self.plausibility.may_ask(self.cx.now, false) {
-            self.pull_state_from_addr(home);
+    fn verify_unknown_node(&mut self, cx: &mut Context, streams: &mut Streams, home: SocketAddr) {
+        let may_be_there = cx.params.allows(home.ip()) && home != self.me.addr.socket_addr();
+        if may_be_there && self.plausibility.may_ask(cx.now, false) {
+            self.pull_state_from_addr(cx, streams, home);
         }
     }
 }

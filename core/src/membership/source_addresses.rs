@@ -12,11 +12,11 @@
 use alloc::collections::BTreeMap;
 use core::net::SocketAddr;
 
+use super::Membership;
 use super::member::MemberId;
 use super::table::Table;
-use crate::Node;
+use crate::context::Context;
 use crate::outbox::Intent;
-use crate::wire::speaker::Speaker;
 
 /// Members with a source address that differs from the advertised one, one address each.
 #[derive(Debug, Default)]
@@ -71,32 +71,26 @@ impl SourceAddresses {
     }
 }
 
-impl Node {
+impl Membership {
     pub(crate) fn resolve_source(&self, from: SocketAddr) -> SocketAddr {
         self.source_addresses.resolve(&self.table, from)
     }
 
     /// Asks an unknown address that sent overlay messages for its member's name.
-    pub(crate) fn query_unknown_source(&mut self, from: SocketAddr) {
+    pub(crate) fn query_unknown_source(&self, cx: &mut Context, from: SocketAddr) {
         let is_known = self.table.find_member_at(self.resolve_source(from)).is_some();
-        if self.cx.params.has_overlay() && !is_known {
-            self.cx.intend(Intent::QueryName { to: from });
+        if cx.params.has_overlay() && !is_known {
+            cx.intend(Intent::QueryName { to: from });
         }
     }
 
-    /// Handles a name query or a stated name. Returns `true` if the named member was pinged.
-    pub(crate) fn on_speaker(&mut self, from: SocketAddr, speaker: Speaker<'_>) -> bool {
-        match speaker {
-            Speaker::Query => {
-                self.me.start_sending_name(self.cx.now);
-                false
-            }
-            Speaker::Name(name) => self.verify_source(from, name),
-        }
-    }
-
-    /// Pings the member of this name, unless it is known to send from here.
-    fn verify_source(&mut self, from: SocketAddr, name: &[u8]) -> bool {
+    /// Pings the member of this name, unless it is known to send from here. Returns `true` if it was pinged.
+    pub(crate) fn verify_source(
+        &mut self,
+        cx: &mut Context,
+        from: SocketAddr,
+        name: &[u8],
+    ) -> bool {
         let Some(target) = self.table.find(name).filter(|&id| id != self.me.id) else {
             return false;
         };
@@ -106,7 +100,7 @@ impl Node {
             return false;
         }
         // Probes are answered after their timeout, too, so links may be as long.
-        let within = 2 * self.cx.params.probe_timeout;
-        self.relays.ping(&mut self.cx, target, None, within)
+        let within = 2 * cx.params.probe_timeout;
+        self.relays.ping(cx, target, None, within)
     }
 }

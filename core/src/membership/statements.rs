@@ -6,6 +6,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::Membership;
 use super::claim::{Claim, can_exchange, is_refutable};
 use super::detection::suspicion::Suspicion;
 use super::member::{MemberId, MemberState};
@@ -15,10 +16,11 @@ use super::precedence::{
 };
 use super::table::{Record, Retention};
 use super::updates::Update;
-use crate::Node;
+use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::{BootEpoch, Incarnation, NodeName};
 use crate::scale::retransmit_limit;
+use crate::streams::Streams;
 use crate::wire::META_LEN_MAX;
 use crate::wire::message::{
     Accusation, Alive, NodeAddr, NodeState, PlainAlive, Versions, WireState,
@@ -61,52 +63,54 @@ pub(crate) enum Approval {
     Given,
 }
 
-impl Node {
+impl Membership {
     // ── Statements from the wire ────────────────────────────────────────────────────────────────
 
     /// Handles an alive message. `from` is the sender of the datagram, if it came in one.
     pub(crate) fn on_alive(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         from: Option<SocketAddr>,
         alive: &Alive<'_>,
         provenance: Provenance,
     ) {
         let Ok(mut claim) = Claim::check(alive, self.me.addr.port) else {
-            self.cx.stats.claims_refused += 1;
+            cx.stats.claims_refused += 1;
             return;
         };
-        claim.addr.port = self.me.port_or_own(&self.cx.params, claim.addr.port);
+        claim.addr.port = self.me.port_or_own(&cx.params, claim.addr.port);
         if let Some(from) = from
-            && !(self.cx.params.allows(from.ip()) && self.allows(&claim))
+            && !(cx.params.allows(from.ip()) && self.allows(cx, &claim))
         {
-            self.cx.stats.outsiders_refused += 1;
+            cx.stats.outsiders_refused += 1;
             return;
         }
         let home = Some(claim.addr.socket_addr());
-        if !self.is_implausible(claim.name, claim.incarnation, home, provenance) {
+        if !self.is_implausible(cx, streams, claim.name, claim.incarnation, home, provenance) {
             // A list may be our own, from another address of ours.
             if from.is_some() && claim.addr == self.me.addr && claim.name == self.me.name.as_bytes()
             {
                 self.confirm_name();
             }
-            self.apply_claim(&claim, Approval::Needed);
+            self.apply_claim(cx, streams, &claim, Approval::Needed);
         }
     }
 
     /// Returns whether a message contains no more than is known of a live member. Most gossip is such a repetition, and
     /// skips the checks that news needs.
-    pub(crate) fn is_old_news(&self, from: SocketAddr, part: &[u8]) -> bool {
-        PlainAlive::find(part).is_some_and(|alive| self.is_known(&alive))
-            && self.cx.params.allows(from.ip())
+    pub(crate) fn is_old_news(&self, cx: &Context, from: SocketAddr, part: &[u8]) -> bool {
+        PlainAlive::find(part).is_some_and(|alive| self.is_known(cx, &alive))
+            && cx.params.allows(from.ip())
     }
 
-    fn is_known(&self, alive: &PlainAlive<'_>) -> bool {
+    fn is_known(&self, cx: &Context, alive: &PlainAlive<'_>) -> bool {
         let Some((id, record)) = self.table.find_record(alive.node) else { return false };
         let Record { addr, versions, .. } = *record;
         let meta = alive.meta.unwrap_or_default();
         // All fields of a record were checked on arrival.
         let is_as_known = record.state.is_live()
-            && NodeAddr::from_wire(alive.addr, self.me.port_or_own(&self.cx.params, alive.port))
+            && NodeAddr::from_wire(alive.addr, self.me.port_or_own(&cx.params, alive.port))
                 == Some(addr)
             && Versions::from_wire(alive.vsn) == Some(versions);
         if id == self.me.id || !is_as_known || meta.len() > META_LEN_MAX {
@@ -116,17 +120,23 @@ impl Node {
             Claim { name: alive.node, addr, incarnation: alive.incarnation, meta, versions };
         // The address is unchanged, so no takeover is possible.
         let reclaim = Reclaim { dead_after: None, left_after: Duration::ZERO };
-        self.allows(&claim)
-            && judge_alive(Some(record), Subject::Other, &claim, reclaim, self.cx.now)
+        self.allows(cx, &claim)
+            && judge_alive(Some(record), Subject::Other, &claim, reclaim, cx.now)
                 == AliveVerdict::Stale
     }
 
-    fn allows(&self, claim: &Claim<'_>) -> bool {
-        self.cx.params.allows(claim.addr.socket_addr().ip())
+    fn allows(&self, cx: &Context, claim: &Claim<'_>) -> bool {
+        cx.params.allows(claim.addr.socket_addr().ip())
     }
 
     /// Applies a claim, or reacts otherwise: refutes, delays, asks or reports it.
-    pub(super) fn apply_claim(&mut self, claim: &Claim<'_>, approval: Approval) {
+    pub(super) fn apply_claim(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        claim: &Claim<'_>,
+        approval: Approval,
+    ) {
         let known = self.table.find(claim.name);
         let subject = self.subject(known);
         if subject == Subject::Me && self.leaving.has_begun() {
@@ -134,37 +144,37 @@ impl Node {
         }
         // Such a claim about ourselves is not dropped but refuted, because Go peers believe it.
         if subject == Subject::Other && !can_exchange(self.my_record().versions, claim.versions) {
-            self.cx.stats.claims_refused += 1;
+            cx.stats.claims_refused += 1;
             return;
         }
         let record = known.and_then(|id| self.table.get(id));
-        if record.is_none_or(|record| record.addr != claim.addr) && !self.allows(claim) {
-            self.cx.stats.outsiders_refused += 1;
+        if record.is_none_or(|record| record.addr != claim.addr) && !self.allows(cx, claim) {
+            cx.stats.outsiders_refused += 1;
             return;
         }
         let newcomer = record.is_none_or(|record| !record.state.is_live());
-        let must_ask = newcomer && self.cx.params.ask_joins && approval == Approval::Needed;
-        let reclaim = self.reclaim(known, claim);
-        match (judge_alive(record, subject, claim, reclaim, self.cx.now), known) {
+        let must_ask = newcomer && cx.params.ask_joins && approval == Approval::Needed;
+        let reclaim = self.reclaim(cx, known, claim);
+        match (judge_alive(record, subject, claim, reclaim, cx.now), known) {
             (AliveVerdict::Insert | AliveVerdict::Update, _) if must_ask => {
-                self.approvals.ask_join(&mut self.cx, claim);
+                self.approvals.ask_join(cx, claim);
             }
-            (AliveVerdict::Insert, None) => self.insert_member(claim),
-            (AliveVerdict::Update, Some(id)) => self.update_member(id, claim),
-            (AliveVerdict::Refute, Some(_)) => self.refute(claim.incarnation, None),
+            (AliveVerdict::Insert, None) => self.insert_member(cx, claim),
+            (AliveVerdict::Update, Some(id)) => self.update_member(cx, streams, id, claim),
+            (AliveVerdict::Refute, Some(_)) => self.refute(cx, claim.incarnation, None),
             (AliveVerdict::Delayed { until }, _) => {
-                self.approvals.hold_takeover(&mut self.cx, claim, until);
+                self.approvals.hold_takeover(cx, claim, until);
             }
-            (AliveVerdict::Conflict, Some(id)) => self.report_conflict(id, claim),
+            (AliveVerdict::Conflict, Some(id)) => self.report_conflict(cx, id, claim),
             (_, _) => {}
         }
     }
 
     /// Delays after which the name of a known member is free for the claiming address.
-    fn reclaim(&self, known: Option<MemberId>, claim: &Claim<'_>) -> Reclaim {
+    fn reclaim(&self, cx: &Context, known: Option<MemberId>, claim: &Claim<'_>) -> Reclaim {
         let record = known.and_then(|id| Some((id, self.table.get(id)?)));
         let moved = record.filter(|(_, record)| record.addr != claim.addr);
-        let dead_after = self.cx.params.reclaim_after;
+        let dead_after = cx.params.reclaim_after;
         // The times are computed for takeovers only: they take a logarithm, and most claims are none.
         let Some((id, record)) = moved else {
             return Reclaim { dead_after, left_after: Duration::ZERO };
@@ -176,55 +186,86 @@ impl Node {
         Reclaim {
             dead_after: dead_after.map(|after| after.saturating_sub(suspected)),
             // A member that is wrongly said to have left has as long to contradict as a suspect has.
-            left_after: self.suspicion_bounds().min,
+            left_after: self.suspicion_bounds(cx).min,
         }
     }
 
-    pub(crate) fn on_suspect(&mut self, from: SocketAddr, suspect: &Accusation<'_>) {
+    pub(crate) fn on_suspect(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        from: SocketAddr,
+        suspect: &Accusation<'_>,
+    ) {
         // A further accuser counts only if known, so an unknown accuser matters for the first accusation alone.
         let matters = |state| state == MemberState::Alive;
-        let Some((id, accuser)) = self.resolve_accusation(from, suspect, matters) else { return };
-        self.suspect_member(id, suspect.incarnation, accuser);
+        let Some((id, accuser)) = self.resolve_accusation(cx, streams, from, suspect, matters)
+        else {
+            return;
+        };
+        self.suspect_member(cx, id, suspect.incarnation, accuser);
     }
 
     /// Handles a dead message. `is_answer`: the same datagram has the ack of our probe, so its sender can receive from
     /// this node.
-    pub(crate) fn on_dead(&mut self, from: SocketAddr, dead: &Accusation<'_>, is_answer: bool) {
-        let Some((id, reporter)) = self.resolve_accusation(from, dead, MemberState::is_live) else {
+    pub(crate) fn on_dead(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        from: SocketAddr,
+        dead: &Accusation<'_>,
+        is_answer: bool,
+    ) {
+        let Some((id, reporter)) =
+            self.resolve_accusation(cx, streams, from, dead, MemberState::is_live)
+        else {
             return;
         };
         if id == self.me.id && dead.incarnation < self.my_record().incarnation {
             if is_answer {
-                self.repeat_refutation();
+                self.repeat_refutation(cx);
             }
             return;
         }
         let is_leave = *dead.node == *dead.from;
         // The member may have refuted this while the local process was paused, so only suspect it.
         if self.prober.is_catching_up && !is_leave && id != self.me.id {
-            return self.suspect_member(id, dead.incarnation, reporter);
+            return self.suspect_member(cx, id, dead.incarnation, reporter);
         }
         let state = if is_leave { MemberState::Left } else { MemberState::Dead };
-        self.mark_gone(id, dead.incarnation, state, reporter);
+        self.mark_gone(cx, id, dead.incarnation, state, reporter);
     }
 
     /// Applies a peer's view of a member, from a push/pull (`docs/protocol.md#exchange-of-state`). A member that is
     /// dead there becomes only suspect here, and so has a chance to refute.
-    pub(crate) fn merge_member(&mut self, node: &NodeState<'_>, provenance: Provenance) {
+    pub(super) fn merge_member(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        node: &NodeState<'_>,
+        provenance: Provenance,
+    ) {
         let incarnation = node.alive.incarnation;
         match node.state {
-            WireState::ALIVE if self.is_known(&(&node.alive).into()) => {}
-            WireState::ALIVE => self.on_alive(None, &node.alive, provenance),
-            _ if !is_refutable(incarnation) => self.cx.stats.claims_refused += 1,
-            _ if self.is_implausible(&node.alive.node, incarnation, None, provenance) => {}
+            WireState::ALIVE if self.is_known(cx, &(&node.alive).into()) => {}
+            WireState::ALIVE => self.on_alive(cx, streams, None, &node.alive, provenance),
+            _ if !is_refutable(incarnation) => cx.stats.claims_refused += 1,
+            _ if self.is_implausible(
+                cx,
+                streams,
+                &node.alive.node,
+                incarnation,
+                None,
+                provenance,
+            ) => {}
             WireState::LEFT => {
                 let Some(id) = self.table.find(&node.alive.node) else { return };
                 let Some(name) = self.table.name_of(id) else { return };
-                self.mark_gone(id, incarnation, MemberState::Left, name);
+                self.mark_gone(cx, id, incarnation, MemberState::Left, name);
             }
             WireState::DEAD | WireState::SUSPECT => {
                 let Some(id) = self.table.find(&node.alive.node) else { return };
-                self.suspect_member(id, incarnation, self.me.name.clone());
+                self.suspect_member(cx, id, incarnation, self.me.name.clone());
             }
             WireState(_) => {}
         }
@@ -235,17 +276,26 @@ impl Node {
     /// `matters` in the accused's present state.
     fn resolve_accusation(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         from: SocketAddr,
         accusation: &Accusation<'_>,
         matters: impl FnOnce(MemberState) -> bool,
     ) -> Option<(MemberId, NodeName)> {
         if !is_refutable(accusation.incarnation) {
-            self.cx.stats.claims_refused += 1;
+            cx.stats.claims_refused += 1;
             return None;
         }
         let id = self.table.find(&accusation.node)?;
         let provenance = Provenance::Hearsay(Some(from));
-        if self.is_implausible(&accusation.node, accusation.incarnation, None, provenance) {
+        if self.is_implausible(
+            cx,
+            streams,
+            &accusation.node,
+            accusation.incarnation,
+            None,
+            provenance,
+        ) {
             return None;
         }
         if let Some(accuser) = self.table.find(&accusation.from) {
@@ -256,7 +306,7 @@ impl Node {
             return None;
         }
         let name = NodeName::new(&*accusation.from);
-        self.cx.stats.claims_refused += u64::from(name.is_err());
+        cx.stats.claims_refused += u64::from(name.is_err());
         Some((id, name.ok()?))
     }
 
@@ -266,26 +316,32 @@ impl Node {
 
     // ── Effects ─────────────────────────────────────────────────────────────────────────────────
 
-    fn insert_member(&mut self, claim: &Claim<'_>) {
+    fn insert_member(&mut self, cx: &mut Context, claim: &Claim<'_>) {
         let Ok(name) = NodeName::new(claim.name) else { return };
-        self.evict_tombstone(claim.addr, true);
-        let record = Record::alive(name, claim, self.cx.now);
-        let Ok(id) = self.table.insert(record, &mut self.cx.rngs.membership) else {
-            self.cx.stats.members_refused += 1;
+        self.evict_tombstone(cx, claim.addr, true);
+        let record = Record::alive(name, claim, cx.now);
+        let Ok(id) = self.table.insert(record, &mut cx.rngs.membership) else {
+            cx.stats.members_refused += 1;
             return;
         };
-        self.queue_update(Update::Alive(id));
+        self.queue_update(cx, Update::Alive(id));
         let fact = self.joined_fact(id);
-        self.cx.emit(fact);
+        cx.emit(fact);
     }
 
-    fn update_member(&mut self, id: MemberId, claim: &Claim<'_>) {
+    fn update_member(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        id: MemberId,
+        claim: &Claim<'_>,
+    ) {
         let moved = self.table.get(id).is_some_and(|record| record.addr != claim.addr);
         if moved {
-            self.evict_tombstone(claim.addr, false);
+            self.evict_tombstone(cx, claim.addr, false);
         }
         if self.table.set_addr(id, claim.addr).is_err() {
-            self.cx.stats.members_refused += 1;
+            cx.stats.members_refused += 1;
             return;
         }
         let Some(record) = self.table.get_mut(id) else { return };
@@ -305,28 +361,27 @@ impl Node {
         }
         if moved && self.prober.is_probing(id) {
             // The running probe asks at the old address.
-            self.end_probe();
+            self.end_probe(cx, streams);
         }
         if changed.is_some() || !has_same_versions {
             self.table.note_change();
         }
         if old_state != MemberState::Alive {
-            self.table.set_state(id, MemberState::Alive, self.cx.now);
+            self.table.set_state(id, MemberState::Alive, cx.now);
         }
-        self.queue_update(Update::Alive(id));
+        self.queue_update(cx, Update::Alive(id));
         if !old_state.is_live() {
             let fact = self.joined_fact(id);
-            self.cx.emit(fact);
+            cx.emit(fact);
             return;
         }
         if old_state == MemberState::Suspect {
-            self.cx
-                .emit(EventKind::Recovered { name: name.clone(), incarnation: claim.incarnation });
+            cx.emit(EventKind::Recovered { name: name.clone(), incarnation: claim.incarnation });
         }
         if let Some(change) = changed {
             let restarted = change.is_restart();
             let MetaChange { before, meta, .. } = change;
-            self.cx.emit(match restarted {
+            cx.emit(match restarted {
                 true => EventKind::Restarted { name, meta },
                 false => EventKind::Updated { name, before, meta },
             });
@@ -336,6 +391,7 @@ impl Node {
     /// Marks a member as dead or left, on this node's own verdict or a peer's.
     pub(super) fn mark_gone(
         &mut self,
+        cx: &mut Context,
         id: MemberId,
         incarnation: Incarnation,
         state: MemberState,
@@ -344,10 +400,10 @@ impl Node {
         let Some(record) = self.table.get(id) else { return };
         match judge_dead(record, self.subject(Some(id)), incarnation, state) {
             AccusationVerdict::Stale | AccusationVerdict::Confirm => return,
-            AccusationVerdict::Refute => return self.refute(incarnation, Some(reported_by)),
+            AccusationVerdict::Refute => return self.refute(cx, incarnation, Some(reported_by)),
             AccusationVerdict::Amend => {
                 let update = Update::Dead { member: id, from: reported_by };
-                return self.amend_gone(id, incarnation, state, update);
+                return self.amend_gone(cx, id, incarnation, state, update);
             }
             AccusationVerdict::Accept => {}
         }
@@ -355,22 +411,22 @@ impl Node {
         let accused_at = suspicion.map(Suspicion::started_at);
         let accusers = suspicion.map_or(&[][..], Suspicion::accusers).iter();
         let accusers = accusers.filter_map(|&accuser| self.table.name_of(accuser)).collect();
-        self.table.set_state(id, state, self.cx.now);
+        self.table.set_state(id, state, cx.now);
         let Some(record) = self.table.get_mut(id) else { return };
         record.incarnation = incarnation;
         let (name, addr) = (record.name.clone(), record.addr.socket_addr());
         self.reachability.forget(id);
         if state == MemberState::Dead {
-            self.healer.add_lost(addr, self.cx.now);
+            self.healer.add_lost(addr, cx.now);
             if let Some(at) = accused_at {
-                self.suspicions.record_duration(id, self.cx.now.saturating_since(at));
+                self.suspicions.record_duration(id, cx.now.saturating_since(at));
             }
         }
         if self.table.live() == 1 {
             self.name_claim.weaken();
         }
-        self.queue_update(Update::Dead { member: id, from: reported_by.clone() });
-        self.cx.emit(if state == MemberState::Left {
+        self.queue_update(cx, Update::Dead { member: id, from: reported_by.clone() });
+        cx.emit(if state == MemberState::Left {
             EventKind::Left { name, addr }
         } else {
             EventKind::Failed { name, addr, reported_by, accusers }
@@ -381,6 +437,7 @@ impl Node {
     /// application knows that the member is gone.
     pub(super) fn amend_gone(
         &mut self,
+        cx: &mut Context,
         id: MemberId,
         incarnation: Incarnation,
         state: MemberState,
@@ -389,22 +446,22 @@ impl Node {
         let Some(record) = self.table.get(id) else { return };
         // Any incarnation is plausible for the next owner of a free name, but an accusation must not put the name out
         // of that owner's reach.
-        if incarnation > self.horizon(record) {
-            self.cx.stats.implausible_incarnations += 1;
+        if incarnation > self.horizon(cx, record) {
+            cx.stats.implausible_incarnations += 1;
             return;
         }
         if record.state != state {
             let addr = record.addr.socket_addr();
             match state {
                 MemberState::Left => self.healer.forget(addr),
-                _ => self.healer.add_lost(addr, self.cx.now),
+                _ => self.healer.add_lost(addr, cx.now),
             }
-            self.table.set_state(id, state, self.cx.now);
+            self.table.set_state(id, state, cx.now);
         }
         if let Some(record) = self.table.get_mut(id) {
             record.incarnation = incarnation;
         }
-        self.queue_update(update);
+        self.queue_update(cx, update);
     }
 
     // ── Helpers of the above ────────────────────────────────────────────────────────────────────
@@ -419,31 +476,29 @@ impl Node {
     }
 
     /// Number of transmissions of each update.
-    pub(crate) fn update_limit(&self) -> u32 {
-        retransmit_limit(self.cx.params.retransmit_mult, self.table.len())
+    pub(super) fn update_limit(&self, cx: &Context) -> u32 {
+        retransmit_limit(cx.params.retransmit_mult, self.table.len())
     }
 
     /// Turns long-gone members into tombstones, drops old tombstones, and shuffles the probe order.
-    pub(super) fn reap(&mut self) {
-        let keep = Retention {
-            gossip: self.cx.params.gossip_to_dead,
-            tombstones: self.cx.params.remember_dead,
-        };
+    pub(super) fn reap(&mut self, cx: &mut Context) {
+        let keep =
+            Retention { gossip: cx.params.gossip_to_dead, tombstones: cx.params.remember_dead };
         let mut gone = Vec::new();
         self.table.reap_and_shuffle(
             self.me.id,
-            self.cx.now,
+            cx.now,
             keep,
-            &mut self.cx.rngs.membership,
+            &mut cx.rngs.membership,
             |id, name| gone.push((id, name)),
         );
         for (id, name) in gone {
-            self.on_reaped(id, name);
+            self.on_reaped(cx, id, name);
         }
         self.suspicions.compact(&self.table);
     }
 
-    pub(crate) fn forget_member(&mut self, name: &NodeName) -> bool {
+    pub(crate) fn forget_member(&mut self, cx: &mut Context, name: &NodeName) -> bool {
         let Some(id) = self.table.find(name.as_bytes()).filter(|&id| id != self.me.id) else {
             return false;
         };
@@ -452,24 +507,24 @@ impl Node {
         if let Some(addr) = addr {
             self.healer.forget(addr);
         }
-        self.on_reaped(id, name);
+        self.on_reaped(cx, id, name);
         true
     }
 
-    fn on_reaped(&mut self, id: MemberId, name: NodeName) {
+    fn on_reaped(&mut self, cx: &mut Context, id: MemberId, name: NodeName) {
         self.updates.remove(id);
         self.suspicions.forget(id);
         self.source_addresses.forget(id);
         self.coordinates.forget(id);
-        self.cx.emit(EventKind::Reaped { name });
+        cx.emit(EventKind::Reaped { name });
     }
 
     /// Drops a tombstone if necessary, to make room for a live member at this address.
-    fn evict_tombstone(&mut self, addr: NodeAddr, is_new: bool) {
+    fn evict_tombstone(&mut self, cx: &mut Context, addr: NodeAddr, is_new: bool) {
         if let Some(tombstone) = self.table.tombstone_to_evict(addr, is_new)
             && let Some(name) = self.table.remove_tombstone(tombstone)
         {
-            self.on_reaped(tombstone, name);
+            self.on_reaped(cx, tombstone, name);
         }
     }
 }

@@ -2,15 +2,18 @@
 
 use alloc::vec::Vec;
 
+use super::Membership;
 use super::anti_entropy::BULK_MIN;
+use super::gossip_targets::gossip_targets;
 use super::member::MemberId;
 use super::table::{Record, Table};
-use crate::Node;
-use crate::broadcast::transmit_queue::TransmitQueue;
 use crate::context::Context;
 use crate::identity::NodeName;
+use crate::outbox::{Intent, Load};
+use crate::transmit_queue::{Account, TransmitQueue, offer};
 use crate::wire::message::{Accusation, Alive, MessageType};
 use crate::wire::msgpack::Blob;
+use crate::wire::packet::{PART_OVERHEAD, PacketWriter};
 use crate::wire::{Full, Sink, encoded_len};
 
 /// Maximum number of bytes of waiting membership updates. Each member has at most one, of at most about 900 bytes; this
@@ -118,12 +121,11 @@ impl Updates {
     }
 }
 
-impl Node {
+impl Membership {
     /// Queues a statement for gossip. While any live member depends on gossip alone, nothing is shed.
-    pub(super) fn queue_update(&mut self, update: Update) {
-        let may_shed =
-            self.table.summary().gossip_only == 0 && self.cx.params.exchanges_differences();
-        let Self { updates, cx, table, .. } = self;
+    pub(super) fn queue_update(&mut self, cx: &mut Context, update: Update) {
+        let may_shed = self.table.summary().gossip_only == 0 && cx.params.exchanges_differences();
+        let Self { updates, table, .. } = self;
         if may_shed && update.member() == self.me.id {
             // No other node can make up for a refutation.
             return updates.add_urgent(cx, table, update);
@@ -148,17 +150,46 @@ impl Node {
         }
     }
 
-    /// Runs the merge of a list. A few changes are gossiped; a bulk of them starts fast exchanges of differences.
-    pub(crate) fn merge_as_batch(&mut self, merge: impl FnOnce(&mut Self)) {
+    /// Starts to hold back the updates that a peer's list causes, until [`end_batch`](Self::end_batch).
+    pub(super) fn begin_batch(&mut self) {
         self.updates.batch = Some(Batch::default());
-        merge(self);
+    }
+
+    /// Ends the merge of a list. A few changes are gossiped; a bulk of them starts fast exchanges of differences.
+    pub(super) fn end_batch(&mut self, cx: &mut Context) {
         let Batch { changes, held } = self.updates.batch.take().unwrap_or_default();
         for update in held {
             // A tombstone may have made room for a later record of the list.
             if self.table.get(update.member()).is_some() {
-                self.queue_update(update);
+                self.queue_update(cx, update);
             }
         }
-        self.anti_entropy.on_merged(self.cx.now, changes, self.cx.params.usual_probe_interval());
+        self.anti_entropy.on_merged(cx.now, changes, cx.params.usual_probe_interval());
+    }
+
+    /// Writes waiting updates into at most `budget` bytes of a datagram.
+    pub(crate) fn write_updates(
+        &mut self,
+        cx: &Context,
+        writer: &mut PacketWriter<'_>,
+        budget: usize,
+        account: Account,
+    ) {
+        let (table, limit) = (&self.table, self.update_limit(cx));
+        self.updates.queue.collect(budget, PART_OVERHEAD, limit, account, |update| {
+            offer(writer.part(|out| update.encode(table, out)).is_ok(), writer)
+        });
+    }
+
+    /// Number of updates that wait to be sent.
+    pub(crate) fn updates_waiting(&self) -> usize {
+        self.updates.queue.len()
+    }
+
+    /// Sends a gossip tick's datagrams to random members.
+    pub(crate) fn gossip(&self, cx: &mut Context, load: Load) {
+        for to in gossip_targets(self.table.order(), &self.table, self.me.id, cx) {
+            cx.intend(Intent::Gossip { to, load });
+        }
     }
 }

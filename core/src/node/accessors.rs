@@ -3,31 +3,32 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use crate::Node;
+use super::Node;
 use crate::config::Params;
 use crate::datagram::Datagram;
 use crate::identity::NodeName;
 use crate::membership::coordinates::vivaldi::Coordinate;
-use crate::membership::member::{Member, MemberId, Members};
-use crate::membership::table::Record;
+use crate::membership::member::{Member, Members};
 use crate::stats::Stats;
 
 impl Node {
     /// All known members, including dead ones and this node, in the order of their discovery.
     /// `members().live().with("role", "web")` are the live members with this [tag](Member::tag).
     pub fn members(&self) -> Members<impl Iterator<Item = Member<'_>> + '_> {
-        Members(self.table.iter().map(|(id, record)| self.view(id, record)))
+        Members(self.membership.table().iter().map(|(id, record)| self.membership.view(id, record)))
     }
 
     /// All members at an address, seldom more than one, without a search through all members.
     pub fn members_at(&self, addr: SocketAddr) -> Members<impl Iterator<Item = Member<'_>> + '_> {
-        Members(self.table.at(addr).map(|(id, record)| self.view(id, record)))
+        Members(
+            self.membership.table().at(addr).map(|(id, record)| self.membership.view(id, record)),
+        )
     }
 
     /// Number of members that are alive or suspect, including this node.
     #[must_use]
     pub fn live_members(&self) -> usize {
-        self.table.live()
+        self.membership.table().live()
     }
 
     /// Version of the member list. It changes whenever a member comes, goes, moves, or changes its statements about
@@ -35,26 +36,26 @@ impl Node {
     #[must_use]
     pub fn members_version(&self) -> u64 {
         // Both numbers only grow. A changed statement of this node gets a new incarnation.
-        self.table.version() + u64::from(self.my_record().incarnation.0)
+        self.membership.table().version() + u64::from(self.membership.my_record().incarnation.0)
     }
 
     /// A member by name.
     #[must_use]
     pub fn member(&self, name: &[u8]) -> Option<Member<'_>> {
-        let id = self.table.find(name)?;
-        self.table.get(id).map(|record| self.view(id, record))
+        let id = self.membership.table().find(name)?;
+        self.membership.table().get(id).map(|record| self.membership.view(id, record))
     }
 
     /// This node as seen by other members.
     #[must_use]
     pub fn local(&self) -> Member<'_> {
-        self.my_record().view()
+        self.membership.my_record().view()
     }
 
     /// Own coordinate of this node; `None` without [`Config::coordinates`](crate::Config::coordinates).
     #[must_use]
     pub fn coordinate(&self) -> Option<&Coordinate> {
-        self.cx.params.coordinates.then(|| self.coordinates.own())
+        self.cx.params.coordinates.then(|| self.membership.coordinates().own())
     }
 
     /// Last known coordinate of a member; `None` if its acks carry none. Of more than 4 096 members, the last ones that
@@ -63,11 +64,11 @@ impl Node {
     #[must_use]
     pub fn coordinate_of(&self, name: &[u8]) -> Option<&Coordinate> {
         let own = self.coordinate()?;
-        let member = self.table.find(name)?;
-        if member == self.me.id {
+        let member = self.membership.table().find(name)?;
+        if member == self.membership.me().id {
             return Some(own);
         }
-        self.coordinates.of(member)
+        self.membership.coordinates().of(member)
     }
 
     /// Expected round trip to a member, by the coordinates of both; `None` without coordinates. The measured value is
@@ -81,11 +82,7 @@ impl Node {
     /// interval.
     #[must_use]
     pub fn health(&self) -> u32 {
-        self.prober.awareness.score()
-    }
-
-    fn view<'a>(&self, id: MemberId, record: &'a Record) -> Member<'a> {
-        Member { reach: self.reachability.reach(id), rtt: self.table.rtt(id), ..record.view() }
+        self.membership.health()
     }
 
     /// Counters of the node.
@@ -103,33 +100,33 @@ impl Node {
     /// Number of rumours that wait to be sent again.
     #[must_use]
     pub fn rumors_waiting(&self) -> usize {
-        self.rumors.waiting()
+        self.broadcast.rumors_waiting()
     }
 
     /// Number of membership updates that wait to be sent.
     #[must_use]
     pub fn updates_waiting(&self) -> usize {
-        self.updates.queue.len()
+        self.membership.updates_waiting()
     }
 
     /// Bytes of the rumours that wait to be sent, rest before they are repeated, or are repeated to plain
     /// members: each at most [`Config::rumor_queue_bytes_max`](crate::Config::rumor_queue_bytes_max).
     #[must_use]
     pub fn rumor_bytes_waiting(&self) -> usize {
-        self.rumors.bytes_waiting() + self.overlay.proxies.repeats.bytes()
+        self.broadcast.bytes_waiting()
     }
 
     /// Bytes of the payloads that are kept for members that ask for them.
     #[must_use]
     pub fn payload_bytes_kept(&self) -> usize {
-        self.rumors.bytes_kept()
+        self.broadcast.bytes_kept()
     }
 
     /// Number of remembered rumours, which prevent duplicates: at most twice
     /// [`Config::seen_max`](crate::Config::seen_max).
     #[must_use]
     pub fn rumors_remembered(&self) -> usize {
-        self.rumors.seen_count()
+        self.broadcast.seen_count()
     }
 
     /// Bytes in the buffers of all streams.
@@ -147,7 +144,7 @@ impl Node {
     /// Number of seeds that have not answered yet.
     #[must_use]
     pub fn seeds_waiting(&self) -> usize {
-        self.seeds.len()
+        self.membership.seeds_waiting()
     }
 
     /// Number of open streams, in both directions.
@@ -159,25 +156,29 @@ impl Node {
     /// Bytes of the largest payload that [`broadcast`](Self::broadcast) takes.
     #[must_use]
     pub fn broadcast_len_max(&self) -> usize {
-        self.rumor_payload_max()
+        self.broadcast.rumor_payload_max(&self.cx, &self.membership)
     }
 
     /// The plain memberlist members that this node brings rumours of channel 0 to, in the mode
     /// `matching`, as of its last gossip tick: each has two such proxies, where there are two of ours.
     pub fn stands_in_for(&self) -> impl Iterator<Item = &NodeName> {
-        let records = self.overlay.clients.iter().filter_map(|&client| self.table.get(client));
+        let records = self
+            .broadcast
+            .clients()
+            .iter()
+            .filter_map(|&client| self.membership.table().get(client));
         records.map(|record| &record.name)
     }
 
     /// Addresses of this node's links in the modes that have links: those of its list, and in the mode `matching` also
     /// ring neighbours and near members. Some may have no member at present.
     pub fn links(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        self.overlay.links.iter().map(|(_, link)| link.addr)
+        self.broadcast.link_addrs()
     }
 
     /// Content and cause of the last [`Output::Send`](crate::output::Output::Send), for traces.
     #[must_use]
     pub fn last_datagram(&self) -> &Datagram {
-        &self.datagram
+        &self.cx.datagram
     }
 }

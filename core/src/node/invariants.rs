@@ -1,10 +1,6 @@
 //! Invariants of a drained node. Debug builds check them at every drain, and so do the simulator and the fuzzers.
 
-use crate::Node;
-use crate::membership::member::MemberState;
-
-/// Number of names that a check looks up in the table of members.
-const NAMES_LOOKED_UP: usize = 8;
+use super::Node;
 
 impl Node {
     /// Checks the whole state against itself.
@@ -13,31 +9,9 @@ impl Node {
     ///
     /// If anything is inconsistent: a bug of ours, whatever peers sent.
     pub fn check_invariants(&self) {
-        self.check_table();
-        self.updates.queue.check();
-        self.rumors.check();
-        self.overlay.check();
+        self.membership.check(&self.cx, &self.streams);
+        self.broadcast.check();
         self.cx.outbox.check();
         self.streams.check();
-        self.approvals.check();
-        self.reachability.check();
-        self.source_addresses.check(&self.table);
-        self.coordinates.check(&self.table);
-        self.suspicions.check(&self.table);
-        let me = self.my_record();
-        assert_eq!(me.name, self.me.name, "our own record carries our name");
-        assert_eq!(me.addr, self.me.addr, "our own record carries our address");
-        let left = self.leaving.has_begun();
-        assert_eq!(me.state == MemberState::Left, left, "we are left exactly when we leave");
-        assert!(left || me.state == MemberState::Alive, "we never declare ourselves dead");
-    }
-
-    /// Checks some of the names, different ones each time, so that a node of a large cluster does not spend all its
-    /// time on checks.
-    fn check_table(&self) {
-        let parts = self.table.records().div_ceil(NAMES_LOOKED_UP) as u64;
-        let now = self.cx.now.as_micros();
-        // Times are often round numbers, of which the remainder alone would be the same.
-        self.table.check_in_part((now ^ now >> 10) % parts, parts);
     }
 }

@@ -5,7 +5,7 @@ use alloc::format;
 use alloc::string::{String, ToString as _};
 use core::fmt::Write as _;
 
-use crate::Node;
+use super::Node;
 
 impl Node {
     /// Figures in the text format of Prometheus, to be served as `text/plain; version=0.0.4`. None has a label for each
@@ -52,15 +52,18 @@ impl Node {
         for (name, help, value) in counters {
             add(&mut out, &format!("{name}_total"), "counter", help, value);
         }
-        let hubs =
-            self.table.iter().filter(|(_, record)| record.state.is_live() && record.is_hub());
+        let hubs = self
+            .membership
+            .table()
+            .iter()
+            .filter(|(_, record)| record.state.is_live() && record.is_hub());
         add(&mut out, "hubs", "gauge", "Live hubs, this node included.", hubs.count() as u64);
         add(
             &mut out,
             "is_hub",
             "gauge",
             "1 if this node is a hub.",
-            self.my_record().is_hub().into(),
+            self.membership.my_record().is_hub().into(),
         );
         let health = self.health().into();
         add(&mut out, "health_score", "gauge", "0 is healthy; higher is slower.", health);

@@ -10,7 +10,7 @@
 
 use core::time::Duration;
 
-use crate::Node;
+use super::Node;
 
 impl Node {
     /// Handles a pause. The last call was `lost` ago, and the process may have been paused since then, not only since
@@ -18,18 +18,11 @@ impl Node {
     /// read.
     pub(super) fn recover_from_pause(&mut self, lost: Duration) {
         self.cx.stats.pauses += 1;
-        let shortest = self.suspicion_bounds().min;
-        if lost >= shortest {
+        if self.membership.is_stale_after(&self.cx, lost) {
             self.ticks.sync_at(self.cx.now);
-            self.name_claim.weaken();
         }
-        self.prober.postpone(lost);
-        self.relays.postpone(lost);
+        self.membership.postpone(&self.cx, lost);
         self.streams.postpone(lost);
-        self.approvals.postpone(lost);
-        self.overlay.broadcasts.postpone(lost);
-        self.overlay.missing.postpone(lost);
-        self.overlay.vicinity.postpone(lost);
-        self.suspicions.postpone(&mut self.table, lost, self.cx.now + shortest);
+        self.broadcast.postpone(lost);
     }
 }

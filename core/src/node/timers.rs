@@ -3,11 +3,12 @@
 //! There is no table of timers that could disagree with the state: every part knows its own deadline, and the next
 //! deadline is their minimum.
 
-use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::Node;
+use super::Node;
+use crate::broadcast::strategy::Strategy;
 use crate::config::{Params, Stagger};
+use crate::outbox::Load;
 use crate::rng::{Rng, Rngs};
 use crate::scale::push_pull_interval;
 use crate::time::Instant;
@@ -109,24 +110,25 @@ impl Node {
     // As a separate call, this would write the whole list into memory, for a single number.
     #[inline(always)]
     fn deadlines(&self) -> [(Timer, Option<Instant>); 14] {
+        let (membership, broadcast) = (self.membership.deadlines(), self.broadcast.deadlines());
         [
             // A probe often ends at the instant of the next tick. The end comes first, so that the
             // tick can begin another.
-            (Timer::Probe, self.prober.deadline()),
+            (Timer::Probe, membership.probe),
             (Timer::ProbeTick, self.ticks.probe),
-            (Timer::Relays, self.relays.deadline()),
-            (Timer::Suspicions, self.suspicions.deadline()),
+            (Timer::Relays, membership.relays),
+            (Timer::Suspicions, membership.suspicions),
             // The refutation comes first, so that a gossip tick at the same instant takes it along.
-            (Timer::Refutation, self.refutations.deadline()),
+            (Timer::Refutation, membership.refutation),
             (Timer::Gossip, self.ticks.gossip),
-            (Timer::Overlay, self.overlay.deadline()),
-            (Timer::Stranded, self.rumors.stranded_at),
+            (Timer::Overlay, broadcast.overlay),
+            (Timer::Stranded, broadcast.stranded),
             (Timer::PushPull, self.ticks.push_pull),
             (Timer::Heal, self.ticks.heal),
-            (Timer::Seeds, self.seeds.deadline()),
+            (Timer::Seeds, membership.seeds),
             (Timer::Streams, self.streams.deadline()),
-            (Timer::Approvals, self.approvals.deadline()),
-            (Timer::Leave, self.leaving.deadline().or(self.serf.deadline())),
+            (Timer::Approvals, membership.approvals),
+            (Timer::Leave, membership.leave.or(self.serf.deadline())),
         ]
     }
 
@@ -146,63 +148,59 @@ impl Node {
 
     fn fire(&mut self, timer: Timer) {
         match timer {
-            Timer::Probe => self.run_probe(),
+            Timer::Probe => self.membership.run_probe(&mut self.cx, &mut self.streams),
             Timer::ProbeTick => self.on_probe_tick(),
-            Timer::Relays => self.relays.run(&mut self.cx),
-            Timer::Suspicions => self.run_suspicions(),
-            Timer::Refutation => self.run_refutation(),
+            Timer::Relays => self.membership.run_relays(&mut self.cx),
+            Timer::Suspicions => self.membership.run_suspicions(&mut self.cx),
+            Timer::Refutation => self.membership.run_refutation(&mut self.cx),
             Timer::Gossip => self.on_gossip_tick(),
-            Timer::Overlay => self.run_overlay(),
-            Timer::Stranded => self.expire_stranded_rumors(),
+            Timer::Overlay => {
+                self.broadcast.run_overlay(&mut self.cx, &self.membership, &mut self.streams);
+            }
+            Timer::Stranded => {
+                self.broadcast.expire_stranded_rumors(&mut self.cx, &self.membership);
+            }
             Timer::PushPull => self.on_push_pull_tick(),
             Timer::Heal => self.on_heal_tick(),
-            Timer::Seeds => self.try_due_seeds(),
+            Timer::Seeds => self.membership.try_due_seeds(&mut self.cx, &mut self.streams),
             Timer::Streams => self.run_stream_deadlines(),
             Timer::Approvals => self.run_approvals(),
-            Timer::Leave => {
-                self.finish_intent();
-                self.finish_leaving();
-            }
+            Timer::Leave => self.continue_leaving(),
         }
     }
 
     fn on_probe_tick(&mut self) {
         advance(&mut self.ticks.probe, self.cx.params.probe_interval, self.cx.now);
-        self.probe_next_member();
+        self.membership.probe_next_member(&mut self.cx, &mut self.streams);
     }
 
     fn on_gossip_tick(&mut self) {
         advance(&mut self.ticks.gossip, self.cx.params.gossip_interval, self.cx.now);
-        self.run_anti_entropy();
-        self.reconcile();
-        self.maintain_hubs();
-        self.gossip();
-        self.repeat_to_clients();
-        self.overlay.repair(&mut self.cx, &self.table, self.me.id);
+        self.membership.run_anti_entropy(&mut self.cx, &mut self.streams);
+        self.broadcast.reconcile(&mut self.cx, &self.membership, &mut self.streams);
+        if let Some(is_hub) = self.broadcast.maintain_hubs(&mut self.cx, &self.membership) {
+            self.membership.advertise_hub(&mut self.cx, is_hub);
+        }
+        self.broadcast.release_delayed_rumors(&mut self.cx, &self.membership);
+        // Membership updates always go to random members. Rumours share those datagrams if they go there too.
+        let is_shared = Strategy::of_node(&self.cx.params) == Strategy::Random;
+        if self.membership.updates_waiting() > 0 || is_shared && self.broadcast.has_queued_rumors()
+        {
+            self.membership
+                .gossip(&mut self.cx, if is_shared { Load::Both } else { Load::Updates });
+        }
+        self.broadcast.on_gossip_tick(&mut self.cx, &self.membership);
     }
 
     fn on_push_pull_tick(&mut self) {
-        let interval = exchange_interval(&self.cx.params, self.table.len());
+        let interval = exchange_interval(&self.cx.params, self.membership.table().len());
         advance(&mut self.ticks.push_pull, interval, self.cx.now);
-        self.exchange_state_periodically();
+        self.membership.exchange_state_periodically(&mut self.cx, &mut self.streams);
     }
 
     fn on_heal_tick(&mut self) {
         advance(&mut self.ticks.heal, self.cx.params.heal_interval, self.cx.now);
-        let is_live = |addr| {
-            let member = self.table.find_addr(addr).and_then(|id| self.table.get(id));
-            member.is_some_and(|record| record.state.is_live())
-        };
-        let (keep, live) = (self.cx.params.heal_for, self.table.live());
-        let missing = self.healer.pick(self.cx.now, keep, live, &mut self.cx.rngs.healing, is_live);
-        let mut to_ask: Vec<_> = missing.into_iter().collect();
-        if live == 1 {
-            let seeds = self.healer.some_seeds(&mut self.cx.rngs.healing);
-            to_ask.extend(seeds.filter(|&seed| Some(seed) != missing));
-        }
-        if !self.leaving.has_begun() {
-            to_ask.into_iter().for_each(|addr| self.heal(addr));
-        }
+        self.membership.heal_partitions(&mut self.cx, &mut self.streams);
     }
 }
 

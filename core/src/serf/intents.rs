@@ -1,10 +1,12 @@
 //! Serf's join and leave intents (`docs/interop.md#with-serf`).
 
+use alloc::vec::Vec;
 use core::time::Duration;
 
-use crate::Node;
-use crate::broadcast::rumor::{RumorId, RumorKey};
-use crate::identity::Channel;
+use super::Serf;
+use crate::broadcast::rumor::RumorKey;
+use crate::context::Context;
+use crate::membership::Membership;
 use crate::time::Instant;
 use crate::wire::encoded;
 use crate::wire::serf::{put_join_intent, put_leave_intent, read_times};
@@ -16,18 +18,15 @@ const INTENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// and each remembers another time.
 const LEAP: u64 = 16;
 
-/// Topic key of this node's intents, so that a new intent replaces the previous one.
-const STATUS: u64 = 0;
-
 /// Serf's clock, and the intents of this node.
 #[derive(Debug, Default)]
-pub(crate) struct Serf {
+pub(super) struct Intents {
     /// Highest Lamport time received from the cluster.
     ltime: u64,
     /// Lamport time of this node's last join intent.
     joined: u64,
     /// The leave intent, while it is being sent.
-    intent: Option<OwnIntent>,
+    leave: Option<OwnIntent>,
 }
 
 #[derive(Debug)]
@@ -36,76 +35,71 @@ struct OwnIntent {
     until: Instant,
 }
 
-impl Serf {
-    pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.intent.as_ref().map(|intent| intent.until)
-    }
-
+impl Intents {
     /// The latest time that an agent may know.
     fn latest(&self) -> u64 {
         self.ltime.max(self.joined)
     }
 }
 
-impl Node {
-    /// Handles a user message or a state that may be Serf's. Other content is no error: it belongs to the application.
-    pub(crate) fn on_serf_message(&mut self, bytes: &[u8]) {
-        if !self.cx.params.serf_intents {
-            return;
-        }
-        if let Ok(Some(times)) = read_times(bytes, self.me.name.as_bytes()) {
-            self.serf.ltime = self.serf.ltime.max(times.clock).max(times.status);
-            if times.status > self.serf.joined {
-                // From before this node came back, or forged.
-                self.broadcast_join_intent();
-            }
-        }
-        self.on_query(bytes);
+impl Serf {
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.intents.leave.as_ref().map(|intent| intent.until)
     }
 
-    /// Broadcasts a join intent that supersedes everything that Serf's agents know of this node.
-    pub(crate) fn broadcast_join_intent(&mut self) {
-        let is_leaving = self.leaving.has_begun() || self.serf.intent.is_some();
-        if !self.cx.params.serf_intents || is_leaving {
-            return;
-        }
-        self.serf.joined = self.serf.latest() + LEAP;
-        let (joined, name) = (self.serf.joined, self.me.name.as_bytes());
-        self.broadcast_intent(&encoded(|bytes| put_join_intent(bytes, joined, name)));
+    /// Returns whether this node's leave intent is being sent.
+    pub(crate) const fn is_leaving(&self) -> bool {
+        self.intents.leave.is_some()
     }
 
-    fn broadcast_intent(&mut self, intent: &[u8]) -> Option<RumorId> {
-        self.start_rumor(Channel::BARE, Some(STATUS), intent).ok()
+    /// Advances the clock by the times in a message or a state. Returns `true` if they include a status of this node
+    /// that is newer than its last join intent: from before this node came back, or forged.
+    pub(crate) fn observe_times(&mut self, membership: &Membership, bytes: &[u8]) -> bool {
+        let Ok(Some(times)) = read_times(bytes, membership.me().name.as_bytes()) else {
+            return false;
+        };
+        self.intents.ltime = self.intents.ltime.max(times.clock).max(times.status);
+        times.status > self.intents.joined
     }
 
-    /// Starts leaving, with Serf's leave intent first if intents are enabled.
-    pub(crate) fn start_leave(&mut self) {
-        if self.leaving.has_begun() || self.serf.intent.is_some() {
-            return;
+    /// Returns a join intent that supersedes everything that Serf's agents know of this node; `None` if this node
+    /// sends no intents, or is leaving.
+    pub(crate) fn next_join_intent(
+        &mut self,
+        cx: &Context,
+        membership: &Membership,
+    ) -> Option<Vec<u8>> {
+        if !cx.params.serf_intents || membership.leaving().has_begun() || self.is_leaving() {
+            return None;
         }
-        if self.cx.params.serf_intents && !self.name_claim.is_lost() {
-            self.serf.intent = self.broadcast_leave_intent();
-        }
-        if self.serf.intent.is_none() {
-            self.begin_leaving();
-        }
+        self.intents.joined = self.intents.latest() + LEAP;
+        Some(encoded(|bytes| {
+            put_join_intent(bytes, self.intents.joined, membership.me().name.as_bytes())
+        }))
     }
 
-    fn broadcast_leave_intent(&mut self) -> Option<OwnIntent> {
-        let (time, name) = (self.serf.latest() + 1, self.me.name.as_bytes());
-        let id = self.broadcast_intent(&encoded(|bytes| put_leave_intent(bytes, time, name)))?;
-        Some(OwnIntent { key: id.key(), until: self.cx.now + INTENT_TIMEOUT })
+    /// Returns this node's leave intent; `None` if this node sends no intents, or another node owns its name.
+    pub(crate) fn leave_intent(&self, cx: &Context, membership: &Membership) -> Option<Vec<u8>> {
+        let (time, name) = (self.intents.latest() + 1, membership.me().name.as_bytes());
+        let may_send = cx.params.serf_intents && !membership.has_lost_name();
+        may_send.then(|| encoded(|bytes| put_leave_intent(bytes, time, name)))
     }
 
-    /// Continues with memberlist's leave message when the intent has been sent as often as required, or has no
-    /// recipient.
-    pub(crate) fn finish_intent(&mut self) {
-        let Some(intent) = &self.serf.intent else { return };
-        let is_queued = |key| self.rumors.is_waiting(key) || self.overlay.proxies.repeats.has(key);
-        let waiting = is_queued(intent.key) && self.table.live() > 1;
-        if !waiting || intent.until <= self.cx.now {
-            self.serf.intent = None;
-            self.begin_leaving();
-        }
+    /// Records the rumour that carries the leave intent.
+    pub(crate) fn on_leave_intent_started(&mut self, now: Instant, key: RumorKey) {
+        self.intents.leave = Some(OwnIntent { key, until: now + INTENT_TIMEOUT });
+    }
+
+    /// Ends the leave intent once its rumour no longer `is_waiting`, or at the timeout. Returns `true` if the intent has
+    /// ended with this call.
+    pub(crate) fn end_leave_intent(
+        &mut self,
+        now: Instant,
+        is_waiting: impl FnOnce(RumorKey) -> bool,
+    ) -> bool {
+        self.intents
+            .leave
+            .take_if(|intent| !is_waiting(intent.key) || intent.until <= now)
+            .is_some()
     }
 }

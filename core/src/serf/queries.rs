@@ -6,9 +6,11 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use crate::Node;
+use super::Serf;
+use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::AskId;
+use crate::membership::Membership;
 use crate::membership::detection::ring::{Sampling, sample};
 use crate::membership::member::{MemberId, MemberState};
 use crate::outbox::Intent;
@@ -41,7 +43,7 @@ const REASON_LEN_MAX: usize = 256;
 
 /// State of queries between Serf's agents and this node.
 #[derive(Debug, Default)]
-pub(crate) struct Queries {
+pub(super) struct Queries {
     changes: BTreeMap<AskId, PendingQuery>,
     known: VecDeque<(u64, u32)>,
     /// Start of the current one-second window, and the number of answers sent in it.
@@ -83,10 +85,10 @@ impl Queries {
     }
 }
 
-impl Node {
+impl Serf {
     /// Answers a user message that is a query.
-    pub(super) fn on_query(&mut self, bytes: &[u8]) {
-        let Ok(Some(query)) = Query::decode(bytes, self.me.name.as_bytes()) else { return };
+    pub(crate) fn on_query(&mut self, cx: &mut Context, membership: &Membership, bytes: &[u8]) {
+        let Ok(Some(query)) = Query::decode(bytes, membership.me().name.as_bytes()) else { return };
         if !query.is_for_us {
             return;
         }
@@ -95,79 +97,123 @@ impl Node {
             id: query.id,
             asker: query.asker,
             copies: usize::from(query.relays).min(COPIES_MAX),
-            until: self.cx.now + query.timeout.min(TIMEOUT_MAX),
+            until: cx.now + query.timeout.min(TIMEOUT_MAX),
         };
         if query.wants_ack {
-            self.answer_query(pending, &[]);
+            self.answer_query(cx, membership, pending, &[]);
         }
         if let Some(order) = query.key_order().transpose()
             && self.queries.is_new(&pending)
         {
-            self.on_key_order(pending, order);
+            self.on_key_order(cx, membership, pending, order);
         }
     }
 
-    fn on_key_order(&mut self, pending: PendingQuery, order: Result<KeyOrder, KeyError>) {
-        let now = self.cx.now;
+    fn on_key_order(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        pending: PendingQuery,
+        order: Result<KeyOrder, KeyError>,
+    ) {
+        let now = cx.now;
         self.queries.changes.retain(|_, change| change.until > now);
-        if !self.cx.packing.is_sealed(&self.cx.params) {
+        if !cx.packing.is_sealed(&cx.params) {
             // Anybody who reaches the port could have asked, and could read the answer.
-            self.answer_key_query(pending, Err("this member sends or accepts plaintext"));
+            self.answer_key_query(
+                cx,
+                membership,
+                pending,
+                Err("this member sends or accepts plaintext"),
+            );
             return;
         }
         match order {
             Ok(KeyOrder::List) => {
-                let keys = Ok(Some(&self.cx.packing.keyring));
+                let keys = Ok(Some(&cx.packing.keyring));
                 let payload = encoded(|bytes| put_key_answer(bytes, keys));
-                self.answer_query(pending, &payload);
+                self.answer_query(cx, membership, pending, &payload);
             }
             Ok(KeyOrder::Change(_)) if self.queries.changes.len() >= CHANGES_MAX => {
-                self.cx.stats.asks_dropped += 1;
-                self.answer_key_query(pending, Err("too many changes are under way, try again"));
+                cx.stats.asks_dropped += 1;
+                self.answer_key_query(
+                    cx,
+                    membership,
+                    pending,
+                    Err("too many changes are under way, try again"),
+                );
             }
             Ok(KeyOrder::Change(change)) => {
-                let ask = self.approvals.take_id();
+                let ask = cx.take_ask_id();
                 self.queries.changes.insert(ask, pending);
-                self.cx.emit(EventKind::AskKeyChange { ask, from: pending.asker, change });
+                cx.emit(EventKind::AskKeyChange { ask, from: pending.asker, change });
             }
-            Err(error) => self.answer_key_query(pending, Err(&alloc::format!("{error}"))),
+            Err(error) => {
+                self.answer_key_query(cx, membership, pending, Err(&alloc::format!("{error}")));
+            }
         }
     }
 
     /// Answers a key change with its outcome. Returns `false` if the query has expired.
-    pub(crate) fn on_key_outcome(&mut self, ask: AskId, outcome: Result<(), &str>) -> bool {
+    pub(crate) fn on_key_outcome(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        ask: AskId,
+        outcome: Result<(), &str>,
+    ) -> bool {
         let Some(pending) = self.queries.changes.remove(&ask) else { return false };
-        if pending.until <= self.cx.now {
+        if pending.until <= cx.now {
             return false;
         }
-        self.answer_key_query(pending, outcome);
+        self.answer_key_query(cx, membership, pending, outcome);
         true
     }
 
-    fn answer_key_query(&mut self, pending: PendingQuery, outcome: Result<(), &str>) {
+    fn answer_key_query(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        pending: PendingQuery,
+        outcome: Result<(), &str>,
+    ) {
         let outcome = outcome.map(|()| None).map_err(|reason| {
             let ends = 0..=reason.len().min(REASON_LEN_MAX);
             &reason[..ends.rev().find(|&at| reason.is_char_boundary(at)).unwrap_or_default()]
         });
-        self.answer_query(pending, &encoded(|bytes| put_key_answer(bytes, outcome)));
+        self.answer_query(
+            cx,
+            membership,
+            pending,
+            &encoded(|bytes| put_key_answer(bytes, outcome)),
+        );
     }
 
     /// Answers a query directly, and through relays if the query requests copies.
-    fn answer_query(&mut self, pending: PendingQuery, payload: &[u8]) {
+    fn answer_query(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        pending: PendingQuery,
+        payload: &[u8],
+    ) {
         let PendingQuery { ltime, id, asker, copies, .. } = pending;
-        let answer = Answer { ltime, id, from: self.me.name.as_bytes(), payload };
+        let answer = Answer { ltime, id, from: membership.me().name.as_bytes(), payload };
         let answer = encoded(|bytes| answer.encode(bytes));
-        let Some(to) = self.send_answer(asker, &answer).filter(|_| copies > 0) else { return };
-        let Some(name) = self.table.name_of(to) else { return };
+        let Some(to) = self.send_answer(cx, membership, asker, &answer).filter(|_| copies > 0)
+        else {
+            return;
+        };
+        let Some(name) = membership.table().name_of(to) else { return };
         let relay = Relay { to: asker, answer: &answer };
         let relay = encoded(|bytes| relay.encode(bytes, name.as_bytes()));
-        let me = self.me.id;
+        let me = membership.me().id;
         let relays = sample(
             copies,
-            self.table.order(),
-            &self.table,
+            membership.table().order(),
+            membership.table(),
             Sampling::Exhaustive,
-            &mut self.cx.rngs.membership,
+            &mut cx.rngs.membership,
             |id, record| {
                 let is_other = id != me && id != to && record.state == MemberState::Alive;
                 // Members of ours relay answers only with `serf_intents`, a setting not visible from here.
@@ -176,43 +222,54 @@ impl Node {
             },
         );
         for relay_member in relays {
-            self.send_bare(relay_member, &relay);
+            self.send_bare(cx, relay_member, &relay);
         }
     }
 
     /// Relays an answer to the member that asked. Returns `false` if the message is not a relay request.
-    pub(crate) fn relay_answer(&mut self, bytes: &[u8]) -> bool {
-        if !self.cx.params.serf_intents {
+    pub(crate) fn relay_answer(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        bytes: &[u8],
+    ) -> bool {
+        if !cx.params.serf_intents {
             return false;
         }
         match Relay::decode(bytes) {
             Ok(None) => return false,
-            Ok(Some(relay)) => drop(self.send_answer(relay.to, relay.answer)),
-            Err(_) => self.cx.stats.query_answers_dropped += 1,
+            Ok(Some(relay)) => drop(self.send_answer(cx, membership, relay.to, relay.answer)),
+            Err(_) => cx.stats.query_answers_dropped += 1,
         }
         true
     }
 
     /// Sends an answer to a live member's address, and to no other: a query could name anybody's.
-    fn send_answer(&mut self, to: SocketAddr, answer: &[u8]) -> Option<MemberId> {
-        let member = self.table.find_addr(to).filter(|&id| id != self.me.id);
-        let is_live =
-            |id: &MemberId| self.table.get(*id).is_some_and(|record| record.state.is_live());
+    fn send_answer(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        to: SocketAddr,
+        answer: &[u8],
+    ) -> Option<MemberId> {
+        let member = membership.table().find_addr(to).filter(|&id| id != membership.me().id);
+        let is_live = |id: &MemberId| {
+            membership.table().get(*id).is_some_and(|record| record.state.is_live())
+        };
         let Some(member) = member.filter(is_live) else {
-            self.cx.stats.query_answers_dropped += 1;
+            cx.stats.query_answers_dropped += 1;
             return None;
         };
-        self.send_bare(member, answer).then_some(member)
+        self.send_bare(cx, member, answer).then_some(member)
     }
 
-    fn send_bare(&mut self, to: MemberId, message: &[u8]) -> bool {
+    fn send_bare(&mut self, cx: &mut Context, to: MemberId, message: &[u8]) -> bool {
         let message = Bytes::copy_from_slice(message);
-        let sent =
-            self.queries.may_answer(self.cx.now) && self.cx.intend(Intent::Direct { to, message });
+        let sent = self.queries.may_answer(cx.now) && cx.intend(Intent::Direct { to, message });
         let count = if sent {
-            &mut self.cx.stats.query_answers_sent
+            &mut cx.stats.query_answers_sent
         } else {
-            &mut self.cx.stats.query_answers_dropped
+            &mut cx.stats.query_answers_dropped
         };
         *count += 1;
         sent

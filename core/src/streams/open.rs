@@ -5,28 +5,26 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-use bytes::Bytes;
-
 use crate::context::Context;
-use crate::identity::{Channel, SeqNo, StreamId};
+use crate::identity::{SeqNo, StreamId};
 use crate::outbox::Intent;
 use crate::packing::Label;
 use crate::time::Instant;
 use crate::wire::stream::Inbox;
 
 #[derive(Debug)]
-pub(crate) struct Stream {
-    pub(crate) peer: SocketAddr,
-    pub(crate) role: Role,
-    pub(crate) phase: Phase,
-    pub(crate) label: Label,
-    pub(crate) inbox: Inbox,
-    pub(crate) outgoing: Vec<u8>,
+pub(super) struct Stream {
+    pub(super) peer: SocketAddr,
+    pub(super) role: Role,
+    pub(super) phase: Phase,
+    pub(super) label: Label,
+    pub(super) inbox: Inbox,
+    pub(super) outgoing: Vec<u8>,
     /// Bytes of `outgoing` that the network has taken.
-    pub(crate) written: usize,
+    pub(super) written: usize,
     /// Bytes handed out and not yet taken.
-    pub(crate) in_flight: usize,
-    pub(crate) deadline: Instant,
+    pub(super) in_flight: usize,
+    pub(super) deadline: Instant,
 }
 
 impl Stream {
@@ -77,7 +75,7 @@ impl ExchangePurpose {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(super) enum Phase {
     Connecting,
     Writing,
     Waiting,
@@ -100,16 +98,14 @@ pub(crate) enum UserState {
 /// All open streams.
 #[derive(Debug, Default)]
 pub(crate) struct Streams {
-    pub(crate) open: BTreeMap<StreamId, Stream>,
+    pub(super) open: BTreeMap<StreamId, Stream>,
     next_id: u64,
     /// Bytes in all inboxes and all that wait to be written.
-    pub(crate) buffered: usize,
-    /// Application state sent in exchanges, by channel.
-    pub(crate) states: BTreeMap<Channel, Bytes>,
-    /// The application has been notified that its state is too long.
-    pub(crate) is_oversize_reported: bool,
+    pub(super) buffered: usize,
+    /// Bytes of received messages that wait elsewhere for a verdict. They count towards the limit of the buffers.
+    pub(super) held: usize,
     /// Time of the last report about a peer with requests for another cluster.
-    pub(crate) stranger_reported_at: Option<Instant>,
+    pub(super) stranger_reported_at: Option<Instant>,
 }
 
 impl Streams {
@@ -119,6 +115,29 @@ impl Streams {
 
     pub(crate) const fn buffered(&self) -> usize {
         self.buffered
+    }
+
+    pub(crate) const fn held_bytes(&self) -> usize {
+        self.held
+    }
+
+    /// Counts a received message against the limit of the buffers, until [`release_bytes`](Self::release_bytes).
+    pub(crate) const fn hold_bytes(&mut self, len: usize) {
+        self.held += len;
+    }
+
+    pub(crate) const fn release_bytes(&mut self, len: usize) {
+        self.held -= len;
+    }
+
+    pub(crate) fn is_open(&self, id: StreamId) -> bool {
+        self.open.contains_key(&id)
+    }
+
+    /// Returns whether an exchange of state that this node began with an address is under way.
+    pub(crate) fn is_exchanging_with(&self, addr: SocketAddr) -> bool {
+        let is_exchange = |stream: &Stream| matches!(stream.role, Role::PushPull { .. });
+        self.open.values().any(|stream| stream.peer == addr && is_exchange(stream))
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
@@ -153,7 +172,7 @@ impl Streams {
     }
 
     /// Opens a stream and writes these bytes. Returns `None` if too many streams are open.
-    pub(super) fn dial(
+    pub(crate) fn dial(
         &mut self,
         cx: &mut Context,
         to: SocketAddr,
@@ -200,7 +219,7 @@ impl Streams {
     }
 
     /// Sets a fixed deadline for a stream.
-    pub(super) fn set_deadline(&mut self, id: StreamId, deadline: Instant) {
+    pub(crate) fn set_deadline(&mut self, id: StreamId, deadline: Instant) {
         if let Some(stream) = self.open.get_mut(&id) {
             stream.deadline = deadline;
         }
@@ -237,16 +256,6 @@ impl Streams {
         }
     }
 
-    /// Sets the state sent in exchanges for a channel; empty removes the state.
-    pub(crate) fn set_state(&mut self, channel: Channel, state: Bytes) {
-        self.is_oversize_reported = false;
-        if state.is_empty() {
-            self.states.remove(&channel);
-        } else {
-            self.states.insert(channel, state);
-        }
-    }
-
     /// Replaces what waits to be written to a stream.
     pub(super) fn set_outgoing(&mut self, id: StreamId, outgoing: Vec<u8>) {
         let Some(stream) = self.open.get_mut(&id) else { return };
@@ -256,7 +265,7 @@ impl Streams {
         stream.written = 0;
     }
 
-    pub(crate) fn remove(&mut self, id: StreamId) -> Option<Stream> {
+    pub(super) fn remove(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.open.remove(&id)?;
         self.buffered -= stream.inbox.len() + stream.outgoing.len();
         Some(stream)

@@ -2,6 +2,7 @@
 
 #![cfg(test)]
 
+mod core_parts;
 mod files;
 mod imports;
 mod layers;

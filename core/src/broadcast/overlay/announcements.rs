@@ -4,7 +4,7 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::broadcast_state::Overdue;
+use super::broadcast_state::{Overdue, RumorPhase};
 use super::controls::Purpose;
 use super::missing::{Distance, HolderReport};
 use super::requests::FETCH_TIMEOUT;
@@ -230,7 +230,9 @@ impl Overlay {
                     self.broadcasts.on_asked_again(id, cx.now + self.confirm_timeout(links));
                     self.raise_alarm(cx, id);
                 }
-                Overdue::First(_) if broadcast.is_calm => self.await_predecessor(cx, id),
+                Overdue::First(_) if broadcast.phase == RumorPhase::Calm => {
+                    self.await_predecessor(cx, id);
+                }
                 Overdue::First(_) => {}
                 Overdue::Predecessor => {
                     if self.predecessor().is_some_and(|link| !broadcast.known_by.contains(link)) {
@@ -245,7 +247,7 @@ impl Overlay {
     }
 
     /// Returns the link to the successor in the ring, to which this node announces every rumour.
-    pub(super) fn successor(&self) -> Option<LinkId> {
+    pub(crate) fn successor(&self) -> Option<LinkId> {
         self.ring.and_then(|(successor, _)| self.links.find(successor))
     }
 

@@ -1,5 +1,16 @@
 //! State of each recent broadcast at this node: the links by which it came and went, and the neighbours known to have
 //! it.
+//!
+//! A rumour whose id has arrived without the payload is [missing](super::missing). With the payload, the rumour gets a
+//! [`BroadcastState`]: its [`RumorPhase`] says whether a loss is suspected, and its [`Stage`] which timer runs.
+//!
+//! | phase | begins when | in the digests of repair |
+//! |---|---|---|
+//! | `Calm` | the tree brings the rumour in time and unasked, at a node with ring links | only in answers, and in whole comparisons |
+//! | `Hot` | the rumour arrives in any other way; or it was calm, and a confirmation or the predecessor's id is overdue, or it is sent on request only | yes |
+//! | `Cold` | the stopping rule ends the repair, or the rumour is older than the payload cache keeps it | only in whole comparisons |
+//!
+//! Phases only advance, so the repair of a rumour runs at most once.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
@@ -16,10 +27,9 @@ pub(super) const BROADCASTS_MAX: usize = 4_096;
 pub(crate) struct BroadcastState {
     pub(crate) since: Instant,
     pub(crate) tree: u8,
+    pub(crate) phase: RumorPhase,
     /// Link by which the rumour arrived; `None` if this node started the rumour, or the sender is no neighbour.
     pub(crate) parent: Option<LinkId>,
-    /// Whether this copy came by a pull, here or at an earlier hop: no tree has brought the rumour yet.
-    pub(crate) off_tree: bool,
     /// Time since which a member beyond the neighbours is known to have the rumour, if the rumour was missing here
     /// then.
     pub(crate) far_since: Option<Instant>,
@@ -29,8 +39,6 @@ pub(crate) struct BroadcastState {
     awaited: LinkSet,
     /// Links on which the rumour was not announced, because the broadcast was calm.
     pub(crate) unannounced: LinkSet,
-    /// No loss has been observed, so repair need not include the rumour in its digests.
-    pub(crate) is_calm: bool,
     /// Links whose other end is known to have the rumour.
     pub(crate) known_by: LinkSet,
     /// Links on which this node requested the payload.
@@ -41,9 +49,47 @@ pub(crate) struct BroadcastState {
     pub(crate) contacts: u8,
     /// Sequence number of the rumour by arrival.
     sequence: u64,
-    /// The same number, while the rumour is under repair.
-    hot: Option<u64>,
     stage: Stage,
+}
+
+/// State of a rumour whose payload is here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RumorPhase {
+    /// The tree has brought the rumour, and no loss has been observed.
+    Calm,
+    /// Other members may lack the rumour, so it is under repair.
+    Hot(Carrier),
+    /// The repair has ended.
+    Cold(Carrier),
+}
+
+/// The mechanism that has brought a rumour here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Carrier {
+    /// The rumour's tree, or this node is the origin.
+    Tree,
+    /// A pull, here or at an earlier hop. Such copies say nothing about the tree, and must not prune its links.
+    Repair,
+}
+
+impl Default for RumorPhase {
+    fn default() -> Self {
+        Self::Hot(Carrier::Tree)
+    }
+}
+
+impl RumorPhase {
+    /// Returns whether no tree has brought the rumour yet.
+    pub(crate) const fn is_off_tree(self) -> bool {
+        matches!(self, Self::Hot(Carrier::Repair) | Self::Cold(Carrier::Repair))
+    }
+
+    /// Records that the tree has brought the rumour too, after a pull had.
+    pub(super) const fn attribute_to_tree(&mut self) {
+        if let Self::Hot(carrier) | Self::Cold(carrier) = self {
+            *carrier = Carrier::Tree;
+        }
+    }
 }
 
 /// Confirmation or announcement that a broadcast awaits.
@@ -140,21 +186,20 @@ impl BroadcastStates {
         }
         self.total += 1;
         broadcast.sequence = self.total;
-        let is_hot = !core::mem::replace(&mut broadcast.is_calm, true);
+        if matches!(broadcast.phase, RumorPhase::Hot(_)) {
+            self.hot.insert(broadcast.sequence, id);
+        }
         self.broadcasts.insert(id, broadcast);
         self.order.push_back(id);
-        if is_hot {
-            self.start_repair(id);
-        }
     }
 
-    /// Starts the repair of a rumour; `false` if running already.
-    pub(super) fn start_repair(&mut self, id: ShortId) -> bool {
+    /// Starts the repair of a calm rumour. Returns `false` if the repair is running already, or has ended.
+    pub(crate) fn start_repair(&mut self, id: ShortId) -> bool {
         let Some(broadcast) = self.broadcasts.get_mut(&id) else { return false };
-        if !core::mem::take(&mut broadcast.is_calm) {
+        if broadcast.phase != RumorPhase::Calm {
             return false;
         }
-        broadcast.hot = Some(broadcast.sequence);
+        broadcast.phase = RumorPhase::Hot(Carrier::Tree);
         self.hot.insert(broadcast.sequence, id);
         true
     }
@@ -250,8 +295,12 @@ impl BroadcastStates {
 
     /// Ends the repair of a rumour.
     pub(super) fn stop_repair(&mut self, cold: ShortId) {
-        let index = self.broadcasts.get_mut(&cold).and_then(|broadcast| broadcast.hot.take());
-        index.and_then(|index| self.hot.remove(&index));
+        if let Some(broadcast) = self.broadcasts.get_mut(&cold)
+            && let RumorPhase::Hot(carrier) = broadcast.phase
+        {
+            broadcast.phase = RumorPhase::Cold(carrier);
+            self.hot.remove(&broadcast.sequence);
+        }
     }
 
     /// Ends the repair of rumours that arrived more than `keep` ago.
@@ -303,9 +352,11 @@ impl BroadcastStates {
         assert_eq!(self.broadcasts.len(), self.order.len(), "every broadcast has its age");
         let awaited = self.broadcasts.values().filter(|c| c.stage.until().is_some()).count();
         assert_eq!(awaited, self.due.len(), "every deadline belongs to a broadcast");
-        let is_hot =
-            |(index, id)| self.broadcasts.get(id).and_then(|c| c.hot.as_ref()) == Some(index);
-        assert!(self.hot.iter().all(is_hot), "only known rumours are talked about");
+        let is_hot = |state: &&BroadcastState| matches!(state.phase, RumorPhase::Hot(_));
+        let is_listed = |(&sequence, id)| {
+            self.broadcasts.get(id).filter(is_hot).is_some_and(|state| state.sequence == sequence)
+        };
+        assert!(self.hot.iter().all(is_listed), "only hot rumours are under repair");
     }
 }
 
@@ -355,7 +406,7 @@ mod tests {
         let mut broadcasts = BroadcastStates::default();
         broadcasts.insert(
             ShortId(1),
-            BroadcastState { is_calm: true, ..BroadcastState::new(at(0), 0) },
+            BroadcastState { phase: RumorPhase::Calm, ..BroadcastState::new(at(0), 0) },
             KEEP,
         );
         broadcasts.insert(ShortId(2), BroadcastState::new(at(1), 0), KEEP);

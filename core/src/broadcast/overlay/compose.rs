@@ -3,26 +3,64 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
+use core::time::Duration;
 
 use super::controls::{Digest, Pending, Purpose};
-use crate::Node;
+use crate::broadcast::Broadcast;
 use crate::broadcast::links::LinkSet;
 use crate::broadcast::rumor::{Form, Rumor, ShortId};
+use crate::context::Context;
 use crate::datagram::Cause;
+use crate::membership::Membership;
 use crate::membership::member::MemberId;
 use crate::membership::table::Record;
-use crate::node::compose::checksum_for;
 use crate::outbox::Intent;
 use crate::output::Output;
+use crate::time::Instant;
 use crate::wire::message::MessageType;
 use crate::wire::packet::{Checksum, PacketWriter};
 use crate::wire::speaker::Speaker;
 use crate::wire::{Full, Sink};
 
-impl Node {
-    /// Writes a copy for the first link whose member can take the rumour, and requeues the remaining links.
-    pub(crate) fn compose_forward(
+/// Time for which a node names itself after a request. Members to which it rarely sends should learn the name, too.
+const NAMED_FOR: Duration = Duration::from_secs(60);
+
+impl Broadcast {
+    /// Writes the datagram for an intent of broadcast; `None` if the intent is obsolete, or another part's.
+    pub(crate) fn compose(
         &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        intent: Intent,
+        buf: &mut [u8],
+    ) -> Option<Output> {
+        match intent {
+            Intent::Forward { rumor, to, off_tree } => {
+                self.compose_forward(cx, membership, rumor, to, off_tree, buf)
+            }
+            Intent::Fanout { rumor, to, off_tree } => {
+                self.compose_fanout(cx, membership, rumor, to, off_tree, buf)
+            }
+            Intent::Supply { to, rumor, off_tree } => {
+                self.compose_supply(cx, membership, to, &rumor, off_tree, buf)
+            }
+            Intent::Plain { rumor, except, next } => {
+                self.compose_plain(cx, membership, rumor, except, next, buf)
+            }
+            Intent::Repeat { to, repeats, next } => {
+                self.compose_repeats(cx, membership, to, repeats, next, buf)
+            }
+            Intent::Control { to } => self.compose_control(cx, membership, to, buf),
+            Intent::QueryName { to } => self.compose_name_query(cx, to, buf),
+            _ => None,
+        }
+    }
+
+    /// Writes a copy for the first link whose member can take the rumour, and requeues the remaining links.
+    fn compose_forward(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
         rumor: Arc<Rumor>,
         mut to: LinkSet,
         off_tree: bool,
@@ -35,47 +73,56 @@ impl Node {
         while sent.is_none()
             && let Some(link) = to.pop()
         {
-            let end = self.overlay.links.member(link, &self.table, self.me.id);
+            let end = self.overlay.links.member(link, membership.table(), membership.me().id);
             if let Some(end) = end.filter(|_| !known_by.contains(link)) {
-                sent = self.compose_copy(end, &rumor, off_tree, Cause::Forward, buf);
+                cx.datagram.begin(Cause::Forward);
+                sent = self.compose_copy(cx, membership, end, &rumor, off_tree, buf);
             }
         }
         sent.as_ref()?;
         if !to.is_empty() {
-            self.cx.outbox.push_front(Intent::Forward { rumor, to, off_tree });
+            cx.outbox.push_front(Intent::Forward { rumor, to, off_tree });
         }
         sent
     }
 
     /// Writes a copy for the last member of the list, and requeues the others.
-    pub(crate) fn compose_fanout(
+    fn compose_fanout(
         &mut self,
+        cx: &mut Context,
+        membership: &Membership,
         rumor: Arc<Rumor>,
         mut to: Vec<MemberId>,
         off_tree: bool,
         buf: &mut [u8],
     ) -> Option<Output> {
-        let sent = self.compose_copy(to.pop()?, &rumor, off_tree, Cause::Forward, buf);
+        cx.datagram.begin(Cause::Forward);
+        let sent = self.compose_copy(cx, membership, to.pop()?, &rumor, off_tree, buf);
         if !to.is_empty() {
-            self.cx.outbox.push_front(Intent::Fanout { rumor, to, off_tree });
+            cx.outbox.push_front(Intent::Fanout { rumor, to, off_tree });
         }
         sent
     }
 
-    pub(crate) fn compose_supply(
+    fn compose_supply(
         &mut self,
+        cx: &mut Context,
+        membership: &Membership,
         to: MemberId,
         rumor: &Rumor,
         off_tree: bool,
         buf: &mut [u8],
     ) -> Option<Output> {
-        let sent = self.compose_copy(to, rumor, off_tree, Cause::Repair, buf)?;
-        self.count_supplied(off_tree);
+        cx.datagram.begin(Cause::Repair);
+        let sent = self.compose_copy(cx, membership, to, rumor, off_tree, buf)?;
+        self.count_supplied(cx, off_tree);
         Some(sent)
     }
 
-    pub(crate) fn compose_plain(
+    fn compose_plain(
         &mut self,
+        cx: &mut Context,
+        membership: &Membership,
         rumor: Arc<Rumor>,
         except: Option<MemberId>,
         mut next: usize,
@@ -86,59 +133,73 @@ impl Node {
             && let Some(&client) = self.overlay.clients.get(next)
         {
             next += 1;
-            let live = self.table.get(client).is_some_and(|record| record.state.is_live());
+            let live = membership.table().get(client).is_some_and(|record| record.state.is_live());
             if live && Some(client) != except {
-                sent = self.compose_copy(client, &rumor, false, Cause::Forward, buf);
+                cx.datagram.begin(Cause::Forward);
+                sent = self.compose_copy(cx, membership, client, &rumor, false, buf);
             }
         }
         sent.as_ref()?;
         if next < self.overlay.clients.len() {
-            self.cx.outbox.push_front(Intent::Plain { rumor, except, next });
+            cx.outbox.push_front(Intent::Plain { rumor, except, next });
         }
         sent
     }
 
-    /// Writes a copy of a rumour, alone in its datagram.
+    /// Writes a copy of a rumour, alone in the datagram that the caller has begun.
     fn compose_copy(
         &mut self,
+        cx: &mut Context,
+        membership: &Membership,
         to: MemberId,
         rumor: &Rumor,
         off_tree: bool,
-        cause: Cause,
         buf: &mut [u8],
     ) -> Option<Output> {
-        self.datagram.begin(cause);
-        let record = self.table.get(to)?;
+        let record = membership.table().get(to)?;
         let form = rumor.form_for(record.takes_envelopes())?;
         let addr = record.addr.socket_addr();
-        let mut writer = self.cx.writer(buf, checksum_for(record));
-        let written = writer.part(|out| rumor.encode_copy(form, self.cx.now, off_tree, out));
-        self.expect_fit(written)?;
+        let mut writer = cx.writer(buf, record.checksum());
+        let written = writer.part(|out| rumor.encode_copy(form, cx.now, off_tree, out));
+        cx.expect_fit(written)?;
         if form == Form::Enveloped {
-            self.put_name(&mut writer);
-            self.piggyback_controls(addr, &mut writer);
+            self.put_name(cx, membership, &mut writer);
+            self.piggyback_controls(cx, membership, addr, &mut writer);
         }
-        self.datagram.add_copy(rumor.key);
-        self.finish(addr, &mut writer)
+        cx.datagram.add_copy(rumor.key);
+        cx.finish(addr, &mut writer)
     }
 
     /// Adds the control messages that wait for a member to a datagram for that member.
-    pub(crate) fn piggyback_controls(&mut self, to: SocketAddr, writer: &mut PacketWriter<'_>) {
+    pub(crate) fn piggyback_controls(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        to: SocketAddr,
+        writer: &mut PacketWriter<'_>,
+    ) {
         if let Some(mut pending) = self.overlay.controls.take(to) {
-            self.adapt_to_recipient(to, &mut pending);
-            pending.write(writer, self.cx.now, &mut self.datagram);
+            self.adapt_to_recipient(membership, to, &mut pending);
+            pending.write(writer, cx.now, &mut cx.datagram);
             self.overlay.controls.restore(to, pending);
         }
     }
 
     /// Adds a digest to a probe, to compare recent rumours with the target.
-    pub(crate) fn piggyback_digest(&mut self, target: MemberId, writer: &mut PacketWriter<'_>) {
-        let Some(record) = self.table.get(target).filter(|record| record.takes_envelopes()) else {
+    pub(crate) fn piggyback_digest(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        target: MemberId,
+        writer: &mut PacketWriter<'_>,
+    ) {
+        let Some(record) = membership.table().get(target).filter(|record| record.takes_envelopes())
+        else {
             return;
         };
         let (to, supports_hubs) = (record.addr.socket_addr(), record.supports_hubs());
-        self.piggyback_controls(to, writer);
-        let digest = self.overlay.digest_for_probe(&self.cx, to, Digest::room(writer));
+        self.piggyback_controls(cx, membership, to, writer);
+        let digest = self.overlay.digest_for_probe(cx, to, Digest::room(writer));
         if let Some(mut digest) = digest {
             if !supports_hubs {
                 digest.hide_hub_tree();
@@ -148,50 +209,72 @@ impl Node {
     }
 
     /// Writes as many of a member's pending control messages as fit a datagram, and requeues the rest.
-    pub(crate) fn compose_control(&mut self, to: SocketAddr, buf: &mut [u8]) -> Option<Output> {
-        self.datagram.begin(Cause::Control);
+    fn compose_control(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        to: SocketAddr,
+        buf: &mut [u8],
+    ) -> Option<Output> {
+        cx.datagram.begin(Cause::Control);
         let mut pending = self.overlay.controls.take(to)?;
-        let record = self.table.find_addr(to).and_then(|id| self.table.get(id));
+        let record = membership.table().find_addr(to).and_then(|id| membership.table().get(id));
         let Some(record) = record.filter(|record| record.takes_envelopes()) else {
-            self.cx.stats.controls_dropped += pending.len() as u64;
+            cx.stats.controls_dropped += pending.len() as u64;
             return None;
         };
-        self.adapt_to_recipient(to, &mut pending);
+        self.adapt_to_recipient(membership, to, &mut pending);
         if pending.is_empty() {
             return None;
         }
-        let mut writer = self.cx.writer(buf, checksum_for(record));
-        pending.write(&mut writer, self.cx.now, &mut self.datagram);
+        let mut writer = cx.writer(buf, record.checksum());
+        pending.write(&mut writer, cx.now, &mut cx.datagram);
         if !pending.is_empty() && writer.parts() > 0 {
             self.overlay.controls.put_back(to, pending);
-            self.cx.outbox.push_front(Intent::Control { to });
+            cx.outbox.push_front(Intent::Control { to });
         }
         if writer.parts() > 0 {
-            self.put_name(&mut writer);
+            self.put_name(cx, membership, &mut writer);
         }
-        self.finish(to, &mut writer)
+        cx.finish(to, &mut writer)
+    }
+
+    /// Names this node in its messages for a while, after a request or for a new link. Behind a router, this node may
+    /// send from a known address of another member, and then no request comes.
+    pub(crate) fn start_sending_name(&mut self, now: Instant) {
+        self.named_until = Some(now + NAMED_FOR);
+    }
+
+    /// Returns whether this node names itself now.
+    fn is_sending_name(&self, now: Instant) -> bool {
+        self.named_until.is_some_and(|until| now < until)
     }
 
     /// Adds this node's name, if the recipient may not know the sender and the datagram has room.
-    fn put_name(&self, writer: &mut PacketWriter<'_>) {
-        if self.me.is_sending_name(self.cx.now) {
-            let _ = put_speaker(writer, Speaker::Name(self.me.name.as_bytes()));
+    fn put_name(&self, cx: &Context, membership: &Membership, writer: &mut PacketWriter<'_>) {
+        if self.is_sending_name(cx.now) {
+            let _ = put_speaker(writer, Speaker::Name(membership.me().name.as_bytes()));
         }
     }
 
     /// Asks an address for the name of its member. The query is shorter than the datagram that caused it, so it cannot
     /// amplify.
-    pub(crate) fn compose_name_query(&mut self, to: SocketAddr, buf: &mut [u8]) -> Option<Output> {
-        self.datagram.begin(Cause::Control);
-        let mut writer = self.cx.writer(buf, Checksum::Absent);
+    fn compose_name_query(
+        &self,
+        cx: &mut Context,
+        to: SocketAddr,
+        buf: &mut [u8],
+    ) -> Option<Output> {
+        cx.datagram.begin(Cause::Control);
+        let mut writer = cx.writer(buf, Checksum::Absent);
         let written = put_speaker(&mut writer, Speaker::Query);
-        self.expect_fit(written)?;
-        self.finish(to, &mut writer)
+        cx.expect_fit(written)?;
+        cx.finish(to, &mut writer)
     }
 
     /// Drops announcements of rumours that the member has announced meanwhile, and trees that it would refuse.
-    fn adapt_to_recipient(&self, to: SocketAddr, pending: &mut Pending) {
-        let record = self.table.find_addr(to).and_then(|id| self.table.get(id));
+    fn adapt_to_recipient(&self, membership: &Membership, to: SocketAddr, pending: &mut Pending) {
+        let record = membership.table().find_addr(to).and_then(|id| membership.table().get(id));
         if !record.is_some_and(Record::supports_hubs) {
             pending.hide_hub_tree();
         }

@@ -153,7 +153,7 @@ impl Controls {
     }
 
     /// Adds an announcement, which is delayed unless urgent.
-    pub(super) fn announce(&mut self, to: SocketAddr, waiting: Announcement) -> Due {
+    pub(crate) fn announce(&mut self, to: SocketAddr, waiting: Announcement) -> Due {
         if matches!(waiting.purpose, Purpose::Ask | Purpose::Fetch | Purpose::Pass | Purpose::Alarm)
         {
             return self.push_urgent(to, |pending| pending.announced.push(waiting));

@@ -4,7 +4,8 @@
 //! | file | contents |
 //! |---|---|
 //! | `mod` | the state, and the reconciliation of links with members |
-//! | `spread` | arrival and forwarding of rumours |
+//! | `spread` | arrival of rumours, and its consequences for trees |
+//! | `broadcast_state` | what this node knows about each recent rumour |
 //! | `paths` | the choice between two paths of a tree |
 //! | `announcements` | incoming announcements, missing rumours, silent neighbours |
 //! | `send_control` | outgoing control messages |
@@ -28,7 +29,7 @@
 //! and then ids until its next message.
 
 mod announcements;
-mod broadcast_state;
+pub(crate) mod broadcast_state;
 mod compose;
 pub(crate) mod controls;
 mod handle_control;
@@ -69,7 +70,7 @@ pub(crate) use repair::DigestScope;
 use repair::Digests;
 use requests::Requests;
 use shares::{Admission, admit};
-pub(crate) use spread::{ArrivalPath, PullOnly};
+pub(crate) use spread::{ArrivalPath, PullOnly, is_late};
 use trees::Trees;
 
 /// Maximum number of remembered rumours that neighbours refused before the rumours arrived here.
@@ -112,7 +113,7 @@ pub(crate) struct Overlay {
     has_sparse_eager_links: bool,
     digests: Digests,
     /// This node's successor and predecessor in the first ring.
-    ring: Option<(SocketAddr, SocketAddr)>,
+    pub(super) ring: Option<(SocketAddr, SocketAddr)>,
     /// Lag of the predecessor in the ring behind this node, by tree.
     predecessor_lag: TreeLagEstimator,
     /// Number of rumours that each tree has delivered since its last local change, with the time of the first.
@@ -201,7 +202,7 @@ impl Overlay {
     }
 
     /// Links that carry a tree's payloads.
-    fn eager(&mut self, tree: u8) -> LinkSet {
+    pub(super) fn eager(&mut self, tree: u8) -> LinkSet {
         let first = self.links.initially_eager();
         self.trees.eager(tree, first).intersection(self.links.answering())
     }
@@ -247,7 +248,7 @@ impl Overlay {
     }
 
     /// Returns whether a tree changed here since the last call.
-    const fn take_tree_changed(&mut self, tree: u8) -> bool {
+    pub(super) const fn take_tree_changed(&mut self, tree: u8) -> bool {
         let bit = 1 << (tree % TREES);
         let was_shaped = self.unchanged_trees & bit != 0;
         self.unchanged_trees |= bit;

@@ -17,6 +17,7 @@ use core::time::Duration;
 use smallvec::SmallVec;
 
 use super::Overlay;
+use super::broadcast_state::RumorPhase;
 use super::controls::Digest;
 use crate::broadcast::epidemic::Exchange;
 use crate::broadcast::links::LinkId;
@@ -160,8 +161,9 @@ impl Overlay {
         let mut ids = self.digest_ids(cx, scope, known);
         if scope == DigestScope::Hot {
             let (broadcasts, max) = (&self.broadcasts, digest_ids_max(cx));
-            let is_calm =
-                |id: &ShortId| broadcasts.get(*id).is_some_and(|broadcast| broadcast.is_calm);
+            let is_calm = |id: &ShortId| {
+                broadcasts.get(*id).is_some_and(|broadcast| broadcast.phase == RumorPhase::Calm)
+            };
             let young = broadcasts.page_since(cx.now.before(NEW_FOR), 0, max);
             let young = young.filter(|id| is_calm(id) && known.binary_search(id).is_err());
             ids.extend(young);

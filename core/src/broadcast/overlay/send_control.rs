@@ -37,7 +37,7 @@ impl Overlay {
     }
 
     /// Sends IDONTWANT to neighbours that may be about to send a large rumour that this node has.
-    pub(super) fn send_idontwant(&mut self, cx: &mut Context, id: ShortId, links: LinkSet) {
+    pub(crate) fn send_idontwant(&mut self, cx: &mut Context, id: ShortId, links: LinkSet) {
         for link in links.iter() {
             let Some(addr) = self.links.get(link).map(|link| link.addr) else { continue };
             let is_queued = self.send_urgent(cx, addr, |pending| pending.unwanted.push(id));
@@ -50,7 +50,7 @@ impl Overlay {
         self.announce(cx, link, id, tree, Purpose::Confirm);
     }
 
-    pub(super) fn announce(
+    pub(crate) fn announce(
         &mut self,
         cx: &mut Context,
         link: LinkId,

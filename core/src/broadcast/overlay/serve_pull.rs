@@ -5,85 +5,101 @@ use core::net::SocketAddr;
 
 use super::requests::{FETCH_TIMEOUT, Request};
 use super::shares::Admission;
-use crate::Node;
+use crate::broadcast::Broadcast;
 use crate::broadcast::rumor::ShortId;
+use crate::context::Context;
+use crate::membership::Membership;
 use crate::outbox::Intent;
+use crate::streams::Streams;
 
 /// Whether a payload is sent outside any tree.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OffTree(pub(crate) bool);
 
-impl Node {
+impl Broadcast {
     /// Sends a payload to a member on request.
     pub(super) fn serve_payload(
         &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
         to: SocketAddr,
         id: ShortId,
         OffTree(off_tree): OffTree,
     ) {
         // Earlier requests come first, if they are due.
-        self.serve_queued_requests();
-        self.answer_request(Request { to, id, off_tree, since: self.cx.now });
+        self.serve_queued_requests(cx, membership, streams);
+        self.answer_request(cx, membership, streams, Request { to, id, off_tree, since: cx.now });
     }
 
-    fn answer_request(&mut self, request: Request) {
+    fn answer_request(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
+        request: Request,
+    ) {
         let Request { to, id, off_tree, .. } = request;
-        let member = self.table.find_addr(to);
+        let member = membership.table().find_addr(to);
         let rumor = self.rumors.cached_short(id).map(Arc::clone);
         let Some((member, rumor)) = member.zip(rumor) else {
-            self.cx.stats.pulls_unanswered += 1;
+            cx.stats.pulls_unanswered += 1;
             return;
         };
-        if self.overlay.may_serve(self.cx.now, Some(to), rumor.message_len()) != Admission::Admitted
-        {
-            self.serve_later(request);
+        if self.overlay.may_serve(cx.now, Some(to), rumor.message_len()) != Admission::Admitted {
+            self.serve_later(cx, request);
             return;
         }
         let link = self.overlay.links.find(to);
         if let Some((broadcast, link)) = self.overlay.broadcasts.get_mut(id).zip(link) {
             broadcast.requested_by.insert(link);
         }
-        if self.cx.fits_datagram(rumor.message_len()) {
-            self.cx.intend(Intent::Supply { to: member, rumor, off_tree });
+        if cx.fits_datagram(rumor.message_len()) {
+            cx.intend(Intent::Supply { to: member, rumor, off_tree });
             return;
         }
-        let Some(message) = rumor.reliable_message(self.cx.now, off_tree) else { return };
-        match self.send_reliably(member, &message) {
-            Ok(()) => self.count_supplied(off_tree),
-            Err(_) => self.cx.stats.pulls_unanswered += 1,
+        let Some(message) = rumor.reliable_message(cx.now, off_tree) else { return };
+        match streams.send_reliably(cx, membership.table(), member, &message) {
+            Ok(()) => self.count_supplied(cx, off_tree),
+            Err(_) => cx.stats.pulls_unanswered += 1,
         }
     }
 
-    pub(super) const fn count_supplied(&mut self, off_tree: bool) {
+    pub(super) const fn count_supplied(&self, cx: &mut Context, off_tree: bool) {
         let copies = if off_tree {
-            &mut self.cx.stats.rumor_copies_pulled
+            &mut cx.stats.rumor_copies_pulled
         } else {
-            &mut self.cx.stats.rumor_copies_grafted
+            &mut cx.stats.rumor_copies_grafted
         };
         *copies += 1;
     }
 
     /// Queues a request that exceeds the rate limit.
-    fn serve_later(&mut self, request: Request) {
+    fn serve_later(&mut self, cx: &mut Context, request: Request) {
         match self.overlay.requests.add(request) {
             Admission::Admitted => return,
-            Admission::OverShare => self.cx.stats.shares_spent += 1,
+            Admission::OverShare => cx.stats.shares_spent += 1,
             Admission::Full => {}
         }
-        self.cx.stats.pulls_unanswered += 1;
+        cx.stats.pulls_unanswered += 1;
     }
 
     /// Answers the waiting requests that are due.
-    pub(super) fn serve_queued_requests(&mut self) {
-        if self.overlay.serves_again_at().is_none_or(|at| at > self.cx.now) {
+    pub(super) fn serve_queued_requests(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
+    ) {
+        if self.overlay.serves_again_at().is_none_or(|at| at > cx.now) {
             return;
         }
         for request in self.overlay.requests.take() {
-            if self.cx.now.saturating_since(request.since) >= FETCH_TIMEOUT {
+            if cx.now.saturating_since(request.since) >= FETCH_TIMEOUT {
                 // The member has asked another holder by now.
-                self.cx.stats.pulls_unanswered += 1;
+                cx.stats.pulls_unanswered += 1;
             } else if !self.is_known_to(request.to, request.id) {
-                self.answer_request(request);
+                self.answer_request(cx, membership, streams, request);
             }
         }
     }

@@ -1,27 +1,22 @@
-//! Forwarding of rumours: the path of arrival, the next links, and the consequences for trees.
+//! Arrival of rumours: their path, and the consequences for trees. The [strategies](crate::broadcast::strategy) forward them.
 
-use alloc::sync::Arc;
 use core::time::Duration;
 
 use smallvec::SmallVec;
 
 use super::Overlay;
-use super::broadcast_state::BroadcastState;
+use super::broadcast_state::{BroadcastState, Carrier, RumorPhase};
 use super::controls::Purpose;
 use super::missing::Distance;
 use super::trees::Trees;
-use crate::broadcast::links::{Kind, Late, LinkId, LinkSet};
+use crate::broadcast::links::{Kind, LinkId, LinkSet};
 use crate::broadcast::rumor::{Arrival, Rumor, RumorId, ShortId, Source};
 use crate::config::Params;
 use crate::context::Context;
 use crate::membership::member::MemberId;
 use crate::membership::table::{Record, Table};
-use crate::outbox::Intent;
 use crate::time::Instant;
 use crate::wire::control::{HUB_TREE, TREES};
-
-/// Payload length in bytes above which an IDONTWANT is worth sending.
-const IDONTWANT_FROM: usize = 1_000;
 
 /// Age from which a rumour counts as late. Trees forward at once, so an older rumour must have been pulled somewhere,
 /// which suggests dead members nearby.
@@ -83,7 +78,6 @@ impl Overlay {
         };
         let mut broadcast = BroadcastState::new(cx.now, tree);
         broadcast.parent = path.link;
-        broadcast.off_tree = path.off_tree;
         if let Some(link) = path.link {
             self.on_link_payload(cx.now, link);
             broadcast.known_by.insert(link);
@@ -115,11 +109,14 @@ impl Overlay {
                 broadcast.parent = Some(self.on_first_copy(cx, (tree, id), link));
             }
         }
-        broadcast.is_calm = cx.params.has_trees()
-            && self.ring.is_some()
-            && !broadcast.off_tree
-            && broadcast.requested_on.is_empty()
-            && Duration::from_millis(rumor.age_ms.into()) < LATE;
+        let can_be_calm = cx.params.has_trees() && self.ring.is_some();
+        broadcast.phase = if path.off_tree {
+            RumorPhase::Hot(Carrier::Repair)
+        } else if can_be_calm && broadcast.requested_on.is_empty() && !is_late(rumor) {
+            RumorPhase::Calm
+        } else {
+            RumorPhase::Hot(Carrier::Tree)
+        };
         self.broadcasts.insert(id, broadcast, cx.params.payload_cache_for);
     }
 
@@ -134,8 +131,9 @@ impl Overlay {
     pub(crate) fn on_duplicate(&mut self, cx: &mut Context, id: ShortId, path: ArrivalPath) {
         if let Some(broadcast) = self.broadcasts.get_mut(id).filter(|state| state.tree == HUB_TREE)
             && !path.off_tree
-            && core::mem::take(&mut broadcast.off_tree)
+            && broadcast.phase.is_off_tree()
         {
+            broadcast.phase.attribute_to_tree();
             // The hubs were only slower than the pull.
             let since = broadcast.far_since;
             self.learn_lag(cx.now, HUB_TREE, since);
@@ -156,7 +154,7 @@ impl Overlay {
         if !has_trees || path.off_tree || tree == HUB_TREE {
             return;
         }
-        if broadcast.off_tree {
+        if broadcast.phase.is_off_tree() {
             self.on_tree_caught_up(cx, id, link);
         } else if broadcast.parent != Some(link) {
             self.on_redundant_path(cx, (tree, id), link);
@@ -167,9 +165,11 @@ impl Overlay {
     /// Handles a rumour that its tree delivers, or would deliver, after repair already has: the tree was only slower.
     /// Downstream members are notified, so that they learn the tree's lag.
     pub(super) fn on_tree_caught_up(&mut self, cx: &mut Context, id: ShortId, link: LinkId) {
-        let was_pulled = |state: &&mut BroadcastState| state.off_tree && state.tree != HUB_TREE;
+        let was_pulled =
+            |state: &&mut BroadcastState| state.phase.is_off_tree() && state.tree != HUB_TREE;
         let Some(broadcast) = self.broadcasts.get_mut(id).filter(was_pulled) else { return };
-        (broadcast.parent, broadcast.off_tree) = (Some(link), false);
+        broadcast.parent = Some(link);
+        broadcast.phase.attribute_to_tree();
         let broadcast = *broadcast;
         self.learn_lag(cx.now, broadcast.tree, broadcast.far_since.or(Some(broadcast.since)));
         let eager = self.eager(broadcast.tree).without(Some(link));
@@ -185,75 +185,7 @@ impl Overlay {
     pub(super) fn would_mislead(&self, rumor: &Rumor) -> bool {
         let broadcast = self.broadcasts.get(rumor.key.short());
         matches!(rumor.id, RumorId::Content(_))
-            && broadcast.is_some_and(|broadcast| broadcast.off_tree)
-    }
-
-    /// Sends a rumour along the links that carry payloads, and its id along the rest.
-    pub(crate) fn spread(
-        &mut self,
-        cx: &mut Context,
-        table: &Table,
-        me: MemberId,
-        rumor: &Arc<Rumor>,
-        PullOnly(is_fetched): PullOnly,
-    ) {
-        let id = rumor.key.short();
-        let Some(&broadcast) = self.broadcasts.get(id) else { return };
-        let live = self.envelope_links(table, me);
-        let targets = live.without(broadcast.parent).difference(broadcast.known_by);
-        let eager = if is_fetched {
-            LinkSet::EMPTY
-        } else {
-            targets.intersection(self.eager(broadcast.tree))
-        };
-        if rumor.payload.len() > IDONTWANT_FROM && self.take_tree_changed(broadcast.tree) {
-            // This message precedes our own payloads, because they take longer.
-            self.send_idontwant(cx, id, eager);
-        }
-        let late = Late(Duration::from_millis(rumor.age_ms.into()) >= LATE);
-        let doubtful = eager.intersection(self.links.doubtful(cx.now, late));
-        let sure = eager.difference(doubtful);
-        // Late payloads are always confirmed.
-        let mut awaited = if self.ring.is_some() && !late.0 { doubtful } else { eager };
-        if !sure.is_empty() {
-            let (rumor, off_tree) = (Arc::clone(rumor), broadcast.off_tree);
-            cx.intend(Intent::Forward { rumor, to: sure, off_tree });
-            awaited = awaited.union(self.links.on_payload_sent(cx.now, sure, late));
-        }
-        if !eager.is_empty() {
-            self.broadcasts.on_sent(id, eager, awaited, cx.now + self.confirm_timeout(eager));
-        } else if broadcast.is_calm {
-            self.await_predecessor(cx, id);
-        }
-        for link in doubtful.iter() {
-            // The answer to the first id ends the doubt. Later ids can go together.
-            let is_first = self.links.on_answer_requested(link);
-            let purpose = if is_first { Purpose::Ask } else { Purpose::AskBatched };
-            self.announce(cx, link, id, broadcast.tree, purpose);
-        }
-        let others = live.difference(eager);
-        if is_fetched {
-            self.broadcasts.start_repair(id);
-        }
-        let is_calm = broadcast.is_calm && !is_fetched && self.is_settled(cx.now, broadcast.tree);
-        let announced =
-            if is_calm { self.calm_announcement_links(others, &broadcast) } else { others };
-        if let Some(broadcast) = self.broadcasts.get_mut(id) {
-            broadcast.unannounced = others.difference(announced);
-        }
-        let successor = self.successor();
-        let lazy = match is_fetched {
-            true => Purpose::Fetch,
-            // The tree did not bring the rumour, so more members may wait for it.
-            false if !broadcast.requested_on.is_empty() => Purpose::Alarm,
-            false => Purpose::Lazy,
-        };
-        for link in announced.iter() {
-            let is_awaited =
-                broadcast.parent == Some(link) || successor == Some(link) && !is_fetched;
-            let purpose = if is_awaited { Purpose::Confirm } else { lazy };
-            self.announce(cx, link, id, broadcast.tree, purpose);
-        }
+            && broadcast.is_some_and(|broadcast| broadcast.phase.is_off_tree())
     }
 
     /// Announces a rumour that goes by hubs: to the successor in the ring while all is well. After a pull, a whole
@@ -270,7 +202,7 @@ impl Overlay {
         let live = self.envelope_links(table, me);
         let successor = self.successor().filter(|&link| live.contains(link));
         let others = live.difference(broadcast.known_by);
-        if broadcast.is_calm && !is_fetched {
+        if broadcast.phase == RumorPhase::Calm && !is_fetched {
             if let Some(broadcast) = self.broadcasts.get_mut(id) {
                 broadcast.unannounced = others.without(successor);
             }
@@ -280,7 +212,8 @@ impl Overlay {
             others.iter().for_each(|link| self.announce(cx, link, id, HUB_TREE, purpose));
         }
         // The successor waits for the id even if it has the rumour.
-        let is_told = |link| (!broadcast.is_calm || is_fetched) && others.contains(link);
+        let is_told =
+            |link| (broadcast.phase != RumorPhase::Calm || is_fetched) && others.contains(link);
         if let Some(link) = successor.filter(|&link| !is_told(link)) {
             self.confirm(cx, id, HUB_TREE, link);
         }
@@ -288,7 +221,7 @@ impl Overlay {
 
     /// Returns whether a tree has brought some rumours since its last change here. The first ones are announced to all
     /// neighbours, which shows the fastest paths.
-    fn is_settled(&mut self, now: Instant, tree: u8) -> bool {
+    pub(crate) fn is_settled(&mut self, now: Instant, tree: u8) -> bool {
         let (brought, first) = self.delivered_since_change.entry(tree % TREES).or_insert((0, now));
         let is_settled = *brought >= SETTLED && now.saturating_since(*first) >= SETTLES_FOR;
         *brought = brought.saturating_add(1);
@@ -305,7 +238,11 @@ impl Overlay {
     /// Returns the links on which a calm rumour is announced: the successor in the ring, so that every member learns of
     /// the rumour twice; a parent that waits for a confirmation; and a rotating third neighbour, for which this may be
     /// a faster path.
-    fn calm_announcement_links(&self, links: LinkSet, broadcast: &BroadcastState) -> LinkSet {
+    pub(crate) fn calm_announcement_links(
+        &self,
+        links: LinkSet,
+        broadcast: &BroadcastState,
+    ) -> LinkSet {
         let mut few = LinkSet::EMPTY;
         let successor = self.successor();
         let fed = broadcast
@@ -324,7 +261,7 @@ impl Overlay {
     }
 
     /// Returns the live links whose members understand envelopes.
-    fn envelope_links(&self, table: &Table, me: MemberId) -> LinkSet {
+    pub(crate) fn envelope_links(&self, table: &Table, me: MemberId) -> LinkSet {
         let mut ours = self.links.live(table, me);
         for link in ours.iter() {
             let member = self.links.member(link, table, me);
@@ -335,6 +272,11 @@ impl Overlay {
         }
         ours
     }
+}
+
+/// Returns whether a rumour arrived later than a tree would deliver it.
+pub(crate) fn is_late(rumor: &Rumor) -> bool {
+    Duration::from_millis(rumor.age_ms.into()) >= LATE
 }
 
 /// Earliest possible start of a rumour: its age states how long members held it, and each link is given

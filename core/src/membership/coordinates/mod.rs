@@ -9,7 +9,6 @@ use bytes::Bytes;
 
 use super::member::MemberId;
 use super::table::Table;
-use crate::broadcast::links::vicinity::Measured;
 use crate::config::Params;
 use crate::context::Context;
 use crate::rng::{Rng, RngStream};
@@ -32,6 +31,15 @@ pub(crate) struct Coordinates {
     pub(crate) ack_payload: Bytes,
     rng: Rng,
     by_member: BTreeMap<MemberId, PeerCoordinate>,
+}
+
+/// A coordinate that a member stated outside an ack.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CoordinateSample {
+    pub(crate) member: MemberId,
+    pub(crate) at: Coordinate,
+    /// Round trip to the member, if the coordinate came in the answer to a query of this node.
+    pub(crate) rtt: Option<Duration>,
 }
 
 /// Last known coordinate of a member.
@@ -138,11 +146,11 @@ impl Coordinates {
         self.by_member.iter().map(|(&member, place)| (member, &place.coordinate))
     }
 
-    /// The members with a measured round trip.
-    pub(crate) fn measured(&self) -> impl Iterator<Item = Measured<'_>> {
+    /// The members with a measured round trip, each with that round trip and its coordinate.
+    pub(crate) fn measured(&self) -> impl Iterator<Item = (MemberId, Duration, &Coordinate)> {
         self.by_member.iter().filter_map(|(&member, place)| {
             let rtt = place.round_trips.least()?;
-            Some(Measured { member, is_in_other_zone: false, rtt, at: &place.coordinate })
+            Some((member, rtt, &place.coordinate))
         })
     }
 

@@ -5,6 +5,8 @@
 //!
 //! | module | holds |
 //! |---|---|
+//! | `pings` | incoming pings and acks |
+//! | `stream_probe` | the fallback probe over a stream |
 //! | `relays` | probes for other members |
 //! | `awareness` | the local health score: a slow node accuses later |
 //! | `suspicion`, `suspicions` | the timeout of one suspicion; all suspicions and their expiry |
@@ -12,11 +14,13 @@
 //! | `reach` | whether datagrams or streams get through to a member |
 
 pub(crate) mod awareness;
+pub(crate) mod pings;
 pub(crate) mod probe;
 pub(crate) mod prober;
 pub(crate) mod reach;
 pub(crate) mod refutation;
 pub(crate) mod relays;
 pub(crate) mod ring;
+mod stream_probe;
 pub(crate) mod suspicion;
 pub(crate) mod suspicions;

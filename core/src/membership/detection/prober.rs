@@ -7,13 +7,15 @@ use bytes::Bytes;
 use super::awareness::Awareness;
 use super::probe::{Probe, ProbeStep};
 use super::ring::{Next, Round, Sampling, sample};
-use crate::Node;
 use crate::config::Params;
+use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::SeqNo;
 use crate::log::debug;
+use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState};
 use crate::outbox::Intent;
+use crate::streams::Streams;
 use crate::time::Instant;
 use crate::wire::NACK_SINCE;
 use crate::wire::message::{Ack, Nack};
@@ -62,9 +64,9 @@ impl Prober {
     }
 }
 
-impl Node {
+impl Membership {
     /// Begins the next probe. If the last one is still running, because this node is slow, this tick is skipped.
-    pub(crate) fn probe_next_member(&mut self) {
+    pub(crate) fn probe_next_member(&mut self, cx: &mut Context, streams: &mut Streams) {
         if self.prober.probe.is_some() {
             return;
         }
@@ -72,78 +74,82 @@ impl Node {
         let target = loop {
             match self.prober.round.next(&self.table, self.me.id, &mut checked) {
                 Next::Target(target) => break target,
-                Next::Wrap => self.reap(),
+                Next::Wrap => self.reap(cx),
                 Next::Nobody => return,
             }
         };
         let Some(record) = self.table.get(target) else { return };
         let incarnation = record.incarnation;
-        let seq = self.cx.pings.next();
-        let timeout = self.cx.params.probe_timeout;
-        let interval = self.prober.awareness.scale(self.cx.params.usual_probe_interval());
-        let probe = Probe::start(self.cx.now, target, seq, incarnation, timeout, interval);
+        let seq = cx.pings.next();
+        let timeout = cx.params.probe_timeout;
+        let interval = self.prober.awareness.scale(cx.params.usual_probe_interval());
+        let probe = Probe::start(cx.now, target, seq, incarnation, timeout, interval);
         self.prober.probe = Some(probe);
-        self.cx.stats.probes += 1;
-        self.cx.intend(Intent::Ping { target, seq });
+        cx.stats.probes += 1;
+        cx.intend(Intent::Ping { target, seq });
         if self.reachability.should_probe_stream(target) {
-            self.check_streams(target);
+            self.check_streams(cx, streams, target);
         }
     }
 
-    pub(crate) fn run_probe(&mut self) {
+    pub(crate) fn run_probe(&mut self, cx: &mut Context, streams: &mut Streams) {
         let Some(probe) = &self.prober.probe else { return };
-        match probe.due(self.cx.now) {
+        match probe.due(cx.now) {
             ProbeStep::Wait => {}
-            ProbeStep::ProbeIndirectly => self.probe_indirectly(),
-            ProbeStep::StreamOnly => self.end_probe_by_stream(),
-            ProbeStep::Failed => self.fail_probe(),
+            ProbeStep::ProbeIndirectly => self.probe_indirectly(cx, streams),
+            ProbeStep::StreamOnly => self.end_probe_by_stream(cx, streams),
+            ProbeStep::Failed => self.fail_probe(cx, streams),
         }
     }
 
-    fn probe_indirectly(&mut self) {
+    fn probe_indirectly(&mut self, cx: &mut Context, streams: &mut Streams) {
         let Some(mut probe) = self.prober.probe.take() else { return };
         let (target, seq, me) = (probe.target, probe.seq, self.me.id);
         probe.start_indirect_phase();
-        probe.stream = self.ping_by_stream(target, seq, probe.until());
+        probe.stream = self.ping_by_stream(cx, streams, target, seq, probe.until());
         let relays = sample(
-            self.cx.params.indirect_checks,
+            cx.params.indirect_checks,
             self.table.order(),
             &self.table,
             Sampling::Exhaustive,
-            &mut self.cx.rngs.membership,
+            &mut cx.rngs.membership,
             |id, record| id != me && id != target && record.state == MemberState::Alive,
         );
         for relay in relays {
             let record = self.table.get(relay);
             let nacks = record.is_some_and(|relay| relay.versions.protocol_max() >= NACK_SINCE);
             probe.add_relay(relay, nacks);
-            self.cx.intend(Intent::AskRelay { relay, target, seq });
+            cx.intend(Intent::AskRelay { relay, target, seq });
         }
         self.prober.probe = Some(probe);
     }
 
     /// Ends the running probe, for any reason.
-    pub(crate) fn end_probe(&mut self) -> Option<Probe> {
+    pub(in crate::membership) fn end_probe(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+    ) -> Option<Probe> {
         let probe = self.prober.probe.take()?;
         if let Some(stream) = probe.stream {
-            self.streams.close(&mut self.cx, stream);
+            streams.close(cx, stream);
         }
         Some(probe)
     }
 
-    fn end_probe_by_stream(&mut self) {
-        let Some(probe) = self.end_probe() else { return };
-        self.cx.stats.probes_by_stream_only += 1;
+    fn end_probe_by_stream(&mut self, cx: &mut Context, streams: &mut Streams) {
+        let Some(probe) = self.end_probe(cx, streams) else { return };
+        cx.stats.probes_by_stream_only += 1;
         self.prober.awareness.apply(-1);
-        self.reachability.on_stream_only_ack(&mut self.cx, &self.table, probe.target);
+        self.reachability.on_stream_only_ack(cx, &self.table, probe.target);
         if let Some(name) = self.table.name_of(probe.target) {
-            self.cx.emit(EventKind::DatagramsLost { name });
+            cx.emit(EventKind::DatagramsLost { name });
         }
     }
 
-    fn fail_probe(&mut self) {
-        let Some(probe) = self.end_probe() else { return };
-        self.cx.stats.probes_failed += 1;
+    fn fail_probe(&mut self, cx: &mut Context, streams: &mut Streams) {
+        let Some(probe) = self.end_probe(cx, streams) else { return };
+        cx.stats.probes_failed += 1;
         self.prober.awareness.apply(probe.failure_delta());
         debug!(
             member = self.table.name_of(probe.target).map(tracing::field::display),
@@ -151,33 +157,39 @@ impl Node {
             health = self.prober.awareness.score(),
             "probe failed: no answer from the member, over a stream or through relays"
         );
-        self.suspect_member(probe.target, probe.incarnation, self.me.name.clone());
+        self.suspect_member(cx, probe.target, probe.incarnation, self.me.name.clone());
     }
 
     /// Handles the ack of this node's own probe.
-    pub(crate) fn on_probe_ack(&mut self, from: SocketAddr, ack: &Ack<'_>) {
-        let Some(probe) = self.end_probe() else { return };
+    pub(super) fn on_probe_ack(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        from: SocketAddr,
+        ack: &Ack<'_>,
+    ) {
+        let Some(probe) = self.end_probe(cx, streams) else { return };
         self.prober.awareness.apply(-1);
         self.prober.is_catching_up &= probe.is_interrupted();
-        let Some(rtt) = probe.round_trip(self.cx.now) else { return };
-        self.reachability.on_datagram_ack(&mut self.cx, &self.table, probe.target);
+        let Some(rtt) = probe.round_trip(cx.now) else { return };
+        self.reachability.on_datagram_ack(cx, &self.table, probe.target);
         self.source_addresses.record_source(&self.table, probe.target, from);
         self.table.measure_rtt(probe.target, rtt);
         let Some(record) = self.table.get(probe.target) else { return };
-        let name = self.cx.params.probe_events.then(|| record.name.clone());
+        let name = cx.params.probe_events.then(|| record.name.clone());
         let is_ours = record.takes_envelopes();
-        let is_coordinate = self.coordinates.on_ack(&mut self.cx, probe.target, &ack.payload, rtt);
+        let is_coordinate = self.coordinates.on_ack(cx, probe.target, &ack.payload, rtt);
         if let Some(name) = name {
             // A Rumormill application neither sets nor expects a coordinate as payload.
             let payload: &[u8] = if is_ours && is_coordinate { &[] } else { &ack.payload };
-            self.cx.emit(EventKind::Probed { name, rtt, payload: Bytes::copy_from_slice(payload) });
+            cx.emit(EventKind::Probed { name, rtt, payload: Bytes::copy_from_slice(payload) });
         }
     }
 
-    pub(crate) fn on_nack(&mut self, from: SocketAddr, nack: Nack) {
+    pub(crate) fn on_nack(&mut self, cx: &mut Context, from: SocketAddr, nack: Nack) {
         match self.prober.find(nack.seq) {
             Some(probe) => probe.on_nack(self.table.find_addr(from).ok_or(from)),
-            None => self.cx.stats.acks_unmatched += 1,
+            None => cx.stats.acks_unmatched += 1,
         }
     }
 }

@@ -2,9 +2,10 @@
 
 use core::time::Duration;
 
-use crate::Node;
+use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::{Incarnation, NodeName};
+use crate::membership::Membership;
 use crate::time::Instant;
 
 /// Initial pause between refutations on a node without gossip ticks.
@@ -81,50 +82,55 @@ impl Refutations {
     }
 }
 
-impl Node {
+impl Membership {
     /// Refutes a statement about this node, with an incarnation above the accused one.
-    pub(crate) fn refute(&mut self, accused: Incarnation, accuser: Option<NodeName>) {
+    pub(in crate::membership) fn refute(
+        &mut self,
+        cx: &mut Context,
+        accused: Incarnation,
+        accuser: Option<NodeName>,
+    ) {
         if self.leaving.has_begun() {
             return;
         }
-        let shortest = self.cx.params.gossip_interval.unwrap_or(PAUSE);
-        let longest = self.suspicion_bounds().min / 2;
-        if !self.refutations.try_begin(self.cx.now, shortest, longest) {
+        let shortest = cx.params.gossip_interval.unwrap_or(PAUSE);
+        let longest = self.suspicion_bounds(cx).min / 2;
+        if !self.refutations.try_begin(cx.now, shortest, longest) {
             self.refutations.defer(accused, accuser);
             return;
         }
         let highest = self.my_record().incarnation.max(accused);
         // `accused` is below the highest number, so only our own counter could have no successor.
         let Some(next) = highest.0.checked_add(1) else { return };
-        self.cx.stats.refutations += 1;
+        cx.stats.refutations += 1;
         self.prober.awareness.apply(1);
-        self.announce_as(Incarnation(next));
-        self.cx.emit(EventKind::Refuted { accuser, incarnation: Incarnation(next) });
+        self.announce_as(cx, Incarnation(next));
+        cx.emit(EventKind::Refuted { accuser, incarnation: Incarnation(next) });
     }
 
     /// Repeats the refutation for a member that believes this node dead in an old incarnation. Where most members do
     /// not believe such a high incarnation (see `plausibility`), none passes the refutation on. Repetitions are as rare
     /// as refutations of floods, and happen only if the member has just acked a probe: for a member out of reach they
     /// would never end.
-    pub(crate) fn repeat_refutation(&mut self) {
-        let quiet = self.refutations.unrepeated_until.is_some_and(|until| self.cx.now < until);
+    pub(in crate::membership) fn repeat_refutation(&mut self, cx: &mut Context) {
+        let quiet = self.refutations.unrepeated_until.is_some_and(|until| cx.now < until);
         if quiet || self.leaving.has_begun() {
             return;
         }
-        self.refutations.unrepeated_until = Some(self.cx.now + self.suspicion_bounds().min / 2);
-        self.cx.stats.refutations_repeated += 1;
-        self.announce_myself();
+        self.refutations.unrepeated_until = Some(cx.now + self.suspicion_bounds(cx).min / 2);
+        cx.stats.refutations_repeated += 1;
+        self.announce_myself(cx);
     }
 
     /// Refutes the accusations collected during the pause, and repeats a statement that has not been accepted yet.
-    pub(crate) fn run_refutation(&mut self) {
-        if self.refutations.take_repeat(self.cx.now) && !self.leaving.has_begun() {
-            self.announce_myself();
+    pub(crate) fn run_refutation(&mut self, cx: &mut Context) {
+        if self.refutations.take_repeat(cx.now) && !self.leaving.has_begun() {
+            self.announce_myself(cx);
         }
         let Some((accused, accuser)) = self.refutations.accused.clone() else { return };
         // A later statement of this node, such as new meta, may have refuted it already.
         if accused >= self.my_record().incarnation && !self.leaving.has_begun() {
-            self.refute(accused, accuser);
+            self.refute(cx, accused, accuser);
         } else {
             self.refutations.accused = None;
         }

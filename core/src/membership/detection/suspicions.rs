@@ -6,9 +6,10 @@ use core::cmp::Reverse;
 use core::time::Duration;
 
 use super::suspicion::{Bounds, Suspicion};
-use crate::Node;
+use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::{Incarnation, NodeName};
+use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::precedence::{AccusationVerdict, judge_suspect};
 use crate::membership::table::Table;
@@ -88,15 +89,16 @@ impl Suspicions {
     }
 }
 
-impl Node {
+impl Membership {
     /// Shortest and longest timeout of a suspicion that begins now.
-    pub(crate) fn suspicion_bounds(&self) -> Bounds {
-        Bounds::new(&self.cx.params, self.table.len())
+    pub(in crate::membership) fn suspicion_bounds(&self, cx: &Context) -> Bounds {
+        Bounds::new(&cx.params, self.table.len())
     }
 
     /// Handles a suspicion raised by this node after a failed probe, or by a peer.
-    pub(crate) fn suspect_member(
+    pub(in crate::membership) fn suspect_member(
         &mut self,
+        cx: &mut Context,
         id: MemberId,
         incarnation: Incarnation,
         accuser: NodeName,
@@ -104,33 +106,39 @@ impl Node {
         let Some(record) = self.table.get(id) else { return };
         match judge_suspect(record, self.subject(Some(id)), incarnation) {
             AccusationVerdict::Stale => {}
-            AccusationVerdict::Refute => self.refute(incarnation, Some(accuser)),
-            AccusationVerdict::Confirm => self.confirm_suspicion(id, accuser),
+            AccusationVerdict::Refute => self.refute(cx, incarnation, Some(accuser)),
+            AccusationVerdict::Confirm => self.confirm_suspicion(cx, id, accuser),
             // Dead is how the suspicion would end. Peers are told only of the suspicion, which the member can refute.
             AccusationVerdict::Amend => {
                 let update = Update::Suspect { member: id, from: accuser };
-                self.amend_gone(id, incarnation, MemberState::Dead, update);
+                self.amend_gone(cx, id, incarnation, MemberState::Dead, update);
             }
-            AccusationVerdict::Accept => self.begin_suspicion(id, incarnation, accuser),
+            AccusationVerdict::Accept => self.begin_suspicion(cx, id, incarnation, accuser),
         }
     }
 
-    fn begin_suspicion(&mut self, id: MemberId, incarnation: Incarnation, accuser: NodeName) {
+    fn begin_suspicion(
+        &mut self,
+        cx: &mut Context,
+        id: MemberId,
+        incarnation: Incarnation,
+        accuser: NodeName,
+    ) {
         let by = self.table.find(accuser.as_bytes());
-        let suspicion = Suspicion::start(self.cx.now, self.suspicion_bounds(), by);
+        let suspicion = Suspicion::start(cx.now, self.suspicion_bounds(cx), by);
         let deadline = suspicion.deadline();
-        self.table.suspect(id, suspicion, self.cx.now);
+        self.table.suspect(id, suspicion, cx.now);
         let Some(record) = self.table.get_mut(id) else { return };
         record.incarnation = incarnation;
         let name = record.name.clone();
         self.suspicions.schedule(&self.table, deadline, id);
-        self.queue_update(Update::Suspect { member: id, from: accuser.clone() });
-        self.cx.emit(EventKind::Suspected { name, accuser, incarnation });
+        self.queue_update(cx, Update::Suspect { member: id, from: accuser.clone() });
+        cx.emit(EventKind::Suspected { name, accuser, incarnation });
     }
 
     /// Confirms a suspicion. Only accusers known as live members count, so that an outsider cannot shorten the timeout
     /// by inventing names.
-    fn confirm_suspicion(&mut self, id: MemberId, accuser: NodeName) {
+    fn confirm_suspicion(&mut self, cx: &mut Context, id: MemberId, accuser: NodeName) {
         let Some(by) = self.table.find(accuser.as_bytes()) else { return };
         if !self.table.get(by).is_some_and(|record| record.state.is_live()) {
             return;
@@ -139,7 +147,7 @@ impl Node {
         if suspicion.confirm(by) {
             let deadline = suspicion.deadline();
             self.suspicions.schedule(&self.table, deadline, id);
-            self.queue_update(Update::Suspect { member: id, from: accuser });
+            self.queue_update(cx, Update::Suspect { member: id, from: accuser });
         }
     }
 
@@ -148,25 +156,25 @@ impl Node {
     ///
     /// The shortest timeout lets gossip carry an accusation to the suspect, and a refutation back. Only the second half
     /// is left here, but no less than the timeout of the smallest cluster.
-    pub(crate) fn shorten_suspicion(&mut self, id: MemberId) {
-        let rest = (self.suspicion_bounds().min / 2).max(Bounds::new(&self.cx.params, 1).min);
+    pub(in crate::membership) fn shorten_suspicion(&mut self, cx: &Context, id: MemberId) {
+        let rest = (self.suspicion_bounds(cx).min / 2).max(Bounds::new(&cx.params, 1).min);
         let Some(suspicion) = self.table.suspicion_mut(id) else { return };
-        if !self.prober.is_catching_up && suspicion.shorten(self.cx.now + rest) {
+        if !self.prober.is_catching_up && suspicion.shorten(cx.now + rest) {
             let deadline = suspicion.deadline();
             self.suspicions.schedule(&self.table, deadline, id);
         }
     }
 
     /// Declares suspects dead after their timeout.
-    pub(crate) fn run_suspicions(&mut self) {
-        while let Some(id) = self.suspicions.pop_due(&self.table, self.cx.now) {
+    pub(crate) fn run_suspicions(&mut self, cx: &mut Context) {
+        while let Some(id) = self.suspicions.pop_due(&self.table, cx.now) {
             let Some(record) = self.table.get(id) else { continue };
             let lacks_confirmations =
                 self.table.suspicion(id).is_some_and(Suspicion::lacks_confirmations);
-            self.cx.stats.suspicions_expired += 1;
-            self.cx.stats.suspicions_expired_lonely += u64::from(lacks_confirmations);
+            cx.stats.suspicions_expired += 1;
+            cx.stats.suspicions_expired_lonely += u64::from(lacks_confirmations);
             let incarnation = record.incarnation;
-            self.mark_gone(id, incarnation, MemberState::Dead, self.me.name.clone());
+            self.mark_gone(cx, id, incarnation, MemberState::Dead, self.me.name.clone());
         }
     }
 }

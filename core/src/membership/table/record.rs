@@ -7,7 +7,9 @@ use crate::identity::{Incarnation, NodeName, Zone};
 use crate::membership::claim::Claim;
 use crate::membership::member::{Member, MemberState, Reach};
 use crate::time::Instant;
+use crate::wire::CRC_SINCE;
 use crate::wire::message::{NodeAddr, Versions};
+use crate::wire::packet::Checksum;
 use crate::wire::tags::{
     Advert, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_HUBS, CAPABILITY_LINKS,
     ROLE_HUB,
@@ -188,5 +190,10 @@ impl Record {
 
     fn has_version_capability(&self, capability: u16) -> bool {
         self.versions.capabilities() & capability != 0
+    }
+
+    /// Returns whether datagrams to the member carry a checksum, which older versions of the protocol lack.
+    pub(crate) fn checksum(&self) -> Checksum {
+        if self.versions.protocol_max() >= CRC_SINCE { Checksum::Present } else { Checksum::Absent }
     }
 }

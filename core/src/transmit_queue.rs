@@ -10,7 +10,9 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::ops::Bound;
 
-/// Order of an entry: urgent ones first, then ascending by transmits, then descending by length and age.
+use crate::wire::packet::PacketWriter;
+
+/// Order of an entry: urgent ones first, then ascending by transmits, then the longest, then the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     priority: Priority,
@@ -284,6 +286,15 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         let keyed = self.entries.values().filter(|entry| entry.key.is_some()).count();
         assert_eq!(keyed, self.keyed.len(), "every key names one entry");
         assert!(self.collected.is_empty(), "nothing is left aside between collections");
+    }
+}
+
+/// Returns the outcome of an attempt to write an entry into a datagram.
+pub(crate) fn offer(written: bool, writer: &PacketWriter<'_>) -> Offer {
+    match written {
+        true => Offer::Taken,
+        false if writer.budget() == 0 => Offer::Stop,
+        false => Offer::Skipped,
     }
 }
 

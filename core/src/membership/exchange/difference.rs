@@ -8,22 +8,23 @@ use core::net::SocketAddr;
 
 use hashbrown::HashTable;
 
-use super::open::{ExchangePurpose, Role, UserState};
-use crate::Node;
+use crate::context::Context;
 use crate::hash::mix;
 use crate::identity::StreamId;
+use crate::membership::Membership;
 use crate::membership::anti_entropy::Partner;
 use crate::membership::detection::ring::{Sampling, sample};
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Record;
+use crate::streams::{ExchangePurpose, Role, Streams, UserState};
 use crate::wire::difference::{Fingerprint, Inventory, TableDigest};
 use crate::wire::stream::{PushPull, StreamError};
 use crate::wire::{encoded, sections};
 
-impl Node {
+impl Membership {
     /// Returns whether this node asks a member for differences, and sends it digests.
-    pub(crate) fn exchanges_differences_with(&self, record: &Record) -> bool {
-        record.takes_differences() && self.cx.params.exchanges_differences()
+    pub(crate) fn exchanges_differences_with(&self, cx: &Context, record: &Record) -> bool {
+        record.takes_differences() && cx.params.exchanges_differences()
     }
 
     /// Handles the digest that came with the ack of this node's own probe. No other digest counts, because only the
@@ -34,12 +35,9 @@ impl Node {
     }
 
     /// Asks a member for the difference, if an exchange is due.
-    pub(crate) fn run_anti_entropy(&mut self) {
+    pub(crate) fn run_anti_entropy(&mut self, cx: &mut Context, streams: &mut Streams) {
         let is_member = !self.leaving.has_begun() && !self.name_claim.is_lost();
-        if !self.anti_entropy.is_due(self.cx.now)
-            || !self.cx.params.exchanges_differences()
-            || !is_member
-        {
+        if !self.anti_entropy.is_due(cx.now) || !cx.params.exchanges_differences() || !is_member {
             return;
         }
         let me = self.me.id;
@@ -51,74 +49,88 @@ impl Node {
             Some(partner) if partner.digest == Some(self.table.summary().digest) => return,
             Some(Partner { member, .. }) => Some(member),
             None => {
-                let (all, rng) = (self.table.order(), &mut self.cx.rngs.push_pull);
+                let (all, rng) = (self.table.order(), &mut cx.rngs.push_pull);
                 sample(1, all, &self.table, Sampling::Exhaustive, rng, is_fit).first().copied()
             }
         };
-        self.anti_entropy.on_started(self.cx.now, self.cx.params.usual_probe_interval());
+        self.anti_entropy.on_started(cx.now, cx.params.usual_probe_interval());
         let record = member.and_then(|id| self.table.get(id).filter(|record| is_fit(id, record)));
         if let Some(addr) = record.map(|record| record.addr.socket_addr()) {
             let role =
                 Role::PushPull { purpose: ExchangePurpose::Difference, sent: UserState::Nothing };
-            self.streams.dial(&mut self.cx, addr, role, Vec::new());
+            streams.dial(cx, addr, role, Vec::new());
         }
     }
 
     /// Composes the request for a difference.
-    pub(super) fn difference_request(&mut self, form: UserState) -> Vec<u8> {
-        let salt = self.cx.rngs.push_pull.next_u64();
+    pub(super) fn difference_request(&mut self, cx: &mut Context, form: UserState) -> Vec<u8> {
+        let salt = cx.rngs.push_pull.next_u64();
         let live = self.table.iter().filter(|(_, record)| record.state.is_live());
         let fingerprints = live.map(|(_, record)| record.fingerprint(salt));
         let inventory =
             encoded(|bytes| Inventory::put(bytes, salt, self.table.live(), fingerprints));
-        self.compose_half(false, &[self.me.id], &inventory, form)
+        self.compose_half(cx, false, &[self.me.id], &inventory, form)
     }
 
-    /// Answers a request for a difference. If the peer knows something that this node does not, the peer becomes the
-    /// partner of the next exchange.
-    pub(super) fn serve_difference(
+    /// Answers a request for a difference. Returns whether the peer knows something that this node does not.
+    pub(crate) fn answer_difference(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         id: StreamId,
-        peer: SocketAddr,
         request: &PushPull<'_>,
         inventory: Inventory<'_>,
-    ) -> Result<(), StreamError> {
-        let initiator = request.nodes().next();
-        let find_initiator = |node: &Self| node.table.find(&initiator.as_ref()?.alive.node);
-        let (members, has_news) = self.compare(inventory, find_initiator(self));
-        let has_state = request.user_state.starts_with(&sections::MAGIC);
-        let form = if has_state { UserState::Sections } else { UserState::Nothing };
-        let half = self.compose_half(false, &members, &[], form);
-        self.write_answer(id, half)?;
+    ) -> Result<bool, StreamError> {
+        let (members, has_news) = self.compare(cx, inventory, self.find_initiator(request));
+        let form = if has_state(request) { UserState::Sections } else { UserState::Nothing };
+        let half = self.compose_half(cx, false, &members, &[], form);
+        streams.write_answer(cx, id, half)?;
+        Ok(has_news)
+    }
+
+    /// Returns whether the request for a difference is to be merged.
+    pub(crate) fn should_merge_difference(&self, cx: &Context, request: &PushPull<'_>) -> bool {
         // A conflict keeps tables different. Only periodic exchanges report it again and again.
-        if has_state || !initiator.as_ref().is_some_and(|node| self.is_conflicting(node)) {
-            self.merge(super::StateExchange::served(peer), request)
-                .inspect_err(|_| self.cx.stats.streams_failed += 1)?;
-        }
-        self.cx.stats.differences_served += 1;
-        self.cx.stats.push_pulls_served += u64::from(has_state);
+        has_state(request)
+            || !request.nodes().next().is_some_and(|node| self.is_conflicting(cx, &node))
+    }
+
+    /// Completes a request for a difference. A peer that `has_news` becomes the partner of the next exchange.
+    pub(crate) fn on_difference_served(
+        &mut self,
+        cx: &mut Context,
+        peer: SocketAddr,
+        request: &PushPull<'_>,
+        has_news: bool,
+    ) {
+        cx.stats.differences_served += 1;
+        cx.stats.push_pulls_served += u64::from(has_state(request));
         // A peer must not direct our requests at another host.
         let is_peer = |&id: &MemberId| {
             let record = self.table.get(id);
             record.is_some_and(|record| record.addr.socket_addr().ip() == peer.ip().to_canonical())
         };
-        if let Some(member) = find_initiator(self).filter(|id| has_news && is_peer(id)) {
+        if let Some(member) = self.find_initiator(request).filter(|id| has_news && is_peer(id)) {
             self.anti_entropy.partner = Some(Partner { member, digest: None });
         }
-        Ok(())
+    }
+
+    fn find_initiator(&self, request: &PushPull<'_>) -> Option<MemberId> {
+        self.table.find(&request.nodes().next()?.alive.node)
     }
 
     /// Returns the members to list in the answer to an inventory, and whether the inventory has a statement that this
     /// table lacks. The records of both ends are always listed. From its own record the initiator learns that its name
     /// is known here, or that it is suspected.
     fn compare(
-        &mut self,
+        &self,
+        cx: &mut Context,
         inventory: Inventory<'_>,
         initiator: Option<MemberId>,
     ) -> (Vec<MemberId>, bool) {
-        let fingerprints = inventory.fingerprints().take(self.cx.params.members_max);
+        let fingerprints = inventory.fingerprints().take(cx.params.members_max);
         // The peer chooses the keys, so their positions must be unpredictable.
-        let secret = self.cx.rngs.push_pull.next_u64();
+        let secret = cx.rngs.push_pull.next_u64();
         let position = |name_key: u32| mix(secret ^ u64::from(name_key));
         let mut theirs = HashTable::<Fingerprint>::with_capacity(fingerprints.len());
         for new in fingerprints {
@@ -139,4 +151,9 @@ impl Node {
         }
         (members, known < theirs.len())
     }
+}
+
+/// Returns whether the request for a difference carries the application's state, as periodic exchanges do.
+fn has_state(request: &PushPull<'_>) -> bool {
+    request.user_state.starts_with(&sections::MAGIC)
 }

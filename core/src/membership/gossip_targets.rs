@@ -1,14 +1,19 @@
 //! Selection of the targets of a gossip tick (as memberlist, `docs/protocol.md#gossip`).
 
+use super::detection::ring::{Draw, Pool, Sampling, sample};
+use super::member::{MemberId, MemberState};
+use super::table::{Record, Table};
 use crate::config::Params;
 use crate::context::Context;
-use crate::membership::detection::ring::{Draw, Pool, Sampling, sample};
-use crate::membership::member::{MemberId, MemberState};
-use crate::membership::table::{Record, Table};
 use crate::time::Instant;
 
 /// Draws `gossip_fanout` random members of a list. The recently dead are included, members that left are not.
-pub(crate) fn targets(list: impl Pool, table: &Table, me: MemberId, cx: &mut Context) -> Draw {
+pub(crate) fn gossip_targets(
+    list: impl Pool,
+    table: &Table,
+    me: MemberId,
+    cx: &mut Context,
+) -> Draw {
     let Context { now, params, rngs, .. } = cx;
     let sampling = match params.mode().gossips_as_original {
         true => Sampling::Draws,

@@ -1,10 +1,22 @@
-//! Entry points of the node, and the order of its work.
+//! The node: its entry points, and the order in which it calls its parts.
 //!
-//! Each concept has a folder beside this file, with its part of the node's methods. `node/` has the common parts:
+//! The parts own all protocol state, and their fields are private. Each gets the [`Context`] as `cx`, and those other
+//! parts that it may use:
+//!
+//! | part | holds | reads | writes to |
+//! |---|---|---|---|
+//! | [`Streams`] | open streams with their buffers | the member table | |
+//! | [`Membership`] | the member table, failure detection, exchanges of state | | streams |
+//! | [`Broadcast`] | rumours, links and trees | membership | streams |
+//! | [`Serf`] | Serf's clock and queries | membership | |
+//!
+//! A part that needs any other change returns it, and the node carries it out.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `packets` | handling of the messages in a datagram |
+//! | `packets`, `stream_inputs` | dispatch of the messages in a datagram, and on a stream |
+//! | `exchanges` | the steps of an exchange of state |
+//! | `user_messages` | rumours, direct messages and Serf's intents |
 //! | `compose` | the bytes of datagrams, written when they are polled |
 //! | `timers` | periodic actions and deadlines |
 //! | `pause` | recovery from a pause of the process |
@@ -13,56 +25,55 @@
 //! | `invariants` | consistency checks |
 
 mod accessors;
-pub(crate) mod compose;
+mod compose;
+mod exchanges;
 mod invariants;
 mod metrics;
 mod packets;
 mod pause;
 mod roster;
-pub(crate) mod timers;
+mod stream_inputs;
+mod timers;
+mod user_messages;
 
 use core::net::SocketAddr;
 
 use bytes::Bytes;
 
-use crate::Node;
-use crate::broadcast::overlay::Overlay;
+use crate::broadcast::Broadcast;
 use crate::broadcast::rumor::RumorId;
-use crate::broadcast::rumors::Rumors;
 use crate::config::Params;
 use crate::context::Context;
-use crate::datagram::Datagram;
-use crate::errors::{ACK_PAYLOAD_MAX, AckPayloadTooLong, BroadcastError, SendError};
+use crate::errors::{ACK_PAYLOAD_MAX, AckPayloadTooLong, BroadcastError, MetaError, SendError};
 use crate::identity::{AskId, Channel, Identity, NodeName, StreamId};
-use crate::membership::anti_entropy::AntiEntropy;
-use crate::membership::approvals::{Approvals, Verdict};
-use crate::membership::coordinates::Coordinates;
-use crate::membership::detection::prober::Prober;
-use crate::membership::detection::reach::Reachability;
-use crate::membership::detection::refutation::Refutations;
-use crate::membership::detection::relays::Relays;
-use crate::membership::detection::suspicions::Suspicions;
-use crate::membership::healer::Healer;
-use crate::membership::leaving::Leaving;
+use crate::membership::Membership;
+use crate::membership::approvals::Verdict;
 use crate::membership::local_node::{LocalNode, own_record};
 use crate::membership::member::MemberId;
-use crate::membership::names::NameClaim;
-use crate::membership::plausibility::Plausibility;
-use crate::membership::push_pull::Seeds;
-use crate::membership::source_addresses::SourceAddresses;
 use crate::membership::table::Table;
-use crate::membership::updates::Updates;
 use crate::output::Output;
 use crate::rng::{Rng, RngStream, Rngs};
-use crate::serf::intents::Serf;
-use crate::serf::queries::Queries;
+use crate::serf::Serf;
 use crate::streams::{StreamInput, Streams};
 use crate::time::Instant;
 use crate::wire::keyring::Keyring;
 use crate::wire::packet::PacketError;
 use crate::wire::stream::StreamError;
+use crate::wire::tags::write_tags;
 pub use roster::Roster;
 use timers::Ticks;
+
+/// A member of a cluster, as a pure state machine. See the [crate documentation](crate) for the
+/// contract and the loop around it.
+#[derive(Debug)]
+pub struct Node {
+    cx: Context,
+    ticks: Ticks,
+    streams: Streams,
+    membership: Membership,
+    broadcast: Broadcast,
+    serf: Serf,
+}
 
 /// Initial members of a node, itself included.
 struct InitialMembers {
@@ -96,8 +107,8 @@ impl Node {
             .expect("a table has room for at least two members");
         let mut node =
             Self::begin(now, identity, params, rng_seed, InitialMembers { table, me, rng });
-        node.announce_myself();
-        let joined = node.joined_fact(me);
+        node.membership.announce_myself(&mut node.cx);
+        let joined = node.membership.joined_fact(me);
         node.cx.emit(joined);
         node
     }
@@ -111,32 +122,18 @@ impl Node {
         InitialMembers { table, me, rng }: InitialMembers,
     ) -> Self {
         let mut rngs = Rngs::new(rng_seed, rng);
-        let first = table.get(me).expect("a node knows itself").incarnation;
         Self {
             ticks: Ticks::start(now, &params, table.len(), &mut rngs),
-            me: LocalNode::new(me, identity),
-            leaving: Leaving::No,
-            table,
-            updates: Updates::new(),
-            prober: Prober::new(&params),
-            relays: Relays::default(),
-            suspicions: Suspicions::default(),
-            refutations: Refutations::default(),
-            plausibility: Plausibility::new(now, first),
-            name_claim: NameClaim::default(),
-            reachability: Reachability::default(),
-            source_addresses: SourceAddresses::default(),
-            coordinates: Coordinates::new(rng_seed),
-            seeds: Seeds::default(),
-            healer: Healer::default(),
-            anti_entropy: AntiEntropy::default(),
             streams: Streams::default(),
-            approvals: Approvals::new(rng_seed),
+            membership: Membership::new(
+                now,
+                LocalNode::new(me, identity),
+                table,
+                &params,
+                rng_seed,
+            ),
+            broadcast: Broadcast::new(rng_seed, &params),
             serf: Serf::default(),
-            queries: Queries::default(),
-            rumors: Rumors::new(rng_seed, &params),
-            overlay: Overlay::new(&params),
-            datagram: Datagram::default(),
             cx: Context::new(now, params, rng_seed, rngs),
         }
     }
@@ -196,23 +193,14 @@ impl Node {
     /// told of such calls.
     pub fn join(&mut self, now: Instant, seeds: &[SocketAddr]) {
         self.enter(now);
-        if self.leaving.has_begun() {
-            return;
-        }
-        for &seed in seeds {
-            self.healer.remember_seed(seed);
-            if seed != self.me.addr.socket_addr() && !self.seeds.add(seed, self.cx.now) {
-                self.cx.stats.seeds_refused += 1;
-            }
-        }
-        self.try_due_seeds();
+        self.membership.join(&mut self.cx, &mut self.streams, seeds);
     }
 
     /// Gives up on addresses that were given to [`join`](Self::join) and have not answered. An
     /// attempt under way goes on, and is not repeated.
     pub fn forget_seeds(&mut self, seeds: &[SocketAddr]) {
         for &seed in seeds {
-            self.seeds.remove(seed);
+            self.membership.forget_seed(seed);
         }
     }
 
@@ -220,7 +208,7 @@ impl Node {
     /// at its old address. Returns `false` if this node knows no such member. Other members keep their records.
     pub fn forget(&mut self, now: Instant, name: &NodeName) -> bool {
         self.enter(now);
-        self.forget_member(name)
+        self.membership.forget_member(&mut self.cx, name)
     }
 
     /// Leaves the cluster. The node goes on answering; [`EventKind::LeaveDone`](crate::EventKind::LeaveDone) reports
@@ -232,6 +220,60 @@ impl Node {
         self.start_leave();
     }
 
+    /// Changes this node's meta as seen by other members: up to 512 bytes of any form. If empty or in Serf's tag form,
+    /// our own tag is added if there is room; any other meta is sent unchanged. [`set_tags`](Self::set_tags) writes
+    /// that form.
+    ///
+    /// # Errors
+    ///
+    /// [`MetaError`]; nothing changed.
+    pub fn set_meta(&mut self, now: Instant, meta: &[u8]) -> Result<(), MetaError> {
+        self.enter(now);
+        self.membership.set_meta(&mut self.cx, meta)
+    }
+
+    /// Changes the advertised address of this node, and announces the change. Members that know the node as alive
+    /// accept the new address only after finding the old one dead.
+    ///
+    /// A new stream shows its local address. If that differs, call this before you pass on
+    /// [`StreamInput::Connected`](crate::streams::StreamInput::Connected): then the node states the right address
+    /// there.
+    pub fn set_addr(&mut self, now: Instant, addr: SocketAddr) {
+        self.enter(now);
+        self.membership.set_addr(&mut self.cx, addr);
+    }
+
+    /// Changes this node's tags as seen by other members, such as the services that run beside it. The tags are Serf's:
+    /// its agents list ours, and [`Member::tag`](crate::Member::tag) reads theirs.
+    ///
+    /// ```
+    /// # use rumormill::{BootEpoch, Config, Identity, Incarnation, Instant, Node, NodeName, Params};
+    /// # let name = NodeName::new("a")?;
+    /// # let addr = "127.0.0.1:7946".parse()?;
+    /// # let identity = Identity { name, addr, incarnation: Incarnation(1), boot_epoch: BootEpoch(1) };
+    /// # let (now, params) = (Instant::ZERO, Params::try_from(Config::lan())?);
+    /// # let mut node = Node::new(now, identity, params, [0; 32]);
+    /// node.set_tags(now, [("role", "web"), ("port", "8080")])?;
+    /// let web: Vec<_> = node.members().live().with("role", "web").map(|member| member.addr).collect();
+    /// # assert_eq!(web, [addr]);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// The tags replace all earlier ones and any meta of [`set_meta`](Self::set_meta), because both use the same 512
+    /// bytes. Each tag takes two bytes more than its texts, or up to six with a text of 32 bytes or more.
+    ///
+    /// # Errors
+    ///
+    /// [`MetaError`]; nothing changed.
+    pub fn set_tags<K: AsRef<str>, V: AsRef<str>>(
+        &mut self,
+        now: Instant,
+        tags: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<(), MetaError> {
+        let meta = write_tags(tags).ok_or(MetaError::OwnTag)?;
+        self.set_meta(now, &meta)
+    }
+
     /// Sets the state sent in push/pulls for a channel; empty removes the state. Peers that advertise our envelope get
     /// all channels, other peers get channel 0 alone.
     ///
@@ -240,7 +282,7 @@ impl Node {
     /// [`stream_buffers_max`](crate::Config::stream_buffers_max). Otherwise the list is sent alone, and
     /// [`EventKind::StateTooLong`](crate::EventKind::StateTooLong) reports that.
     pub fn set_channel_state(&mut self, channel: Channel, state: Bytes) {
-        self.streams.set_state(channel, state);
+        self.membership.set_channel_state(channel, state);
     }
 
     /// Sets the payload of acks for direct probes by members, reported there as
@@ -256,7 +298,7 @@ impl Node {
         if payload.len() > ACK_PAYLOAD_MAX {
             return Err(AckPayloadTooLong { len: payload.len() });
         }
-        self.coordinates.ack_payload = payload;
+        self.membership.set_ack_payload(payload);
         Ok(())
     }
 
@@ -275,7 +317,14 @@ impl Node {
         payload: &[u8],
     ) -> Result<RumorId, BroadcastError> {
         self.enter(now);
-        self.start_rumor(channel, None, payload)
+        self.broadcast.start_rumor(
+            &mut self.cx,
+            &self.membership,
+            &mut self.streams,
+            channel,
+            None,
+            payload,
+        )
     }
 
     /// Like [`broadcast`](Self::broadcast), but replaces older rumours with the same channel and key that still wait
@@ -294,16 +343,20 @@ impl Node {
         payload: &[u8],
     ) -> Result<RumorId, BroadcastError> {
         self.enter(now);
-        self.start_rumor(channel, Some(key), payload)
+        self.broadcast.start_rumor(
+            &mut self.cx,
+            &self.membership,
+            &mut self.streams,
+            channel,
+            Some(key),
+            payload,
+        )
     }
 
     /// Stops sending a rumour from this node, regardless of its origin. Returns `false` if the rumour does not wait to
     /// be sent. Searches all waiting rumours.
     pub fn withdraw(&mut self, id: &RumorId) -> bool {
-        let is_repeated = self.overlay.proxies.repeats.withdraw(id.key());
-        let withdrawn = self.rumors.withdraw(id.key()) || is_repeated;
-        self.cx.stats.rumors_replaced += u64::from(withdrawn);
-        withdrawn
+        self.broadcast.withdraw(&mut self.cx, id)
     }
 
     /// Sends a message to one member.
@@ -340,7 +393,7 @@ impl Node {
         outcome: Result<(), &str>,
     ) -> bool {
         self.enter(now);
-        self.on_key_outcome(ask, outcome)
+        self.serf.on_key_outcome(&mut self.cx, &self.membership, ask, outcome)
     }
 
     /// Replaces the parameters of a running node. Periodic actions with a changed interval start again; running work
@@ -349,8 +402,8 @@ impl Node {
     pub fn set_params(&mut self, now: Instant, params: Params) {
         self.enter(now);
         let Context { now, params: old, rngs, .. } = &mut self.cx;
-        self.ticks.change(*now, old, &params, self.table.len(), rngs);
-        self.overlay = Overlay::new(&params);
+        self.ticks.change(*now, old, &params, self.membership.table().len(), rngs);
+        self.broadcast.set_params(&params);
         self.cx.params = params;
     }
 
@@ -381,21 +434,20 @@ impl Node {
                 return output;
             }
         }
-        self.finish_intent();
-        self.finish_leaving();
+        self.continue_leaving();
         if let Some(event) = self.cx.events.pop(self.cx.now) {
             return Output::Event(event);
         }
         #[cfg(debug_assertions)]
         self.check_invariants();
-        self.cx.stats.eager_flips += core::mem::take(&mut self.overlay.trees.flips);
+        self.cx.stats.eager_flips += self.broadcast.take_eager_flips();
         let deadline = self.deadline();
         self.cx.set_deadline(deadline);
         Output::Timer(deadline)
     }
 
     /// Advances the time and detects pauses. Every entry point calls this first.
-    pub(crate) fn enter(&mut self, now: Instant) {
+    fn enter(&mut self, now: Instant) {
         if let Some(lost) = self.cx.advance(now) {
             self.recover_from_pause(lost);
         }

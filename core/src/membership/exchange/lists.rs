@@ -1,18 +1,14 @@
-//! Exchanges of state: outgoing halves, and the effects of answers (`docs/protocol.md#exchange-of-state`).
+//! This node's half of an exchange, and the merge of a peer's half (`docs/protocol.md#exchange-of-state`).
 
 use alloc::collections::BTreeSet;
-use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use bytes::Bytes;
-
-use super::open::{ExchangePurpose, Role, Stream, UserState};
-use super::probe::type_of;
-use super::{Ending, Side, StateExchange};
-use crate::Node;
-use crate::event::{EventKind, StreamFailure};
-use crate::identity::{Channel, SeqNo, StreamId};
+use super::{Side, StateExchange};
+use crate::context::Context;
+use crate::event::EventKind;
+use crate::identity::{Channel, SeqNo};
+use crate::membership::Membership;
 use crate::membership::anti_entropy::BULK_MIN;
 use crate::membership::member::MemberId;
 use crate::membership::plausibility::Provenance;
@@ -20,14 +16,12 @@ use crate::membership::push_pull::versions_agree;
 use crate::membership::table::Record;
 use crate::membership::updates::alive_of;
 use crate::outbox::{DATAGRAMS_MAX, Intent};
+use crate::streams::{ExchangePurpose, Role, Streams, UserState, stream_room};
 use crate::time::Instant;
-use crate::wire::message::{NodeAddr, NodeState, PushPullHeader, Refusal, Versions, WireState};
-use crate::wire::stream::{PushPull, StreamError, StreamMessage, USER_STATE_MAX};
+use crate::wire::message::{NodeAddr, NodeState, PushPullHeader, Versions, WireState};
+use crate::wire::stream::{PushPull, StreamError, USER_STATE_MAX};
 use crate::wire::tags::takes_envelopes;
 use crate::wire::{Full, Sink, encoded, sections};
-
-/// Maximum length of a refusal's text that is kept, in bytes.
-const REFUSAL_LEN_MAX: usize = 256;
 
 /// Maximum number of members that are told of a suspicion because of one difference. After a partition, differences
 /// accuse whole sides again and again.
@@ -36,93 +30,58 @@ const DIFFERENCE_ACCUSATIONS_MAX: usize = 2 * BULK_MIN;
 /// Maximum number of members that are told of a suspicion because of one whole list; leaves room in the outbox.
 const LIST_ACCUSATIONS_MAX: usize = DATAGRAMS_MAX * 7 / 8;
 
-impl Node {
-    /// Handles the half of a seed or another member. Returns `Some` if it has to wait for a verdict.
-    pub(super) fn on_answer(
-        &mut self,
-        id: StreamId,
+impl Membership {
+    /// Starts a second exchange after a join or the healing of a partition, if the first could not carry everything.
+    pub(crate) fn follow_up_exchange(
+        &self,
+        cx: &mut Context,
+        streams: &mut Streams,
         exchange: StateExchange,
-        message: StreamMessage<'_>,
-    ) -> Result<Option<StateExchange>, StreamError> {
-        let failure = match message {
-            StreamMessage::PushPull(list) => match self.merge_or_hold(exchange, &list) {
-                Ok(held) => {
-                    self.streams.close(&mut self.cx, id);
-                    return Ok(held);
-                }
-                Err(error) => StreamFailure::Answer(error),
-            },
-            StreamMessage::Refusal(refusal) => StreamFailure::Refused(refusal_text(&refusal)),
-            other => StreamFailure::Answer(StreamError::UnexpectedAnswer(type_of(&other).0)),
-        };
-        let error = match &failure {
-            StreamFailure::Answer(error) => *error,
-            _ => StreamError::Refused,
-        };
-        self.fail(id, failure, Ending::Close);
-        Err(error)
-    }
-
-    fn after_push_pull(
-        &mut self,
-        peer: SocketAddr,
-        purpose: ExchangePurpose,
-        sent: UserState,
         their_state: &[u8],
     ) {
-        match purpose {
-            ExchangePurpose::Join { seed } => {
-                self.seeds.remove(seed);
-                self.seed_answered(seed);
-                self.broadcast_join_intent();
-            }
-            ExchangePurpose::Heal => self.cx.stats.heals_answered += 1,
-            ExchangePurpose::RestOfJoin
-            | ExchangePurpose::AntiEntropy
-            | ExchangePurpose::Difference => return,
-        }
-        let Some(member) = self.table.find_addr(peer) else { return };
+        let Side::Us { purpose: ExchangePurpose::Join { .. } | ExchangePurpose::Heal, sent } =
+            exchange.side
+        else {
+            return;
+        };
+        let Some(member) = self.table.find_addr(exchange.peer) else { return };
         let Some(record) = self.table.get(member) else { return };
         // A join starts with an unknown peer. State that either side withheld for that reason is exchanged now that
         // both know each other.
-        let held_back = sent == UserState::Nothing && !self.streams.states.is_empty();
+        let held_back = sent == UserState::Nothing && !self.channel_states.by_channel.is_empty();
         let peer_held_back = !their_state.starts_with(&sections::MAGIC);
         let has_more_state = record.takes_envelopes() && (held_back || peer_held_back);
         // Two nodes that considered each other dead learned that in this exchange and have refuted it. The next
         // exchange carries the refutations.
         let is_apart = !record.state.is_live();
         if has_more_state || is_apart {
-            self.push_pull_with(member, ExchangePurpose::RestOfJoin);
+            self.push_pull_with(cx, streams, member, ExchangePurpose::RestOfJoin);
         }
     }
 
     /// Checks an address for this node's name. With a `ping`, only a node of the same name answers. Without, the list
     /// of members there is requested, only to find the name: no list is sent, and nothing of the answer is applied.
     /// Returns `false` if no stream can be opened now.
-    pub(crate) fn query_name_owner(
-        &mut self,
+    pub(in crate::membership) fn query_name_owner(
+        &self,
+        cx: &mut Context,
+        streams: &mut Streams,
         addr: SocketAddr,
         ping: Option<SeqNo>,
         until: Instant,
     ) -> bool {
         let nothing = PushPullHeader { nodes: 0, user_state_len: 0, join: false };
         let request = encoded(|bytes| match ping {
-            Some(seq) => self.ping(self.my_record(), seq).encode(bytes),
+            Some(seq) => self.me.ping(self.my_record(), seq).encode(bytes),
             None => nothing.encode(bytes),
         });
-        let request = self.cx.frame_request(request);
-        let is_allowed = self.cx.params.allows(addr.ip());
-        if !is_allowed || self.check_buffers(Role::NameQuery, request.len()).is_err() {
+        let request = cx.frame_request(request);
+        let is_allowed = cx.params.allows(addr.ip());
+        if !is_allowed || streams.check_buffers(cx, Role::NameQuery, request.len()).is_err() {
             return false;
         }
-        let stream = self.streams.dial(&mut self.cx, addr, Role::NameQuery, request);
-        stream.inspect(|&id| self.streams.set_deadline(id, until)).is_some()
-    }
-
-    /// Returns whether an exchange of state that this node began with an address is under way.
-    pub(crate) fn is_exchanging_with(&self, addr: SocketAddr) -> bool {
-        let approvals = |stream: &Stream| matches!(stream.role, Role::PushPull { .. });
-        self.streams.open.values().any(|stream| stream.peer == addr && approvals(stream))
+        let stream = streams.dial(cx, addr, Role::NameQuery, request);
+        stream.inspect(|&id| streams.set_deadline(id, until)).is_some()
     }
 
     // ── State ───────────────────────────────────────────────────────────────────────────────────
@@ -160,8 +119,9 @@ impl Node {
     }
 
     /// Composes one half of an exchange: the members, and the application's state if a peer takes both.
-    pub(crate) fn push_pull(
+    pub(super) fn push_pull(
         &mut self,
+        cx: &mut Context,
         join: bool,
         form: UserState,
         tombstones: &BTreeSet<MemberId>,
@@ -169,12 +129,13 @@ impl Node {
         let is_listed =
             |(id, record): &(MemberId, &Record)| !record.is_tombstone() || tombstones.contains(id);
         let members: Vec<_> = self.table.iter().filter(is_listed).map(|(id, _)| id).collect();
-        self.compose_half(join, &members, &[], form)
+        self.compose_half(cx, join, &members, &[], form)
     }
 
     /// Composes a half with these members, and an encoded inventory or nothing before the application's state.
     pub(super) fn compose_half(
         &mut self,
+        cx: &mut Context,
         join: bool,
         members: &[MemberId],
         inventory: &[u8],
@@ -188,15 +149,15 @@ impl Node {
             })
         };
         let mut half = without_state(self, state.len());
-        let room = self.stream_room().saturating_sub(half.len());
+        let room = stream_room(cx).saturating_sub(half.len());
         let room = room.min((USER_STATE_MAX as usize).saturating_sub(inventory.len()));
         if state.len() <= room {
             half.extend_from_slice(&state);
             return half;
         }
-        self.cx.stats.channel_states_unsent += 1;
-        if !core::mem::replace(&mut self.streams.is_oversize_reported, true) {
-            self.cx.emit(EventKind::StateTooLong { len: state.len(), max: room });
+        cx.stats.channel_states_unsent += 1;
+        if !core::mem::replace(&mut self.channel_states.is_oversize_reported, true) {
+            cx.emit(EventKind::StateTooLong { len: state.len(), max: room });
         }
         // A peer would refuse the whole exchange for the state, and membership matters more.
         without_state(self, 0)
@@ -222,7 +183,7 @@ impl Node {
     }
 
     fn user_state(&self, form: UserState) -> Vec<u8> {
-        let states = &self.streams.states;
+        let states = &self.channel_states.by_channel;
         match form {
             UserState::Nothing => Vec::new(),
             UserState::Blob => states.get(&Channel::BARE).map_or(Vec::new(), |blob| blob.to_vec()),
@@ -234,7 +195,12 @@ impl Node {
     }
 
     /// Returns whether the application is asked before a peer's half is applied.
-    pub(crate) fn must_ask(&self, exchange: StateExchange, list: &PushPull<'_>) -> bool {
+    pub(crate) fn must_ask(
+        &self,
+        cx: &Context,
+        exchange: StateExchange,
+        list: &PushPull<'_>,
+    ) -> bool {
         let joins = match exchange.side {
             Side::Peer => list.join,
             // A seed cannot choose whether our application is asked.
@@ -242,65 +208,66 @@ impl Node {
                 matches!(purpose, ExchangePurpose::Join { .. } | ExchangePurpose::Heal)
             }
         };
-        self.cx.params.ask_merges && joins
+        cx.params.ask_merges && joins
     }
 
-    /// Applies a peer's half of an exchange, or gives it back if the application is to be asked.
-    pub(super) fn merge_or_hold(
+    /// Completes an exchange whose half has been merged: counts it, checks this node's name, and reports a seed.
+    pub(crate) fn on_exchange_merged(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         exchange: StateExchange,
         list: &PushPull<'_>,
-    ) -> Result<Option<StateExchange>, StreamError> {
-        if !self.must_ask(exchange, list) {
-            self.finish_exchange(exchange, list)?;
-            return Ok(None);
-        }
-        // Do not ask the application about a list that cannot be merged anyway.
-        self.check_versions(list)?;
-        Ok(Some(exchange))
-    }
-
-    /// Applies a peer's half of an exchange atomically, and runs the follow-up actions.
-    pub(super) fn finish_exchange(
-        &mut self,
-        exchange: StateExchange,
-        list: &PushPull<'_>,
-    ) -> Result<(), StreamError> {
-        self.merge(exchange, list)?;
+    ) {
         match exchange.side {
             Side::Peer => {
-                self.cx.stats.push_pulls_served += 1;
-                self.check_own_name_in_request(list);
+                cx.stats.push_pulls_served += 1;
+                self.check_own_name_in_request(cx, streams, list);
             }
             Side::Us { purpose: ExchangePurpose::Difference, sent } => {
-                self.cx.stats.differences_pulled += 1;
-                self.cx.stats.push_pulls_completed += u64::from(sent != UserState::Nothing);
-                self.check_own_name_in_difference(exchange.peer, list);
+                cx.stats.differences_pulled += 1;
+                cx.stats.push_pulls_completed += u64::from(sent != UserState::Nothing);
+                self.check_own_name_in_difference(cx, streams, exchange.peer, list);
             }
-            Side::Us { purpose, sent } => {
-                self.cx.stats.push_pulls_completed += 1;
-                self.check_own_name_in_answer(exchange.peer, list, exchange.seed().is_some());
-                self.after_push_pull(exchange.peer, purpose, sent, list.user_state);
+            Side::Us { purpose, .. } => {
+                cx.stats.push_pulls_completed += 1;
+                self.check_own_name_in_answer(
+                    cx,
+                    streams,
+                    exchange.peer,
+                    list,
+                    exchange.seed().is_some(),
+                );
+                cx.stats.heals_answered += u64::from(purpose == ExchangePurpose::Heal);
+                if let Some(seed) = exchange.seed() {
+                    self.seeds.remove(seed);
+                    self.seed_answered(cx, seed);
+                }
             }
         }
-        Ok(())
     }
 
-    fn check_versions(&mut self, list: &PushPull<'_>) -> Result<(), StreamError> {
+    pub(crate) fn check_versions(
+        &self,
+        cx: &mut Context,
+        list: &PushPull<'_>,
+    ) -> Result<(), StreamError> {
         if versions_agree(&self.table, list.nodes()) {
             return Ok(());
         }
-        self.cx.stats.push_pulls_incompatible += 1;
+        cx.stats.push_pulls_incompatible += 1;
         Err(StreamError::IncompatibleVersions)
     }
 
-    /// Applies a peer's half of an exchange, all or nothing.
-    pub(super) fn merge(
+    /// Applies the members in a peer's half, all or nothing. Returns the application's state in the half, by channel.
+    pub(crate) fn merge_list<'a>(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         exchange: StateExchange,
-        list: &PushPull<'_>,
-    ) -> Result<(), StreamError> {
-        self.check_versions(list)?;
+        list: &PushPull<'a>,
+    ) -> Result<Vec<(Channel, &'a [u8])>, StreamError> {
+        self.check_versions(cx, list)?;
         let mut states = Vec::new();
         let sectioned = sections::read(list.user_state, |channel, bytes| {
             states.push((channel, bytes));
@@ -308,34 +275,35 @@ impl Node {
         if sectioned.is_none() && !list.user_state.is_empty() {
             states.push((Channel::BARE, list.user_state));
         }
-        self.merge_as_batch(|node| node.merge_members(exchange, list));
-        // The content may require an answer, which goes to members only.
-        self.on_serf_message(list.user_state);
-        for (channel, bytes) in states {
-            let bytes = Bytes::copy_from_slice(bytes);
-            let (from, join) = (exchange.peer, list.join);
-            self.cx.emit(EventKind::PeerState { from, channel, bytes, join });
-        }
-        Ok(())
+        self.begin_batch();
+        self.merge_members(cx, streams, exchange, list);
+        self.end_batch(cx);
+        Ok(states)
     }
 
-    fn merge_members(&mut self, exchange: StateExchange, list: &PushPull<'_>) {
+    fn merge_members(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        exchange: StateExchange,
+        list: &PushPull<'_>,
+    ) {
         let is_difference =
             matches!(exchange.side, Side::Us { purpose: ExchangePurpose::Difference, .. });
         let mut accusations =
             if is_difference { DIFFERENCE_ACCUSATIONS_MAX } else { LIST_ACCUSATIONS_MAX };
-        let gives_notice = self.cx.params.exchanges_differences();
+        let gives_notice = cx.params.exchanges_differences();
         // A conflict keeps tables different. Only periodic exchanges report it again and again.
         let skips_conflicts = is_difference && list.user_state.is_empty();
         for node in list.nodes() {
-            if skips_conflicts && node.state == WireState::ALIVE && self.is_conflicting(&node) {
+            if skips_conflicts && node.state == WireState::ALIVE && self.is_conflicting(cx, &node) {
                 continue;
             }
-            let provenance = self.provenance(exchange, &node);
+            let provenance = self.provenance(cx, exchange, &node);
             if gives_notice && node.state == WireState::DEAD {
-                self.merge_verdict(&node, provenance, is_difference, &mut accusations);
+                self.merge_verdict(cx, streams, &node, provenance, is_difference, &mut accusations);
             } else {
-                self.merge_member(&node, provenance);
+                self.merge_member(cx, streams, &node, provenance);
             }
         }
     }
@@ -347,6 +315,8 @@ impl Node {
     /// list may have been cut off.
     fn merge_verdict(
         &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
         node: &NodeState<'_>,
         provenance: Provenance,
         is_difference: bool,
@@ -358,26 +328,29 @@ impl Node {
             // A later exchange brings the verdict again, or the refutation.
             return;
         }
-        self.merge_member(node, provenance);
+        self.merge_member(cx, streams, node, provenance);
         if !self.table.is_suspect_at(id, node.alive.incarnation) {
             return;
         }
         if !was_suspect && *accusations > 0 {
             *accusations -= 1;
-            self.cx.intend(Intent::Accuse { suspect: id });
+            cx.intend(Intent::Accuse { suspect: id });
         }
         if is_difference {
-            self.shorten_suspicion(id);
+            self.shorten_suspicion(cx, id);
         }
     }
 
     /// Source of a member's record in a list.
-    fn provenance(&self, exchange: StateExchange, node: &NodeState<'_>) -> Provenance {
+    fn provenance(
+        &self,
+        cx: &Context,
+        exchange: StateExchange,
+        node: &NodeState<'_>,
+    ) -> Provenance {
         let is_about_us = *node.alive.node == *self.me.name.as_bytes();
-        let addr = NodeAddr::from_wire(
-            &node.alive.addr,
-            self.me.port_or_own(&self.cx.params, node.alive.port),
-        );
+        let addr =
+            NodeAddr::from_wire(&node.alive.addr, self.me.port_or_own(&cx.params, node.alive.port));
         let is_about_peer = addr.is_some_and(|addr| addr.socket_addr() == exchange.peer);
         match exchange.side {
             Side::Us { .. } if is_about_us || is_about_peer => Provenance::FirstHand,
@@ -396,10 +369,4 @@ pub(super) fn state_form_of(exchange: &PushPull<'_>) -> UserState {
     let sectioned = exchange.user_state.starts_with(&sections::MAGIC)
         || (exchange.join && exchange.node_count() > 0 && exchange.nodes().all(takes_envelopes));
     if sectioned { UserState::Sections } else { UserState::Blob }
-}
-
-/// Returns a peer's reason for a refusal, truncated and escaped for printing.
-fn refusal_text(refusal: &Refusal<'_>) -> String {
-    let cut = refusal.error.len().min(REFUSAL_LEN_MAX);
-    refusal.error[..cut].escape_ascii().to_string()
 }

@@ -1,0 +1,83 @@
+//! Requests of peers on streams that they opened.
+
+use super::StateExchange;
+use super::lists::state_form_of;
+use crate::context::Context;
+use crate::identity::StreamId;
+use crate::membership::Membership;
+use crate::streams::Streams;
+use crate::wire::encoded;
+use crate::wire::message::{Ack, Ping};
+use crate::wire::stream::{PushPull, StreamError};
+
+/// Answer to a refused peer.
+const REFUSAL: &str = "the merge was refused";
+
+impl Membership {
+    pub(crate) fn serve_ping(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        id: StreamId,
+        ping: &Ping<'_>,
+    ) -> Result<(), StreamError> {
+        if !self.me.is_pinged_by(ping) {
+            cx.stats.pings_for_others += 1;
+            streams.close(cx, id);
+            return Ok(());
+        }
+        if self.leaving.has_begun() && *ping.source.node == *self.me.name.as_bytes() {
+            // Our successor under this name asks whether we are still here.
+            streams.close(cx, id);
+            return Ok(());
+        }
+        if self.name_claim.is_inquiry_ping(ping.seq) {
+            // This node has connected to itself, at an address known for its name.
+            self.confirm_name();
+            streams.close(cx, id);
+            return Ok(());
+        }
+        let ack = Ack { seq: ping.seq, ..Ack::default() };
+        streams.write_answer(cx, id, encoded(|bytes| ack.encode(bytes)))
+    }
+
+    pub(crate) fn answer_with_ours(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        id: StreamId,
+        exchange: &PushPull<'_>,
+    ) -> Result<(), StreamError> {
+        let tombstones = self.contradicted_tombstones(exchange);
+        let half = self.push_pull(cx, exchange.join, state_form_of(exchange), &tombstones);
+        streams.write_answer(cx, id, half)
+    }
+
+    /// Sends our half of an approved exchange, if a peer began it. Fails if the peer no longer waits: that peer does not
+    /// consider itself joined, and will come again.
+    pub(crate) fn answer_approved_exchange(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        exchange: StateExchange,
+        list: &PushPull<'_>,
+    ) -> Result<(), StreamError> {
+        match exchange.waiting {
+            Some(id) if streams.is_open(id) => self.answer_with_ours(cx, streams, id, list),
+            Some(_) => Err(StreamError::UnknownStream),
+            None => Ok(()),
+        }
+    }
+
+    /// Tells the peer that the application, or this node in its place, refuses the exchange.
+    pub(crate) fn refuse_exchange(
+        &self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        exchange: StateExchange,
+    ) {
+        if let Some(id) = exchange.waiting.filter(|&id| streams.is_open(id)) {
+            streams.send_refusal(cx, id, REFUSAL);
+        }
+    }
+}

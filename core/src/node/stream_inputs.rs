@@ -1,0 +1,136 @@
+//! Dispatch of the messages on streams (`docs/protocol.md#streams`).
+
+use core::net::SocketAddr;
+
+use super::Node;
+use crate::broadcast::rumor::Arrival;
+use crate::event::{Delivery, StreamFailure};
+use crate::identity::{Channel, StreamId};
+use crate::membership::exchange::StateExchange;
+use crate::streams::{Role, StreamInput, StreamOutcome};
+use crate::wire::stream::{StreamError, StreamMessage};
+use crate::wire::user::UserMessage;
+
+impl Node {
+    pub(super) fn on_stream(
+        &mut self,
+        id: StreamId,
+        input: StreamInput<'_>,
+    ) -> Result<(), StreamError> {
+        let (failed, result) = match self.streams.on_input(&mut self.cx, id, input) {
+            StreamOutcome::Handled => return Ok(()),
+            StreamOutcome::ExchangeOpened { peer, purpose, sent } => {
+                self.membership.send_request(
+                    &mut self.cx,
+                    &mut self.streams,
+                    id,
+                    peer,
+                    purpose,
+                    sent,
+                );
+                return Ok(());
+            }
+            StreamOutcome::MessageComplete => return self.on_message_complete(id),
+            StreamOutcome::Broken(failed) => (failed, Ok(())),
+            StreamOutcome::Refused(error, failed) => (failed, Err(error)),
+        };
+        if let Some(stream) = failed {
+            self.membership.on_stream_failed(&mut self.cx, &mut self.streams, stream);
+        }
+        result
+    }
+
+    fn on_message_complete(&mut self, id: StreamId) -> Result<(), StreamError> {
+        let Some((peer, role, inbox)) = self.streams.take_message(id) else { return Ok(()) };
+        let Some(message) = inbox.message() else { return Ok(()) };
+        if role != Role::Serve {
+            self.membership.on_stream_answered(&mut self.cx, peer);
+        }
+        let held = match role {
+            Role::Serve => self.serve(id, peer, message)?,
+            Role::PushPull { purpose, sent } => {
+                let exchange = StateExchange::begun(peer, purpose, sent);
+                self.on_answer(id, exchange, message)?
+            }
+            Role::Ping { seq } | Role::Check { seq } => {
+                self.membership.on_probe_answer(
+                    &mut self.cx,
+                    &mut self.streams,
+                    id,
+                    seq,
+                    &message,
+                )?;
+                None
+            }
+            Role::NameQuery => {
+                self.streams.close(&mut self.cx, id);
+                self.membership.on_inquiry_answer(
+                    &mut self.cx,
+                    &mut self.streams,
+                    peer,
+                    Some(&message),
+                );
+                None
+            }
+            Role::Message => {
+                self.streams.close(&mut self.cx, id);
+                None
+            }
+        };
+        if let Some(exchange) = held {
+            self.membership.ask_merge(&mut self.cx, &mut self.streams, exchange, inbox);
+        }
+        Ok(())
+    }
+
+    /// Handles a peer's request. Returns `Some` if an exchange has to wait for a verdict.
+    fn serve(
+        &mut self,
+        id: StreamId,
+        peer: SocketAddr,
+        message: StreamMessage<'_>,
+    ) -> Result<Option<StateExchange>, StreamError> {
+        match message {
+            StreamMessage::Ping(ping) => {
+                self.membership.serve_ping(&mut self.cx, &mut self.streams, id, &ping)?;
+            }
+            StreamMessage::PushPull(exchange) => return self.serve_push_pull(id, peer, exchange),
+            StreamMessage::User(bytes) => {
+                self.on_reliable(peer, bytes);
+                self.streams.close(&mut self.cx, id);
+            }
+            StreamMessage::Ack(_) | StreamMessage::Refusal(_) => {
+                self.cx.stats.streams_failed += 1;
+                self.streams.close(&mut self.cx, id);
+            }
+        }
+        Ok(None)
+    }
+
+    fn on_reliable(&mut self, peer: SocketAddr, bytes: &[u8]) {
+        match UserMessage::decode(bytes) {
+            Ok(UserMessage::Bare) => {
+                self.deliver(peer, Channel::BARE, bytes, Delivery::Reliable);
+            }
+            Ok(UserMessage::Direct { channel, payload }) => {
+                self.deliver(peer, channel, payload, Delivery::Reliable);
+            }
+            // We asked for this rumour, which is too large for a datagram.
+            Ok(UserMessage::Rumor(data, tree)) => {
+                self.on_rumor(Arrival::numbered(&data, tree, peer));
+            }
+            Ok(_) | Err(_) => self.cx.stats.envelopes_refused += 1,
+        }
+    }
+
+    pub(super) fn run_stream_deadlines(&mut self) {
+        while let Some(id) = self.streams.overdue(self.cx.now) {
+            self.membership.fail_stream(
+                &mut self.cx,
+                &mut self.streams,
+                id,
+                StreamFailure::TimedOut,
+            );
+        }
+    }
+}

@@ -1,0 +1,172 @@
+//! User messages: rumours, direct messages to single members, and Serf's messages among both.
+
+use core::net::SocketAddr;
+
+use bytes::Bytes;
+
+use super::Node;
+use crate::broadcast::rumor::{Arrival, RumorId};
+use crate::errors::SendError;
+use crate::event::{Delivery, EventKind, Sender};
+use crate::identity::{Channel, NodeName};
+use crate::outbox::Intent;
+use crate::streams::user_message_max;
+use crate::wire::envelope::Envelope;
+use crate::wire::{encoded, serf};
+
+/// Topic key of this node's Serf intents, so that a new intent replaces the previous one.
+const INTENT_TOPIC: u64 = 0;
+
+impl Node {
+    /// Handles a bare user message from a datagram.
+    pub(super) fn on_bare(&mut self, from: SocketAddr, bytes: &[u8]) {
+        if self.is_bare_rumor(bytes) {
+            return self.on_rumor(Arrival::bare(bytes, from));
+        }
+        self.on_serf_message(bytes);
+        if !self.serf.relay_answer(&mut self.cx, &self.membership, bytes) {
+            self.deliver(from, Channel::BARE, bytes, Delivery::BestEffort);
+        }
+    }
+
+    /// Returns whether a bare message in a datagram is a rumour.
+    fn is_bare_rumor(&self, bytes: &[u8]) -> bool {
+        let is_private = self.cx.params.serf_intents && serf::is_private(bytes);
+        self.cx.params.spreads_bare() && !is_private
+    }
+
+    /// Handles a copy of a rumour. Serf sees a new rumour before the application and other members do.
+    pub(super) fn on_rumor(&mut self, arrival: Arrival<'_>) {
+        let Some(new) = self.broadcast.receive_rumor(
+            &mut self.cx,
+            &self.membership,
+            &mut self.streams,
+            arrival,
+        ) else {
+            return;
+        };
+        if new.rumor.channel == Channel::BARE {
+            self.on_serf_message(&new.rumor.payload);
+        }
+        self.broadcast.deliver_and_forward(&mut self.cx, &self.membership, &mut self.streams, new);
+    }
+
+    pub(super) fn send_message(
+        &mut self,
+        to: &NodeName,
+        channel: Channel,
+        payload: &[u8],
+        delivery: Delivery,
+    ) -> Result<(), SendError> {
+        let (id, record) = self
+            .membership
+            .table()
+            .find(to.as_bytes())
+            .and_then(|id| self.membership.table().get(id).map(|record| (id, record)))
+            .filter(|(_, record)| record.state.is_live())
+            .ok_or(SendError::UnknownMember)?;
+        let enveloped = record.takes_envelopes();
+        if !enveloped && channel != Channel::BARE {
+            return Err(SendError::NotUnderstood);
+        }
+        let len = payload.len();
+        let header = if enveloped { Envelope::DIRECT_OVERHEAD } else { 0 };
+        let max = match delivery {
+            Delivery::BestEffort => self.cx.datagram_room(header),
+            Delivery::Reliable => user_message_max(&self.cx) - header,
+        };
+        if len > max {
+            return Err(SendError::TooLarge { len, max });
+        }
+        let message = match enveloped {
+            true => encoded(|bytes| Envelope::Direct { channel, payload }.encode(bytes)).into(),
+            false => Bytes::copy_from_slice(payload),
+        };
+        match delivery {
+            Delivery::BestEffort => {
+                self.cx.intend(Intent::Direct { to: id, message });
+                Ok(())
+            }
+            Delivery::Reliable => {
+                self.streams.send_reliably(&mut self.cx, self.membership.table(), id, &message)
+            }
+        }
+    }
+
+    /// Delivers a direct message to the application.
+    pub(super) fn deliver(
+        &mut self,
+        from: SocketAddr,
+        channel: Channel,
+        payload: &[u8],
+        delivery: Delivery,
+    ) {
+        let payload = Bytes::copy_from_slice(payload);
+        let sender = self
+            .membership
+            .table()
+            .find_addr(from)
+            .and_then(|id| self.membership.table().name_of(id));
+        let from = sender.map_or(Sender::Addr(from), Sender::Member);
+        self.cx.emit(EventKind::Message { from, channel, payload, delivery });
+    }
+
+    // ── Serf ────────────────────────────────────────────────────────────────────────────────────
+
+    /// Handles a user message or a state that may be Serf's. Other content is no error: it belongs to the application.
+    pub(super) fn on_serf_message(&mut self, bytes: &[u8]) {
+        if !self.cx.params.serf_intents {
+            return;
+        }
+        if self.serf.observe_times(&self.membership, bytes) {
+            self.broadcast_join_intent();
+        }
+        self.serf.on_query(&mut self.cx, &self.membership, bytes);
+    }
+
+    pub(super) fn broadcast_join_intent(&mut self) {
+        if let Some(intent) = self.serf.next_join_intent(&self.cx, &self.membership) {
+            self.broadcast_intent(&intent);
+        }
+    }
+
+    fn broadcast_intent(&mut self, intent: &[u8]) -> Option<RumorId> {
+        self.broadcast
+            .start_rumor(
+                &mut self.cx,
+                &self.membership,
+                &mut self.streams,
+                Channel::BARE,
+                Some(INTENT_TOPIC),
+                intent,
+            )
+            .ok()
+    }
+
+    /// Starts leaving, with Serf's leave intent first if intents are enabled.
+    pub(super) fn start_leave(&mut self) {
+        if self.membership.leaving().has_begun() || self.serf.is_leaving() {
+            return;
+        }
+        match self
+            .serf
+            .leave_intent(&self.cx, &self.membership)
+            .and_then(|intent| self.broadcast_intent(&intent))
+        {
+            Some(id) => self.serf.on_leave_intent_started(self.cx.now, id.key()),
+            None => self.membership.begin_leaving(&mut self.cx),
+        }
+    }
+
+    /// Takes the next step of leaving, if one is due. memberlist's leave message follows when Serf's intent has been
+    /// sent as often as required, or has no recipient.
+    pub(super) fn continue_leaving(&mut self) {
+        let is_waiting = |key| self.broadcast.is_waiting(key) && self.membership.table().live() > 1;
+        if self.serf.end_leave_intent(self.cx.now, is_waiting) {
+            self.membership.begin_leaving(&mut self.cx);
+        }
+        if self.membership.finish_leaving(&mut self.cx) {
+            self.broadcast.on_left();
+        }
+    }
+}
