@@ -91,3 +91,17 @@ fn forged_messages_about_hubs_lose_no_rumour_and_the_tree_recovers() {
     cluster.run_for(SECOND);
     assert_eq!(copies(&cluster) as usize, SIZE - 1);
 }
+
+#[test]
+fn children_stay_when_the_parameters_change() {
+    const SIZE: usize = 5;
+    let mut cluster = elected(SIZE, |_, _| ());
+    for index in 0..SIZE {
+        let params = cluster.node(index).params().clone();
+        cluster.act(index, |node, now| node.set_params(now, params));
+    }
+    say(&mut cluster, 0, b"news");
+    cluster.run_for(SECOND);
+    assert_eq!(receipts(&mut cluster)[&b"news"[..]].len(), SIZE - 1);
+    assert_eq!(copies(&cluster) as usize, SIZE - 1);
+}

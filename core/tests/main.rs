@@ -24,6 +24,7 @@ mod names;
 mod ops;
 mod orders;
 mod overlay;
+mod params;
 mod probe;
 mod requests;
 mod rumors;

@@ -19,7 +19,7 @@ pub(crate) mod epidemic;
 mod gossip;
 mod hubs;
 pub(crate) mod links;
-mod overlay;
+pub(crate) mod overlay;
 mod payload_cache;
 pub(crate) mod piggyback;
 pub(crate) mod rumor;
@@ -64,9 +64,9 @@ impl Broadcast {
         }
     }
 
-    /// Adopts new parameters.
-    pub(crate) fn set_params(&mut self, params: &Params) {
-        self.overlay = Overlay::new(params);
+    /// Adopts new parameters, and keeps the work that is under way.
+    pub(crate) fn set_params(&mut self, old: &Params, new: &Params) {
+        self.overlay.set_params(old, new);
     }
 
     #[inline(always)]

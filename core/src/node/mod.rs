@@ -236,7 +236,7 @@ impl Node {
     /// accept the new address only after finding the old one dead.
     ///
     /// A new stream shows its local address. If that differs, call this before you pass on
-    /// [`StreamInput::Connected`](crate::streams::StreamInput::Connected): then the node states the right address
+    /// [`StreamInput::Connected`]: then the node states the right address
     /// there.
     pub fn set_addr(&mut self, now: Instant, addr: SocketAddr) {
         self.enter(now);
@@ -399,11 +399,14 @@ impl Node {
     /// Replaces the parameters of a running node. Periodic actions with a changed interval start again; running work
     /// ends under the old values. Limits on memory keep their initial values, and the keys are those of
     /// [`keyring_mut`](Self::keyring_mut).
+    ///
+    /// Broadcast trees and pending requests for payloads stay. A link is dropped only if the new parameters do not want
+    /// it. Only a change to or from [`Mode::Matching`](crate::Mode::Matching) discards all links and trees.
     pub fn set_params(&mut self, now: Instant, params: Params) {
         self.enter(now);
         let Context { now, params: old, rngs, .. } = &mut self.cx;
         self.ticks.change(*now, old, &params, self.membership.table().len(), rngs);
-        self.broadcast.set_params(&params);
+        self.broadcast.set_params(old, &params);
         self.cx.params = params;
     }
 

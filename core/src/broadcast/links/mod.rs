@@ -246,11 +246,10 @@ impl Link {
     }
 }
 
-/// The links of this node: first the static ones, then slots for all further kinds.
+/// The links of this node: a slot for each, which the link keeps until it is removed.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     links: Vec<Option<Link>>,
-    statics: usize,
 }
 
 impl Links {
@@ -263,8 +262,7 @@ impl Links {
                 links.push(Some(Link::new(addr, Kind::Static)));
             }
         }
-        let statics = links.len();
-        Self { links, statics }
+        Self { links }
     }
 
     pub(crate) fn get(&self, link: LinkId) -> Option<&Link> {
@@ -368,7 +366,7 @@ impl Links {
         ends.filter(|&id| id != me).collect()
     }
 
-    /// Sets the addresses of the links of one kind other than static. Returns the slots whose member changed, so that
+    /// Sets the addresses of the links of one kind. Returns the slots whose member changed, so that
     /// their state can be dropped.
     pub(crate) fn set(&mut self, kind: Kind, wanted: &[SocketAddr]) -> LinkSet {
         let mut wanted = wanted.to_vec();
@@ -388,7 +386,7 @@ impl Links {
                 // Two members may have the same address for a while.
                 continue;
             }
-            let free = (self.statics..self.links.len()).find(|&index| self.links[index].is_none());
+            let free = self.links.iter().position(Option::is_none);
             let index = free.unwrap_or(self.links.len());
             if index == self.links.len() {
                 self.links.push(None);
@@ -401,9 +399,10 @@ impl Links {
 
     pub(crate) fn check(&self) {
         assert!(
-            self.links.len() <= self.statics + OTHERS_MAX,
+            self.iter().filter(|(_, link)| link.kind != Kind::Static).count() <= OTHERS_MAX,
             "no node has more links than it may"
         );
+        assert!(self.links.len() <= u128::BITS as usize, "every slot has a bit in a set of links");
         for (id, link) in self.iter() {
             assert_eq!(self.find(link.addr), Some(id), "no two links lead to one address");
         }

@@ -57,6 +57,7 @@ use super::links::{Kind, LinkId, LinkSet, Links, floor};
 use super::rumor::ShortId;
 use super::unlinked::classic_members::Unlinked;
 use super::unlinked::proxies::Proxies;
+use super::unlinked::repeats::Repeats;
 use crate::config::Params;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
@@ -130,6 +131,32 @@ pub(crate) struct Overlay {
 impl Overlay {
     pub(crate) fn new(params: &Params) -> Self {
         Self { links: Links::new(&params.neighbors), ..Self::default() }
+    }
+
+    /// Adopts new parameters. Every link that the new parameters still want keeps its place in the trees, and pending
+    /// requests and confirmations keep their deadlines.
+    pub(super) fn set_params(&mut self, old: &Params, new: &Params) {
+        if old.has_overlay() != new.has_overlay() {
+            // Nothing maintains the overlay's state in a mode without one.
+            *self = Self::new(new);
+            return;
+        }
+        // The next reconciliation adds the links that are wanted now, and assigns the trees again.
+        self.reconciled_version = None;
+        if old.finds_links() != new.finds_links() || !new.finds_links() && !new.floor {
+            for kind in [Kind::Ring, Kind::Floor, Kind::Near] {
+                self.set_links(kind, &[]);
+            }
+            (self.ring, self.vicinity) = (None, Vicinity::default());
+        }
+        self.set_links(Kind::Static, &new.neighbors);
+        if !new.supports_hubs() {
+            self.hubs = Hubs::default();
+        }
+        if new.gossip_interval.is_none() {
+            // Only gossip ticks send these, so they would wait forever.
+            self.proxies.repeats = Repeats::default();
+        }
     }
 
     /// Sets the ring links to this node's neighbours in the rings.
