@@ -18,7 +18,7 @@ use crate::identity::Zone;
 use crate::wire::control::TREES;
 use crate::wire::keyring::Keyring;
 use crate::wire::tags::{
-    CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_HUBS, CAPABILITY_LINKS,
+    CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, CAPABILITY_RELAYS,
 };
 pub use check::ConfigError;
 pub use mode::Mode;
@@ -225,9 +225,9 @@ pub struct Config {
     /// carry ids until the list fails. A node that [finds its links](Self::find_links) has two rings in any case, and
     /// their links carry payloads from the start: all of them, or every fifth from 1500 members on.
     pub floor: bool,
-    /// `matching`: number of trees, 1 to 64. Each origin's rumours take the same tree. Where members find links
-    /// automatically, each has a tree of its own; if there are more members than trees, rumours go by a hub in each
-    /// region instead. A single tree forms sooner, and its paths are up to twice as long. All members must agree.
+    /// `matching`: number of trees, 1 to 64. Each origin's rumours take the same tree. A single tree forms sooner, and
+    /// its paths are up to twice as long. Members that find their links use trees only beside members that do not
+    /// relay, such as those of release 0.1.3. All members must agree.
     pub trees: u8,
     /// `matching`: whether a new rumour is forwarded at once. Otherwise it waits for the tick.
     pub immediate: bool,
@@ -249,8 +249,8 @@ pub struct Config {
     pub seen_max: usize,
     /// Minimum time for which a rumour id is remembered, unless `seen_max` is reached earlier.
     pub seen_for: Duration,
-    /// Bytes of recent payloads kept for members that ask for them. With [`quick`](Self::quick), a broadcast may have a
-    /// quarter of this size.
+    /// Bytes of recent payloads kept for members that ask for them along trees. A broadcast along trees may have a quarter
+    /// of this size. [`ExtraConfig::relay_bytes_max`] is the limit where members find their links.
     pub payload_cache_bytes_max: usize,
     /// Maximum time for which a payload is kept. Default: 30 s.
     pub payload_cache_for: Duration,
@@ -402,11 +402,26 @@ impl Default for Config {
 
 /// Settings of a node that [`Config`] cannot take, because programs write that struct as a literal.
 ///
-/// All settings that are added from now on go here; there are none yet. Start from [`default`](Self::default), assign
+/// All settings that are added from now on go here. Start from [`default`](Self::default), assign
 /// the fields that you need, and pass the value to [`Params::with`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct ExtraConfig {}
+pub struct ExtraConfig {
+    /// `matching`, where members find their links: memory for broadcasts in bytes, 64 KiB to 1 GiB. Default: 20 MiB. A
+    /// higher [`Config::payload_cache_bytes_max`] counts in its place.
+    ///
+    /// The limit applies to each of four stores: this node's broadcasts that wait, the pieces that it relays, incomplete
+    /// payloads, and recent payloads for members that have missed them. Payloads that wait for an earlier one take at
+    /// most half as much. A broadcast may have a quarter of this size. All members should agree, because a member does
+    /// not reassemble a payload of more than half its own limit.
+    pub relay_bytes_max: usize,
+}
+
+impl Default for ExtraConfig {
+    fn default() -> Self {
+        Self { relay_bytes_max: 20 << 20 }
+    }
+}
 
 /// A checked [`Config`]: proof that a node can run with the values.
 ///
@@ -493,8 +508,8 @@ impl Params {
         let broadcasts = match (self.advertise, self.has_overlay()) {
             (false, _) => 0,
             (true, false) => CAPABILITY_ENVELOPE,
-            (true, true) if self.supports_hubs() => {
-                CAPABILITY_ENVELOPE | CAPABILITY_LINKS | CAPABILITY_HUBS
+            (true, true) if self.relays() => {
+                CAPABILITY_ENVELOPE | CAPABILITY_LINKS | CAPABILITY_RELAYS
             }
             (true, true) => CAPABILITY_ENVELOPE | CAPABILITY_LINKS,
         };
@@ -508,8 +523,8 @@ impl Params {
         self.advertise && self.mode().has_envelopes && intervals.iter().all(Option::is_some)
     }
 
-    /// Returns whether this node may send rumours to any member, and has the ticks that maintain hubs.
-    pub(crate) fn supports_hubs(&self) -> bool {
+    /// Returns whether this node may send rumours to any member, and has the ticks that the relay route needs.
+    pub(crate) fn relays(&self) -> bool {
         self.advertise && self.finds_links() && self.has_trees() && self.gossip_interval.is_some()
     }
 

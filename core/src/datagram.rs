@@ -56,10 +56,17 @@ pub struct Datagram {
     /// The rumours in the datagram with the number of copies of each, in order of appearance.
     rumors: SmallVec<[(ShortId, u32); 4]>,
     controls: SmallVec<[TreeControl; 4]>,
+    pieces: u32,
 }
 
 impl Datagram {
-    /// The rumours in the datagram with the number of copies of each.
+    /// Number of pieces of the relay route in the datagram.
+    #[must_use]
+    pub const fn pieces(&self) -> u32 {
+        self.pieces
+    }
+
+    /// The rumours in the datagram with the number of copies of each. Of a rumour in several pieces, the first counts.
     #[must_use]
     pub fn rumors(&self) -> &[(ShortId, u32)] {
         &self.rumors
@@ -76,10 +83,17 @@ impl Datagram {
         self.cause = cause;
         self.rumors.clear();
         self.controls.clear();
+        self.pieces = 0;
     }
 
     pub(crate) fn add_controls(&mut self, controls: impl IntoIterator<Item = TreeControl>) {
         self.controls.extend(controls);
+    }
+
+    /// Counts a piece, and a copy of the rumour that the piece begins.
+    pub(crate) fn add_piece(&mut self, begins: Option<RumorKey>) {
+        self.pieces += 1;
+        begins.into_iter().for_each(|key| self.add_copy(key));
     }
 
     pub(crate) fn add_copy(&mut self, key: RumorKey) {

@@ -73,7 +73,7 @@ pub struct AckPayloadTooLong {
 #[non_exhaustive]
 pub enum BroadcastError {
     /// The payload is longer than [`Node::broadcast_len_max`](crate::Node::broadcast_len_max): one datagram, or with
-    /// [`Config::quick`](crate::Config::quick) a quarter of the payload cache.
+    /// [`Config::quick`](crate::Config::quick) 5 MiB by default.
     #[error(
         "the payload has {len} bytes, and this node broadcasts at most {max}: split it, or broadcast a reference to it"
     )]

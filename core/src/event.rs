@@ -266,6 +266,20 @@ pub enum EventKind {
         /// The application's bytes.
         payload: Bytes,
     },
+    /// This node will not get some broadcasts of a member: it was cut off for longer than others keep payloads, or the
+    /// origin dropped them because its writers ignored [`Node::is_backlogged`](crate::Node::is_backlogged). Fetch the
+    /// application's state anew if the broadcasts changed it.
+    ///
+    /// Only the relay route can tell, and only for an origin from which this node had a broadcast in the last ten
+    /// minutes. The event comes three quarters of [`Config::payload_cache_for`](crate::Config::payload_cache_for) after
+    /// the gap was noticed.
+    #[non_exhaustive]
+    RumorsMissed {
+        /// Name of the member that started the broadcasts.
+        origin: NodeName,
+        /// Number of broadcasts.
+        count: u64,
+    },
     /// The list of neighbours has fallen apart: told when all of them are lost, and when a rumour
     /// had to be fetched from elsewhere while some are. At most once in
     /// [`Config::payload_cache_for`](crate::Config::payload_cache_for) for the latter.

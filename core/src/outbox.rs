@@ -2,7 +2,6 @@
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 use bytes::Bytes;
@@ -46,8 +45,6 @@ pub(crate) enum Intent {
     Gossip { to: MemberId, load: Load },
     /// A rumour along links.
     Forward { rumor: Arc<Rumor>, to: LinkSet, off_tree: bool },
-    /// A rumour to hubs and children, the last of the list first.
-    Fanout { rumor: Arc<Rumor>, to: Vec<MemberId>, off_tree: bool },
     /// A rumour to a member that asked for it.
     Supply { to: MemberId, rumor: Arc<Rumor>, off_tree: bool },
     /// A rumour to the plain members for which this node is a proxy, from index `next` on, but not back to its sender.
@@ -58,7 +55,7 @@ pub(crate) enum Intent {
     QueryName { to: SocketAddr },
     /// Control messages of the overlay.
     Control { to: SocketAddr },
-    /// A message of the discovery of nearby members or of hubs.
+    /// A message of the discovery of nearby members.
     Nearby { to: MemberId, message: Bytes },
     /// A message for one member.
     Direct { to: MemberId, message: Bytes },

@@ -26,6 +26,8 @@ pub(crate) enum RngStream {
     Coordinates = 7,
     /// The key of the hash for addresses.
     AddrKeys = 8,
+    /// The relay route's feed, tickets and choices.
+    Relay = 9,
 }
 
 /// A reproducible random number generator.

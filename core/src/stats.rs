@@ -131,6 +131,18 @@ pub struct Stats {
     /// Rumours not sent to the end because a newer rumour on the same topic replaced them, or the application withdrew
     /// them.
     pub rumors_replaced: u64,
+    /// Broadcasts of other members that this node knows of and has given up; see
+    /// [`EventKind::RumorsMissed`](crate::EventKind::RumorsMissed).
+    pub rumors_missed: u64,
+    /// Pieces of broadcasts sent on the relay route, retransmissions included.
+    pub pieces_sent: u64,
+    /// Pieces of broadcasts received on the relay route, duplicates included.
+    pub pieces_received: u64,
+    /// Pieces sent again to the same member, because no ack came in time.
+    pub pieces_retransmitted: u64,
+    /// Pieces that this node did not pass on, because no recipient answered or its memory was full. Another relay or
+    /// repair takes over.
+    pub pieces_abandoned: u64,
     /// Answers to Serf's queries, including copies and relayed answers.
     pub query_answers_sent: u64,
     /// Answers to Serf's queries that were not sent: no live member has the address, they were invalid, or the rate

@@ -15,7 +15,6 @@ mod gossip;
 mod graves;
 mod healing;
 mod hostile;
-mod hubs;
 mod join;
 mod laws;
 mod leave;

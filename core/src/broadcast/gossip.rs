@@ -7,7 +7,9 @@ use bytes::Bytes;
 
 use super::Broadcast;
 use super::overlay::ArrivalPath;
+use super::relay::OtherMembers;
 use super::rumor::{Arrival, Rumor, RumorId, RumorKey, Topic, content_key};
+use super::strategy::Strategy;
 use crate::context::Context;
 use crate::errors::BroadcastError;
 use crate::event::EventKind;
@@ -17,8 +19,8 @@ use crate::membership::member::MemberId;
 use crate::membership::table::Record;
 use crate::scale::retransmit_limit;
 use crate::streams::{Streams, user_message_max};
-use crate::wire::control::HUB_TREE;
 use crate::wire::envelope::Data;
+use crate::wire::relay::Position;
 
 /// A single payload may take at most the cache size divided by this.
 const CACHE_SHARE: usize = 4;
@@ -32,8 +34,17 @@ const RECONCILED_AT_ONCE_MAX: usize = 64;
 pub(crate) struct NewRumor {
     pub(crate) rumor: Arc<Rumor>,
     /// Address that sent the copy.
-    from: SocketAddr,
-    path: ArrivalPath,
+    pub(super) from: SocketAddr,
+    pub(super) route: Route,
+}
+
+/// The route by which a rumour has arrived.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Route {
+    /// In a single message: along a link, by gossip, or on request.
+    Whole(ArrivalPath),
+    /// In pieces from relays.
+    Relays(Position),
 }
 
 impl Broadcast {
@@ -44,13 +55,9 @@ impl Broadcast {
         cx: &mut Context,
         membership: &Membership,
         streams: &mut Streams,
-        mut arrival: Arrival<'_>,
+        arrival: Arrival<'_>,
     ) -> Option<NewRumor> {
         self.reconcile_if_stale(cx, membership, streams);
-        if cx.params.has_overlay() && !cx.params.supports_hubs() {
-            // This node has no children, so its links must carry the payload.
-            arrival.tree = arrival.tree.filter(|&tree| tree != HUB_TREE);
-        }
         let path = self.overlay.arrival_path(&cx.params, &arrival);
         let first = if cx.params.mode().has_envelopes {
             self.rumors.observe_in_either_form(cx.now, &arrival)
@@ -61,7 +68,7 @@ impl Broadcast {
             let rumor = self.copy_rumor(cx, membership, arrival)?;
             cx.stats.rumors_received += 1;
             self.rumors.cache_payload(cx.now, &rumor);
-            return Some(NewRumor { rumor, from: arrival.from, path });
+            return Some(NewRumor { rumor, from: arrival.from, route: Route::Whole(path) });
         }
         cx.stats.rumor_duplicates += 1;
         self.overlay.on_duplicate(cx, arrival.key.short(), path);
@@ -82,9 +89,18 @@ impl Broadcast {
         streams: &mut Streams,
         new: NewRumor,
     ) {
-        let NewRumor { rumor, from: addr, mut path } = new;
-        // A forged source must not make this node send to all hubs, as the origin does.
+        let NewRumor { rumor, from: addr, route } = new;
+        // A forged source must not make this node act as the origin.
         let from = membership.table().find_addr(addr).filter(|&id| id != membership.me().id);
+        let mut path = match route {
+            Route::Whole(path) => path,
+            Route::Relays(position) => {
+                if let Some(route) = &mut self.relay {
+                    route.accept(cx, position, Some((Arc::clone(&rumor), addr)));
+                }
+                return self.forward(cx, membership, streams, (Strategy::Relay, rumor), from);
+            }
+        };
         cx.emit(EventKind::Rumor {
             id: rumor.id.clone(),
             channel: rumor.channel,
@@ -102,12 +118,12 @@ impl Broadcast {
             // Members with links may have announced the id.
             self.overlay.missing.remove(rumor.key.short());
         }
-        self.forward(cx, membership, streams, rumor, from);
+        self.forward(cx, membership, streams, (Strategy::of_node(&cx.params), rumor), from);
     }
 
     /// Reconciles the links with the member table before a rumour is forwarded, unless the next tick suffices: a member
     /// that has just joined should not miss the rumour.
-    fn reconcile_if_stale(
+    pub(super) fn reconcile_if_stale(
         &mut self,
         cx: &mut Context,
         membership: &Membership,
@@ -152,6 +168,9 @@ impl Broadcast {
         if channel != Channel::BARE && !self.has_envelope_peer(membership) {
             return Err(BroadcastError::NotUnderstood);
         }
+        if let Some(route) = &mut self.relay {
+            route.reconcile(cx, membership.table(), membership.me().id);
+        }
         let (len, max) = (payload.len(), self.rumor_payload_max(cx, membership));
         if len > max {
             return Err(BroadcastError::TooLarge { len, max });
@@ -164,7 +183,11 @@ impl Broadcast {
         let topic = key.map(|key| Topic { channel, key });
         if let Some(topic) = topic {
             let repeated = self.overlay.proxies.repeats.drop_topic(topic);
-            cx.stats.rumors_replaced += (self.rumors.drop_topic(topic) + repeated) as u64;
+            let unsent = self
+                .relay
+                .as_mut()
+                .map_or(0, |route| route.retain_waiting(|rumor| rumor.topic != Some(topic)));
+            cx.stats.rumors_replaced += (self.rumors.drop_topic(topic) + repeated + unsent) as u64;
         }
         let rumor = Arc::new(Rumor {
             topic,
@@ -175,7 +198,7 @@ impl Broadcast {
             hop: 0,
             age_ms: 0,
             received_at: cx.now,
-            tree: self.choose_tree(cx, membership, len),
+            tree: self.overlay.trees.own().filter(|_| cx.params.finds_links()),
         });
         cx.stats.rumors_started += 1;
         self.rumors.observe(cx.now, rumor.key);
@@ -183,21 +206,18 @@ impl Broadcast {
             // A plain peer may send the same message back bare.
             self.rumors.observe(cx.now, content_key(payload));
         }
-        self.rumors.cache_payload(cx.now, &rumor);
-        if cx.params.has_overlay() {
+        let strategy = match self.members_besides_relays(cx, membership) {
+            Some(OtherMembers::None | OtherMembers::Unlinked) => Strategy::Relay,
+            Some(OtherMembers::Linked) | None => Strategy::of_node(&cx.params),
+        };
+        if strategy != Strategy::Relay || channel == Channel::BARE {
+            self.rumors.cache_payload(cx.now, &rumor);
+        }
+        if strategy != Strategy::Relay && cx.params.has_overlay() {
             self.overlay.track_broadcast(cx, &rumor, ArrivalPath::default());
         }
-        self.forward(cx, membership, streams, rumor, Some(membership.me().id));
+        self.forward(cx, membership, streams, (strategy, rumor), Some(membership.me().id));
         Ok(id)
-    }
-
-    /// Returns the tree for a rumour of this node with a payload of `len` bytes; `None`: the tree of the node's name.
-    fn choose_tree(&self, cx: &Context, membership: &Membership, len: usize) -> Option<u8> {
-        let header = Data::overhead(membership.me().name.as_bytes().len());
-        if self.sends_by_hubs(cx, membership) && len <= cx.datagram_room(header) {
-            return Some(HUB_TREE);
-        }
-        self.overlay.trees.own().filter(|_| cx.params.finds_links())
     }
 
     /// Returns whether any other member understands our envelope; `true` also without other members.
@@ -208,7 +228,7 @@ impl Broadcast {
         membership.table().live() < 2 || membership.table().iter().any(takes)
     }
 
-    /// Length of the largest payload that fits a datagram alone, with its headers.
+    /// Length of the largest payload that all members can get.
     pub(crate) fn rumor_payload_max(&self, cx: &Context, membership: &Membership) -> usize {
         let header = match cx.params.mode().has_envelopes {
             true => Data::overhead(membership.me().name.as_bytes().len()),
@@ -220,7 +240,12 @@ impl Broadcast {
         }
         // Larger payloads are fetched over streams, from the payload cache.
         let cached = cx.params.payload_cache_bytes_max / CACHE_SHARE;
-        datagram.max(cached.min(user_message_max(cx) - header))
+        let fetched = datagram.max(cached.min(user_message_max(cx) - header));
+        let all_relay = self.members_besides_relays(cx, membership) == Some(OtherMembers::None);
+        self.relay
+            .as_ref()
+            .filter(|_| all_relay)
+            .map_or(fetched, |route| fetched.max(route.payload_max()))
     }
 
     pub(super) fn enqueue_rumor(&mut self, cx: &mut Context, rumor: Arc<Rumor>, transmits: u32) {
@@ -260,14 +285,21 @@ impl Broadcast {
     /// Stops sending a rumour. Returns `false` if the rumour does not wait to be sent.
     pub(crate) fn withdraw(&mut self, cx: &mut Context, id: &RumorId) -> bool {
         let is_repeated = self.overlay.proxies.repeats.withdraw(id.key());
-        let withdrawn = self.rumors.withdraw(id.key()) || is_repeated;
+        let key = id.key();
+        let is_unsent = self
+            .relay
+            .as_mut()
+            .is_some_and(|route| route.retain_waiting(|rumor| rumor.key != key) > 0);
+        let withdrawn = self.rumors.withdraw(key) || is_repeated || is_unsent;
         cx.stats.rumors_replaced += u64::from(withdrawn);
         withdrawn
     }
 
     /// Returns whether a rumour waits to be sent again.
     pub(crate) fn is_waiting(&self, key: RumorKey) -> bool {
-        self.rumors.is_waiting(key) || self.overlay.proxies.repeats.has(key)
+        self.rumors.is_waiting(key)
+            || self.overlay.proxies.repeats.has(key)
+            || self.relay.as_ref().is_some_and(|route| route.is_waiting(key))
     }
 
     /// Returns whether any rumour waits for the next gossip tick.

@@ -1,8 +1,8 @@
 //! Broadcasts: how a rumour that one node starts reaches all members.
 //!
 //! [`gossip`] receives each rumour and hands it to the application once. A [`strategy`] then decides who gets the payload
-//! from this node. All strategies but random gossip use [`links`]: the [`overlay`] makes trees of links and repairs
-//! losses, and [`unlinked`] serves members without links. In large clusters, [`hubs`] replace the trees.
+//! from this node. Members that find their links themselves use the [`relay`] route. The other strategies but random
+//! gossip use [`links`]: the [`overlay`] makes trees of links and repairs losses. [`unlinked`] serves members without links.
 //!
 //! [`Broadcast`] owns all of this. It gets membership by shared reference, so it cannot change the member table.
 //!
@@ -17,26 +17,31 @@
 
 pub(crate) mod epidemic;
 mod gossip;
-mod hubs;
 pub(crate) mod links;
 pub(crate) mod overlay;
 mod payload_cache;
 pub(crate) mod piggyback;
+mod relay;
 pub(crate) mod rumor;
 mod rumors;
 mod seen;
 pub(crate) mod strategy;
 pub(crate) mod unlinked;
 
+use alloc::boxed::Box;
 use core::net::SocketAddr;
 use core::time::Duration;
 
 use crate::config::Params;
 use crate::context::Context;
+use crate::hash;
+use crate::identity::Identity;
 use crate::membership::Membership;
 use crate::membership::member::MemberId;
 use crate::time::Instant;
+pub(crate) use gossip::NewRumor;
 use overlay::Overlay;
+use relay::RelayRoute;
 use rumors::Rumors;
 
 /// The rumours of a node, and the links along which they travel.
@@ -44,6 +49,9 @@ use rumors::Rumors;
 pub(crate) struct Broadcast {
     rumors: Rumors,
     overlay: Overlay,
+    /// Present once the node has been in a mode that has the relay route.
+    relay: Option<Box<RelayRoute>>,
+    relay_seed: [u8; 32],
     /// Time until which this node states its name in the datagrams of the overlay.
     named_until: Option<Instant>,
 }
@@ -53,13 +61,31 @@ pub(crate) struct Broadcast {
 pub(crate) struct BroadcastDeadlines {
     pub(crate) overlay: Option<Instant>,
     pub(crate) stranded: Option<Instant>,
+    pub(crate) relay: Option<Instant>,
+}
+
+/// The state of the relay route, for metrics.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RelayFigures {
+    pub(crate) regions: usize,
+    /// Memory for payloads.
+    pub(crate) bytes: usize,
+    /// The sending rate that congestion control allows, in bytes per second.
+    pub(crate) rate: u64,
 }
 
 impl Broadcast {
-    pub(crate) fn new(rng_seed: [u8; 32], params: &Params) -> Self {
+    pub(crate) fn new(rng_seed: [u8; 32], identity: &Identity, params: &Params) -> Self {
+        // Programs may give the same seed to several members or boots, which must still have different feeds.
+        let (epoch, incarnation) =
+            (identity.boot_epoch.0.to_be_bytes(), identity.incarnation.0.to_be_bytes());
+        let boot = hash::agreed(&[&epoch, &incarnation, identity.name.as_bytes()]).to_be_bytes();
+        let relay_seed = core::array::from_fn(|index| rng_seed[index] ^ boot[index % boot.len()]);
         Self {
             rumors: Rumors::new(rng_seed, params),
             overlay: Overlay::new(params),
+            relay: params.relays().then(|| Box::new(RelayRoute::new(relay_seed, params))),
+            relay_seed,
             named_until: None,
         }
     }
@@ -67,17 +93,25 @@ impl Broadcast {
     /// Adopts new parameters, and keeps the work that is under way.
     pub(crate) fn set_params(&mut self, old: &Params, new: &Params) {
         self.overlay.set_params(old, new);
+        if new.relays() && self.relay.is_none() {
+            self.relay = Some(Box::new(RelayRoute::new(self.relay_seed, new)));
+        }
     }
 
     #[inline(always)]
     pub(crate) fn deadlines(&self) -> BroadcastDeadlines {
-        BroadcastDeadlines { overlay: self.overlay.deadline(), stranded: self.rumors.stranded_at }
+        BroadcastDeadlines {
+            overlay: self.overlay.deadline(),
+            stranded: self.rumors.stranded_at,
+            relay: self.relay.as_ref().and_then(|route| route.deadline()),
+        }
     }
 
     /// Runs the work of a gossip tick: retransmissions, and the repair by digests.
     pub(crate) fn on_gossip_tick(&mut self, cx: &mut Context, membership: &Membership) {
         self.gossip_queued_rumors(cx, membership);
         self.repeat_to_clients(cx, membership);
+        self.maintain_relays(cx, membership);
         self.overlay.repair(cx, membership.table(), membership.me().id);
     }
 
@@ -102,13 +136,33 @@ impl Broadcast {
     pub(crate) fn check(&self) {
         self.rumors.check();
         self.overlay.check();
+        self.relay.iter().for_each(|route| route.check());
     }
 
     // ── Figures for programs ────────────────────────────────────────────────────────────────────
 
     /// Number of rumours that wait to be sent again.
     pub(crate) fn rumors_waiting(&self) -> usize {
-        self.rumors.waiting()
+        self.rumors.waiting() + self.relay.as_ref().map_or(0, |route| route.waiting())
+    }
+
+    /// Returns whether writers should wait.
+    pub(crate) fn is_backlogged(&self) -> bool {
+        self.relay.as_ref().is_some_and(|route| route.is_backlogged())
+    }
+
+    /// Returns whether the cluster has yet to acknowledge a broadcast that this node has started on the relay route.
+    pub(crate) fn has_own_pending(&self) -> bool {
+        self.relay.as_ref().is_some_and(|route| route.has_own_pending())
+    }
+
+    /// The figures of the relay route; all zero on a node without one.
+    pub(crate) fn relay_figures(&self) -> RelayFigures {
+        self.relay.as_ref().map_or_else(RelayFigures::default, |route| RelayFigures {
+            regions: route.region_count(),
+            bytes: route.bytes(),
+            rate: route.rate(),
+        })
     }
 
     /// Bytes of the rumours that wait to be sent again, to plain members too.

@@ -73,6 +73,11 @@ impl Rumors {
         self.seen.observe(now, key)
     }
 
+    /// Returns whether a rumour was received or started before.
+    pub(super) fn has_seen(&self, key: RumorKey) -> bool {
+        self.seen.contains(key)
+    }
+
     /// Notes an arrival; `true` the first time. A rumour of channel 0 may come in our envelope and also bare, passed on
     /// by a plain peer: the first arrival is the rumour. Two numbered rumours of equal content stay two: the bare
     /// message is the first of them.

@@ -101,7 +101,7 @@ impl Params {
     /// Checks all settings together, because a setting of one struct may depend on a setting of the other.
     pub(super) fn check(config: Config, extra: ExtraConfig) -> Result<Self, ConfigError> {
         check_durations(&config)?;
-        check_numbers(&config)?;
+        check_numbers(&config, &extra)?;
         let [min, max, current] = config.delegate_version;
         if current < min || current > max {
             return Err(ConfigError::DelegateVersion(config.delegate_version));
@@ -161,7 +161,7 @@ fn check_durations(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
-fn check_numbers(config: &Config) -> Result<(), ConfigError> {
+fn check_numbers(config: &Config, extra: &ExtraConfig) -> Result<(), ConfigError> {
     const MULT: (usize, usize) = (1, 64);
     let small = |value: u32| value as usize;
     let networks = config.allowed_networks.as_ref().map_or(1, Vec::len);
@@ -187,6 +187,7 @@ fn check_numbers(config: &Config) -> Result<(), ConfigError> {
         ("rumor_queue_bytes_max", config.rumor_queue_bytes_max, (1 << 16, 1 << 30)),
         ("seen_max", config.seen_max, (16, 1 << 24)),
         ("payload_cache_bytes_max", config.payload_cache_bytes_max, (0, 1 << 30)),
+        ("relay_bytes_max", extra.relay_bytes_max, (64 << 10, 1 << 30)),
         ("events_max", config.events_max, (2, 1 << 20)),
         ("streams_max", config.streams_max, (2, 1 << 16)),
         ("streams_per_peer_max", config.streams_per_peer_max, (1, 1 << 16)),

@@ -62,9 +62,13 @@ impl Membership {
 
     /// Reports the end of leaving when the leave message has been sent often enough. Returns `true` if leaving
     /// has ended with this call.
-    pub(crate) fn finish_leaving(&mut self, cx: &mut Context) -> bool {
+    pub(crate) fn finish_leaving(
+        &mut self,
+        cx: &mut Context,
+        has_pending_work: impl FnOnce() -> bool,
+    ) -> bool {
         let Some(deadline) = self.leaving.deadline() else { return false };
-        let is_sent = !self.updates.has(self.me.id);
+        let is_sent = !self.updates.has(self.me.id) && !has_pending_work();
         let is_alone = self.table.live() == 0;
         let is_done = is_sent || is_alone || deadline <= cx.now;
         if is_done {

@@ -14,7 +14,7 @@ use crate::errors::MetaError;
 use crate::identity::{BootEpoch, Identity, Incarnation, NodeName, SeqNo, Zone};
 use crate::time::Instant;
 use crate::wire::message::{NodeAddr, Ping, Source, Versions};
-use crate::wire::tags::{Advert, ROLE_HUB};
+use crate::wire::tags::{Advert, Place};
 use crate::wire::{META_LEN_MAX, PORTS_SINCE};
 
 /// Identity of the local node. Fields that change with each statement are in its record.
@@ -69,7 +69,7 @@ impl Membership {
         if len > max {
             return Err(MetaError::TooLong { len, max });
         }
-        self.advertise(cx, meta, self.my_record().is_hub());
+        self.advertise(cx, meta, self.my_record().place());
         Ok(())
     }
 
@@ -86,21 +86,21 @@ impl Membership {
         }
     }
 
-    /// Announces that this node has become a hub, or has resigned.
-    pub(crate) fn advertise_hub(&mut self, cx: &mut Context, is_hub: bool) {
+    /// Announces this node's new place on the relay route.
+    pub(crate) fn advertise_place(&mut self, cx: &mut Context, place: Place) {
         let meta = self.my_record().meta().to_vec();
-        self.advertise(cx, &meta, is_hub);
+        self.advertise(cx, &meta, place);
     }
 
     /// Announces a meta, with our own tag if it has room.
-    fn advertise(&mut self, cx: &mut Context, meta: &[u8], is_hub: bool) {
-        let role = if is_hub { ROLE_HUB } else { 0 };
+    fn advertise(&mut self, cx: &mut Context, meta: &[u8], place: Place) {
         let (tagged, versions) =
-            advertised(meta, self.me.epoch, role, self.my_record().versions, &cx.params);
+            advertised(meta, self.me.epoch, place, self.my_record().versions, &cx.params);
         if let Some(record) = self.table.get_mut(self.me.id) {
             record.set_meta(&tagged);
             record.versions = versions;
         }
+        self.table.note_change();
         self.bump_incarnation(cx);
     }
 
@@ -131,7 +131,7 @@ impl Membership {
 
 pub(crate) fn own_record(now: Instant, identity: &Identity, params: &Params) -> Record {
     let versions = Versions::new([1, 5, params.protocol_version], params.delegate_version);
-    let (meta, versions) = advertised(&[], identity.boot_epoch, 0, versions, params);
+    let (meta, versions) = advertised(&[], identity.boot_epoch, Place::default(), versions, params);
     let claim = Claim {
         name: identity.name.as_bytes(),
         addr: identity.addr.into(),
@@ -147,12 +147,13 @@ pub(crate) fn own_record(now: Instant, identity: &Identity, params: &Params) -> 
 fn advertised(
     meta: &[u8],
     epoch: BootEpoch,
-    role: u16,
+    place: Place,
     versions: Versions,
     params: &Params,
 ) -> (Vec<u8>, Versions) {
     let capabilities = params.capabilities();
-    let advert = Advert { capabilities: capabilities | role, epoch, zone: Zone::code(params.zone) };
+    let advert =
+        Advert { capabilities: capabilities | place.bits(), epoch, zone: Zone::code(params.zone) };
     match advert.add_to(meta).filter(|_| params.advertise) {
         Some(tagged) => (tagged, versions.marked(0)),
         None => (meta.to_vec(), versions.marked(capabilities)),

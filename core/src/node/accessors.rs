@@ -153,7 +153,31 @@ impl Node {
         self.streams.len()
     }
 
-    /// Bytes of the largest payload that [`broadcast`](Self::broadcast) takes.
+    /// Returns whether writers should wait before they [`broadcast`](Self::broadcast) more, because the cluster does not
+    /// take this node's broadcasts as fast as they come.
+    ///
+    /// The answer changes only within calls of this node, so ask again after each time that you have polled its output.
+    /// `broadcast` accepts payloads all the same, and queues up to
+    /// [`ExtraConfig::relay_bytes_max`](crate::ExtraConfig::relay_bytes_max) of them. It drops any further ones, and the
+    /// other members report those as [missed](crate::EventKind::RumorsMissed).
+    ///
+    /// Only the relay route has acknowledgements from which it could tell. So the answer is `false` in the modes that
+    /// gossip at ticks, with listed links, and while a member of an earlier release is present.
+    #[must_use]
+    pub fn is_backlogged(&self) -> bool {
+        self.broadcast.is_backlogged()
+    }
+
+    /// Bytes of the payloads that the relay route holds; see
+    /// [`ExtraConfig::relay_bytes_max`](crate::ExtraConfig::relay_bytes_max).
+    #[must_use]
+    pub fn relay_bytes(&self) -> usize {
+        self.broadcast.relay_figures().bytes
+    }
+
+    /// Bytes of the largest payload that [`broadcast`](Self::broadcast) takes now. With
+    /// [`Config::quick`](crate::Config::quick) that is 5 MiB, but 256 KiB while a member of ours does not relay: one of
+    /// an earlier release, in mode `classic`, or with listed links only.
     #[must_use]
     pub fn broadcast_len_max(&self) -> usize {
         self.broadcast.rumor_payload_max(&self.cx, &self.membership)

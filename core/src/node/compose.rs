@@ -82,7 +82,6 @@ impl Node {
             }
             Intent::Gossip { to, load } => self.compose_gossip(to, load, buf),
             Intent::Forward { .. }
-            | Intent::Fanout { .. }
             | Intent::Supply { .. }
             | Intent::Plain { .. }
             | Intent::Repeat { .. }
@@ -236,7 +235,7 @@ impl Node {
         if let Some(form) = form {
             self.fill(&mut writer, self.piggyback(), form);
             if form.takes_envelopes {
-                self.broadcast.piggyback_controls(&mut self.cx, &self.membership, to, &mut writer);
+                self.broadcast.piggyback_controls(&mut self.cx, to, &mut writer);
             }
         }
         self.cx.finish(to, &mut writer)

@@ -42,6 +42,13 @@ impl Node {
             ("rumors_received", "Messages received for the first time.", stats.rumors_received),
             ("rumor_duplicates", "Duplicate messages received.", stats.rumor_duplicates),
             ("rumors_dropped", "Messages for which the queue had no room.", stats.rumors_dropped),
+            ("rumors_missed", "Messages of others that this node gave up.", stats.rumors_missed),
+            ("pieces_sent", "Pieces of messages sent on the relay route.", stats.pieces_sent),
+            (
+                "pieces_retransmitted",
+                "Pieces sent again for lack of an ack.",
+                stats.pieces_retransmitted,
+            ),
             ("streams_failed", "Failed streams.", stats.streams_failed),
             (
                 "differences_pulled",
@@ -52,22 +59,25 @@ impl Node {
         for (name, help, value) in counters {
             add(&mut out, &format!("{name}_total"), "counter", help, value);
         }
-        let hubs = self
-            .membership
-            .table()
-            .iter()
-            .filter(|(_, record)| record.state.is_live() && record.is_hub());
-        add(&mut out, "hubs", "gauge", "Live hubs, this node included.", hubs.count() as u64);
-        add(
-            &mut out,
-            "is_hub",
-            "gauge",
-            "1 if this node is a hub.",
-            self.membership.my_record().is_hub().into(),
-        );
+        self.add_relay_gauges(&mut out);
         let health = self.health().into();
         add(&mut out, "health_score", "gauge", "0 is healthy; higher is slower.", health);
         out
+    }
+
+    fn add_relay_gauges(&self, out: &mut String) {
+        let relay = self.broadcast.relay_figures();
+        let gauges = [
+            // These two names are older than the relay route, and dashboards use them.
+            ("hubs", "Regions of the cluster; a message enters each once.", relay.regions as u64),
+            ("is_hub", "Always 0, because all members relay.", 0),
+            ("relay_bytes", "Memory for messages on the relay route.", relay.bytes as u64),
+            ("relay_rate_bytes", "Bytes per second that congestion control allows.", relay.rate),
+            ("backlogged", "1 while this node's writers should wait.", self.is_backlogged().into()),
+        ];
+        for (name, help, value) in gauges {
+            add(out, name, "gauge", help, value);
+        }
     }
 }
 

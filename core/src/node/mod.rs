@@ -122,6 +122,7 @@ impl Node {
         InitialMembers { table, me, rng }: InitialMembers,
     ) -> Self {
         let mut rngs = Rngs::new(rng_seed, rng);
+        let broadcast = Broadcast::new(rng_seed, &identity, &params);
         Self {
             ticks: Ticks::start(now, &params, table.len(), &mut rngs),
             streams: Streams::default(),
@@ -132,7 +133,7 @@ impl Node {
                 &params,
                 rng_seed,
             ),
-            broadcast: Broadcast::new(rng_seed, &params),
+            broadcast,
             serf: Serf::default(),
             cx: Context::new(now, params, rng_seed, rngs),
         }
@@ -436,6 +437,9 @@ impl Node {
             if let Some(output) = self.execute_intent(intent, buf) {
                 return output;
             }
+        }
+        if let Some(output) = self.broadcast.poll_relays(&mut self.cx, &self.membership, buf) {
+            return output;
         }
         self.continue_leaving();
         if let Some(event) = self.cx.events.pop(self.cx.now) {

@@ -12,6 +12,7 @@ use crate::packing::Label;
 use crate::wire::message::Message;
 use crate::wire::nearby::Nearby;
 use crate::wire::packet::{Opener, PacketError};
+use crate::wire::relay::RelayControl;
 use crate::wire::speaker::Speaker;
 use crate::wire::user::UserMessage;
 
@@ -153,20 +154,23 @@ impl Node {
                 answers.given +=
                     usize::from(self.membership.verify_source(&mut self.cx, from, name));
             }
-            Ok(UserMessage::Nearby(_) | UserMessage::Hub(_)) if answers.given >= ANSWERS_MAX => {
+            Ok(
+                UserMessage::Nearby(_)
+                | UserMessage::Relay(RelayControl::Ping(_) | RelayControl::Request { .. }),
+            ) if answers.given >= ANSWERS_MAX => {
                 self.cx.stats.questions_ignored += 1;
             }
             Ok(UserMessage::Nearby(nearby)) => {
                 answers.given += usize::from(self.on_nearby(speaker, &nearby));
             }
             Ok(UserMessage::TableDigest(digest)) => answers.digest = Some(digest),
-            Ok(UserMessage::Hub(message)) => {
-                answers.given += usize::from(self.broadcast.on_hub_message(
-                    &mut self.cx,
-                    &self.membership,
-                    speaker,
+            Ok(UserMessage::Piece(piece)) => self.on_piece(speaker, &piece),
+            Ok(UserMessage::Relay(message)) => {
+                answers.given += usize::from(matches!(
                     message,
+                    RelayControl::Ping(_) | RelayControl::Request { .. }
                 ));
+                self.broadcast.on_relay_control(&mut self.cx, &self.membership, speaker, message);
             }
             Err(_) => self.cx.stats.envelopes_refused += 1,
         }

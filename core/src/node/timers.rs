@@ -98,6 +98,7 @@ enum Timer {
     Gossip,
     Overlay,
     Stranded,
+    RelayRoute,
     PushPull,
     Heal,
     Seeds,
@@ -109,7 +110,7 @@ enum Timer {
 impl Node {
     // As a separate call, this would write the whole list into memory, for a single number.
     #[inline(always)]
-    fn deadlines(&self) -> [(Timer, Option<Instant>); 14] {
+    fn deadlines(&self) -> [(Timer, Option<Instant>); 15] {
         let (membership, broadcast) = (self.membership.deadlines(), self.broadcast.deadlines());
         [
             // A probe often ends at the instant of the next tick. The end comes first, so that the
@@ -123,6 +124,7 @@ impl Node {
             (Timer::Gossip, self.ticks.gossip),
             (Timer::Overlay, broadcast.overlay),
             (Timer::Stranded, broadcast.stranded),
+            (Timer::RelayRoute, broadcast.relay),
             (Timer::PushPull, self.ticks.push_pull),
             (Timer::Heal, self.ticks.heal),
             (Timer::Seeds, membership.seeds),
@@ -160,6 +162,7 @@ impl Node {
             Timer::Stranded => {
                 self.broadcast.expire_stranded_rumors(&mut self.cx, &self.membership);
             }
+            Timer::RelayRoute => self.broadcast.run_relays(&mut self.cx, &self.membership),
             Timer::PushPull => self.on_push_pull_tick(),
             Timer::Heal => self.on_heal_tick(),
             Timer::Seeds => self.membership.try_due_seeds(&mut self.cx, &mut self.streams),
@@ -178,8 +181,8 @@ impl Node {
         advance(&mut self.ticks.gossip, self.cx.params.gossip_interval, self.cx.now);
         self.membership.run_anti_entropy(&mut self.cx, &mut self.streams);
         self.broadcast.reconcile(&mut self.cx, &self.membership, &mut self.streams);
-        if let Some(is_hub) = self.broadcast.maintain_hubs(&mut self.cx, &self.membership) {
-            self.membership.advertise_hub(&mut self.cx, is_hub);
+        if let Some(place) = self.broadcast.choose_place(&self.cx, &self.membership) {
+            self.membership.advertise_place(&mut self.cx, place);
         }
         self.broadcast.release_delayed_rumors(&mut self.cx, &self.membership);
         // Membership updates always go to random members. Rumours share those datagrams if they go there too.

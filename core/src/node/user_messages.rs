@@ -5,6 +5,7 @@ use core::net::SocketAddr;
 use bytes::Bytes;
 
 use super::Node;
+use crate::broadcast::NewRumor;
 use crate::broadcast::rumor::{Arrival, RumorId};
 use crate::errors::SendError;
 use crate::event::{Delivery, EventKind, Sender};
@@ -12,6 +13,7 @@ use crate::identity::{Channel, NodeName};
 use crate::outbox::Intent;
 use crate::streams::user_message_max;
 use crate::wire::envelope::Envelope;
+use crate::wire::relay::Piece;
 use crate::wire::{encoded, serf};
 
 /// Topic key of this node's Serf intents, so that a new intent replaces the previous one.
@@ -35,16 +37,24 @@ impl Node {
         self.cx.params.spreads_bare() && !is_private
     }
 
-    /// Handles a copy of a rumour. Serf sees a new rumour before the application and other members do.
+    /// Handles a copy of a rumour.
     pub(super) fn on_rumor(&mut self, arrival: Arrival<'_>) {
-        let Some(new) = self.broadcast.receive_rumor(
-            &mut self.cx,
-            &self.membership,
-            &mut self.streams,
-            arrival,
-        ) else {
-            return;
-        };
+        let Self { cx, membership, streams, broadcast, .. } = self;
+        if let Some(new) = broadcast.receive_rumor(cx, membership, streams, arrival) {
+            self.on_new_rumor(new);
+        }
+    }
+
+    /// Handles a piece of a rumour on the relay route.
+    pub(super) fn on_piece(&mut self, from: SocketAddr, piece: &Piece<'_>) {
+        let Self { cx, membership, streams, broadcast, .. } = self;
+        if let Some(new) = broadcast.receive_piece(cx, membership, streams, from, piece) {
+            self.on_new_rumor(new);
+        }
+    }
+
+    /// Delivers a rumour and sends it on. Serf sees the rumour before the application does.
+    fn on_new_rumor(&mut self, new: NewRumor) {
         if new.rumor.channel == Channel::BARE {
             self.on_serf_message(&new.rumor.payload);
         }
@@ -165,7 +175,7 @@ impl Node {
         if self.serf.end_leave_intent(self.cx.now, is_waiting) {
             self.membership.begin_leaving(&mut self.cx);
         }
-        if self.membership.finish_leaving(&mut self.cx) {
+        if self.membership.finish_leaving(&mut self.cx, || self.broadcast.has_own_pending()) {
             self.broadcast.on_left();
         }
     }

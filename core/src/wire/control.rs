@@ -23,7 +23,8 @@ use super::{DecodeError, Full, Reader, Sink};
 /// Maximum number of trees in a cluster; part of our wire format.
 pub const TREES: u8 = 64;
 
-/// Stands for the tree of a rumour that goes by hubs, beside its id. Members without hubs refuse the number.
+/// The number that release 0.1.3 puts beside the id of a rumour that goes by its hubs. This release has no hubs, and
+/// reads the number as tree 0.
 pub const HUB_TREE: u8 = TREES;
 
 /// IHAVE: the recipient shall confirm the rumours that it has.

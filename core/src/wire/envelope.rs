@@ -6,7 +6,7 @@
 //! |---|---|---|
 //! | 0 | 2 | magic `52 4d` |
 //! | 2 | 1 | version (high nibble, 1) and kind (low nibble) |
-//! | 3 | 1 | flags; DATA: 1 = this copy did not come along a tree, 2 = the upper six bits are the tree that its origin chose, 4 without 2 = it goes by hubs; others by kind, unknown ones ignored |
+//! | 3 | 1 | flags; DATA: 1 = this copy did not come along a tree, 2 = the upper six bits are the tree that its origin chose; others by kind, unknown ones ignored |
 //! | 4 | 2 | channel |
 //! | 6 | 4 | DATA: the origin's boot epoch |
 //! | 10 | 8 | DATA: sequence number within that boot |
@@ -16,12 +16,13 @@
 //! | 22+n | .. | payload |
 //!
 //! DIRECT carries its payload from offset 6 on. The kinds 2 to 5, 7 and 8 are the overlay's (see
-//! [`control`](super::control)), 6 names a sender (see `speaker`), 9 is about near members (see `nearby`), 15
-//! about hubs (see `hub`). A node that does not know a kind counts and drops the message. The envelope goes only to members that advertise support (see
+//! [`control`](super::control)), 6 names a sender (see `speaker`), 9 is about near members (see `nearby`), and
+//! 11 and 12 are the relay route's (see `relay`). Release 0.1.3 uses kind 15 and flag 4 of DATA for its hubs. A node
+//! that does not know a kind counts and drops the message. The envelope goes only to members that advertise support (see
 //! [`tags`](super::tags)), so the only possible confusion is with a user message of a plain peer that happens to begin
 //! with the magic.
 
-use super::control::{Control, Entry, HUB_TREE, TREES};
+use super::control::{Control, Entry, TREES};
 use super::{DecodeError, Full, Reader, Sink};
 use crate::identity::{BootEpoch, Channel, NAME_LEN_MAX};
 
@@ -40,16 +41,12 @@ const TREE_CHOSEN: u8 = 2;
 const TREE_SHIFT: u32 = 2;
 const _: () = assert!(TREES <= 1 << (u8::BITS - TREE_SHIFT));
 
-/// DATA without [`TREE_CHOSEN`]: the rumour goes by hubs. A member without hubs sends it along the tree of its origin's
-/// name.
-const BY_HUBS: u8 = 4;
-
 /// Header of every envelope, with the bytes after it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Header<'a> {
     pub(super) kind: u8,
     pub(super) flags: u8,
-    channel: Channel,
+    pub(super) channel: Channel,
     pub(super) body: Reader<'a>,
 }
 
@@ -84,10 +81,7 @@ impl<'a> Header<'a> {
 
     /// The tree that the origin of a [`Data`] chose for it.
     pub(super) fn chosen_tree(&self) -> Option<u8> {
-        if self.flags & TREE_CHOSEN != 0 {
-            return Some(self.flags >> TREE_SHIFT);
-        }
-        (self.flags & BY_HUBS != 0).then_some(HUB_TREE)
+        (self.flags & TREE_CHOSEN != 0).then_some(self.flags >> TREE_SHIFT)
     }
 }
 
@@ -183,11 +177,7 @@ impl<'a> Envelope<'a> {
     ) -> Result<(), Full> {
         let ((kind, flags), channel) = match self {
             Self::Data(data) => {
-                let tree = match tree {
-                    None => 0,
-                    Some(HUB_TREE) => BY_HUBS,
-                    Some(tree) => tree << TREE_SHIFT | TREE_CHOSEN,
-                };
+                let tree = tree.map_or(0, |tree| tree << TREE_SHIFT | TREE_CHOSEN);
                 let off_tree = if data.off_tree { OFF_TREE } else { 0 };
                 ((KIND_DATA, tree | off_tree), data.channel)
             }
@@ -213,7 +203,7 @@ impl<'a> Envelope<'a> {
     }
 }
 
-fn decode_data<'a>(
+pub(super) fn decode_data<'a>(
     channel: Channel,
     flags: u8,
     reader: &mut Reader<'a>,
@@ -232,7 +222,7 @@ fn decode_data<'a>(
     Ok(Data { channel, epoch, sequence, hop, age_ms, off_tree, origin, payload })
 }
 
-fn encode_data<S: Sink + ?Sized>(data: &Data<'_>, sink: &mut S) -> Result<(), Full> {
+pub(super) fn encode_data<S: Sink + ?Sized>(data: &Data<'_>, sink: &mut S) -> Result<(), Full> {
     debug_assert!(data.origin.len() <= NAME_LEN_MAX, "names are checked when they are made");
     let name_len = u8::try_from(data.origin.len()).map_err(|_| Full)?;
     sink.put(&data.epoch.0.to_be_bytes())?;

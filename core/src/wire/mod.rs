@@ -28,7 +28,6 @@
 pub mod control;
 pub mod difference;
 pub mod envelope;
-pub(crate) mod hub;
 pub mod keyring;
 pub mod lzw;
 pub mod message;
@@ -36,6 +35,7 @@ pub mod msgpack;
 pub(crate) mod nearby;
 pub mod packet;
 mod reader;
+pub(crate) mod relay;
 pub mod sections;
 pub mod serf;
 pub mod serf_coordinate;

@@ -8,7 +8,7 @@
 //! | |    |        zone code, 16 hex digits
 //! | |    boot epoch, 8 hex digits
 //! | capabilities, 4 hex digits: 1 = understands DATA and DIRECT envelopes, 2 = follows links,
-//! | 4 = exchanges differences, 10 = supports hubs, 20 = is a hub
+//! | 4 = exchanges differences, 40 = relays, 80 = is an anchor; the first two digits are the region
 //! version of this tag
 //! ```
 //!
@@ -20,7 +20,9 @@ use alloc::vec::Vec;
 use core::fmt;
 
 use super::message::Versions;
-pub use super::message::{CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
+pub use super::message::{
+    CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, CAPABILITY_RELAYS,
+};
 use super::msgpack::{Blob, put_raw, read_bytes};
 use super::{DecodeError, META_LEN_MAX, Reader};
 use crate::identity::BootEpoch;
@@ -28,11 +30,34 @@ use crate::identity::BootEpoch;
 /// The key of our tag.
 pub const KEY: &[u8] = b"rm";
 
-/// Capability of a member that attaches to a hub, and can become one. Stated in the tag only.
+/// Capability of a member of release 0.1.3 that attaches to a hub. This release has no hubs, and never states it.
 pub const CAPABILITY_HUBS: u16 = 0x10;
 
-/// Bit among the capabilities of a member that is a hub at present.
+/// Bit among the capabilities of a member of release 0.1.3 that is a hub at present.
 pub const ROLE_HUB: u16 = 0x20;
+
+/// Bit among the capabilities of a member that is the anchor of its region.
+const ROLE_ANCHOR: u16 = 0x80;
+
+/// A member's place on the relay route, which its tag states among the capabilities.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Place {
+    /// The number of the member's region.
+    pub(crate) region: u8,
+    /// Whether other members measure their distance to the region at this member.
+    pub(crate) is_anchor: bool,
+}
+
+impl Place {
+    pub(crate) const fn of(capabilities: u16) -> Self {
+        Self { region: capabilities.to_be_bytes()[0], is_anchor: capabilities & ROLE_ANCHOR != 0 }
+    }
+
+    /// The bits that state this place.
+    pub(crate) fn bits(self) -> u16 {
+        u16::from(self.region) << 8 | if self.is_anchor { ROLE_ANCHOR } else { 0 }
+    }
+}
 
 const WHAT: &str = "tags";
 const MAP_MARKER: u8 = 0xff;

@@ -4,8 +4,8 @@ use super::DecodeError;
 use super::control::Control;
 use super::difference::{self, TableDigest};
 use super::envelope::{Data, Envelope, Header};
-use super::hub::{self, HubMessage};
 use super::nearby::{self, Nearby};
+use super::relay::{self, Piece, RelayControl};
 use super::speaker::{self, Speaker};
 use crate::identity::Channel;
 
@@ -26,8 +26,10 @@ pub(crate) enum UserMessage<'a> {
     Nearby(Nearby<'a>),
     /// Digest of the sender's member table.
     TableDigest(TableDigest),
-    /// Message about hubs and their trees.
-    Hub(HubMessage),
+    /// A piece of a broadcast on the relay route.
+    Piece(Piece<'a>),
+    /// Any other message of the relay route.
+    Relay(RelayControl<'a>),
 }
 
 impl<'a> UserMessage<'a> {
@@ -42,7 +44,8 @@ impl<'a> UserMessage<'a> {
             speaker::KIND => Self::Speaker(Speaker::read(&header)),
             nearby::KIND => Self::Nearby(Nearby::read(header)?),
             difference::KIND => Self::TableDigest(TableDigest::read(header)?),
-            hub::KIND => Self::Hub(HubMessage::read(header)?),
+            relay::KIND_PIECE => Self::Piece(Piece::read(header)?),
+            relay::KIND_CONTROL => Self::Relay(RelayControl::read(header)?),
             _ => match Envelope::read(header)? {
                 Envelope::Data(data) => Self::Rumor(data, header.chosen_tree()),
                 Envelope::Direct { channel, payload } => Self::Direct { channel, payload },

@@ -19,17 +19,13 @@ use crate::event::EventKind;
 use crate::log::debug;
 use crate::membership::table::Table;
 use crate::time::Instant;
-use crate::wire::control::{Announced, HUB_TREE};
+use crate::wire::control::Announced;
 
 /// Minimum time to wait for a tree, on a node without gossip ticks.
 const TIMEOUT_WITHOUT_TICK: Duration = Duration::from_millis(250);
 
 /// Margin beyond a stable tree's usual lag, once the predecessor in the ring has announced a rumour.
 const PREDECESSOR_MARGIN: Duration = Duration::from_millis(20);
-
-/// Margin beyond the usual lag of hubs. Their path is direct, and so later than an announcement only by jitter and by
-/// the hops within a region.
-const HUB_MARGIN: Duration = Duration::from_millis(40);
 
 /// Source of an announcement, with its flags.
 #[derive(Clone, Copy, Debug)]
@@ -117,9 +113,7 @@ impl Overlay {
         since: Instant,
     ) {
         let link = source.link.and_then(|link| self.links.get(link));
-        // Links are not part of the hubs' trees, so a holder is asked like any other member.
-        let by_hubs = entry.tree == HUB_TREE;
-        let distance = match link.filter(|_| !by_hubs).map(|link| link.kind) {
+        let distance = match link.map(|link| link.kind) {
             Some(Kind::Static | Kind::Ring | Kind::Near) => Distance::Near,
             Some(Kind::Floor) => Distance::Floor,
             None => Distance::Far,
@@ -134,7 +128,6 @@ impl Overlay {
             // answer.
             (Distance::Near | Distance::Floor, _) if source.answer => Duration::ZERO,
             _ if source.fetch || source.passed => Duration::ZERO,
-            _ if by_hubs => usual_lag_and(HUB_MARGIN),
             (Distance::Near, Some(link)) => link.graft_timeout(),
             (Distance::Floor, _) if self.is_predecessor_announcement(source.from, entry.tree) => {
                 usual_lag_and(PREDECESSOR_MARGIN)

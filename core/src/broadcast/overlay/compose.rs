@@ -1,7 +1,6 @@
 //! Datagrams of the overlay: rumours along links, and control messages.
 
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -13,7 +12,6 @@ use crate::context::Context;
 use crate::datagram::Cause;
 use crate::membership::Membership;
 use crate::membership::member::MemberId;
-use crate::membership::table::Record;
 use crate::outbox::Intent;
 use crate::output::Output;
 use crate::time::Instant;
@@ -37,9 +35,6 @@ impl Broadcast {
         match intent {
             Intent::Forward { rumor, to, off_tree } => {
                 self.compose_forward(cx, membership, rumor, to, off_tree, buf)
-            }
-            Intent::Fanout { rumor, to, off_tree } => {
-                self.compose_fanout(cx, membership, rumor, to, off_tree, buf)
             }
             Intent::Supply { to, rumor, off_tree } => {
                 self.compose_supply(cx, membership, to, &rumor, off_tree, buf)
@@ -82,24 +77,6 @@ impl Broadcast {
         sent.as_ref()?;
         if !to.is_empty() {
             cx.outbox.push_front(Intent::Forward { rumor, to, off_tree });
-        }
-        sent
-    }
-
-    /// Writes a copy for the last member of the list, and requeues the others.
-    fn compose_fanout(
-        &mut self,
-        cx: &mut Context,
-        membership: &Membership,
-        rumor: Arc<Rumor>,
-        mut to: Vec<MemberId>,
-        off_tree: bool,
-        buf: &mut [u8],
-    ) -> Option<Output> {
-        cx.datagram.begin(Cause::Forward);
-        let sent = self.compose_copy(cx, membership, to.pop()?, &rumor, off_tree, buf);
-        if !to.is_empty() {
-            cx.outbox.push_front(Intent::Fanout { rumor, to, off_tree });
         }
         sent
     }
@@ -164,7 +141,7 @@ impl Broadcast {
         cx.expect_fit(written)?;
         if form == Form::Enveloped {
             self.put_name(cx, membership, &mut writer);
-            self.piggyback_controls(cx, membership, addr, &mut writer);
+            self.piggyback_controls(cx, addr, &mut writer);
         }
         cx.datagram.add_copy(rumor.key);
         cx.finish(addr, &mut writer)
@@ -174,18 +151,17 @@ impl Broadcast {
     pub(crate) fn piggyback_controls(
         &mut self,
         cx: &mut Context,
-        membership: &Membership,
         to: SocketAddr,
         writer: &mut PacketWriter<'_>,
     ) {
         if let Some(mut pending) = self.overlay.controls.take(to) {
-            self.adapt_to_recipient(membership, to, &mut pending);
+            self.drop_known_announcements(to, &mut pending);
             pending.write(writer, cx.now, &mut cx.datagram);
             self.overlay.controls.restore(to, pending);
         }
     }
 
-    /// Adds a digest to a probe, to compare recent rumours with the target.
+    /// Adds a digest and the relay route's offers to a probe, to compare recent rumours with the target.
     pub(crate) fn piggyback_digest(
         &mut self,
         cx: &mut Context,
@@ -197,14 +173,14 @@ impl Broadcast {
         else {
             return;
         };
-        let (to, supports_hubs) = (record.addr.socket_addr(), record.supports_hubs());
-        self.piggyback_controls(cx, membership, to, writer);
+        let to = record.addr.socket_addr();
+        self.piggyback_controls(cx, to, writer);
         let digest = self.overlay.digest_for_probe(cx, to, Digest::room(writer));
-        if let Some(mut digest) = digest {
-            if !supports_hubs {
-                digest.hide_hub_tree();
-            }
+        if let Some(digest) = digest {
             digest.write(writer);
+        }
+        if let Some(route) = self.relay.as_mut().filter(|_| record.relays()) {
+            route.piggyback_offers(cx, writer);
         }
     }
 
@@ -223,7 +199,7 @@ impl Broadcast {
             cx.stats.controls_dropped += pending.len() as u64;
             return None;
         };
-        self.adapt_to_recipient(membership, to, &mut pending);
+        self.drop_known_announcements(to, &mut pending);
         if pending.is_empty() {
             return None;
         }
@@ -272,12 +248,8 @@ impl Broadcast {
         cx.finish(to, &mut writer)
     }
 
-    /// Drops announcements of rumours that the member has announced meanwhile, and trees that it would refuse.
-    fn adapt_to_recipient(&self, membership: &Membership, to: SocketAddr, pending: &mut Pending) {
-        let record = membership.table().find_addr(to).and_then(|id| membership.table().get(id));
-        if !record.is_some_and(Record::supports_hubs) {
-            pending.hide_hub_tree();
-        }
+    /// Drops announcements of rumours that the member has announced meanwhile.
+    fn drop_known_announcements(&self, to: SocketAddr, pending: &mut Pending) {
         let Some(link) = self.overlay.links.find(to) else { return };
         let is_known = |id: ShortId| {
             let broadcast = self.overlay.broadcasts.get(id);

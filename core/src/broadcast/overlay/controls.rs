@@ -12,7 +12,6 @@ use smallvec::SmallVec;
 use super::shares::{Admission, admit};
 use crate::broadcast::rumor::ShortId;
 use crate::time::Instant;
-use crate::wire::control::TREES;
 
 /// Time for which announcements are batched. The delay affects only repair.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(20);
@@ -60,13 +59,6 @@ pub(crate) struct Digest {
     pub(crate) entries: Vec<(u8, ShortId)>,
 }
 
-impl Digest {
-    /// Replaces [`HUB_TREE`](crate::wire::control::HUB_TREE) by tree 0: a member without hubs would refuse the message.
-    pub(super) fn hide_hub_tree(&mut self) {
-        self.entries.iter_mut().for_each(|(tree, _)| *tree %= TREES);
-    }
-}
-
 /// Control messages that wait for a recipient.
 #[derive(Debug, Default)]
 pub(crate) struct Pending {
@@ -91,12 +83,6 @@ impl Pending {
         if digest.whole || !self.digest.as_ref().is_some_and(|waiting| waiting.whole) {
             self.digest = Some(digest);
         }
-    }
-
-    /// Like [`Digest::hide_hub_tree`], for all messages.
-    pub(super) fn hide_hub_tree(&mut self) {
-        self.announced.iter_mut().for_each(|waiting| waiting.tree %= TREES);
-        self.digest.iter_mut().for_each(Digest::hide_hub_tree);
     }
 
     pub(crate) fn len(&self) -> usize {

@@ -9,8 +9,9 @@ use crate::broadcast::Broadcast;
 use crate::broadcast::rumor::{Rumor, ShortId};
 use crate::context::Context;
 use crate::membership::Membership;
+use crate::membership::table::Record;
 use crate::streams::Streams;
-use crate::wire::control::{Branch, Control, Entries, HUB_TREE};
+use crate::wire::control::{Branch, Control, Entries};
 
 impl Broadcast {
     /// Returns whether a rumour is sent on request only: it exceeds a datagram, or recipients could not see that it is
@@ -89,8 +90,8 @@ impl Broadcast {
         for Branch { tree, id } in entries.iter() {
             let rumor = self.rumors.cached_short(ShortId(id));
             let PullOnly(is_fetched) = rumor.map_or(PullOnly(false), |r| self.is_pull_only(cx, r));
-            // Payloads that are sent only on request, or by hubs, use no tree of links.
-            let uses_tree = cx.params.has_trees() && !is_fetched && tree != HUB_TREE;
+            // Payloads that are sent only on request use no tree of links.
+            let uses_tree = cx.params.has_trees() && !is_fetched;
             if let Some(link) = link.filter(|_| uses_tree) {
                 self.overlay.graft(tree, link);
             }
@@ -131,6 +132,9 @@ impl Broadcast {
         if !cx.params.has_overlay() {
             return;
         }
+        if let Some(route) = &mut self.relay {
+            route.reconcile(cx, membership.table(), membership.me().id);
+        }
         if self.overlay.reconciled_version != Some(membership.table().version()) {
             self.overlay.reconciled_version = Some(membership.table().version());
             let finds_links = cx.params.finds_links();
@@ -144,13 +148,18 @@ impl Broadcast {
                     cx.params.trees,
                 );
                 self.reconcile_nearby(cx, membership);
-                self.reconcile_hubs(cx, membership);
             }
             self.reconcile_plain_members(cx, membership, streams);
             self.overlay.unlinked.reconcile(membership.table());
         }
         for addr in self.overlay.reconcile_liveness(membership.table(), membership.me().id) {
             self.overlay.send_catch_up_digest(cx, addr);
+            let record =
+                membership.table().find_addr(addr).and_then(|id| membership.table().get(id));
+            if let Some(route) = self.relay.as_mut().filter(|_| record.is_some_and(Record::relays))
+            {
+                route.send_offers(cx, addr);
+            }
             self.start_sending_name(cx.now);
         }
         self.overlay.check_isolation(cx, membership.table());

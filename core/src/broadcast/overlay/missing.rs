@@ -9,7 +9,7 @@ use smallvec::SmallVec;
 use super::shares::{Admission, admit};
 use crate::broadcast::rumor::ShortId;
 use crate::time::Instant;
-use crate::wire::control::HUB_TREE;
+use crate::wire::control::TREES;
 
 /// Maximum number of missing rumours. Each member can name a share of the total. Digests name dropped rumours again.
 pub(super) const MISSING_MAX: usize = 4_096;
@@ -246,9 +246,9 @@ impl TreeLagEstimator {
     pub(crate) fn add_sample(&mut self, tree: u8, lag: Duration) {
         let lag = u64::try_from(lag.as_micros()).unwrap_or(u64::MAX);
         if self.lags.is_empty() {
-            self.lags.resize(usize::from(HUB_TREE) + 1, 0);
+            self.lags.resize(usize::from(TREES), 0);
         }
-        let known = &mut self.lags[usize::from(tree.min(HUB_TREE))];
+        let known = &mut self.lags[usize::from(tree % TREES)];
         // Rises at once, decays slowly.
         *known = lag.max(*known - *known / 8);
     }

@@ -50,7 +50,6 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::hubs::Hubs;
 use super::links::floor::RINGS_MAX;
 use super::links::vicinity::Vicinity;
 use super::links::{Kind, LinkId, LinkSet, Links, floor};
@@ -97,7 +96,6 @@ pub(crate) struct Overlay {
     pub(crate) links: Links,
     pub(crate) vicinity: Vicinity,
     pub(crate) trees: Trees,
-    pub(crate) hubs: Hubs,
     pub(crate) broadcasts: BroadcastStates,
     pub(crate) missing: MissingRumors,
     pub(crate) tree_lag: TreeLagEstimator,
@@ -150,9 +148,6 @@ impl Overlay {
             (self.ring, self.vicinity) = (None, Vicinity::default());
         }
         self.set_links(Kind::Static, &new.neighbors);
-        if !new.supports_hubs() {
-            self.hubs = Hubs::default();
-        }
         if new.gossip_interval.is_none() {
             // Only gossip ticks send these, so they would wait forever.
             self.proxies.repeats = Repeats::default();
@@ -315,7 +310,6 @@ impl Overlay {
     pub(crate) fn check(&self) {
         self.links.check();
         self.vicinity.check();
-        self.hubs.check();
         self.broadcasts.check();
         self.missing.check();
         self.controls.check();

@@ -16,7 +16,7 @@ use crate::context::Context;
 use crate::membership::member::MemberId;
 use crate::membership::table::{Record, Table};
 use crate::time::Instant;
-use crate::wire::control::{HUB_TREE, TREES};
+use crate::wire::control::TREES;
 
 /// Age from which a rumour counts as late. Trees forward at once, so an older rumour must have been pulled somewhere,
 /// which suggests dead members nearby.
@@ -72,7 +72,6 @@ impl Overlay {
         let id = rumor.key.short();
         let trees = cx.params.trees;
         let tree = match rumor.tree {
-            Some(HUB_TREE) => HUB_TREE,
             Some(tree) => tree % trees,
             None => Trees::of(&rumor.id, trees),
         };
@@ -101,9 +100,7 @@ impl Overlay {
                 self.consider_swap(cx, (tree, id), path, addr, cx.now.saturating_since(since));
             }
         }
-        if tree == HUB_TREE && !path.off_tree {
-            self.learn_lag(cx.now, tree, broadcast.far_since);
-        } else if let Some(link) = path.link.filter(|_| !path.off_tree) {
+        if let Some(link) = path.link.filter(|_| !path.off_tree) {
             self.learn_lag(cx.now, tree, broadcast.far_since);
             if cx.params.has_trees() {
                 broadcast.parent = Some(self.on_first_copy(cx, (tree, id), link));
@@ -129,15 +126,6 @@ impl Overlay {
 
     /// Handles a duplicate of a known rumour.
     pub(crate) fn on_duplicate(&mut self, cx: &mut Context, id: ShortId, path: ArrivalPath) {
-        if let Some(broadcast) = self.broadcasts.get_mut(id).filter(|state| state.tree == HUB_TREE)
-            && !path.off_tree
-            && broadcast.phase.is_off_tree()
-        {
-            broadcast.phase.attribute_to_tree();
-            // The hubs were only slower than the pull.
-            let since = broadcast.far_since;
-            self.learn_lag(cx.now, HUB_TREE, since);
-        }
         let Some(link) = path.link else { return };
         self.on_link_payload(cx.now, link);
         let has_trees = cx.params.has_trees();
@@ -151,7 +139,7 @@ impl Overlay {
         };
         broadcast.known_by.insert(link);
         let tree = broadcast.tree;
-        if !has_trees || path.off_tree || tree == HUB_TREE {
+        if !has_trees || path.off_tree {
             return;
         }
         if broadcast.phase.is_off_tree() {
@@ -165,8 +153,7 @@ impl Overlay {
     /// Handles a rumour that its tree delivers, or would deliver, after repair already has: the tree was only slower.
     /// Downstream members are notified, so that they learn the tree's lag.
     pub(super) fn on_tree_caught_up(&mut self, cx: &mut Context, id: ShortId, link: LinkId) {
-        let was_pulled =
-            |state: &&mut BroadcastState| state.phase.is_off_tree() && state.tree != HUB_TREE;
+        let was_pulled = |state: &&mut BroadcastState| state.phase.is_off_tree();
         let Some(broadcast) = self.broadcasts.get_mut(id).filter(was_pulled) else { return };
         broadcast.parent = Some(link);
         broadcast.phase.attribute_to_tree();
@@ -186,37 +173,6 @@ impl Overlay {
         let broadcast = self.broadcasts.get(rumor.key.short());
         matches!(rumor.id, RumorId::Content(_))
             && broadcast.is_some_and(|broadcast| broadcast.phase.is_off_tree())
-    }
-
-    /// Announces a rumour that goes by hubs: to the successor in the ring while all is well. After a pull, a whole
-    /// region may lack the rumour, so all neighbours are told to pull it at once.
-    pub(crate) fn announce_hub_rumor(
-        &mut self,
-        cx: &mut Context,
-        table: &Table,
-        me: MemberId,
-        id: ShortId,
-        PullOnly(is_fetched): PullOnly,
-    ) {
-        let Some(&broadcast) = self.broadcasts.get(id) else { return };
-        let live = self.envelope_links(table, me);
-        let successor = self.successor().filter(|&link| live.contains(link));
-        let others = live.difference(broadcast.known_by);
-        if broadcast.phase == RumorPhase::Calm && !is_fetched {
-            if let Some(broadcast) = self.broadcasts.get_mut(id) {
-                broadcast.unannounced = others.without(successor);
-            }
-            self.await_predecessor(cx, id);
-        } else {
-            let purpose = if is_fetched { Purpose::Fetch } else { Purpose::Pass };
-            others.iter().for_each(|link| self.announce(cx, link, id, HUB_TREE, purpose));
-        }
-        // The successor waits for the id even if it has the rumour.
-        let is_told =
-            |link| (broadcast.phase != RumorPhase::Calm || is_fetched) && others.contains(link);
-        if let Some(link) = successor.filter(|&link| !is_told(link)) {
-            self.confirm(cx, id, HUB_TREE, link);
-        }
     }
 
     /// Returns whether a tree has brought some rumours since its last change here. The first ones are announced to all

@@ -5,16 +5,16 @@
 //! | [`random`] | modes `classic` and `thesis-classic` | nobody | random members |
 //! | [`neighbors`] | `thesis-matching`; `matching` without `prune` and `immediate` | nobody | random neighbours |
 //! | [`flood`] | `matching` without `prune` | all neighbours but the sender | random neighbours |
-//! | [`tree`] | `matching` | the eager neighbours of its tree | members in mode `classic` |
-//! | [`hubs`] | `matching`, if the origin chose hubs | children; from the origin, all hubs too | members in mode `classic` |
+//! | [`tree`] | `matching`, for all other rumours | the eager neighbours of its tree | members in mode `classic` |
+//! | [`relay`] | `matching`, if the origin finds its links and all members with links relay | a relay for each part of the scope, piece by piece | members in mode `classic` |
 //!
 //! In mode `matching`, a rumour of channel 0 also goes to the plain memberlist members for which this node is a proxy.
 //! Besides, any member may request a payload whose id it has received; the [overlay](super::overlay) serves those.
 
 mod flood;
-mod hubs;
 mod neighbors;
 mod random;
+mod relay;
 mod tree;
 
 use alloc::sync::Arc;
@@ -28,7 +28,6 @@ use crate::membership::detection::ring::Draw;
 use crate::membership::member::MemberId;
 use crate::outbox::{Intent, Load};
 use crate::streams::Streams;
-use crate::wire::control::HUB_TREE;
 
 /// The rule by which a node chooses the recipients of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,8 +40,8 @@ pub(crate) enum Strategy {
     Flood,
     /// The eager neighbours of the rumour's tree at once; the other neighbours get the id.
     Tree,
-    /// This node's children at once, and all hubs if this node is the origin.
-    Hubs,
+    /// The relays for the parts of each piece's scope, as fast as the uplink allows.
+    Relay,
 }
 
 impl Strategy {
@@ -58,14 +57,6 @@ impl Strategy {
             Self::Random
         }
     }
-
-    /// Returns the strategy for a rumour at a node with these parameters.
-    fn of_rumor(params: &Params, rumor: &Rumor) -> Self {
-        match Self::of_node(params) {
-            Self::Tree if rumor.tree == Some(HUB_TREE) => Self::Hubs,
-            strategy => strategy,
-        }
-    }
 }
 
 impl Broadcast {
@@ -75,14 +66,18 @@ impl Broadcast {
         cx: &mut Context,
         membership: &Membership,
         streams: &mut Streams,
-        rumor: Arc<Rumor>,
+        (strategy, rumor): (Strategy, Arc<Rumor>),
         from: Option<MemberId>,
     ) {
+        if strategy == Strategy::Relay && from == Some(membership.me().id) {
+            // The route keeps the rumour for later members, too. Other nodes have relayed each piece on its arrival.
+            self.start_relayed(cx, membership, &rumor);
+        }
         if membership.table().live() < 2 {
             // There is no other member. Later ones get the application's state by push/pull.
             return;
         }
-        match Strategy::of_rumor(&cx.params, &rumor) {
+        match strategy {
             Strategy::Random | Strategy::Neighbors | Strategy::Flood
                 if !cx.fits_datagram(rumor.message_len()) =>
             {
@@ -103,8 +98,7 @@ impl Broadcast {
                 self.forward_to_clients(cx, membership, streams, &rumor, from);
                 self.send_to_unlinked(cx, membership, streams, rumor);
             }
-            Strategy::Hubs => {
-                self.forward_by_hubs(cx, membership, &rumor, from);
+            Strategy::Relay => {
                 self.forward_to_clients(cx, membership, streams, &rumor, from);
                 self.send_to_unlinked(cx, membership, streams, rumor);
             }
@@ -120,7 +114,7 @@ impl Broadcast {
             // The rumours are in the datagrams that carry membership updates to random members.
             Strategy::Random => return,
             Strategy::Neighbors | Strategy::Flood => self.draw_neighbors(cx, membership),
-            Strategy::Tree | Strategy::Hubs => self.overlay.unlinked.take(cx.params.gossip_fanout),
+            Strategy::Tree | Strategy::Relay => self.overlay.unlinked.take(cx.params.gossip_fanout),
         };
         for to in targets {
             cx.intend(Intent::Gossip { to, load: Load::Rumors });

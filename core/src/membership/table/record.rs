@@ -11,8 +11,7 @@ use crate::wire::CRC_SINCE;
 use crate::wire::message::{NodeAddr, Versions};
 use crate::wire::packet::Checksum;
 use crate::wire::tags::{
-    Advert, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_HUBS, CAPABILITY_LINKS,
-    ROLE_HUB,
+    Advert, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, CAPABILITY_RELAYS, Place,
 };
 
 /// Stored data of a member. Thousands may be in memory, so each byte counts; rarely needed data is kept elsewhere in
@@ -47,8 +46,8 @@ impl Flags {
     /// Capability from the member's tag, cached too.
     const TAKES_DIFFERENCES: u8 = 8;
     /// Capability and role from the member's tag, cached too.
-    const SUPPORTS_HUBS: u8 = 0x40;
-    const IS_HUB: u8 = 0x80;
+    const RELAYS: u8 = 0x40;
+    const IS_ANCHOR: u8 = 0x80;
 
     const fn has(self, mark: u8) -> bool {
         self.0 & mark != 0
@@ -96,8 +95,8 @@ impl Record {
         let capabilities = self.advert().map_or(0, |advert| advert.capabilities);
         self.flags.set(Flags::TAKES_ENVELOPES, capabilities & CAPABILITY_ENVELOPE != 0);
         self.flags.set(Flags::FOLLOWS_LINKS, capabilities & CAPABILITY_LINKS != 0);
-        self.flags.set(Flags::SUPPORTS_HUBS, capabilities & CAPABILITY_HUBS != 0);
-        self.flags.set(Flags::IS_HUB, capabilities & ROLE_HUB != 0);
+        self.flags.set(Flags::RELAYS, capabilities & CAPABILITY_RELAYS != 0);
+        self.flags.set(Flags::IS_ANCHOR, Place::of(capabilities).is_anchor);
         self.flags.set(Flags::TAKES_DIFFERENCES, capabilities & CAPABILITY_DIFFERENCES != 0);
     }
 
@@ -173,13 +172,18 @@ impl Record {
         zone.is_some() && self.zone().is_some_and(|code| code != Zone::code(zone))
     }
 
-    /// Returns whether the member attaches to a hub, and can become one.
-    pub(crate) const fn supports_hubs(&self) -> bool {
-        self.flags.has(Flags::SUPPORTS_HUBS)
+    /// Returns whether the member takes part in the relay route.
+    pub(crate) fn relays(&self) -> bool {
+        self.flags.has(Flags::RELAYS) || self.has_version_capability(CAPABILITY_RELAYS)
     }
 
-    pub(crate) const fn is_hub(&self) -> bool {
-        self.flags.has(Flags::IS_HUB)
+    pub(crate) const fn is_anchor(&self) -> bool {
+        self.flags.has(Flags::IS_ANCHOR)
+    }
+
+    /// The member's place on the relay route, parsed at each call. A member without our tag is in region 0.
+    pub(crate) fn place(&self) -> Place {
+        self.advert().map_or_else(Place::default, |advert| Place::of(advert.capabilities))
     }
 
     /// Returns whether a member of ours sends rumours to random members: one in mode `classic`, or of a version without

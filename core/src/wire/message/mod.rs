@@ -15,8 +15,8 @@ pub use exchange::{Compress, NodeState, PushPullHeader, Refusal, UserHeader, Wir
 pub use probe::{Ack, IndirectPing, Nack, Ping, Source};
 pub(crate) use statement::PlainAlive;
 pub use statement::{
-    Accusation, Alive, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, NodeAddr,
-    Versions,
+    Accusation, Alive, CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS,
+    CAPABILITY_RELAYS, NodeAddr, Versions,
 };
 
 /// The first byte of a message. Unknown numbers survive decoding and fail where they are used.

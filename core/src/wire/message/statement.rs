@@ -19,6 +19,9 @@ pub const CAPABILITY_LINKS: u16 = 2;
 /// Capability of a member that compares digests of member tables, and exchanges their differences.
 pub const CAPABILITY_DIFFERENCES: u16 = 4;
 
+/// Capability of a member that relays the pieces of broadcasts to any member, and acknowledges them.
+pub const CAPABILITY_RELAYS: u16 = 0x40;
+
 /// An IP address and port exactly as stated by their owner.
 ///
 /// The 4-byte form and the 16-byte mapped form of an IPv4 address are different values, because Go compares bytes
@@ -158,9 +161,13 @@ pub struct Versions([u8; 6]);
 impl Versions {
     /// Marks of the capabilities beside the highest version of memberlist's protocol, the first in the highest bit. Go
     /// peers only ask whether that number is high enough, and pass it on unchanged.
-    const MARKS: [(u16, u8); 3] =
-        [(CAPABILITY_ENVELOPE, 0x80), (CAPABILITY_LINKS, 0x40), (CAPABILITY_DIFFERENCES, 0x20)];
-    const ALL_MARKS: u8 = 0xe0;
+    const MARKS: [(u16, u8); 4] = [
+        (CAPABILITY_ENVELOPE, 0x80),
+        (CAPABILITY_LINKS, 0x40),
+        (CAPABILITY_DIFFERENCES, 0x20),
+        (CAPABILITY_RELAYS, 0x10),
+    ];
+    const ALL_MARKS: u8 = 0xf0;
 
     /// From (lowest, highest, spoken) of memberlist's protocol and of the application's.
     #[must_use]

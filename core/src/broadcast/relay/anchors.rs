@@ -1,0 +1,208 @@
+//! The anchors of the cluster's regions, with their round trips from this node.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use crate::identity::Zone;
+use crate::membership::member::MemberId;
+use crate::membership::table::Table;
+use crate::time::Instant;
+
+/// Maximum number of anchors, and so of an origin's copies for other regions. The first in the order of names count.
+pub(super) const ANCHORS_MAX: usize = 64;
+
+/// Round trip within which a member belongs to an anchor's region: the data centres of a city, but not the next city.
+pub(super) const RADIUS: Duration = Duration::from_millis(8);
+
+/// Round trip within which one of two anchors resigns. It is below [`RADIUS`], so that the member does not stand for
+/// election again.
+const RESIGN_WITHIN: Duration = Duration::from_millis(6);
+
+/// Number of anchors from which the radius grows, and the number of further anchors for each doubling. Otherwise every
+/// member of a scattered cluster would be an anchor. The first anchor of each named zone does not count.
+const RADIUS_GROWS_FROM: usize = 24;
+const ANCHORS_PER_DOUBLING: usize = 4;
+
+/// Number of anchors from which a zone elects none if another zone has one nearby. The rest is left for regions.
+const ZONE_ANCHORS_MAX: usize = 40;
+
+/// Minimum gain for which a member changes its anchor, besides half of the round trip.
+const NEARER_BY: Duration = Duration::from_millis(2);
+
+/// Timeout of a ping, and the number of unanswered pings after which an anchor counts as out of reach.
+const PING_TIMEOUT: Duration = Duration::from_secs(1);
+const PINGS_MAX: u8 = 3;
+
+/// Maximum number of first pings per tick.
+const PINGS_PER_TICK: usize = 4;
+
+/// Another member that advertises itself as an anchor.
+#[derive(Clone, Copy, Debug)]
+struct Anchor {
+    member: MemberId,
+    region: u8,
+    /// Whether its name sorts before this node's.
+    has_precedence: bool,
+    /// Whether it names another zone than this node does.
+    is_in_other_zone: bool,
+    /// Shortest measured round trip.
+    rtt: Option<Duration>,
+    /// Number of pings before the first answer, and the time at which the last of them expires.
+    pings: u8,
+    ping_expires_at: Instant,
+}
+
+/// The live anchors other than this node, in the order of names.
+#[derive(Debug, Default)]
+pub(super) struct Anchors {
+    anchors: Vec<Anchor>,
+    /// Index of the anchor that was last measured again.
+    turn: usize,
+    /// Number of different zones that the anchors name.
+    zones: usize,
+}
+
+impl Anchors {
+    pub(super) fn is_empty(&self) -> bool {
+        self.anchors.is_empty()
+    }
+
+    /// Reads the anchors from the member table, and keeps known round trips. Returns whether the anchors or their
+    /// regions have changed.
+    pub(super) fn reconcile(&mut self, table: &Table, me: MemberId, zone: Option<Zone>) -> bool {
+        let mut found: Vec<_> = table
+            .iter()
+            .filter(|&(id, record)| id != me && record.is_anchor() && record.state.is_live())
+            .collect();
+        found.sort_unstable_by_key(|&(_, record)| &record.name);
+        found.truncate(ANCHORS_MAX);
+        self.zones =
+            found.iter().filter_map(|(_, record)| record.zone()).collect::<BTreeSet<_>>().len();
+        let my_name = table.get(me).map(|record| &record.name);
+        let anchors = found.into_iter().map(|(member, record)| {
+            let known = self.find(member);
+            Anchor {
+                member,
+                region: record.place().region,
+                has_precedence: Some(&record.name) < my_name,
+                is_in_other_zone: record.is_outside(zone),
+                rtt: known.and_then(|anchor| anchor.rtt),
+                pings: known.map_or(0, |anchor| anchor.pings),
+                ping_expires_at: known.map_or(Instant::ZERO, |anchor| anchor.ping_expires_at),
+            }
+        });
+        let anchors: Vec<_> = anchors.collect();
+        let identity = |anchor: &Anchor| (anchor.member, anchor.region);
+        let has_changed = !anchors.iter().map(identity).eq(self.anchors.iter().map(identity));
+        self.anchors = anchors;
+        has_changed
+    }
+
+    fn find(&self, member: MemberId) -> Option<&Anchor> {
+        self.anchors.iter().find(|anchor| anchor.member == member)
+    }
+
+    /// Returns the anchors to ping at this tick: some unmeasured ones, and with `repeats` one more in turn, because a
+    /// first measurement may have been too long.
+    pub(super) fn poll_pings(&mut self, now: Instant, repeats: bool) -> Vec<MemberId> {
+        let is_due = |anchor: &&mut Anchor| {
+            anchor.rtt.is_none() && anchor.pings < PINGS_MAX && now >= anchor.ping_expires_at
+        };
+        let mut targets = Vec::new();
+        for anchor in self.anchors.iter_mut().filter(is_due).take(PINGS_PER_TICK) {
+            (anchor.pings, anchor.ping_expires_at) = (anchor.pings + 1, now + PING_TIMEOUT);
+            targets.push(anchor.member);
+        }
+        if repeats && !self.anchors.is_empty() {
+            self.turn = (self.turn + 1) % self.anchors.len();
+            targets.push(self.anchors[self.turn].member);
+        }
+        targets
+    }
+
+    /// Records a round trip. Returns whether it is the shortest so far to an anchor.
+    pub(super) fn measure(&mut self, member: MemberId, rtt: Duration) -> bool {
+        let anchor = self.anchors.iter_mut().find(|anchor| anchor.member == member);
+        let Some(anchor) = anchor.filter(|anchor| anchor.rtt.is_none_or(|known| rtt < known))
+        else {
+            return false;
+        };
+        anchor.rtt = Some(rtt);
+        true
+    }
+
+    /// The measured round trips by region.
+    pub(super) fn distances(&self) -> BTreeMap<u8, Duration> {
+        self.anchors.iter().filter_map(|anchor| Some((anchor.region, anchor.rtt?))).collect()
+    }
+
+    fn radius(&self) -> Duration {
+        let beyond = (self.anchors.len() - self.zones + ANCHORS_PER_DOUBLING)
+            .saturating_sub(RADIUS_GROWS_FROM);
+        RADIUS * (1 << (beyond / ANCHORS_PER_DOUBLING))
+    }
+
+    /// Returns the nearest anchor within the radius, and its round trip. Anchors of other zones come last.
+    fn nearest(&self) -> Option<(&Anchor, Duration)> {
+        let radius = self.radius();
+        let measured = self.anchors.iter().filter_map(|anchor| Some((anchor, anchor.rtt?)));
+        measured
+            .filter(|&(_, rtt)| rtt <= radius)
+            .min_by_key(|&(anchor, rtt)| (anchor.is_in_other_zone, rtt))
+    }
+
+    /// Returns whether an anchor is near enough for this node to stay in its region.
+    pub(super) fn has_near_anchor(&self) -> bool {
+        let is_crowded = self.anchors.len() >= ZONE_ANCHORS_MAX;
+        self.nearest().is_some_and(|(anchor, _)| !anchor.is_in_other_zone || is_crowded)
+    }
+
+    /// Returns the region to join. This node stays in its `current` one unless that has no anchor, or another anchor is
+    /// clearly nearer, or only another is in this node's zone. `None` while the choice is open, or while two anchors
+    /// claim the region's number.
+    pub(super) fn choose_region(&self, current: u8) -> Option<u8> {
+        let (nearest, rtt) = self.nearest()?;
+        let present = self.anchors.iter().filter(|anchor| anchor.region == current);
+        let stays =
+            present.filter_map(|anchor| Some((anchor, anchor.rtt?))).any(|(anchor, its_rtt)| {
+                match anchor.is_in_other_zone == nearest.is_in_other_zone {
+                    true => its_rtt <= rtt * 2 + NEARER_BY,
+                    false => nearest.is_in_other_zone,
+                }
+            });
+        let region = if stays { current } else { nearest.region };
+        (self.claims(region, |_| true) == 1).then_some(region)
+    }
+
+    fn claims(&self, region: u8, counts: impl Fn(&Anchor) -> bool) -> usize {
+        self.anchors.iter().filter(|anchor| anchor.region == region && counts(anchor)).count()
+    }
+
+    /// Returns whether another anchor has this region's number.
+    pub(super) fn is_taken(&self, region: u8) -> bool {
+        self.claims(region, |_| true) > 0
+    }
+
+    /// Returns whether an anchor with precedence over this node has this region's number.
+    pub(super) fn is_taken_with_precedence(&self, region: u8) -> bool {
+        self.claims(region, |anchor| anchor.has_precedence) > 0
+    }
+
+    /// Returns whether another anchor may be elected: there is room, and no anchor may still turn out to be near.
+    pub(super) fn has_vacancy(&self, now: Instant) -> bool {
+        let is_pending = |anchor: &Anchor| {
+            anchor.rtt.is_none() && (anchor.pings < PINGS_MAX || now < anchor.ping_expires_at)
+        };
+        self.anchors.len() < ANCHORS_MAX && !self.anchors.iter().any(is_pending)
+    }
+
+    /// Returns whether anchors with precedence make this node superfluous as an anchor.
+    pub(super) fn supersede_me(&self) -> bool {
+        let earlier = || self.anchors.iter().filter(|anchor| anchor.has_precedence);
+        let is_near = |anchor: &Anchor| {
+            !anchor.is_in_other_zone && anchor.rtt.is_some_and(|rtt| rtt <= RESIGN_WITHIN)
+        };
+        earlier().count() >= ANCHORS_MAX || earlier().any(is_near)
+    }
+}

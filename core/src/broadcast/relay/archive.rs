@@ -1,0 +1,216 @@
+//! Recent complete broadcasts, kept for members that have missed them.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+use super::fragment::Fragment;
+use super::rumor_cost;
+use crate::broadcast::rumor::Rumor;
+use crate::time::Instant;
+use crate::wire::relay::{MissingRange, Offer, Position};
+
+/// Number of times that a node relays the pieces of a broadcast again after it has the whole broadcast.
+const REPEATS_MAX: usize = 8;
+
+#[derive(Debug)]
+struct ArchivedRumor {
+    rumor: Arc<Rumor>,
+    /// Time at which the origin sent the last piece. Ages count from here and not from the arrival, because late
+    /// joiners would otherwise hand a broadcast on for ever.
+    started_at: Instant,
+    /// Bytes of the payload that this node has relayed again since it had all of them.
+    repeated: usize,
+}
+
+/// Broadcasts by position, bounded by bytes and age; the first to arrive is forgotten first.
+#[derive(Debug, Default)]
+pub(super) struct Archive {
+    rumors: BTreeMap<Position, ArchivedRumor>,
+    order: VecDeque<Position>,
+    bytes: usize,
+    /// Number of entries at the end of `order` that [`take_new`](Self::take_new) has not returned.
+    new: usize,
+    /// The feed with which the next offers begin, when not all fit one message.
+    next_offered: u64,
+}
+
+impl Archive {
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.order.is_empty()
+    }
+
+    pub(super) fn get(&self, position: Position) -> Option<&Rumor> {
+        self.rumors.get(&position).map(|archived| &*archived.rumor)
+    }
+
+    /// Returns whether `len` bytes of a kept broadcast may be relayed again, and counts them if so.
+    pub(super) fn allow_repeat(&mut self, position: Position, len: usize) -> bool {
+        self.rumors.get_mut(&position).is_some_and(|archived| {
+            archived.repeated = archived.repeated.saturating_add(len.max(1));
+            archived.repeated <= REPEATS_MAX * archived.rumor.payload.len().max(1)
+        })
+    }
+
+    pub(super) fn insert(
+        &mut self,
+        position: Position,
+        rumor: Arc<Rumor>,
+        started_at: Instant,
+        bytes_max: usize,
+    ) {
+        self.bytes += rumor_cost(&rumor);
+        match self.rumors.insert(position, ArchivedRumor { rumor, started_at, repeated: 0 }) {
+            Some(before) => self.bytes -= rumor_cost(&before.rumor),
+            None => {
+                self.order.push_back(position);
+                self.new += 1;
+            }
+        }
+        while self.bytes > bytes_max {
+            self.forget_first();
+        }
+    }
+
+    /// Forgets the broadcasts that were started before `then`.
+    pub(super) fn expire(&mut self, then: Instant) {
+        let first_start =
+            |archive: &Self| Some(archive.rumors.get(archive.order.front()?)?.started_at);
+        while first_start(self).is_some_and(|at| at < then) {
+            self.forget_first();
+        }
+    }
+
+    fn forget_first(&mut self) {
+        if let Some(archived) = self.order.pop_front().and_then(|first| self.rumors.remove(&first))
+        {
+            self.bytes -= rumor_cost(&archived.rumor);
+        }
+    }
+
+    /// Returns the latest broadcasts that have arrived since the last call, with at most `bytes_max` in all.
+    pub(super) fn take_new(&mut self, mut bytes_max: usize) -> Vec<Arc<Rumor>> {
+        let latest = self.order.iter().rev().take(core::mem::take(&mut self.new));
+        let mut rumors = Vec::new();
+        for archived in latest.filter_map(|position| self.rumors.get(position)) {
+            if let Some(rest) = bytes_max.checked_sub(rumor_cost(&archived.rumor)) {
+                bytes_max = rest;
+                rumors.push(Arc::clone(&archived.rumor));
+            }
+        }
+        rumors.reverse();
+        rumors
+    }
+
+    /// Returns offers for at most `max` feeds whose last broadcast was started after `then`. Feeds take turns.
+    pub(super) fn offers(&mut self, now: Instant, then: Instant, max: usize) -> Vec<Offer> {
+        let first_turn = self.next_offered;
+        let mut offers = Vec::new();
+        for (mut from, last) in [(first_turn, Some(u64::MAX)), (0, first_turn.checked_sub(1))] {
+            while offers.len() < max
+                && let Some((&first, _)) =
+                    self.rumors.range(Position { feed: from, serial: 0 }..).next()
+                && Some(first.feed) <= last
+                && let Some((end, newest)) =
+                    self.rumors.range(..=Position { serial: u32::MAX, ..first }).next_back()
+            {
+                if newest.started_at >= then {
+                    let age = now.saturating_since(newest.started_at).as_millis() / 100;
+                    let age_tenths = u8::try_from(age).unwrap_or(u8::MAX);
+                    offers.push(Offer {
+                        feed: first.feed,
+                        first: first.serial,
+                        end: end.serial + 1,
+                        age_tenths,
+                    });
+                }
+                self.next_offered = first.feed.wrapping_add(1);
+                let Some(next) = first.feed.checked_add(1) else { break };
+                from = next;
+            }
+        }
+        offers
+    }
+
+    /// Returns the kept bytes of a range that a member asks for, one fragment for each broadcast.
+    pub(super) fn find(&self, feed: u64, range: MissingRange) -> impl Iterator<Item = Fragment> {
+        let end = range.serial.saturating_add(range.count);
+        let found = self
+            .rumors
+            .range(Position { feed, serial: range.serial }..Position { feed, serial: end });
+        found.filter_map(move |(&position, archived)| {
+            let mut whole = Fragment::whole(&archived.rumor, position, archived.started_at)?;
+            whole.is_requested = true;
+            let bytes = range.first_byte as usize..whole.bytes.len().min(range.end_byte as usize);
+            (!bytes.is_empty() || whole.bytes.is_empty() && bytes.start == 0)
+                .then(|| whole.slice(bytes))
+        })
+    }
+
+    pub(super) fn check(&self) {
+        assert_eq!(self.rumors.len(), self.order.len(), "every archived broadcast has its turn");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::Channel;
+
+    fn archive(positions: &[(u64, u32)]) -> Archive {
+        let mut archive = Archive::default();
+        for (second, &(feed, serial)) in (0..).zip(positions) {
+            let (rumor, at) =
+                (Arc::new(Rumor::sample(Channel(1))), Instant::from_micros(second * 1_000_000));
+            archive.insert(Position { feed, serial }, rumor, at, usize::MAX);
+        }
+        archive
+    }
+
+    #[test]
+    fn feeds_take_turns_in_offers_and_old_ones_are_left_out() {
+        let mut archive = archive(&[(5, 0), (0, 3), (0, 7), (9, 1), (u64::MAX, 2)]);
+        let (now, then) = (Instant::from_micros(4_000_000), Instant::from_micros(1));
+        let mut offers = || {
+            Vec::from_iter(
+                archive.offers(now, then, 2).iter().map(|o| (o.feed, o.first, o.end, o.age_tenths)),
+            )
+        };
+        assert_eq!(offers(), [(0, 3, 8, 20), (9, 1, 2, 10)]);
+        assert_eq!(offers(), [(u64::MAX, 2, 3, 0), (0, 3, 8, 20)]);
+        assert_eq!(offers(), [(9, 1, 2, 10), (u64::MAX, 2, 3, 0)]);
+    }
+
+    #[test]
+    fn a_request_gets_only_bytes_that_exist() {
+        let archive = archive(&[(1, 0), (1, 2), (2, 1)]);
+        let find = |first_byte, end_byte| {
+            let range = MissingRange { serial: 1, count: u32::MAX, first_byte, end_byte };
+            Vec::from_iter(archive.find(1, range).map(|fragment| (fragment.offset, fragment.bytes)))
+        };
+        assert_eq!(find(0, u32::MAX), [(0, "hi".into())]);
+        assert_eq!(find(1, 2), [(1, "i".into())]);
+        assert_eq!((find(2, 9), find(9, 1)), (Vec::new(), Vec::new()));
+    }
+
+    #[test]
+    fn the_oldest_broadcasts_make_room() {
+        let mut archive = archive(&[(1, 0), (1, 1), (1, 2)]);
+        let rumor = Arc::new(Rumor::sample(Channel(1)));
+        let cost = rumor_cost(&rumor);
+        archive.insert(
+            Position { feed: 1, serial: 3 },
+            rumor,
+            Instant::from_micros(3_000_000),
+            3 * cost,
+        );
+        archive.expire(Instant::from_micros(1_000_001));
+        let kept = [0, 1, 2, 3].map(|serial| archive.get(Position { feed: 1, serial }).is_some());
+        assert_eq!((kept, archive.bytes()), ([false, false, true, true], 2 * cost));
+        assert_eq!([archive.take_new(cost).len(), archive.take_new(cost).len()], [1, 0]);
+    }
+}

@@ -1,0 +1,226 @@
+//! This node's own broadcasts until they are sent, and the window that lets them out.
+//!
+//! The pacer protects this node's uplink, but each piece also costs every other member a copy. So an origin has only a
+//! *window* of bytes in flight, counted until the whole cluster has acknowledged them. The window shrinks when a piece
+//! has waited in a queue anywhere, and grows otherwise. What does not fit waits here, and tells writers to wait, too.
+
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use core::time::Duration;
+
+use super::duties::Duty;
+use super::fragment::Fragment;
+use super::rumor_cost;
+use crate::broadcast::rumor::Rumor;
+use crate::context::Context;
+use crate::hash::mix;
+use crate::time::Instant;
+use crate::wire::relay::Position;
+
+/// The window of an origin that has seen no congestion. A payload of 200 kB leaves without waiting for an ack.
+const WINDOW_INITIAL: usize = 256 << 10;
+
+/// Limits of the window. The smallest one still lets one piece out at a time.
+const WINDOW_MIN: usize = 1_000;
+const WINDOW_MAX: usize = 4 << 20;
+
+/// Time after a cut during which the window grows slowly. Without further cuts the window also doubles at this
+/// interval, up to the initial window.
+const CAUTION_FOR: Duration = Duration::from_secs(1);
+
+/// Writers should wait once a window of bytes waits, or this many. That is enough to keep the window full.
+const WAITING_BYTES_MAX: usize = 64 << 10;
+
+/// An origin's own copies for the whole cluster may take a quarter of its rate. It can save up this many bytes for them,
+/// and at most the bytes of this time.
+const DIRECT_BYTES_MAX: usize = 48 << 10;
+const DIRECT_TIME_MAX: Duration = Duration::from_millis(40);
+
+/// The broadcast whose pieces are being sent.
+#[derive(Debug)]
+struct Current {
+    rumor: Arc<Rumor>,
+    position: Position,
+    /// Number of bytes that have been sent.
+    sent: usize,
+}
+
+/// The next piece of this node's own feed.
+#[derive(Debug)]
+pub(super) struct OwnPiece {
+    pub(super) fragment: Fragment,
+    pub(super) position: Position,
+    /// The broadcast, if the piece is its last.
+    pub(super) completes: Option<Arc<Rumor>>,
+}
+
+/// The broadcasts of this node that wait, and the bytes of those in flight.
+#[derive(Debug)]
+pub(super) struct Backlog {
+    queue: VecDeque<Arc<Rumor>>,
+    current: Option<Current>,
+    /// Memory of the queued broadcasts and of the current one.
+    bytes: usize,
+    next: Position,
+    window: usize,
+    in_flight: usize,
+    cut_at: Option<Instant>,
+    relaxed_at: Instant,
+    /// Bytes that this node may spend on serving the cluster itself, as of that time.
+    direct: (usize, Instant),
+}
+
+impl Backlog {
+    pub(super) const fn new(feed: u64) -> Self {
+        Self {
+            queue: VecDeque::new(),
+            current: None,
+            bytes: 0,
+            next: Position { feed, serial: 0 },
+            window: WINDOW_INITIAL,
+            in_flight: 0,
+            cut_at: None,
+            relaxed_at: Instant::ZERO,
+            direct: (DIRECT_BYTES_MAX, Instant::ZERO),
+        }
+    }
+
+    pub(super) const fn feed(&self) -> u64 {
+        self.next.feed
+    }
+
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Number of broadcasts that have not been sent completely.
+    pub(super) fn len(&self) -> usize {
+        self.queue.len() + usize::from(self.current.is_some())
+    }
+
+    /// Returns whether writers should wait.
+    pub(super) fn is_long(&self) -> bool {
+        self.bytes >= self.window.min(WAITING_BYTES_MAX)
+    }
+
+    /// Returns whether any piece waits for the acks of the cluster.
+    pub(super) const fn has_in_flight(&self) -> bool {
+        self.in_flight > 0
+    }
+
+    /// Returns whether a piece waits, and the window has room for it.
+    pub(super) const fn has_sendable(&self) -> bool {
+        self.bytes > 0 && self.in_flight < self.window
+    }
+
+    /// Queues a broadcast. Returns `false` if the broadcast is dropped, because more than `bytes_max` would wait. A
+    /// dropped broadcast uses up a serial, so that the other members notice the hole and report it.
+    pub(super) fn push(&mut self, rumor: Arc<Rumor>, bytes_max: usize) -> bool {
+        let bytes = self.bytes + rumor_cost(&rumor);
+        if bytes > bytes_max && self.bytes > 0 {
+            self.take_position();
+            return false;
+        }
+        self.bytes = bytes;
+        self.queue.push_back(rumor);
+        true
+    }
+
+    /// Drops the queued broadcasts for which `keep` returns false, and returns their number.
+    pub(super) fn retain(&mut self, keep: impl Fn(&Rumor) -> bool) -> usize {
+        let before = self.queue.len();
+        self.queue.retain(|rumor| {
+            let stays = keep(rumor);
+            self.bytes -= if stays { 0 } else { rumor_cost(rumor) };
+            stays
+        });
+        before - self.queue.len()
+    }
+
+    /// Returns whether a broadcast for which `is_sought` returns true has not been sent completely.
+    pub(super) fn contains(&self, is_sought: impl Fn(&Rumor) -> bool) -> bool {
+        let current = self.current.iter().map(|current| &current.rumor);
+        self.queue.iter().chain(current).any(|rumor| is_sought(rumor))
+    }
+
+    /// Returns whether the broadcast at a position is this node's, and has been sent in part.
+    pub(super) fn is_sending(&self, position: Position) -> bool {
+        self.current.as_ref().is_some_and(|current| current.position == position)
+    }
+
+    fn take_position(&mut self) -> Position {
+        if self.next.serial == u32::MAX {
+            self.next = Position { feed: mix(self.next.feed), serial: 0 };
+        }
+        let position = self.next;
+        self.next.serial += 1;
+        position
+    }
+
+    /// Cuts off the next piece, which is in flight until [`on_done`](Self::on_done).
+    pub(super) fn pop_piece(&mut self, cx: &Context) -> Option<OwnPiece> {
+        let Current { rumor, position, sent } = match self.current.take() {
+            Some(current) => current,
+            None => {
+                Current { rumor: self.queue.pop_front()?, position: self.take_position(), sent: 0 }
+            }
+        };
+        let Some(whole) = Fragment::whole(&rumor, position, cx.now) else {
+            self.bytes -= rumor_cost(&rumor);
+            return None;
+        };
+        // Equally long pieces spread the work of their relays evenly.
+        let rest = rumor.payload.len() - sent;
+        let pieces = rest.div_ceil(cx.datagram_room(whole.overhead()).max(1));
+        let end = sent + rest.div_ceil(pieces.max(1));
+        let fragment =
+            if end - sent == rumor.payload.len() { whole } else { whole.slice(sent..end) };
+        self.in_flight += fragment.wire_len();
+        if end < rumor.payload.len() {
+            self.current = Some(Current { rumor, position, sent: end });
+            return Some(OwnPiece { fragment, position, completes: None });
+        }
+        self.bytes -= rumor_cost(&rumor);
+        Some(OwnPiece { fragment, position, completes: Some(rumor) })
+    }
+
+    /// Spends `bytes` on copies that this node sends itself, if it has saved as many. `bytes_in` returns the bytes that
+    /// the pacer allows in a span of time.
+    pub(super) fn spend_direct(
+        &mut self,
+        now: Instant,
+        bytes: usize,
+        bytes_in: impl Fn(Duration) -> usize,
+    ) -> bool {
+        let (saved, since) = self.direct;
+        let saved = saved.saturating_add(bytes_in(now.saturating_since(since) / 4));
+        let saved = saved.min(bytes_in(DIRECT_TIME_MAX)).min(DIRECT_BYTES_MAX);
+        let rest = saved.checked_sub(bytes);
+        self.direct = (rest.unwrap_or(saved), now);
+        rest.is_some()
+    }
+
+    /// Adapts the window to a piece that the whole cluster has.
+    pub(super) fn on_done(&mut self, now: Instant, duty: &Duty) {
+        let was_full = self.in_flight >= self.window;
+        if duty.is_congested {
+            // Pieces from before the last cut say nothing about its effect.
+            if self.cut_at.is_none_or(|at| duty.began_at >= at) {
+                self.window = (self.window.min(self.in_flight) / 4 * 3).max(WINDOW_MIN);
+                (self.cut_at, self.relaxed_at) = (Some(now), now);
+            }
+        } else if was_full {
+            let is_cautious = self.cut_at.is_some_and(|at| now < at + CAUTION_FOR);
+            let growth = if is_cautious { duty.len / 8 } else { duty.len };
+            self.window = (self.window + growth).min(WINDOW_MAX);
+        }
+        self.in_flight -= duty.len;
+    }
+
+    /// Widens a window that has not been cut for a while and is not in use. The route calls this at each gossip tick.
+    pub(super) fn relax(&mut self, now: Instant) {
+        if self.window < WINDOW_INITIAL && self.bytes == 0 && now >= self.relaxed_at + CAUTION_FOR {
+            (self.window, self.relaxed_at) = ((self.window * 2).min(WINDOW_INITIAL), now);
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The datagrams of the relay route. The node asks for them after all others, so probes never wait behind pieces.
+
+use super::RelayRoute;
+use super::transport::Transmission;
+use crate::context::Context;
+use crate::datagram::Cause;
+use crate::identity::NodeName;
+use crate::membership::member::MemberId;
+use crate::membership::table::Table;
+use crate::output::Output;
+use crate::wire::message::MessageType;
+use crate::wire::packet::{Checksum, PacketWriter};
+use crate::wire::relay::RelayControl;
+use crate::wire::speaker::Speaker;
+use crate::wire::{Full, Sink, SliceWriter};
+
+impl RelayRoute {
+    /// Writes the next datagram: acks and requests first, then pieces as far as the pacer allows.
+    pub(in crate::broadcast) fn poll_datagram(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        my_name: &NodeName,
+        buf: &mut [u8],
+    ) -> Option<Output> {
+        loop {
+            let output = if let Some((to, message)) = self.controls.pop() {
+                cx.datagram.begin(Cause::Control);
+                let mut writer = cx.writer(buf, Checksum::Present);
+                let written = put_user_message(&mut writer, |out| out.put(&message));
+                cx.stats.packets_unfit += u64::from(written.is_none());
+                cx.finish(to, &mut writer)
+            } else {
+                self.send_own_pieces(cx, table);
+                let to = self.forwarder.transport.next_recipient(cx.now)?;
+                let output = self.compose_pieces(cx, table, to, my_name, buf);
+                self.settle(cx, table);
+                output
+            };
+            if output.is_some() {
+                return output;
+            }
+        }
+    }
+
+    /// Writes as many of a member's queued copies as fit a datagram.
+    fn compose_pieces(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        to: MemberId,
+        my_name: &NodeName,
+        buf: &mut [u8],
+    ) -> Option<Output> {
+        cx.datagram.begin(Cause::Control);
+        let addr = table.get(to).map(|record| record.addr.socket_addr());
+        let (now, mut writer) = (cx.now, cx.writer(buf, Checksum::Present));
+        let mut has_retransmission = false;
+        self.forwarder.transport.fill(now, table, to, |transmission| {
+            addr?;
+            let (task, ticket) = match transmission {
+                Transmission::Piece(task, ticket) => (task, ticket),
+                Transmission::Poll(ticket) => {
+                    return put_user_message(&mut writer, |out| {
+                        RelayControl::Poll(ticket).encode_head(out)
+                    });
+                }
+            };
+            let fragment = &task.fragment;
+            // A datagram has a single cause, and its copies are counted by that.
+            let cause = if fragment.is_requested { Cause::Repair } else { Cause::Forward };
+            if cx.datagram.pieces() > 0 && cx.datagram.cause != cause {
+                return None;
+            }
+            let len = put_user_message(&mut writer, |out| {
+                fragment.to_piece(now, ticket, task.scope).encode(out)
+            })?;
+            cx.datagram.cause = cause;
+            cx.datagram.add_piece((fragment.offset == 0).then_some(fragment.key));
+            cx.stats.pieces_sent += 1;
+            cx.stats.pieces_retransmitted += u64::from(ticket.attempt > 0);
+            cx.stats.rumor_copies_pulled +=
+                u64::from(fragment.is_requested && fragment.offset == 0);
+            has_retransmission |= ticket.attempt > 0;
+            Some(len)
+        });
+        if has_retransmission {
+            // Behind a router this node may seem to be another member, which then gets the acks. The name clears that up.
+            put_user_message(&mut writer, |out| Speaker::Name(my_name.as_bytes()).encode(out));
+        }
+        cx.finish(addr?, &mut writer)
+    }
+}
+
+/// Adds a user message to a datagram. Returns the message's length, or `None` if it does not fit.
+fn put_user_message<'b>(
+    writer: &mut PacketWriter<'b>,
+    encode: impl FnOnce(&mut SliceWriter<'b>) -> Result<(), Full>,
+) -> Option<usize> {
+    let mut len = 0;
+    let written = writer.part(|out| {
+        let start = out.len();
+        out.put(&[MessageType::USER.0])?;
+        encode(out)?;
+        len = out.len() - start;
+        Ok(())
+    });
+    written.ok().map(|()| len)
+}

@@ -1,0 +1,140 @@
+//! Duties: the pieces for whose scope this node is responsible, until every copy of them has ended.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::fragment::Fragment;
+use crate::time::Instant;
+use crate::wire::relay::Scope;
+
+/// Time for which a finished duty is remembered. If its deferred ack is lost, the parent polls, and the answer must not
+/// be to serve the scope again.
+const REMEMBERED_FOR: Duration = Duration::from_secs(10);
+
+/// Maximum number of remembered finished duties.
+const REMEMBERED_MAX: usize = 8_192;
+
+/// The one to whom this node owes a duty.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum DutyId {
+    /// The application: the piece is part of this node's own broadcast.
+    Own { feed: u64, serial: u32, offset: u32 },
+    /// The member that sent the piece, with its ticket.
+    Parent { ticket: u32, addr: SocketAddr },
+}
+
+/// A part of a duty: one piece has to reach one scope, by way of any member.
+#[derive(Clone, Debug)]
+pub(super) struct Task {
+    pub(super) fragment: Arc<Fragment>,
+    pub(super) scope: Scope,
+    /// `None` for the answer to a request, for which nobody waits.
+    pub(super) duty: Option<DutyId>,
+    /// Whether a member outside the scope may be asked, if none inside answers.
+    pub(super) may_detour: bool,
+    /// Number of recipients that have failed to take the piece.
+    pub(super) failures: u8,
+}
+
+/// The progress of one duty.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Duty {
+    /// Number of tasks that have not ended.
+    tasks: usize,
+    /// Bytes that the duty's piece takes on a link.
+    pub(super) len: usize,
+    pub(super) began_at: Instant,
+    /// Whether any copy has reported congestion.
+    pub(super) is_congested: bool,
+}
+
+impl Duty {
+    pub(super) const fn is_done(&self) -> bool {
+        self.tasks == 0
+    }
+}
+
+/// The open duties, and those towards parents that have lately been finished.
+#[derive(Debug, Default)]
+pub(super) struct Duties {
+    open: BTreeMap<DutyId, Duty>,
+    finished: BTreeMap<DutyId, Duty>,
+    /// The finished duties in the order of their ends.
+    order: VecDeque<(Instant, DutyId)>,
+    /// Bytes of the pieces of open duties.
+    bytes: usize,
+}
+
+impl Duties {
+    pub(super) const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    pub(super) fn get(&self, id: DutyId) -> Option<&Duty> {
+        self.open.get(&id).or_else(|| self.finished.get(&id))
+    }
+
+    /// Returns the lowest serial of a feed of this node that is still in flight.
+    pub(super) fn first_own_serial(&self, feed: u64) -> Option<u32> {
+        match self.open.range(DutyId::Own { feed, serial: 0, offset: 0 }..).next()? {
+            (&DutyId::Own { feed: found, serial, .. }, _) if found == feed => Some(serial),
+            _ => None,
+        }
+    }
+
+    /// Opens a duty with one task, which stands for the work of creating the real tasks. The caller ends that task
+    /// last, so that the duty cannot finish before all its tasks exist.
+    pub(super) fn open(&mut self, now: Instant, id: DutyId, len: usize) {
+        self.bytes += len;
+        self.open.insert(id, Duty { tasks: 1, len, began_at: now, is_congested: false });
+    }
+
+    pub(super) fn add_task(&mut self, id: Option<DutyId>) {
+        if let Some(duty) = id.and_then(|id| self.open.get_mut(&id)) {
+            duty.tasks += 1;
+        }
+    }
+
+    /// Ends one task. Returns the duty if the task was its last.
+    pub(super) fn end_task(
+        &mut self,
+        now: Instant,
+        id: DutyId,
+        is_congested: bool,
+    ) -> Option<Duty> {
+        let duty = self.open.get_mut(&id)?;
+        duty.tasks -= 1;
+        duty.is_congested |= is_congested;
+        let duty = Some(*duty).filter(Duty::is_done)?;
+        self.bytes -= duty.len;
+        self.open.remove(&id);
+        if matches!(id, DutyId::Parent { .. }) {
+            self.finished.insert(id, duty);
+            self.order.push_back((now, id));
+            self.expire(now);
+        }
+        Some(duty)
+    }
+
+    /// Forgets the finished duties that are too old or too many.
+    pub(super) fn expire(&mut self, now: Instant) {
+        while let Some(&(at, id)) = self.order.front()
+            && (now >= at + REMEMBERED_FOR || self.order.len() > REMEMBERED_MAX)
+        {
+            self.order.pop_front();
+            self.finished.remove(&id);
+        }
+    }
+
+    pub(super) fn check(&self, copies: usize) {
+        let open = self.open.values();
+        assert_eq!(
+            open.clone().map(|duty| duty.len).sum::<usize>(),
+            self.bytes,
+            "duties are counted"
+        );
+        assert!(open.map(|duty| duty.tasks).sum::<usize>() <= copies, "every task has a copy");
+    }
+}

@@ -1,0 +1,377 @@
+//! The choice of relays: to whom a piece goes from this node, and to whom it goes next if that member fails.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use smallvec::SmallVec;
+
+use super::duties::{Duties, Duty, DutyId, Task};
+use super::fragment::Fragment;
+use super::layout::{Layout, Spans};
+use super::peers::Fitness;
+use super::transport::{Outcome, Transport};
+use crate::context::Context;
+use crate::membership::member::MemberId;
+use crate::membership::table::Table;
+use crate::wire::relay::{Scope, Span};
+
+/// Limits of the number of parts into which a relay divides its span.
+const FANOUT_MIN: usize = 2;
+const FANOUT_MAX: usize = 16;
+
+/// A relay's copies of one piece take at most these bytes, and this time at its rate. Small pieces thus get wide and
+/// shallow trees, because a hop costs them more than a copy does. Large pieces and slow relays get narrow trees.
+const FANOUT_BYTES: usize = 6_000;
+const FANOUT_TIME: Duration = Duration::from_millis(16);
+
+/// Number of members that a relay serves without further relays, if its rate allows.
+pub(super) const FLAT_MAX: usize = 8;
+
+/// Number of members that are compared when one is chosen.
+const CANDIDATES: usize = 16;
+
+/// Number of recipients that may fail before a task is left to repair.
+const FAILURES_MAX: u8 = 6;
+
+/// Maximum number of members that wait to be offered what they have missed.
+const BEHIND_MAX: usize = 256;
+
+/// The recipients of a piece that this node has to pass on.
+#[derive(Debug, Default)]
+pub(super) struct Plan {
+    spans: Spans,
+    /// The members that have this node's key. No span can tell them from this node, so they get copies of their own.
+    twins: SmallVec<[MemberId; 2]>,
+    may_detour: bool,
+}
+
+impl Plan {
+    pub(super) fn len(&self) -> usize {
+        self.spans.len() + self.twins.len()
+    }
+}
+
+/// The tasks of this node, and what it needs to find a recipient for each.
+#[derive(Debug)]
+pub(super) struct Forwarder {
+    pub(super) transport: Transport,
+    pub(super) duties: Duties,
+    layout: Layout,
+    /// This node's key and region.
+    my_key: u32,
+    my_region: u8,
+    /// The regions with their sizes: this node's first, then by distance.
+    regions: Vec<(u8, usize)>,
+    /// Advances with each choice of an entry, so that all members take turns.
+    turn: usize,
+    /// Duties that have been finished, and wait to be reported.
+    finished: Vec<(DutyId, Duty)>,
+    /// The members for which a piece was given up.
+    behind: BTreeSet<MemberId>,
+}
+
+impl Forwarder {
+    pub(super) fn new(first_ticket: u32, first_turn: u16) -> Self {
+        Self {
+            transport: Transport::new(first_ticket),
+            duties: Duties::default(),
+            layout: Layout::default(),
+            my_key: 0,
+            my_region: 0,
+            regions: Vec::new(),
+            turn: first_turn.into(),
+            finished: Vec::new(),
+            behind: BTreeSet::new(),
+        }
+    }
+
+    pub(super) const fn layout(&self) -> &Layout {
+        &self.layout
+    }
+
+    /// Reads the members anew.
+    pub(super) fn set_members(&mut self, table: &Table, me: MemberId) {
+        self.layout = Layout::new(table, me);
+        if let Some(record) = table.get(me) {
+            (self.my_key, self.my_region) = (record.name_key, record.place().region);
+        }
+    }
+
+    /// Orders the regions by these round trips. A region without one counts as the farthest.
+    pub(super) fn set_distances(&mut self, distances: &BTreeMap<u8, Duration>) {
+        self.regions = self.layout.regions().collect();
+        self.regions.sort_by_key(|&(region, _)| {
+            (region != self.my_region, distances.get(&region).copied().unwrap_or(Duration::MAX))
+        });
+    }
+
+    /// Number of regions, this node's included.
+    pub(super) fn region_count(&self) -> usize {
+        1 + self.regions.iter().filter(|&&(region, _)| region != self.my_region).count()
+    }
+
+    pub(super) fn pop_finished(&mut self) -> Option<(DutyId, Duty)> {
+        self.finished.pop()
+    }
+
+    /// Removes and returns a member that has missed a piece and answers again.
+    pub(super) fn pop_recovered(&mut self, cx: &Context, table: &Table) -> Option<MemberId> {
+        self.behind
+            .retain(|&member| table.get(member).is_some_and(|record| record.state.is_live()));
+        let answers = |&member: &MemberId| self.fitness(cx, table, member) < Fitness::Silent;
+        let member = self.behind.iter().copied().find(answers)?;
+        self.behind.take(&member)
+    }
+
+    fn fitness(&self, cx: &Context, table: &Table, member: MemberId) -> Fitness {
+        self.transport.peers().fitness(cx.now, table, member)
+    }
+
+    const fn next_turn(&mut self) -> usize {
+        self.turn = self.turn.wrapping_add(1);
+        self.turn
+    }
+
+    // ── Planning ────────────────────────────────────────────────────────────────────────────────
+
+    /// Returns the copies that cover a scope, for a piece that takes `len` bytes on a link.
+    pub(super) fn plan(&mut self, scope: Scope, len: usize) -> Plan {
+        let mut plan = Plan { may_detour: !matches!(scope, Scope::Detour(_)), ..Plan::default() };
+        let span = match scope {
+            Scope::Recipient => return plan,
+            Scope::Span(span) | Scope::Detour(span) => span,
+            Scope::Cluster => {
+                // The farthest region comes first, because its copy decides when all have the piece.
+                let turn = self.next_turn();
+                let others =
+                    self.regions.iter().rev().filter(|(region, _)| *region != self.my_region);
+                plan.spans.extend(
+                    others.filter_map(|&(region, _)| self.layout.whole_region(region, turn)),
+                );
+                Span {
+                    region: self.my_region,
+                    first: self.my_key,
+                    last: self.my_key.wrapping_sub(1),
+                }
+            }
+        };
+        let affordable = self.transport.pacer().bytes_in(FANOUT_TIME) / len;
+        let fanout = |members| match members <= FLAT_MAX.min(affordable) {
+            true => members,
+            false => affordable.min(FANOUT_BYTES / len).clamp(FANOUT_MIN, FANOUT_MAX),
+        };
+        plan.spans.extend(self.layout.divide(span, self.my_key, fanout));
+        if span.contains(self.my_key) {
+            let same_key = Span { first: self.my_key, last: self.my_key, ..span };
+            plan.twins.extend(self.layout.members(same_key).take(FANOUT_MAX));
+        }
+        plan
+    }
+
+    /// Opens a duty, and queues the copies of a plan.
+    pub(super) fn serve(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        id: DutyId,
+        fragment: Fragment,
+        plan: Plan,
+    ) {
+        self.duties.open(cx.now, id, fragment.wire_len());
+        self.dispatch_plan(cx, table, Some(id), &Arc::new(fragment), plan);
+        self.end_task(cx, Some(id), false);
+    }
+
+    /// Opens a duty, and hands the piece to a single nearby member, which serves the whole cluster.
+    pub(super) fn delegate(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        id: DutyId,
+        fragment: Fragment,
+    ) {
+        self.duties.open(cx.now, id, fragment.wire_len());
+        let (fragment, scope) = (Arc::new(fragment), Scope::Cluster);
+        self.dispatch(
+            cx,
+            table,
+            Task { fragment, scope, duty: Some(id), may_detour: true, failures: 0 },
+        );
+        self.end_task(cx, Some(id), false);
+    }
+
+    /// Queues a copy for a member that asked for it.
+    pub(super) fn supply(&mut self, cx: &Context, to: MemberId, fragment: Fragment) {
+        let (fragment, scope) = (Arc::new(fragment), Scope::Recipient);
+        self.send(cx, to, Task { fragment, scope, duty: None, may_detour: false, failures: 0 });
+    }
+
+    fn dispatch_plan(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        duty: Option<DutyId>,
+        fragment: &Arc<Fragment>,
+        Plan { spans, twins, may_detour }: Plan,
+    ) {
+        let task =
+            |scope| Task { fragment: Arc::clone(fragment), scope, duty, may_detour, failures: 0 };
+        for span in spans {
+            self.dispatch(cx, table, task(Scope::Span(span)));
+        }
+        for twin in twins {
+            self.send(cx, twin, task(Scope::Recipient));
+        }
+    }
+
+    // ── Choosing a recipient ────────────────────────────────────────────────────────────────────
+
+    fn dispatch(&mut self, cx: &mut Context, table: &Table, task: Task) {
+        match task.scope {
+            Scope::Span(span) | Scope::Detour(span) => self.dispatch_span(cx, table, task, span),
+            Scope::Cluster => {
+                match self.choose_nearby(cx, table).filter(|_| task.failures < FAILURES_MAX) {
+                    Some(relay) => self.send(cx, relay, task),
+                    None => {
+                        let plan = self.plan(Scope::Cluster, task.fragment.wire_len());
+                        self.dispatch_plan(cx, table, task.duty, &task.fragment, plan);
+                    }
+                }
+            }
+            // Only the member that has just failed could take this copy.
+            Scope::Recipient => cx.stats.pieces_abandoned += 1,
+        }
+    }
+
+    fn dispatch_span(&mut self, cx: &mut Context, table: &Table, task: Task, span: Span) {
+        let lacks = |&member: &MemberId| {
+            table
+                .get(member)
+                .is_some_and(|record| record.state.is_live() && record.name != task.fragment.origin)
+        };
+        let candidates = self.layout.members(span).filter(lacks);
+        let Some((fitness, member)) = self.fittest(cx, table, candidates) else { return };
+        let task = Task { scope: Scope::Span(span), ..task };
+        let may_retry = task.failures < FAILURES_MAX;
+        let is_cut_off = matches!(fitness, Fitness::Silent | Fitness::Unreachable);
+        if is_cut_off
+            && may_retry
+            && task.may_detour
+            && let Some(relay) = self.choose_detour(cx, table, span.region)
+        {
+            return self.send(cx, relay, Task { scope: Scope::Detour(span), ..task });
+        }
+        // A member that is probably gone gets one try if nothing else waits for it, and holds no writer back.
+        let is_idle =
+            || self.transport.peers().get(member).is_none_or(|peer| peer.queue.is_empty());
+        if may_retry && (fitness <= Fitness::Silent || task.failures == 0 && is_idle()) {
+            return self.send(cx, member, task);
+        }
+        cx.stats.pieces_abandoned += 1;
+        if self.behind.len() < BEHIND_MAX {
+            self.behind.insert(member);
+        }
+    }
+
+    /// Returns the first of the fittest among the first few candidates.
+    fn fittest(
+        &self,
+        cx: &Context,
+        table: &Table,
+        candidates: impl Iterator<Item = MemberId>,
+    ) -> Option<(Fitness, MemberId)> {
+        let mut best: Option<(Fitness, MemberId)> = None;
+        for member in candidates.take(CANDIDATES) {
+            let fitness = self.fitness(cx, table, member);
+            if fitness == Fitness::Good {
+                return Some((fitness, member));
+            }
+            best = best.filter(|&(other, _)| other <= fitness).or(Some((fitness, member)));
+        }
+        best
+    }
+
+    /// Like [`fittest`](Self::fittest), but only a member that answers will do.
+    fn answering(
+        &self,
+        cx: &Context,
+        table: &Table,
+        candidates: impl Iterator<Item = MemberId>,
+    ) -> Option<MemberId> {
+        let (fitness, member) = self.fittest(cx, table, candidates)?;
+        (fitness < Fitness::Silent).then_some(member)
+    }
+
+    /// Chooses a member that may reach a region's members although this node does not, in that region if possible.
+    fn choose_detour(&mut self, cx: &Context, table: &Table, region: u8) -> Option<MemberId> {
+        let turn = self.next_turn();
+        let inside = self.layout.members(self.layout.whole_region(region, turn)?);
+        self.answering(cx, table, inside).or_else(|| self.choose_nearby(cx, table))
+    }
+
+    /// Chooses one of the nearest members, each in turn. A relay sends a piece once to every region, so it takes as
+    /// many relays as there are regions to keep up with one origin.
+    fn choose_nearby(&mut self, cx: &Context, table: &Table) -> Option<MemberId> {
+        let turn = self.next_turn();
+        let wanted = self.regions.len().max(FLAT_MAX);
+        let (mut count, mut members) = (0, 0);
+        while members < wanted
+            && let Some(&(_, size)) = self.regions.get(count)
+        {
+            (count, members) = (count + 1, members + size);
+        }
+        let nearest = &self.regions[..count];
+        let candidates = (0..members).filter_map(|step| {
+            let mut index = turn.wrapping_add(step) % members;
+            for &(region, size) in nearest {
+                if index < size {
+                    return self.layout.member_of(region, index);
+                }
+                index -= size;
+            }
+            None
+        });
+        self.answering(cx, table, candidates)
+    }
+
+    /// Queues a task for a member. A piece from a member with larger datagrams than this node's is cut to fit.
+    fn send(&mut self, cx: &Context, to: MemberId, task: Task) {
+        let (len, room) =
+            (task.fragment.bytes.len(), cx.datagram_room(task.fragment.overhead()).max(1));
+        if len <= room {
+            self.duties.add_task(task.duty);
+            return self.transport.send(cx.now, to, task);
+        }
+        for start in (0..len).step_by(room) {
+            let fragment = Arc::new(task.fragment.slice(start..len.min(start + room)));
+            self.duties.add_task(task.duty);
+            self.transport.send(cx.now, to, Task { fragment, ..task.clone() });
+        }
+    }
+
+    // ── Ends of copies ──────────────────────────────────────────────────────────────────────────
+
+    /// Handles the copies that have ended: the task of a failed one goes to another member.
+    pub(super) fn settle(&mut self, cx: &mut Context, table: &Table) {
+        while let Some(outcome) = self.transport.pop_outcome() {
+            match outcome {
+                Outcome::Done { task, is_congested } => self.end_task(cx, task.duty, is_congested),
+                Outcome::Failed(task) => {
+                    let duty = task.duty;
+                    self.dispatch(cx, table, Task { failures: task.failures + 1, ..task });
+                    self.end_task(cx, duty, false);
+                }
+            }
+        }
+    }
+
+    fn end_task(&mut self, cx: &Context, id: Option<DutyId>, is_congested: bool) {
+        if let Some(id) = id
+            && let Some(duty) = self.duties.end_task(cx.now, id, is_congested)
+        {
+            self.finished.push((id, duty));
+        }
+    }
+}

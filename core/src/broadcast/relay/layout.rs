@@ -1,0 +1,196 @@
+//! The members on the relay route, sorted by region and key, and the division of a span among relays.
+//!
+//! A member's key is a hash of its name on which all members agree. A span names members by a range of keys, so that
+//! two members need not have the same list: the recipient of a span also serves members that its sender did not know.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use smallvec::SmallVec;
+
+use crate::membership::member::MemberId;
+use crate::membership::table::Table;
+use crate::wire::relay::Span;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Slot {
+    region: u8,
+    key: u32,
+    member: MemberId,
+}
+
+/// Spans that together cover a larger one.
+pub(super) type Spans = SmallVec<[Span; 18]>;
+
+/// The other live members that relay, as of one version of the member table.
+#[derive(Debug, Default)]
+pub(super) struct Layout {
+    slots: Vec<Slot>,
+    /// The slots of each region that has members.
+    regions: Vec<(u8, Range<usize>)>,
+}
+
+impl Layout {
+    pub(super) fn new(table: &Table, me: MemberId) -> Self {
+        let others = table.iter().filter(|&(id, record)| id != me && record.state.is_live());
+        let slots = others.filter(|(_, record)| record.relays()).map(|(member, record)| Slot {
+            region: record.place().region,
+            key: record.name_key,
+            member,
+        });
+        Self::of_slots(slots.collect())
+    }
+
+    fn of_slots(mut slots: Vec<Slot>) -> Self {
+        slots.sort_unstable();
+        let mut regions = Vec::new();
+        let mut start = 0;
+        for region in slots.chunk_by(|a, b| a.region == b.region) {
+            regions.push((region[0].region, start..start + region.len()));
+            start += region.len();
+        }
+        Self { slots, regions }
+    }
+
+    /// Number of members, without this node.
+    pub(super) fn len(&self) -> usize {
+        self.slots.len()
+    }
+
+    /// Returns the member at an index, which wraps around.
+    pub(super) fn member_at(&self, index: usize) -> Option<MemberId> {
+        self.slots.get(index.checked_rem(self.slots.len())?).map(|slot| slot.member)
+    }
+
+    /// Returns a region's member at an index.
+    pub(super) fn member_of(&self, region: u8, index: usize) -> Option<MemberId> {
+        self.slots_of(region).get(index).map(|slot| slot.member)
+    }
+
+    /// The regions with the number of their members.
+    pub(super) fn regions(&self) -> impl Iterator<Item = (u8, usize)> {
+        self.regions.iter().map(|(region, slots)| (*region, slots.len()))
+    }
+
+    fn slots_of(&self, region: u8) -> &[Slot] {
+        let found = self.regions.binary_search_by_key(&region, |&(region, _)| region);
+        found.map_or(&[], |index| &self.slots[self.regions[index].1.clone()])
+    }
+
+    /// Returns the span of a whole region that begins at its member number `turn`, which wraps around.
+    pub(super) fn whole_region(&self, region: u8, turn: usize) -> Option<Span> {
+        let slots = self.slots_of(region);
+        let first = slots[turn.checked_rem(slots.len())?].key;
+        Some(Span { region, first, last: first.wrapping_sub(1) })
+    }
+
+    /// Returns the slots of a span in the order of the ring: those before the keys wrap around, and those after.
+    fn slots_in(&self, span: Span) -> (&[Slot], &[Slot]) {
+        let slots = self.slots_of(span.region);
+        let start = slots.partition_point(|slot| slot.key < span.first);
+        let end = slots.partition_point(|slot| slot.key <= span.last);
+        match span.first <= span.last {
+            true => (&slots[start..end], &[]),
+            false => (&slots[start..], &slots[..end]),
+        }
+    }
+
+    fn count(&self, span: Span) -> usize {
+        let (before, after) = self.slots_in(span);
+        before.len() + after.len()
+    }
+
+    /// The members of a span, from its first key on.
+    pub(super) fn members(&self, span: Span) -> impl Iterator<Item = MemberId> {
+        let (before, after) = self.slots_in(span);
+        before.iter().chain(after).map(|slot| slot.member)
+    }
+
+    /// Divides a span into spans with equally many members, leaving out `my_key`. `fanout` gets the number of members
+    /// and returns the number of spans wanted; there is one more if `my_key` lies in the middle.
+    ///
+    /// No resulting span contains `my_key`. Spans therefore shrink with each hop, and a piece cannot circle, however
+    /// much the member lists differ.
+    pub(super) fn divide(&self, span: Span, my_key: u32, fanout: impl Fn(usize) -> usize) -> Spans {
+        let parts = if span.contains(my_key) {
+            let before =
+                (my_key != span.first).then(|| Span { last: my_key.wrapping_sub(1), ..span });
+            let after =
+                (my_key != span.last).then(|| Span { first: my_key.wrapping_add(1), ..span });
+            [after, before]
+        } else {
+            [Some(span), None]
+        };
+        let total: usize = parts.iter().flatten().map(|&part| self.count(part)).sum();
+        let mut spans = Spans::new();
+        if total > 0 {
+            let fanout = fanout(total).clamp(1, total);
+            for part in parts.into_iter().flatten() {
+                self.cut(part, (self.count(part) * fanout).div_ceil(total), &mut spans);
+            }
+        }
+        spans
+    }
+
+    /// Cuts a span into at most `count` spans that all have members. Members with equal keys stay together.
+    fn cut(&self, span: Span, count: usize, spans: &mut Spans) {
+        let (before, after) = self.slots_in(span);
+        let len = before.len() + after.len();
+        let key_at =
+            |index: usize| before.get(index).unwrap_or_else(|| &after[index - before.len()]).key;
+        if len == 0 {
+            return;
+        }
+        let (mut first, mut first_member) = (span.first, key_at(0));
+        for index in 1..count {
+            let key = key_at(index * len / count);
+            if key != first_member {
+                spans.push(Span { first, last: key.wrapping_sub(1), ..span });
+                (first, first_member) = (key, key);
+            }
+        }
+        spans.push(Span { first, ..span });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn layout(keys: &[u32]) -> Layout {
+        let (table, _) = Table::sample(u16::try_from(keys.len()).unwrap());
+        let slots =
+            table.iter().zip(keys).map(|((member, _), &key)| Slot { region: 1, key, member });
+        Layout::of_slots(slots.collect())
+    }
+
+    #[test]
+    fn every_member_of_a_span_is_in_exactly_one_part() {
+        let keys = [0, 5, 10, 10, 10, 20, 30, 40, u32::MAX];
+        let layout = layout(&keys);
+        let ends = [0, 1, 10, 25, 40, u32::MAX];
+        for (first, last) in ends.iter().flat_map(|&first| ends.map(|last| (first, last))) {
+            let span = Span { region: 1, first, last };
+            for (my_key, fanout) in ends.iter().flat_map(|&key| [1, 2, 3, 16].map(|n| (key, n))) {
+                let parts = layout.divide(span, my_key, |_| fanout);
+                assert!(parts.len() <= fanout + 1, "{parts:?}");
+                assert!(parts.iter().all(|&part| layout.count(part) > 0), "{parts:?}");
+                for key in keys {
+                    let found = parts.iter().filter(|part| part.contains(key)).count();
+                    let expected = usize::from(span.contains(key) && key != my_key);
+                    assert_eq!(found, expected, "{key} in {span:?} without {my_key}: {parts:?}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn parts_have_equally_many_members() {
+        let layout = layout(&Vec::from_iter((1..=12).map(|index| index * index)));
+        let all = layout.whole_region(1, 7).unwrap();
+        assert_eq!((all.first, layout.count(all)), (64, 12));
+        let parts = layout.divide(Span { region: 1, first: 0, last: u32::MAX }, 0, |_| 4);
+        assert_eq!(Vec::from_iter(parts.iter().map(|&part| layout.count(part))), [3; 4]);
+        assert_eq!(layout.whole_region(2, 0), None);
+    }
+}

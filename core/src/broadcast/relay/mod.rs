@@ -1,0 +1,524 @@
+//! The relay route: how broadcasts travel among members that find their links themselves
+//! (`docs/design/relay.md`). [`strategy::relay`](super::strategy) has a worked scenario.
+//!
+//! A broadcast is cut into *pieces* that fit a datagram. Each copy of a piece names a *scope*: the members that its
+//! recipient must serve. The recipient divides that scope among a few relays, and so on, until each member has one copy.
+//! Relays are chosen anew for each piece, so that all members send equally much. Every copy is acknowledged, and a scope
+//! whose relay is silent goes to another member.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `mod` | the entry points, and the order of the work |
+//! | `backlog` | this node's own broadcasts, their window, and backpressure |
+//! | `layout`, `forwarder`, `duties` | members by region and key; the choice of relays; the pieces that this node answers for |
+//! | `transport`, `peers`, `pacer` | acks and retransmissions; round trips; congestion control |
+//! | `fragment`, `controls`, `compose` | a piece in memory; queued acks and requests; datagrams |
+//! | `reassembly`, `sequencer` | incomplete payloads; the order of delivery |
+//! | `feeds`, `archive`, `repair` | gaps; recent broadcasts; offers and requests for what the relays did not bring |
+//! | `regions`, `anchors` | the choice of this node's region |
+
+mod anchors;
+mod archive;
+mod backlog;
+mod compose;
+mod controls;
+mod duties;
+mod feeds;
+mod forwarder;
+mod fragment;
+mod layout;
+mod pacer;
+mod peers;
+mod reassembly;
+mod regions;
+mod repair;
+mod sequencer;
+mod transport;
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::rumor::{Rumor, RumorKey};
+use crate::config::Params;
+use crate::context::Context;
+use crate::identity::NodeName;
+use crate::membership::member::MemberId;
+use crate::membership::table::Table;
+use crate::rng::{Rng, RngStream};
+use crate::time::Instant;
+use crate::wire::relay::{Piece, PieceAck, Position, RelayControl, Scope, Ticket};
+use crate::wire::tags::Place;
+use archive::Archive;
+use backlog::{Backlog, OwnPiece};
+use controls::Controls;
+use duties::{Duty, DutyId};
+use feeds::Feeds;
+use forwarder::Forwarder;
+use fragment::Fragment;
+use peers::Fitness;
+use reassembly::Reassembly;
+use regions::{CALM_FOR, Regions};
+use sequencer::Sequencer;
+
+/// A single payload may take at most the route's memory limit divided by this.
+const PAYLOAD_SHARE: usize = 4;
+
+/// Memory that a broadcast takes besides its payload. Counting it keeps a flood of tiny broadcasts within the limits.
+const RUMOR_OVERHEAD: usize = 256;
+
+/// Maximum number of unfinished copies. Beyond it this node takes no new duty, and its parents choose other relays.
+const COPIES_MAX: usize = 32_768;
+
+/// This node's own pieces wait while its queue is longer than this time. Relaying comes first, so when the uplinks are
+/// full, the writers wait and not the pieces that are already under way.
+const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
+
+/// With a queue longer than this time, this node asks not to be chosen as a relay.
+const BUSY_QUEUE: Duration = Duration::from_millis(50);
+
+/// Maximum number of silent peers that are pinged at one tick.
+const PINGS_PER_TICK: usize = 8;
+
+/// Ticks between two pings of a peer that has long been silent.
+const TICKS_PER_LATE_PING: usize = 5;
+
+/// A pong that claims a longer round trip answers no ping of this node.
+const RTT_MAX: Duration = Duration::from_secs(10);
+
+fn rumor_cost(rumor: &Rumor) -> usize {
+    RUMOR_OVERHEAD + rumor.payload.len()
+}
+
+/// The members that a cluster has besides those on the relay route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum OtherMembers {
+    /// None, or only members of other programs.
+    None,
+    /// Members in mode `classic`. They get each broadcast besides the route, if it has at most the length for trees.
+    Unlinked,
+    /// Members that follow links and do not relay. All broadcasts take trees, which those members are part of.
+    Linked,
+}
+
+impl OtherMembers {
+    fn of(table: &Table) -> Self {
+        let live = table.iter().map(|(_, record)| record).filter(|record| record.state.is_live());
+        let others = live.filter(|record| record.takes_envelopes() && !record.relays());
+        let kinds =
+            others.map(|record| if record.follows_links() { Self::Linked } else { Self::Unlinked });
+        kinds.max().unwrap_or(Self::None)
+    }
+}
+
+/// The state of this node on the relay route.
+#[derive(Debug)]
+pub(super) struct RelayRoute {
+    backlog: Backlog,
+    forwarder: Forwarder,
+    controls: Controls,
+    reassembly: Reassembly,
+    sequencer: Sequencer,
+    feeds: Feeds,
+    archive: Archive,
+    regions: Regions,
+    /// The version of the member table that was read last, and the members that it has besides relays.
+    members: Option<(u64, OtherMembers)>,
+    /// The highest recent age of arriving pieces. Repair waits the longer, the later pieces are.
+    lateness: Duration,
+    /// Limit in bytes for each of the backlog, the duties, the incomplete payloads and the archive.
+    bytes_max: usize,
+    /// A ping's number is its time plus this secret, so that a pong tells its round trip without any record.
+    ping_salt: u32,
+    ticks: usize,
+    rng: Rng,
+}
+
+impl RelayRoute {
+    /// Creates the route. `rng_seed` must differ between members and between boots, because it names the feed.
+    pub(super) fn new(rng_seed: [u8; 32], params: &Params) -> Self {
+        let mut rng = Rng::child(rng_seed, RngStream::Relay);
+        Self {
+            backlog: Backlog::new(rng.next_u64()),
+            forwarder: Forwarder::new(rng.next_u32(), u16::from_be_bytes(rng.bytes())),
+            controls: Controls::default(),
+            reassembly: Reassembly::default(),
+            sequencer: Sequencer::default(),
+            feeds: Feeds::default(),
+            archive: Archive::default(),
+            regions: Regions::default(),
+            members: None,
+            lateness: Duration::ZERO,
+            bytes_max: params.extra().relay_bytes_max.max(params.payload_cache_bytes_max),
+            ping_salt: rng.next_u32(),
+            ticks: 0,
+            rng,
+        }
+    }
+
+    // ── Members ─────────────────────────────────────────────────────────────────────────────────
+
+    /// Reads the member table, if it has changed.
+    pub(super) fn reconcile(&mut self, cx: &Context, table: &Table, me: MemberId) {
+        if self.members.is_none_or(|(version, _)| version != table.version()) {
+            self.members = Some((table.version(), OtherMembers::of(table)));
+            self.regions.reconcile(cx, table, me);
+            self.forwarder.set_members(table, me);
+            self.forwarder.set_distances(&self.regions.anchors.distances());
+        }
+    }
+
+    pub(super) fn other_members(&self, table: &Table) -> OtherMembers {
+        let known = self.members.filter(|&(version, _)| version == table.version());
+        known.map_or_else(|| OtherMembers::of(table), |(_, others)| others)
+    }
+
+    // ── This node's own broadcasts ──────────────────────────────────────────────────────────────
+
+    /// Length of the largest payload.
+    pub(super) const fn payload_max(&self) -> usize {
+        self.bytes_max / PAYLOAD_SHARE
+    }
+
+    /// Starts a broadcast of this node.
+    pub(super) fn start(&mut self, cx: &mut Context, table: &Table, rumor: Arc<Rumor>) {
+        cx.stats.rumors_dropped += u64::from(!self.backlog.push(rumor, self.bytes_max));
+        self.send_own_pieces(cx, table);
+    }
+
+    /// Lets pieces out of the backlog while the window and the queue have room. One piece may always be in flight, so
+    /// that relaying cannot starve this node's own writers.
+    fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
+        while self.backlog.has_sendable()
+            && !(self.backlog.has_in_flight()
+                && self.forwarder.transport.has_queue_beyond(OWN_QUEUE_MAX))
+            && self.forwarder.transport.len() < COPIES_MAX
+            && let Some(OwnPiece { mut fragment, position, completes }) = self.backlog.pop_piece(cx)
+        {
+            let Position { feed, serial } = position;
+            let first_in_flight = self.forwarder.duties.first_own_serial(feed).unwrap_or(serial);
+            fragment.unsettled = u16::try_from(serial - first_in_flight).unwrap_or(u16::MAX);
+            let (id, len) =
+                (DutyId::Own { feed, serial, offset: fragment.offset }, fragment.wire_len());
+            let plan = self.forwarder.plan(Scope::Cluster, len);
+            let pacer = self.forwarder.transport.pacer();
+            // Serving the cluster itself saves the origin a hop, and costs it several copies in place of one.
+            if plan.len() <= 1
+                || self.backlog.spend_direct(cx.now, plan.len() * len, |time| pacer.bytes_in(time))
+            {
+                self.forwarder.serve(cx, table, id, fragment, plan);
+            } else {
+                self.forwarder.delegate(cx, table, id, fragment);
+            }
+            if let Some(rumor) = completes {
+                self.archive.insert(position, rumor, cx.now, self.bytes_max);
+            }
+            self.settle(cx, table);
+        }
+    }
+
+    /// Drops the own broadcasts that have not begun and for which `keep` returns false. Returns their number.
+    pub(super) fn retain_waiting(&mut self, keep: impl Fn(&Rumor) -> bool) -> usize {
+        self.backlog.retain(keep)
+    }
+
+    pub(super) fn is_waiting(&self, key: RumorKey) -> bool {
+        self.backlog.contains(|rumor| rumor.key == key)
+    }
+
+    /// Number of own broadcasts that have not been sent completely.
+    pub(super) fn waiting(&self) -> usize {
+        self.backlog.len()
+    }
+
+    /// Returns whether writers should wait.
+    pub(super) fn is_backlogged(&self) -> bool {
+        self.backlog.is_long()
+    }
+
+    /// Returns whether the cluster has yet to acknowledge any broadcast of this node.
+    pub(super) const fn has_own_pending(&self) -> bool {
+        self.backlog.bytes() > 0 || self.backlog.has_in_flight()
+    }
+
+    // ── Arrivals ────────────────────────────────────────────────────────────────────────────────
+
+    /// Handles a piece: relays and acknowledges it, and returns the payload if that is complete now. `is_known` says
+    /// that this node has had the whole broadcast before. The caller must pass a payload's position to
+    /// [`accept`](Self::accept).
+    pub(super) fn on_piece(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        from: SocketAddr,
+        piece: &Piece<'_>,
+        (key, is_known): (RumorKey, bool),
+    ) -> Option<Bytes> {
+        cx.stats.pieces_received += 1;
+        let position = piece.position;
+        let is_known = is_known || self.archive.get(position).is_some_and(|rumor| rumor.key == key);
+        self.relay(cx, table, from, piece, (key, is_known));
+        if position.feed != self.backlog.feed() {
+            self.note_piece(cx, table, piece);
+        }
+        if is_known {
+            cx.stats.rumor_duplicates += u64::from(piece.offset == 0);
+            self.reassembly.remove(position);
+            self.accept(cx, position, None);
+            return None;
+        }
+        if piece.is_whole() {
+            return Some(Bytes::copy_from_slice(piece.data.payload));
+        }
+        self.feeds.note(cx.now, position.feed, position.serial..position.serial + 1, cx.now);
+        self.sequencer.release(position.feed, self.feeds.first_awaited(position.feed));
+        let fits = piece.total as usize <= self.bytes_max / 2;
+        fits.then(|| self.reassembly.insert(cx.now, key, piece, self.bytes_max))?
+    }
+
+    /// Serves the scope of a piece, and acknowledges the piece.
+    fn relay(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        from: SocketAddr,
+        piece: &Piece<'_>,
+        (key, is_known): (RumorKey, bool),
+    ) {
+        if self.on_poll(cx.now, from, piece.ticket) {
+            // This is a retransmission.
+            return;
+        }
+        let len = Fragment::wire_len_of(piece);
+        let plan = self.forwarder.plan(piece.scope, len);
+        // A known piece is relayed again after another relay has failed. The limit stops a replayed datagram from
+        // causing copies without end.
+        let is_needed = plan.len() > 0
+            && (!is_known
+                || self.backlog.is_sending(piece.position)
+                || self.archive.allow_repeat(piece.position, piece.data.payload.len()));
+        let Some(origin) = is_needed.then(|| origin_name(table, piece)).flatten() else {
+            let ack = PieceAck {
+                ticket: piece.ticket,
+                is_done: true,
+                is_congested: false,
+                is_deferred: false,
+            };
+            return self.acknowledge(cx.now, from, ack);
+        };
+        if self.forwarder.duties.bytes() + len > self.bytes_max
+            || self.forwarder.transport.len() >= COPIES_MAX
+        {
+            // Without an ack, the parent gives the scope to another member.
+            cx.stats.pieces_abandoned += 1;
+            return;
+        }
+        let id = DutyId::Parent { ticket: piece.ticket.number, addr: from };
+        self.forwarder.serve(cx, table, id, Fragment::received(cx.now, piece, key, origin), plan);
+        // A duty that is done at once needs no deferred ack.
+        self.forwarder.pop_finished();
+        self.on_poll(cx.now, from, piece.ticket);
+    }
+
+    /// Answers with the state of a duty. Returns `false` if the duty is unknown; its parent then sends the piece again.
+    fn on_poll(&mut self, now: Instant, from: SocketAddr, ticket: Ticket) -> bool {
+        let duty = self.forwarder.duties.get(DutyId::Parent { ticket: ticket.number, addr: from });
+        let Some(ack) = duty.map(|duty| ack_of(duty, ticket)) else { return false };
+        self.acknowledge(now, from, ack);
+        true
+    }
+
+    fn acknowledge(&mut self, now: Instant, to: SocketAddr, ack: PieceAck) {
+        self.controls.set_busy(self.forwarder.transport.has_queue_beyond(BUSY_QUEUE));
+        self.controls.acknowledge(now, to, ack);
+    }
+
+    /// Records that the broadcast at a position is complete, and delivers `rumor` in its turn. `None` stands for a
+    /// broadcast that the application has got before.
+    pub(super) fn accept(
+        &mut self,
+        cx: &mut Context,
+        position: Position,
+        rumor: Option<(Arc<Rumor>, SocketAddr)>,
+    ) {
+        self.feeds.on_complete(cx.now, position);
+        let awaited = self.feeds.first_awaited(position.feed);
+        let Some((rumor, from)) = rumor else {
+            return self.sequencer.release(position.feed, awaited);
+        };
+        let started_at = cx.now.before(Duration::from_millis(rumor.age_ms.into()));
+        self.archive.insert(position, Arc::clone(&rumor), started_at, self.bytes_max);
+        self.sequencer.push(cx, position, (rumor, from), awaited, self.bytes_max / 2);
+    }
+
+    /// Handles a message without a payload.
+    pub(super) fn on_control(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        from: SocketAddr,
+        message: RelayControl<'_>,
+    ) {
+        // Tickets identify acks and polls. All else needs a member, so that no forged address gets answers.
+        let member = || table.find_member_at(from);
+        match message {
+            RelayControl::Acks { is_busy, acks } => {
+                acks.iter()
+                    .for_each(|ack| self.forwarder.transport.on_ack(cx.now, table, ack, is_busy));
+                self.settle(cx, table);
+            }
+            RelayControl::Poll(ticket) => drop(self.on_poll(cx.now, from, ticket)),
+            _ if member().is_none() => cx.stats.controls_refused += 1,
+            RelayControl::Ping(number) => self.controls.send(from, RelayControl::Pong(number)),
+            RelayControl::Pong(number) => {
+                member().into_iter().for_each(|member| self.on_pong(cx.now, table, member, number))
+            }
+            RelayControl::Offers(offers) => self.on_offers(cx, member(), offers),
+            RelayControl::Request { feed, ranges } => {
+                member().into_iter().for_each(|member| self.on_request(cx, member, feed, ranges));
+            }
+        }
+    }
+
+    /// Passes failed tasks on, and reports finished duties.
+    fn settle(&mut self, cx: &mut Context, table: &Table) {
+        self.forwarder.settle(cx, table);
+        while let Some((id, duty)) = self.forwarder.pop_finished() {
+            match id {
+                DutyId::Own { .. } => self.backlog.on_done(cx.now, &duty),
+                DutyId::Parent { ticket: number, addr } => {
+                    let ack = ack_of(&duty, Ticket { number, attempt: 0 });
+                    self.acknowledge(cx.now, addr, PieceAck { is_deferred: true, ..ack });
+                }
+            }
+        }
+    }
+
+    // ── Round trips ─────────────────────────────────────────────────────────────────────────────
+
+    fn ping_number(&self, now: Instant) -> u32 {
+        let [.., a, b, c, d] = now.as_micros().to_be_bytes();
+        u32::from_be_bytes([a, b, c, d]).wrapping_add(self.ping_salt)
+    }
+
+    fn ping(&mut self, now: Instant, table: &Table, member: MemberId) {
+        if let Some(record) = table.get(member).filter(|record| record.state.is_live()) {
+            self.controls
+                .send(record.addr.socket_addr(), RelayControl::Ping(self.ping_number(now)));
+        }
+    }
+
+    fn on_pong(&mut self, now: Instant, table: &Table, member: MemberId, number: u32) {
+        let rtt = Duration::from_micros(self.ping_number(now).wrapping_sub(number).into());
+        if rtt > RTT_MAX {
+            return;
+        }
+        self.forwarder.transport.on_pong(now, table, member, rtt);
+        if self.regions.anchors.measure(member, rtt) {
+            self.forwarder.set_distances(&self.regions.anchors.distances());
+        }
+    }
+
+    /// Pings silent peers, because they get no pieces that they could answer. Peers take turns if there are many.
+    fn ping_silent_peers(&mut self, now: Instant, table: &Table) {
+        let peers = self.forwarder.transport.peers();
+        let is_late_turn = self.ticks.is_multiple_of(TICKS_PER_LATE_PING);
+        let is_due =
+            |&peer: &MemberId| is_late_turn || peers.fitness(now, table, peer) == Fitness::Silent;
+        let mut silent: Vec<_> = peers.silent().filter(is_due).collect();
+        self.rng.shuffle(&mut silent);
+        silent.into_iter().take(PINGS_PER_TICK).for_each(|peer| self.ping(now, table, peer));
+    }
+
+    // ── Timers ──────────────────────────────────────────────────────────────────────────────────
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        Instant::first([self.forwarder.transport.deadline(), self.controls.deadline()])
+    }
+
+    pub(super) fn run_timers(&mut self, cx: &mut Context, table: &Table) {
+        self.forwarder.transport.run_timers(cx.now);
+        self.settle(cx, table);
+        self.controls.flush_due(cx.now);
+    }
+
+    /// Runs the work of a gossip tick.
+    pub(super) fn on_tick(&mut self, cx: &mut Context, table: &Table) {
+        self.ticks = self.ticks.wrapping_add(1);
+        self.backlog.relax(cx.now);
+        self.forwarder.duties.expire(cx.now);
+        self.forwarder.transport.on_tick(cx.now, table);
+        self.settle(cx, table);
+        self.ping_silent_peers(cx.now, table);
+        self.sequencer.release_overdue(cx.now);
+        self.repair(cx, table);
+    }
+
+    /// Takes a step in the choice of this node's region, and returns the node's place after it.
+    pub(super) fn choose_place(&mut self, cx: &Context, table: &Table, place: Place) -> Place {
+        let repeats = self.regions.wants_measurement(place);
+        for anchor in self.regions.anchors.poll_pings(cx.now, repeats) {
+            self.ping(cx.now, table, anchor);
+        }
+        let is_calm = !self.forwarder.transport.pacer().was_cut_within(cx.now, CALM_FOR);
+        self.regions.on_tick(cx, table, &mut self.rng, place, is_calm)
+    }
+
+    // ── For the rest of broadcast ───────────────────────────────────────────────────────────────
+
+    /// Queues the event of the next broadcast whose turn has come.
+    pub(super) fn report_next(&mut self, cx: &mut Context) {
+        self.sequencer.report_next(cx);
+    }
+
+    /// Returns the latest broadcasts since the last call, with at most `bytes_max` in all.
+    pub(super) fn take_recent(&mut self, bytes_max: usize) -> Vec<Arc<Rumor>> {
+        self.archive.take_new(bytes_max)
+    }
+
+    /// Number of regions, this node's included.
+    pub(super) fn region_count(&self) -> usize {
+        self.forwarder.region_count()
+    }
+
+    /// Bytes in the backlog, the duties, the incomplete payloads and the archive.
+    pub(super) const fn bytes(&self) -> usize {
+        self.backlog.bytes()
+            + self.forwarder.duties.bytes()
+            + self.reassembly.bytes()
+            + self.archive.bytes()
+    }
+
+    /// The pacer's rate in bytes per second.
+    pub(super) const fn rate(&self) -> u64 {
+        self.forwarder.transport.pacer().rate()
+    }
+
+    pub(super) fn check(&self) {
+        self.forwarder.transport.check();
+        self.forwarder.duties.check(self.forwarder.transport.len());
+        self.archive.check();
+        assert!(
+            self.archive.bytes().max(self.reassembly.bytes()) <= self.bytes_max,
+            "memory is bounded"
+        );
+    }
+}
+
+const fn ack_of(duty: &Duty, ticket: Ticket) -> PieceAck {
+    PieceAck {
+        ticket,
+        is_done: duty.is_done(),
+        is_congested: duty.is_congested,
+        is_deferred: false,
+    }
+}
+
+/// Returns the name of a piece's origin, shared with the member table if the origin is known.
+fn origin_name(table: &Table, piece: &Piece<'_>) -> Option<NodeName> {
+    let known = table.find(piece.data.origin).and_then(|id| table.name_of(id));
+    known.or_else(|| NodeName::new(piece.data.origin).ok())
+}

@@ -1,0 +1,271 @@
+//! Congestion control: the rate at which this node sends pieces.
+//!
+//! All pieces leave by the same uplink, whoever receives them, so there is one rate for all peers. The signal is the
+//! *excess*: by how much a round trip is longer than the shortest one to the same peer. A single slow peer shows an
+//! excess only in its own acks. A queue at the uplink shows it in all acks, and then the rate falls below what the
+//! uplink has just delivered, so that the queue drains. A TCP connection fills that queue on purpose, and so the pacer
+//! yields to TCP, as LEDBAT does (RFC 6817).
+//!
+//! There is no slow start, because across an ocean it would take longer than most transfers. The first burst may
+//! overrun a narrow link, once.
+
+use core::time::Duration;
+
+use crate::time::Instant;
+
+/// The rate of a node that has seen no congestion, in bytes per second: a little above 100 Mbit/s.
+const RATE_INITIAL: u64 = 16_000_000;
+
+/// Limits of the rate in bytes per second. The minimum keeps broadcasts moving beside a flow that never yields.
+const RATE_MIN: u64 = 16_000;
+const RATE_MAX: u64 = 4_000_000_000;
+
+/// Sending may run ahead of the rate by this time, because runtimes have timers of a millisecond at best.
+const BURST: Duration = Duration::from_millis(4);
+
+/// The excess that counts as a queue.
+const EXCESS_TARGET: Duration = Duration::from_millis(20);
+
+/// A queue counts once all acks have shown it for this time, and at least this many acks. A burst drains sooner.
+const STANDING_FOR: Duration = Duration::from_millis(60);
+const STANDING_ACKS: u32 = 4;
+
+/// With fewer bytes in flight, this node cannot be the cause of a queue. Light traffic therefore keeps its rate when a
+/// busy host delays all acks.
+const IN_FLIGHT_SIGNIFICANT: usize = 4_096;
+
+/// Losses count as congestion if they reach a quarter of this many copies. Fewer losses are typical of a bad link,
+/// on which a lower rate would not help.
+const LOSS_WINDOW: u32 = 32;
+
+/// Time after a cut during which the rate grows slowly. Without further cuts the rate also doubles at this interval, up
+/// to the initial rate, so that a passing congestion is forgotten.
+const CAUTION_FOR: Duration = Duration::from_secs(2);
+
+const NANOS_PER_SECOND: u64 = 1_000_000_000;
+
+/// The pacer's state at the transmission of a copy, from which the copy's ack tells the delivery rate.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SendState {
+    delivered: u64,
+    /// Bytes sent at the same instant, up to and including the copy.
+    burst: usize,
+    in_flight: usize,
+}
+
+/// Acks that all had an excess above the target.
+#[derive(Clone, Copy, Debug)]
+struct StandingQueue {
+    since: Instant,
+    acks: u32,
+    /// The highest delivery rate that the acks showed.
+    rate: u64,
+}
+
+/// Acks since losses were last judged.
+#[derive(Clone, Copy, Debug, Default)]
+struct LossWindow {
+    acks: u32,
+    losses: u32,
+    /// The highest delivery rate that the acks showed.
+    rate: u64,
+}
+
+/// The sending rate, and the time until which earlier datagrams have used it up.
+#[derive(Debug)]
+pub(super) struct Pacer {
+    rate: u64,
+    /// In nanoseconds, because a short datagram takes less than a microsecond on a fast link.
+    busy_until: u128,
+    delivered: u64,
+    in_flight: usize,
+    burst: (Instant, usize),
+    standing: Option<StandingQueue>,
+    losses: LossWindow,
+    cut_at: Option<Instant>,
+    relaxed_at: Instant,
+}
+
+impl Pacer {
+    pub(super) fn new() -> Self {
+        Self {
+            rate: RATE_INITIAL,
+            busy_until: 0,
+            delivered: 0,
+            in_flight: 0,
+            burst: (Instant::ZERO, 0),
+            standing: None,
+            losses: LossWindow::default(),
+            cut_at: None,
+            relaxed_at: Instant::ZERO,
+        }
+    }
+
+    /// The rate in bytes per second.
+    pub(super) const fn rate(&self) -> u64 {
+        self.rate
+    }
+
+    /// Returns the bytes that may be sent in a span of time.
+    pub(super) fn bytes_in(&self, time: Duration) -> usize {
+        usize::try_from(u128::from(self.rate) * time.as_micros() / 1_000_000).unwrap_or(usize::MAX)
+    }
+
+    /// Returns whether the rate was cut within the given time.
+    pub(super) fn was_cut_within(&self, now: Instant, time: Duration) -> bool {
+        self.cut_at.is_some_and(|at| now < at + time)
+    }
+
+    /// The earliest time for the next datagram.
+    pub(super) fn ready_at(&self) -> Instant {
+        Instant::from_micros(u64::try_from(self.busy_until / 1_000).unwrap_or(u64::MAX))
+            .before(BURST)
+    }
+
+    /// Records the transmission of `len` bytes, which are in flight until [`on_settled`](Self::on_settled).
+    pub(super) fn on_send(&mut self, now: Instant, len: usize) -> SendState {
+        let takes = len as u64 * NANOS_PER_SECOND / self.rate;
+        self.busy_until =
+            self.busy_until.max(u128::from(now.as_micros()) * 1_000) + u128::from(takes);
+        let is_same_burst = now < self.burst.0 + BURST;
+        self.burst = if is_same_burst { (self.burst.0, self.burst.1 + len) } else { (now, len) };
+        self.in_flight += len;
+        SendState { delivered: self.delivered, burst: self.burst.1, in_flight: self.in_flight }
+    }
+
+    /// Records that `len` bytes are no longer in flight, because they were acknowledged or timed out.
+    pub(super) const fn on_settled(&mut self, len: usize, is_delivered: bool) {
+        self.in_flight -= len;
+        if is_delivered {
+            self.delivered += len as u64;
+        }
+    }
+
+    /// Adapts the rate to an ack. `follows_loss` says that the ack is that of a retransmission. Only such an ack proves
+    /// a loss: a timeout alone may mean that the peer is dead.
+    pub(super) fn on_ack(
+        &mut self,
+        now: Instant,
+        sent: SendState,
+        rtt: Duration,
+        excess: Duration,
+        follows_loss: bool,
+    ) {
+        let delivery_rate = rate_of(self.delivered - sent.delivered, rtt);
+        self.count_loss(now, follows_loss, delivery_rate);
+        if excess < EXCESS_TARGET {
+            self.standing = None;
+            let quarters = if self.was_cut_within(now, CAUTION_FOR) { 5 } else { 8 };
+            self.rate = self.rate.max(delivery_rate / 4 * quarters).min(RATE_MAX);
+            return;
+        }
+        if sent.in_flight < IN_FLIGHT_SIGNIFICANT {
+            return;
+        }
+        // On a long path a short burst delivers few bytes per round trip. The time in which it drained says more.
+        let rate = delivery_rate.max(rate_of(sent.burst as u64, excess));
+        let queue = self.standing.get_or_insert(StandingQueue { since: now, acks: 0, rate });
+        (queue.acks, queue.rate) = (queue.acks + 1, queue.rate.max(rate));
+        if queue.acks >= STANDING_ACKS && now >= queue.since + STANDING_FOR {
+            let rate = queue.rate;
+            self.cut(now, rate);
+        }
+    }
+
+    fn count_loss(&mut self, now: Instant, follows_loss: bool, delivery_rate: u64) {
+        let window = &mut self.losses;
+        window.acks += 1;
+        window.losses += u32::from(follows_loss);
+        window.rate = window.rate.max(delivery_rate);
+        if window.acks == LOSS_WINDOW {
+            let window = core::mem::take(window);
+            if window.losses >= LOSS_WINDOW / 4 && self.in_flight >= IN_FLIGHT_SIGNIFICANT {
+                self.cut(now, window.rate);
+            }
+        }
+    }
+
+    fn cut(&mut self, now: Instant, delivery_rate: u64) {
+        self.rate = self.rate.min(delivery_rate / 8 * 7).max(RATE_MIN);
+        (self.standing, self.cut_at, self.relaxed_at) = (None, Some(now), now);
+    }
+
+    /// Raises a rate that has not been cut for a while. The route calls this at each gossip tick.
+    pub(super) fn relax(&mut self, now: Instant) {
+        if self.rate < RATE_INITIAL && now >= self.relaxed_at + CAUTION_FOR {
+            (self.rate, self.relaxed_at) = ((self.rate * 2).min(RATE_INITIAL), now);
+        }
+    }
+}
+
+fn rate_of(bytes: u64, time: Duration) -> u64 {
+    let rate = u128::from(bytes) * 1_000_000 / time.as_micros().max(1);
+    u64::try_from(rate).unwrap_or(u64::MAX).min(RATE_MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use alloc::collections::VecDeque;
+
+    const LEN: usize = 1_000;
+    const BASE: Duration = Duration::from_millis(10);
+
+    /// Sends as fast as the pacer allows for ten seconds, through a link with an endless queue. Returns the bytes that
+    /// the link carried and its longest queue, both in the last five seconds.
+    fn saturate(link_rate: u64) -> (u64, Duration) {
+        let (mut pacer, mut acks) = (Pacer::new(), VecDeque::new());
+        let (mut free_at, mut carried, mut longest) = (Instant::ZERO, 0, Duration::ZERO);
+        let takes = Duration::from_micros(LEN as u64 * 1_000_000 / link_rate);
+        for now in (0..10_000).map(|ms| Instant::from_micros(ms * 1_000)) {
+            let counts = now >= Instant::from_micros(5_000_000);
+            while pacer.ready_at() <= now && acks.len() < 256 {
+                free_at = free_at.max(now) + takes;
+                acks.push_back((free_at + BASE, now, pacer.on_send(now, LEN)));
+            }
+            while let Some(&(_, sent_at, state)) = acks.front().filter(|(at, ..)| *at <= now) {
+                acks.pop_front();
+                let rtt = now.saturating_since(sent_at);
+                pacer.on_settled(LEN, true);
+                pacer.on_ack(now, state, rtt, rtt - BASE, false);
+                if counts {
+                    (carried, longest) = (carried + LEN as u64, longest.max(rtt - BASE));
+                }
+            }
+        }
+        (carried, longest)
+    }
+
+    #[test]
+    fn a_sender_fills_a_link_and_keeps_its_queue_short() {
+        for link_rate in [250_000, 1_250_000, 5_000_000] {
+            let (carried, longest) = saturate(link_rate);
+            assert!(carried >= link_rate * 5 * 85 / 100, "{carried} bytes at {link_rate}");
+            assert!(longest < 4 * EXCESS_TARGET, "{longest:?} at {link_rate}");
+        }
+    }
+
+    #[test]
+    fn light_traffic_keeps_its_rate_when_acks_are_late() {
+        let mut pacer = Pacer::new();
+        let late = Duration::from_millis(300);
+        for now in (0..100).map(|second| Instant::from_micros(second * 1_000_000)) {
+            let state = pacer.on_send(now, LEN);
+            pacer.on_settled(LEN, true);
+            pacer.on_ack(now + late, state, late, late - BASE, true);
+        }
+        assert_eq!(pacer.rate(), RATE_INITIAL);
+    }
+
+    #[test]
+    fn a_cut_is_forgotten_in_time() {
+        let mut pacer = Pacer::new();
+        pacer.cut(Instant::ZERO, 0);
+        pacer.relax(Instant::from_micros(1_999_999));
+        assert_eq!(pacer.rate(), RATE_MIN);
+        pacer.relax(Instant::from_micros(2_000_000));
+        assert_eq!(pacer.rate(), 2 * RATE_MIN);
+        (2..60).for_each(|step| pacer.relax(Instant::from_micros(step * 2_000_000)));
+        assert_eq!(pacer.rate(), RATE_INITIAL);
+    }
+}

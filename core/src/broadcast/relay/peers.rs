@@ -1,0 +1,188 @@
+//! The round trip of each peer and its fitness as a relay, both learned from its acks.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use core::time::Duration;
+
+use crate::membership::member::{MemberId, MemberState};
+use crate::membership::table::Table;
+use crate::time::Instant;
+
+/// Time that every retransmission timeout adds to the expected round trip, for the scheduling of a busy host.
+const TIMEOUT_MARGIN: Duration = Duration::from_millis(40);
+
+/// The assumed round trip while no peer at all has been measured.
+const RTT_UNKNOWN: Duration = Duration::from_millis(250);
+
+/// A longer excess counts as this one, so that a single paused peer does not stretch the timeouts for all.
+const EXCESS_MAX: Duration = Duration::from_secs(1);
+
+/// Time for which a busy or lossy peer is passed over as a relay.
+const AVOID_FOR: Duration = Duration::from_secs(2);
+
+/// Time of silence after which nothing waits for a peer any more.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+
+/// Interval at which unused peers are forgotten, and shortest round trips start anew, because paths change.
+const PERIOD: Duration = Duration::from_secs(30);
+
+/// How fit a member is to take a piece. The first variant is the best.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Fitness {
+    /// Nothing speaks against the member.
+    Good,
+    /// The member has lately been busy, or has lost a copy.
+    Strained,
+    /// The member has ignored a copy and its retransmission.
+    Silent,
+    /// The member has been silent for long, although the cluster considers it alive.
+    Unreachable,
+    /// The member is suspected, dead or gone.
+    Down,
+}
+
+/// The state of the transport towards one member.
+#[derive(Debug, Default)]
+pub(super) struct Peer {
+    /// The tickets of copies that wait to be sent. A ticket whose copy no longer waits is skipped.
+    pub(super) queue: VecDeque<u32>,
+    /// Whether the peer is in the transport's list of peers to serve.
+    pub(super) is_ready: bool,
+    /// The room that unacknowledged datagrams take in the peer's receive buffer.
+    pub(super) in_flight: usize,
+    pub(super) answered_at: Option<Instant>,
+    silent_since: Option<Instant>,
+    strained_until: Instant,
+    /// The shortest round trip in this period and the one before.
+    base_rtt: Option<Duration>,
+    /// The shortest round trip in this period.
+    recent_rtt: Option<Duration>,
+    last_excess: Duration,
+    was_used: bool,
+}
+
+impl Peer {
+    pub(super) const fn is_silent(&self) -> bool {
+        self.silent_since.is_some()
+    }
+
+    pub(super) const fn base_rtt(&self) -> Option<Duration> {
+        self.base_rtt
+    }
+
+    /// Passes the peer over as a relay for a while.
+    pub(super) fn mark_strained(&mut self, now: Instant) {
+        self.strained_until = now + AVOID_FOR;
+    }
+}
+
+/// The peers to which this node has lately sent pieces; at most one for each member.
+#[derive(Debug, Default)]
+pub(super) struct Peers {
+    by_member: BTreeMap<MemberId, Peer>,
+    silent: BTreeSet<MemberId>,
+    /// Smoothed excess of all peers' round trips and its deviation, as in RFC 6298. In a large cluster a single peer is
+    /// measured too rarely to follow the queues.
+    excess: Duration,
+    excess_deviation: Duration,
+    /// The longest of the peers' shortest round trips, which stands in for that of an unmeasured peer.
+    farthest: Option<Duration>,
+    period_began_at: Instant,
+}
+
+impl Peers {
+    pub(super) fn get(&self, member: MemberId) -> Option<&Peer> {
+        self.by_member.get(&member)
+    }
+
+    pub(super) fn entry(&mut self, member: MemberId) -> &mut Peer {
+        let peer = self.by_member.entry(member).or_default();
+        peer.was_used = true;
+        peer
+    }
+
+    /// Empties a peer's queue, and returns its tickets. This does not count as a use of the peer.
+    pub(super) fn take_queue(&mut self, member: MemberId) -> Option<VecDeque<u32>> {
+        self.by_member.get_mut(&member).map(|peer| core::mem::take(&mut peer.queue))
+    }
+
+    pub(super) fn fitness(&self, now: Instant, table: &Table, member: MemberId) -> Fitness {
+        if table.get(member).is_none_or(|record| record.state != MemberState::Alive) {
+            return Fitness::Down;
+        }
+        let Some(peer) = self.get(member) else { return Fitness::Good };
+        match peer.silent_since {
+            Some(since) if now >= since + UNREACHABLE_AFTER => Fitness::Unreachable,
+            Some(_) => Fitness::Silent,
+            None if now < peer.strained_until => Fitness::Strained,
+            None => Fitness::Good,
+        }
+    }
+
+    /// The peers that have not answered since they fell silent.
+    pub(super) fn silent(&self) -> impl Iterator<Item = MemberId> {
+        self.silent.iter().copied()
+    }
+
+    /// Marks a peer as silent. Returns `false` if it was silent already.
+    pub(super) fn mark_silent(&mut self, now: Instant, member: MemberId) -> bool {
+        self.entry(member).silent_since.get_or_insert(now);
+        self.silent.insert(member)
+    }
+
+    /// Records an ack or a pong.
+    pub(super) fn on_answer(&mut self, now: Instant, member: MemberId) {
+        let peer = self.by_member.entry(member).or_default();
+        peer.answered_at = Some(now);
+        if peer.silent_since.take().is_some() {
+            self.silent.remove(&member);
+        }
+    }
+
+    /// Records a round trip. Returns its excess, unless nothing was known to compare it with.
+    pub(super) fn measure(
+        &mut self,
+        table: &Table,
+        member: MemberId,
+        rtt: Duration,
+    ) -> Option<Duration> {
+        let peer = self.by_member.entry(member).or_default();
+        // The probes of membership have often measured the peer before there was any load.
+        let known = peer.base_rtt.or_else(|| table.rtt(member));
+        let base = known.map_or(rtt, |known| known.min(rtt));
+        peer.base_rtt = Some(base);
+        peer.recent_rtt = Some(peer.recent_rtt.map_or(rtt, |recent| recent.min(rtt)));
+        self.farthest = self.farthest.max(Some(base));
+        known?;
+        let excess = rtt - base;
+        peer.last_excess = excess;
+        let capped = excess.min(EXCESS_MAX);
+        self.excess_deviation = (self.excess_deviation * 3 + self.excess.abs_diff(capped)) / 4;
+        self.excess = (self.excess * 7 + capped) / 8;
+        Some(excess)
+    }
+
+    /// Returns the time within which a peer's ack is expected. It grows with the queues, so that a late copy is not
+    /// taken for a lost one.
+    pub(super) fn timeout(&self, table: &Table, member: MemberId) -> Duration {
+        let peer = self.get(member);
+        let base = peer.and_then(Peer::base_rtt).or_else(|| table.rtt(member));
+        let base = base.or(self.farthest).unwrap_or(RTT_UNKNOWN);
+        let own_excess = peer.map_or(Duration::ZERO, |peer| peer.last_excess * 2);
+        base + base / 8 + own_excess.max(self.excess + self.excess_deviation * 4) + TIMEOUT_MARGIN
+    }
+
+    /// Begins a new period, if one is due.
+    pub(super) fn expire(&mut self, now: Instant) {
+        if now < self.period_began_at + PERIOD {
+            return;
+        }
+        self.period_began_at = now;
+        self.by_member.retain(|_, peer| {
+            peer.base_rtt = peer.recent_rtt.take().or(peer.base_rtt);
+            let has_copies = peer.is_ready || peer.in_flight > 0 || !peer.queue.is_empty();
+            core::mem::take(&mut peer.was_used) || has_copies
+        });
+        self.silent.retain(|member| self.by_member.contains_key(member));
+        self.farthest = self.by_member.values().filter_map(Peer::base_rtt).max().or(self.farthest);
+    }
+}

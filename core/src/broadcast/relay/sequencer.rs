@@ -1,0 +1,97 @@
+//! The order in which the application gets the broadcasts of one origin.
+//!
+//! Each broadcast takes another path, so a later one often overtakes an earlier one. The later one then waits here. It
+//! waits for a second at most, and not for a broadcast that is known to be lost, so the order is usual but not certain.
+
+use alloc::collections::{BTreeMap, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::rumor_cost;
+use crate::broadcast::rumor::Rumor;
+use crate::context::Context;
+use crate::event::EventKind;
+use crate::time::Instant;
+use crate::wire::relay::Position;
+
+/// Maximum time for which a broadcast waits for earlier ones.
+const HOLD_MAX: Duration = Duration::from_secs(1);
+
+/// A complete broadcast, with the address from which its last piece came.
+#[derive(Debug)]
+struct Receipt {
+    rumor: Arc<Rumor>,
+    from: SocketAddr,
+}
+
+/// Complete broadcasts that the application has not been told yet.
+#[derive(Debug, Default)]
+pub(super) struct Sequencer {
+    held: BTreeMap<Position, Receipt>,
+    /// Broadcasts whose turn has come. They enter the queue of events one by one, because thousands may be released at
+    /// once, and that queue drops its oldest entries when it is full.
+    released: VecDeque<Receipt>,
+    bytes: usize,
+}
+
+impl Sequencer {
+    /// Adds a broadcast. `awaited` is the first serial of its feed that may still arrive in order. Beyond `bytes_max`,
+    /// broadcasts are reported out of order.
+    pub(super) fn push(
+        &mut self,
+        cx: &mut Context,
+        position: Position,
+        (rumor, from): (Arc<Rumor>, SocketAddr),
+        awaited: Option<u32>,
+        bytes_max: usize,
+    ) {
+        self.bytes += rumor_cost(&rumor);
+        let receipt = Receipt { rumor, from };
+        if awaited.is_none() && self.held.is_empty() {
+            self.released.push_back(receipt);
+        } else {
+            self.released.extend(self.held.insert(position, receipt));
+            self.release(position.feed, awaited);
+        }
+        while self.bytes > bytes_max {
+            if self.released.is_empty() {
+                self.released.extend(self.held.pop_first().map(|(_, receipt)| receipt));
+            }
+            self.report_next(cx);
+        }
+    }
+
+    /// Releases the broadcasts of a feed that come before the `awaited` serial.
+    pub(super) fn release(&mut self, feed: u64, awaited: Option<u32>) {
+        let range =
+            Position { feed, serial: 0 }..Position { feed, serial: awaited.unwrap_or(u32::MAX) };
+        while let Some((&position, _)) = self.held.range(range.clone()).next() {
+            self.released.extend(self.held.remove(&position));
+        }
+    }
+
+    /// Releases the broadcasts that have waited long enough, each with the earlier ones of its feed.
+    pub(super) fn release_overdue(&mut self, now: Instant) {
+        let overdue =
+            self.held.iter().filter(|(_, receipt)| now >= receipt.rumor.received_at + HOLD_MAX);
+        for position in overdue.map(|(&position, _)| position).collect::<Vec<_>>() {
+            self.release(position.feed, Some(position.serial + 1));
+        }
+    }
+
+    /// Tells the application of the next released broadcast.
+    pub(super) fn report_next(&mut self, cx: &mut Context) {
+        let Some(Receipt { rumor, from }) = self.released.pop_front() else { return };
+        self.bytes -= rumor_cost(&rumor);
+        cx.stats.rumors_received += 1;
+        cx.emit(EventKind::Rumor {
+            id: rumor.id.clone(),
+            channel: rumor.channel,
+            hop: Some(rumor.hop),
+            from,
+            payload: rumor.payload.clone(),
+        });
+    }
+}

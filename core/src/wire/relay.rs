@@ -1,0 +1,386 @@
+//! Messages of the relay route: pieces of broadcasts, their acknowledgements, and repair.
+//!
+//! A [`Piece`] has the envelope's kind 11. After the header of six bytes follow:
+//!
+//! | size | field |
+//! |---|---|
+//! | 4, 1 | the ticket's number and attempt |
+//! | 1, 4, 4 | only with the scopes 1 and 2: the span's region, first key and last key |
+//! | 8, 4 | the feed, and the broadcast's serial number in the feed |
+//! | 2 | the number of earlier broadcasts of the feed that were still in flight |
+//! | 4, 4 | only with flag 4: the offset of the bytes, and the length of the whole payload |
+//! | .. | as in DATA from offset 6 on: epoch, sequence, hop, age, origin, bytes |
+//!
+//! The lowest two flags are the scope: 0 the recipient, 1 a span, 2 a span by a detour, 3 the cluster. Flag 8 marks a
+//! piece that answers a request.
+//!
+//! All other messages have kind 12 and channel 0, and the flags select one:
+//!
+//! | flags | message | body |
+//! |---|---|---|
+//! | 0, 1 | acks; 1 if the sender is busy | for each: a ticket, and flags (1 done, 2 congested, 4 deferred) |
+//! | 2 | poll | a ticket |
+//! | 3, 4 | ping, pong | a number of 4 bytes |
+//! | 5 | offers | for each: feed, first serial, serial after the last, and its age in tenths of a second (8, 4, 4, 1) |
+//! | 6 | request | a feed, and for each range: first serial, number of serials, first byte, end byte (4 each) |
+
+use super::control::{Entries, Entry};
+use super::envelope::{Data, Header, decode_data, encode_data};
+use super::{DecodeError, Full, Reader, Sink};
+use crate::identity::Channel;
+
+pub(super) const KIND_PIECE: u8 = 11;
+pub(super) const KIND_CONTROL: u8 = 12;
+
+const WHAT: &str = "message of the relay route";
+
+const SCOPE_MASK: u8 = 3;
+const PARTIAL: u8 = 4;
+const REQUESTED: u8 = 8;
+
+const DONE: u8 = 1;
+const CONGESTED: u8 = 2;
+const DEFERRED: u8 = 4;
+
+/// The number by which a sender recognises the acks of a copy, and the transmission of that copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Ticket {
+    pub(crate) number: u32,
+    /// Counts the transmissions from 0, so that the ack of a retransmission still measures a round trip.
+    pub(crate) attempt: u8,
+}
+
+impl Entry for Ticket {
+    const LEN: usize = 5;
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        Ok(Self { number: reader.u32(WHAT)?, attempt: reader.u8(WHAT)? })
+    }
+
+    fn put<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
+        sink.put(&self.number.to_be_bytes())?;
+        sink.put(&[self.attempt])
+    }
+}
+
+/// The members of one region whose keys lie from `first` to `last`, both included. Keys form a ring, so a span with
+/// `last < first` wraps around.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Span {
+    pub(crate) region: u8,
+    pub(crate) first: u32,
+    pub(crate) last: u32,
+}
+
+impl Span {
+    pub(crate) const fn contains(self, key: u32) -> bool {
+        key.wrapping_sub(self.first) <= self.last.wrapping_sub(self.first)
+    }
+}
+
+/// The members for which the recipient of a piece becomes responsible.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Only the recipient itself.
+    Recipient,
+    /// A span that contains the recipient.
+    Span(Span),
+    /// A span that the sender cannot reach. The recipient must not try a further detour, because detours could circle.
+    Detour(Span),
+    /// All members.
+    Cluster,
+}
+
+/// The place of a broadcast among all that take the relay route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Position {
+    /// The random number of the origin's *feed*: its broadcasts on this route since it started.
+    pub(crate) feed: u64,
+    /// The broadcast's number in the feed, from 0 and without holes. Always below `u32::MAX`.
+    pub(crate) serial: u32,
+}
+
+/// Consecutive bytes of a broadcast's payload, on their way from one member to the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Piece<'a> {
+    pub(crate) ticket: Ticket,
+    pub(crate) scope: Scope,
+    pub(crate) position: Position,
+    /// Number of serials before this one that were still in flight when the origin sent the piece, saturating.
+    pub(crate) unsettled: u16,
+    /// Offset of the bytes in the whole payload.
+    pub(crate) offset: u32,
+    /// Length of the whole payload.
+    pub(crate) total: u32,
+    /// The broadcast's id and the piece's bytes. `off_tree` is set if the piece answers a request.
+    pub(crate) data: Data<'a>,
+}
+
+impl<'a> Piece<'a> {
+    /// Maximum length of the header for an origin's name of `name_len` bytes.
+    pub(crate) const fn overhead(name_len: usize) -> usize {
+        Data::overhead(name_len) + Ticket::LEN + 9 + 14 + 8
+    }
+
+    /// Returns whether the piece holds the whole payload.
+    pub(crate) const fn is_whole(&self) -> bool {
+        self.data.payload.len() == self.total as usize
+    }
+
+    /// Reads what follows a header.
+    pub(super) fn read(header: Header<'a>) -> Result<Self, DecodeError> {
+        let Header { flags, channel, mut body, .. } = header;
+        let ticket = Ticket::read(&mut body)?;
+        let scope = match flags & SCOPE_MASK {
+            0 => Scope::Recipient,
+            1 => Scope::Span(read_span(&mut body)?),
+            2 => Scope::Detour(read_span(&mut body)?),
+            _ => Scope::Cluster,
+        };
+        let position = Position { feed: body.u64(WHAT)?, serial: body.u32(WHAT)? };
+        let unsettled = body.u16(WHAT)?;
+        let part = match flags & PARTIAL {
+            0 => None,
+            _ => Some((body.u32(WHAT)?, body.u32(WHAT)?)),
+        };
+        let data = Data { off_tree: flags & REQUESTED != 0, ..decode_data(channel, 0, &mut body)? };
+        let out_of_range = DecodeError::OutOfRange { what: WHAT };
+        let len = u32::try_from(data.payload.len()).map_err(|_| out_of_range)?;
+        let (offset, total) = part.unwrap_or((0, len));
+        let is_inside = offset.checked_add(len).is_some_and(|end| end <= total);
+        if !is_inside || (len == 0 && total > 0) || position.serial == u32::MAX {
+            return Err(out_of_range);
+        }
+        Ok(Self { ticket, scope, position, unsettled, offset, total, data })
+    }
+
+    /// Writes the bytes of a user message, without memberlist's type byte.
+    pub(crate) fn encode<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
+        let (scope, span) = match self.scope {
+            Scope::Recipient => (0, None),
+            Scope::Span(span) => (1, Some(span)),
+            Scope::Detour(span) => (2, Some(span)),
+            Scope::Cluster => (3, None),
+        };
+        let partial = if self.is_whole() { 0 } else { PARTIAL };
+        let requested = if self.data.off_tree { REQUESTED } else { 0 };
+        Header::put(sink, KIND_PIECE, scope | partial | requested, self.data.channel)?;
+        self.ticket.put(sink)?;
+        if let Some(Span { region, first, last }) = span {
+            sink.put(&[region])?;
+            put_numbers(sink, [first, last])?;
+        }
+        sink.put(&self.position.feed.to_be_bytes())?;
+        sink.put(&self.position.serial.to_be_bytes())?;
+        sink.put(&self.unsettled.to_be_bytes())?;
+        if !self.is_whole() {
+            put_numbers(sink, [self.offset, self.total])?;
+        }
+        encode_data(&self.data, sink)
+    }
+}
+
+fn read_span(body: &mut Reader<'_>) -> Result<Span, DecodeError> {
+    Ok(Span { region: body.u8(WHAT)?, first: body.u32(WHAT)?, last: body.u32(WHAT)? })
+}
+
+fn put_numbers<S: Sink + ?Sized, const N: usize>(
+    sink: &mut S,
+    numbers: [u32; N],
+) -> Result<(), Full> {
+    numbers.iter().try_for_each(|number| sink.put(&number.to_be_bytes()))
+}
+
+/// The answer to a piece or to a poll.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct PieceAck {
+    pub(crate) ticket: Ticket,
+    /// Whether the whole scope has the piece. Otherwise a deferred ack will follow.
+    pub(crate) is_done: bool,
+    /// Whether the piece waited long in a queue somewhere in the scope.
+    pub(crate) is_congested: bool,
+    /// Whether the ack was sent when the scope was done, not on receipt. Such an ack measures no round trip.
+    pub(crate) is_deferred: bool,
+}
+
+impl Entry for PieceAck {
+    const LEN: usize = Ticket::LEN + 1;
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (ticket, flags) = (Ticket::read(reader)?, reader.u8(WHAT)?);
+        let [is_done, is_congested, is_deferred] =
+            [DONE, CONGESTED, DEFERRED].map(|flag| flags & flag != 0);
+        Ok(Self { ticket, is_done, is_congested, is_deferred })
+    }
+
+    fn put<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
+        self.ticket.put(sink)?;
+        let flags =
+            [(self.is_done, DONE), (self.is_congested, CONGESTED), (self.is_deferred, DEFERRED)];
+        sink.put(&[flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum()])
+    }
+}
+
+/// The serials of a feed that a member keeps, possibly with holes: from `first` to just before `end`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Offer {
+    pub(crate) feed: u64,
+    pub(crate) first: u32,
+    pub(crate) end: u32,
+    /// Time since the origin sent the last of these broadcasts, in tenths of a second.
+    pub(crate) age_tenths: u8,
+}
+
+impl Entry for Offer {
+    const LEN: usize = 17;
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (feed, first, end) = (reader.u64(WHAT)?, reader.u32(WHAT)?, reader.u32(WHAT)?);
+        if end < first {
+            return Err(DecodeError::OutOfRange { what: WHAT });
+        }
+        Ok(Self { feed, first, end, age_tenths: reader.u8(WHAT)? })
+    }
+
+    fn put<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
+        sink.put(&self.feed.to_be_bytes())?;
+        put_numbers(sink, [self.first, self.end])?;
+        sink.put(&[self.age_tenths])
+    }
+}
+
+/// Bytes that a member lacks: those from `first_byte` to just before `end_byte`, of `count` consecutive broadcasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MissingRange {
+    pub(crate) serial: u32,
+    pub(crate) count: u32,
+    pub(crate) first_byte: u32,
+    pub(crate) end_byte: u32,
+}
+
+impl Entry for MissingRange {
+    const LEN: usize = 16;
+
+    fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
+        let (serial, count) = (reader.u32(WHAT)?, reader.u32(WHAT)?);
+        Ok(Self { serial, count, first_byte: reader.u32(WHAT)?, end_byte: reader.u32(WHAT)? })
+    }
+
+    fn put<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
+        put_numbers(sink, [self.serial, self.count, self.first_byte, self.end_byte])
+    }
+}
+
+/// A message of the relay route that carries no payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RelayControl<'a> {
+    /// Acknowledges pieces. A member that `is_busy` asks not to be chosen as a relay for a while.
+    Acks { is_busy: bool, acks: Entries<'a, PieceAck> },
+    /// Asks for the ack of a piece again, when the deferred ack is overdue.
+    Poll(Ticket),
+    /// Measures a round trip.
+    Ping(u32),
+    /// Answers a ping with its number.
+    Pong(u32),
+    /// Lists recent broadcasts, so that the recipient can notice those that it lacks.
+    Offers(Entries<'a, Offer>),
+    /// Asks for missing bytes of a feed.
+    Request { feed: u64, ranges: Entries<'a, MissingRange> },
+}
+
+impl<'a> RelayControl<'a> {
+    /// Maximum length of a message before its entries.
+    pub(crate) const OVERHEAD: usize = Header::LEN + 8;
+
+    /// Reads what follows a header.
+    pub(super) fn read(header: Header<'a>) -> Result<Self, DecodeError> {
+        let Header { flags, mut body, .. } = header;
+        Ok(match flags {
+            0 | 1 => Self::Acks { is_busy: flags == 1, acks: Entries::decode(body.rest())? },
+            2 => Self::Poll(Ticket::read(&mut body)?),
+            3 => Self::Ping(body.u32(WHAT)?),
+            4 => Self::Pong(body.u32(WHAT)?),
+            5 => Self::Offers(Entries::decode(body.rest())?),
+            6 => Self::Request { feed: body.u64(WHAT)?, ranges: Entries::decode(body.rest())? },
+            _ => return Err(DecodeError::OutOfRange { what: WHAT }),
+        })
+    }
+
+    /// Writes the bytes of a user message up to its entries, without memberlist's type byte. The caller appends the
+    /// entries with [`Entry::put`].
+    pub(crate) fn encode_head<S: Sink + ?Sized>(self, sink: &mut S) -> Result<(), Full> {
+        let flags = match self {
+            Self::Acks { is_busy, .. } => u8::from(is_busy),
+            Self::Poll(_) => 2,
+            Self::Ping(_) => 3,
+            Self::Pong(_) => 4,
+            Self::Offers(_) => 5,
+            Self::Request { .. } => 6,
+        };
+        Header::put(sink, KIND_CONTROL, flags, Channel::BARE)?;
+        match self {
+            Self::Poll(ticket) => ticket.put(sink),
+            Self::Ping(number) | Self::Pong(number) => put_numbers(sink, [number]),
+            Self::Request { feed, .. } => sink.put(&feed.to_be_bytes()),
+            Self::Acks { .. } | Self::Offers(_) => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::user::UserMessage;
+    use super::*;
+    use crate::identity::BootEpoch;
+    use crate::wire::encoded;
+
+    fn piece(offset: u32, total: u32) -> Piece<'static> {
+        let data = Data {
+            channel: Channel(7),
+            epoch: BootEpoch(1),
+            sequence: 2,
+            hop: 3,
+            age_ms: 4,
+            off_tree: false,
+            origin: b"a",
+            payload: b"hi",
+        };
+        Piece {
+            ticket: Ticket { number: 5, attempt: 6 },
+            scope: Scope::Span(Span { region: 8, first: 9, last: 10 }),
+            position: Position { feed: 11, serial: 12 },
+            unsettled: 13,
+            offset,
+            total,
+            data,
+        }
+    }
+
+    #[test]
+    fn a_piece_has_these_bytes() {
+        let piece = piece(14, 16);
+        let bytes = encoded(|bytes| piece.encode(bytes));
+        let expected = b"RM\x1b\x05\0\x07\0\0\0\x05\x06\x08\0\0\0\x09\0\0\0\x0a\0\0\0\0\0\0\0\x0b\0\0\0\x0c\0\x0d\
+            \0\0\0\x0e\0\0\0\x10\0\0\0\x01\0\0\0\0\0\0\0\x02\x03\0\x04\x01ahi";
+        assert_eq!(bytes, expected);
+        assert_eq!(bytes.len(), Piece::overhead(1) + 2);
+        assert_eq!(UserMessage::decode(&bytes), Ok(UserMessage::Piece(piece)));
+    }
+
+    #[test]
+    fn bytes_outside_their_payload_are_refused() {
+        for (offset, total, is_valid) in
+            [(0, 2, true), (1, 3, true), (2, 3, false), (u32::MAX, 9, false)]
+        {
+            let bytes = encoded(|bytes| piece(offset, total).encode(bytes));
+            assert_eq!(UserMessage::decode(&bytes).is_ok(), is_valid, "{offset} of {total}");
+        }
+    }
+
+    #[test]
+    fn a_span_may_wrap_around() {
+        let span = Span { region: 0, first: u32::MAX - 1, last: 1 };
+        let keys = [u32::MAX - 2, u32::MAX - 1, 0, 1, 2];
+        assert_eq!(keys.map(|key| span.contains(key)), [false, true, true, true, false]);
+    }
+}
