@@ -7,11 +7,11 @@
 //! | [`Rule::TwoStatements`] | an incarnation of a member has one address and one meta, barring undetected corruption |
 //! | [`Rule::Resurrected`] | a dead or departed member returns only with a higher incarnation, unless reaped or moved |
 //! | [`Rule::DatagramTooLong`] | no datagram exceeds the limit |
-//! | [`Rule::OverLimit`] | no reported size exceeds its limit: members, updates, rumours and their payloads, events, seeds, streams and their buffers, keys, proxies, health |
-//! | [`Rule::Unaccounted`] | the counters cover every datagram and event, and the rumours, probes and messages in a member's datagram |
+//! | [`Rule::OverLimit`] | no reported size exceeds its limit: members, updates, rumours and their payloads, the relay route's memory, events, seeds, streams and their buffers, keys, proxies, health |
+//! | [`Rule::Unaccounted`] | the counters cover every datagram and event, and the rumours, pieces, probes and messages in a member's datagram |
 //! | [`Rule::RumorTwice`] | no rumour is delivered twice to one boot of a process within the deduplication window |
 //! | [`Rule::OverBudget`] | no rumour is retransmitted more often than its budget allows |
-//! | [`Rule::SentBack`] | no rumour is forwarded back to its sender |
+//! | [`Rule::SentBack`] | no rumour is forwarded back to its sender along a link |
 //! | [`Rule::Starved`] | no rumour stays queued while tick after tick carries other news to members that could take the rumour |
 //! | [`Rule::Hasty`] | no probe fails at the moment when a paused process resumes |
 //! | [`Rule::Reflected`] | no node sends to an address that only a non-member named |
@@ -53,6 +53,8 @@ use silence::gossip_recipient_that_left;
 
 /// Maximum number of links beside the list's: two in each of two rings, and ten to near members.
 const OTHER_LINKS: u32 = 14;
+/// Number of stores to each of which the relay route's memory limit applies.
+const RELAY_STORES: usize = 4;
 /// Maximum number of datagrams that are kept for a later replay.
 const CAPTURED_MAX: usize = 256;
 /// Number of members whose records are checked in every turn; larger tables are checked in parts.
@@ -301,9 +303,11 @@ impl Checker {
         let params = node.params();
         // Reuse the count from the check of members: listing them again would take a third of the run time.
         let members = self.observed(id).members.len();
+        let relay_bytes_max = params.extra().relay_bytes_max.max(params.payload_cache_bytes_max);
         let limits = [
             ("bytes of rumours", node.rumor_bytes_waiting(), 3 * params.rumor_queue_bytes_max),
             ("bytes of payloads", node.payload_bytes_kept(), params.payload_cache_bytes_max),
+            ("bytes of the relay route", node.relay_bytes(), RELAY_STORES * relay_bytes_max),
             ("remembered rumours", node.rumors_remembered(), 2 * params.seen_max),
             ("bytes of streams", node.stream_bytes(), params.stream_buffers_max),
             ("streams of its own", node.streams_open(), params.streams_max),
@@ -472,7 +476,8 @@ impl Watch for Checker {
             self.record_breach(Rule::Reflected, at, id, format!("it sends to {to}"));
         }
         let datagram = node.last_datagram();
-        if datagram.cause == Cause::Forward {
+        // A relay may get one piece of a rumour from the member to which it sends another.
+        if datagram.cause == Cause::Forward && datagram.pieces() == 0 {
             let rumors = datagram.rumors().iter().map(|&(rumor, _)| (rumor, to));
             self.observed(id).forwarded.extend(rumors);
         }

@@ -4,6 +4,9 @@
 //! The sender names the contents of each datagram, and the record is kept under the datagram's bytes: a copy that was
 //! doubled, held back or replayed has the same record, a datagram that was changed on the way has none. News of members
 //! and answers to probes leave no trace if they say nothing new; other rules check them.
+//!
+//! Pieces of the relay route are counted as pieces. A rumour is told once it is complete and the earlier rumours of its
+//! origin have been told, so one piece may cause no event or many.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -21,6 +24,8 @@ pub(super) struct Contents {
     label: u64,
     /// Copies of rumours.
     copies: u64,
+    /// Pieces of the relay route.
+    pieces: u64,
     cause: Cause,
 }
 
@@ -37,7 +42,9 @@ impl InFlight {
         let datagram = node.last_datagram();
         let copies = datagram.rumors().iter().map(|&(_, copies)| u64::from(copies)).sum();
         let label = digest(&node.params().label);
-        let (key, load) = (digest(bytes), Contents { label, copies, cause: datagram.cause });
+        let pieces = datagram.pieces().into();
+        let (key, load) =
+            (digest(bytes), Contents { label, copies, pieces, cause: datagram.cause });
         if self.loads.insert(key, load).is_none() {
             self.order.push_back(key);
         }
@@ -59,6 +66,9 @@ impl InFlight {
 pub(super) struct Counters {
     /// Rumours known before, and new rumours.
     rumors: [u64; 2],
+    pieces: u64,
+    /// Control messages and pieces for which the node has no use in its mode.
+    controls_refused: u64,
     refused: u64,
     /// Refused probes, and requests taken or refused.
     questions: u64,
@@ -80,6 +90,8 @@ impl Counters {
     pub(super) const fn of(stats: &Stats, told: ObservedCounts) -> Self {
         Self {
             rumors: [stats.rumor_duplicates, stats.rumors_received],
+            pieces: stats.pieces_received,
+            controls_refused: stats.controls_refused,
             refused: stats.packets_refused
                 + stats.messages_malformed
                 + stats.parts_cut_off
@@ -115,6 +127,13 @@ impl Counters {
         let refused = self.refused - before.refused;
         if refused > 0 {
             return Some(format!("{refused} of what a member sent was refused: {load:?}"));
+        }
+        let pieces = self.pieces - before.pieces;
+        if load.pieces > 0 || pieces > 0 {
+            let counted = pieces + self.controls_refused - before.controls_refused;
+            return (pieces > load.pieces || counted < load.pieces || known > pieces).then(|| {
+                format!("{load:?} came, {pieces} pieces and {known} known rumours are counted")
+            });
         }
         // Some nodes treat a bare message as a direct message, the rest as a rumour.
         let messages = self.told.messages - before.told.messages;
