@@ -25,6 +25,7 @@ mod orders;
 mod overlay;
 mod params;
 mod probe;
+mod relays;
 mod requests;
 mod rumors;
 mod serf;

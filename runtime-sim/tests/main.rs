@@ -11,6 +11,7 @@ mod known;
 mod mutants;
 mod pipes;
 mod properties;
+mod relays;
 mod replay;
 mod swarm;
 mod trees;

@@ -6,7 +6,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rumormill::{
-    Cause, Channel, Config, Event, Fact, Instant, MemberState, Mode, Node, Params, ShortId, Stats,
+    Cause, Channel, Config, Event, Fact, Instant, MemberState, Mode, Node, NodeName, Params,
+    ShortId, Stats,
 };
 use rumormill_sim::chance::Part;
 use rumormill_sim::check::Checker;
@@ -87,6 +88,14 @@ pub(crate) struct Log {
     pub(crate) payloads: BTreeMap<usize, BTreeSet<Vec<u8>>>,
     /// Whoever told that its list has fallen apart, and the neighbours that it has lost.
     pub(crate) degraded: Vec<(ProcessId, Vec<SocketAddr>)>,
+    /// The numbers of the broadcasts that each process was told, in the order of the events.
+    pub(crate) order: BTreeMap<ProcessId, Vec<usize>>,
+    /// The number of broadcasts that each process has reported as missed, by the name of their origin.
+    pub(crate) missed: BTreeMap<(ProcessId, NodeName), u64>,
+    /// The number of suspicions that processes have reported.
+    pub(crate) suspicions: usize,
+    /// The processes whose leave is done.
+    pub(crate) finished: BTreeSet<ProcessId>,
 }
 
 impl Log {
@@ -137,10 +146,16 @@ impl Watch for Log {
                 if let Some(number) = payload.first_chunk() {
                     let number = u64::from_be_bytes(*number) as usize;
                     self.payloads.entry(number).or_default().insert(payload.to_vec());
+                    self.order.entry(id).or_default().push(number);
                     self.hear(id, number, Receipt { at, from: event.fact.via() });
                 }
             }
             Fact::OverlayDegraded { lost, .. } => self.degraded.push((id, lost.clone())),
+            Fact::RumorsMissed { origin, count, .. } => {
+                *self.missed.entry((id, origin.clone())).or_default() += count;
+            }
+            Fact::LeaveDone => drop(self.finished.insert(id)),
+            Fact::Suspected { .. } => self.suspicions += 1,
             _ => {}
         }
         self.checker.told(at, id, node, event);
@@ -297,6 +312,12 @@ impl Cast {
         self.join(index);
     }
 
+    /// Restarts a member with another configuration.
+    pub(crate) fn restart_with(&mut self, index: usize, config: Config) {
+        self.params[index] = Params::try_from(config).unwrap();
+        self.restart(index);
+    }
+
     pub(crate) fn restart_at(&mut self, index: usize, addr: SocketAddr) {
         self.world.restart_at(id(index), addr, self.params[index].clone(), Silent);
         self.join(index);
@@ -338,7 +359,9 @@ impl Cast {
     pub(crate) fn say_long(&mut self, index: usize, channel: Channel, len: usize) -> usize {
         let number = self.said.len();
         let mut payload = (number as u64).to_be_bytes().to_vec();
-        payload.resize(len, 7);
+        // A prime period, so that a piece at the wrong offset changes the payload.
+        payload.extend((payload.len()..len).map(|offset| (offset % 251) as u8));
+        payload.truncate(len);
         let (at, owed) = (self.world.now(), self.members());
         let (who, now) = (id(index), self.world.now());
         self.world.watch_mut().hear(who, number, Receipt { at: now, from: None });

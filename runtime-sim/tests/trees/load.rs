@@ -90,6 +90,8 @@ impl Cluster {
             let config = Config {
                 rumor_mode: Mode::Matching,
                 neighbors: neighbors.iter().copied().map(addr).collect(),
+                // Members that find their links use trees only beside one that does not relay.
+                coordinates: !neighbors.is_empty() || index + 1 < graph.len(),
                 ..Config::lan()
             };
             (Spawn::numbered(index, Params::try_from(config).unwrap()), Silent)
@@ -133,6 +135,7 @@ fn cost(
         let per = |datagrams: u64| datagrams as f64 / (count * size) as f64;
         let (all, small) = load.datagrams();
         println!("{:.2} datagrams, {:.2} without a payload: {load:?}", per(all), per(small));
+        assert!(load.payload_bytes > 0, "the payloads have taken trees");
         assert!(most(per(all), per(small)), "{load:?}");
         load
     };

@@ -21,7 +21,7 @@
 //! | `zones` | members that name their zone |
 //! | `policies` | each policy of repair |
 
-mod cast;
+pub(crate) mod cast;
 mod crowds;
 mod deaths;
 mod delays;

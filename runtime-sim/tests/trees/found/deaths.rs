@@ -1,11 +1,10 @@
 //! Members that found each other die, undetected at first, and come back.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
 use super::super::cast::{Cast, MS, SECOND, churn_seconds, seeds};
-use super::{RACK, SIZE, near_links, settled};
+use super::{RACK, SIZE, met_with, near_links, settled};
 
 /// What a message may cost beyond one copy each as soon as four others were said among those left.
 const COST_MAX: f64 = 0.1;
@@ -71,7 +70,10 @@ fn a_region_dies_at_once_and_comes_back() {
         assert!(cast.meet(60 * SECOND), "all see all");
         let said = cast.talk(&[0, region().start], 3 * SECOND, 200 * MS);
         cast.assert_repaired(said.clone());
-        assert!(said.clone().all(|number| cast.heard_by(number).len() == SIZE), "seed {seed}");
+        assert!(
+            said.clone().all(|number| cast.heard_by(number).len() == cast.size()),
+            "seed {seed}"
+        );
         cast.run(40 * SECOND);
         assert!(region().all(|index| near_links(&cast, index) >= 3), "seed {seed}");
         cast.assert_whole(&[0, region().start]);
@@ -81,7 +83,7 @@ fn a_region_dies_at_once_and_comes_back() {
 /// A region and the others do not hear each other for so long; both talk.
 fn cut_off(duration: Duration, is_condemned: bool) {
     for seed in seeds() {
-        let mut cast = Cast::with(seed, vec![BTreeSet::new(); SIZE], |_, config| {
+        let mut cast = met_with(seed, |config| {
             // So that they meet again while the payloads are kept.
             config.heal_interval = Some(2 * SECOND);
         });

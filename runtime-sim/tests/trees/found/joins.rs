@@ -43,14 +43,17 @@ impl App for Ear {
 struct Crowd {
     world: World<Ear>,
     said: Vec<ShortId>,
+    /// Whether all members relay. Otherwise the second one knows only trees.
+    all_relay: bool,
 }
 
 impl Crowd {
     fn join(&mut self, indices: Range<usize>) {
-        let config = Config { rumor_mode: Mode::Matching, ..Config::lan() };
-        let params = Params::try_from(config).unwrap();
         for index in indices.clone() {
-            self.world.spawn(Spawn::numbered(index, params.clone()), Ear::default());
+            let coordinates = self.all_relay || index != 1;
+            let config = Config { rumor_mode: Mode::Matching, coordinates, ..Config::lan() };
+            let params = Params::try_from(config).unwrap();
+            self.world.spawn(Spawn::numbered(index, params), Ear::default());
         }
         for index in indices.filter(|&index| index > 0) {
             self.world.act(id(index), |ctl, _| ctl.act(|node, now| node.join(now, &[addr(0)])));
@@ -93,8 +96,17 @@ impl Crowd {
 
 #[test]
 fn all_others_join_eight_at_once() {
+    join_at_once(false);
+}
+
+#[test]
+fn all_others_join_eight_at_once_on_the_relay_route() {
+    join_at_once(true);
+}
+
+fn join_at_once(all_relay: bool) {
     let size = size();
-    let mut crowd = Crowd { world: World::new(1, network()), said: Vec::new() };
+    let mut crowd = Crowd { world: World::new(1, network()), said: Vec::new(), all_relay };
     crowd.join(0..OLD);
     crowd.world.run_for(30 * SECOND);
     assert!(crowd.have_met());

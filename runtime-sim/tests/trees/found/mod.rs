@@ -1,19 +1,22 @@
 //! Links that members find themselves: nobody lists any.
 //!
+//! Such members use trees only beside a member that follows links without relaying, as during an upgrade. So each
+//! cluster here has one member without coordinates, which advertises what release 0.1.2 does.
+//!
 //! | file | says |
 //! |---|---|
 //! | `mod` | whom members link with |
 //! | `deaths` | crashes, churn, a region that is gone |
-//! | `hubs` | more members than trees |
 //! | `joins` | many that come at once |
 //! | `ways` | losses, delays that change, false coordinates |
 
 mod deaths;
-mod hubs;
 mod joins;
 mod ways;
 
 use std::collections::BTreeSet;
+
+use rumormill::Config;
 
 use super::cast::{Cast, SECOND, addr, seeds};
 
@@ -26,7 +29,15 @@ const LINKS_MAX: usize = 14;
 
 /// They know each other, and begin to look who is near.
 fn met(seed: u64) -> Cast {
-    Cast::with(seed, vec![BTreeSet::new(); SIZE], |_, _| ())
+    met_with(seed, |_| ())
+}
+
+/// Like [`met`], with changed configurations. The member that does not relay comes after the `SIZE` others.
+fn met_with(seed: u64, change: impl Fn(&mut Config)) -> Cast {
+    Cast::with(seed, vec![BTreeSet::new(); SIZE + 1], |index, config| {
+        config.coordinates = index < SIZE;
+        change(config);
+    })
 }
 
 /// They have had the time to find near ones.
@@ -75,8 +86,10 @@ fn a_list_and_found_links_go_together() {
         0 => BTreeSet::from([(index + RACK) % SIZE, (index + SIZE - RACK) % SIZE]),
         _ => BTreeSet::new(),
     };
-    let graph = (0..SIZE).map(ring).collect();
-    let mut cast = Cast::with(1, graph, |_, config| config.find_links = Some(true));
+    let graph = (0..SIZE).map(ring).chain([BTreeSet::new()]).collect();
+    let mut cast = Cast::with(1, graph, |index, config| {
+        (config.find_links, config.coordinates) = ((index < SIZE).then_some(true), index < SIZE);
+    });
     cast.run(40 * SECOND);
     let first: BTreeSet<_> = cast.node(0).links().collect();
     assert!(first.contains(&addr(RACK)) && first.contains(&addr(SIZE - RACK)));

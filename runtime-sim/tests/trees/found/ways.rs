@@ -124,8 +124,9 @@ fn last_words(cast: &mut Cast, words: u32) -> Vec<(usize, Duration)> {
 fn among_far_groups_a_message_crosses_once() {
     for seed in seeds() {
         let graph = vec![BTreeSet::new(); FAR];
-        let mut cast = Cast::within(seed, far_groups(), graph, |_, config| {
-            *config = Config { rumor_mode: Mode::Matching, ..Config::wan() };
+        let mut cast = Cast::within(seed, far_groups(), graph, |index, config| {
+            let coordinates = index != FAR - 1;
+            *config = Config { rumor_mode: Mode::Matching, coordinates, ..Config::wan() };
         });
         cast.run(60 * SECOND);
         let words = last_words(&mut cast, 30);
