@@ -23,6 +23,8 @@ pub enum Part {
     Workload,
     /// Other actions of users, and their times.
     Errands,
+    /// Payloads of several pieces, and the uplinks that carry them.
+    Bulk,
     /// Faults of single datagrams and streams.
     LinkFaults,
     /// The faults of one class, by its number: times and victims.
@@ -43,6 +45,7 @@ impl Part {
             Self::LinkFaults => 4,
             Self::Errands => 5,
             Self::Roster => 6,
+            Self::Bulk => 7,
             Self::Fault(class) => 256 | u64::from(class),
             Self::Process(index, boot) => (u64::from(index) + 1) << 32 | u64::from(boot),
         }

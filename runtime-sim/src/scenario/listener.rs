@@ -1,7 +1,7 @@
 //! The application of a scenario, which collects the broadcasts from rumours and from push/pulls.
 
 use core::hash::Hasher as _;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill::{Channel, Event, Fact};
 use siphasher::sip::SipHasher13;
@@ -10,6 +10,12 @@ use super::NODES_DRAWN_MAX;
 use crate::process::{App, Ctl};
 
 pub(super) const CHANNEL: Channel = Channel(7);
+
+/// The channel of bulk payloads, which are not part of the state.
+pub(super) const BULK_CHANNEL: Channel = Channel(8);
+
+/// Length of a [`message`] in bytes.
+pub(super) const MESSAGE_LEN: usize = 16;
 
 /// Turns between two times that a listener saves its broadcasts.
 const SYNC_EVERY: usize = 97;
@@ -27,6 +33,8 @@ pub(super) enum Disk {
 #[derive(Debug, Default)]
 pub(super) struct Listener {
     pub(super) heard: BTreeSet<u64>,
+    /// The lengths of the bulk payloads that this boot has received, by their numbers.
+    pub(super) bulk: BTreeMap<u64, usize>,
     saved: BTreeSet<u64>,
     disk: Disk,
     is_changed: bool,
@@ -38,8 +46,8 @@ pub(super) struct Listener {
 }
 
 /// A broadcast: its number, and a check that it arrived unchanged.
-pub(super) fn message(number: u64) -> [u8; 16] {
-    let mut message = [0; 16];
+pub(super) fn message(number: u64) -> [u8; MESSAGE_LEN] {
+    let mut message = [0; MESSAGE_LEN];
     let (head, tail) = message.split_at_mut(8);
     head.copy_from_slice(&number.to_be_bytes());
     tail.copy_from_slice(&checksum(number).to_be_bytes());
@@ -93,9 +101,18 @@ impl Listener {
         }
     }
 
+    fn receive_bulk(&mut self, bytes: &[u8]) {
+        let number = bytes.first_chunk().map_or(0, |head| u64::from_be_bytes(*head));
+        if bytes == long_message(number, bytes.len()) {
+            self.bulk.insert(number, bytes.len());
+        } else {
+            self.garbled += 1;
+        }
+    }
+
     /// Takes all messages that a peer knows, without the bytes behind their heads.
     pub(super) fn receive_state(&mut self, bytes: &[u8]) {
-        let (messages, rest) = bytes.as_chunks::<16>();
+        let (messages, rest) = bytes.as_chunks::<MESSAGE_LEN>();
         self.garbled += u64::from(!rest.is_empty());
         for told in messages {
             let number = told.first_chunk().map_or(0, |head| u64::from_be_bytes(*head));
@@ -111,6 +128,7 @@ impl Listener {
 impl App for Listener {
     fn on_event(&mut self, _: &mut Ctl<'_>, event: Event) {
         match event.fact {
+            Fact::Rumor { channel: BULK_CHANNEL, payload, .. } => self.receive_bulk(&payload),
             Fact::Rumor { payload, .. } | Fact::Message { payload, .. } => {
                 self.receive_one(&payload);
             }
@@ -139,6 +157,7 @@ impl App for Listener {
             self.lost += self.heard.difference(&self.saved).count() as u64;
         }
         self.heard.clone_from(&self.saved);
+        self.bulk.clear();
         self.is_changed = !self.heard.is_empty();
     }
 }

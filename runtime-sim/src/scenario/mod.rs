@@ -10,10 +10,14 @@
 //! Broadcasts are sent as rumours, and a node's received broadcasts are part of its push/pull state, as any
 //! application's should be: rumours alone occasionally miss a node, by design.
 //!
+//! Where members find their links, some also broadcast *bulk* payloads of up to hundreds of kB, often through narrow
+//! uplinks. No push/pull carries those, so each must arrive as a rumour or be reported as missed.
+//!
 //! | file | contents |
 //! |---|---|
 //! | `mod` | the settings that a seed draws |
 //! | `class` | the kinds of faults |
+//! | `route` | the links, zones and memory of members in mode `matching` |
 //! | `plan` | the schedule of faults and user actions |
 //! | `active_faults` | overlapping faults |
 //! | `play` | the two phases |
@@ -28,6 +32,7 @@ mod class;
 mod listener;
 mod plan;
 mod play;
+mod route;
 
 use core::fmt;
 use core::time::Duration;
@@ -45,6 +50,7 @@ use crate::world::WorldStats;
 
 use caps::Caps;
 pub use class::{Class, Classes, Fired, UnknownClass};
+use route::Route;
 
 /// Maximum number of nodes that a seed draws.
 pub const NODES_DRAWN_MAX: usize = 64;
@@ -255,11 +261,7 @@ impl Scenario {
         }
         Caps::of(self).apply(&mut config);
         config.neighbors = self.links(index).map(|end| numbered(end).addr).collect();
-        config.find_links = Some(self.finds_links());
-        if self.finds_links() && self.seed % 16 == 13 {
-            // With more members than trees, rumours go by hubs.
-            config.trees = 2;
-        }
+        Route::of(self).apply(index, &mut config);
         // In memberlist a name comes free when the dead are forgotten, unlike above.
         config.reclaim_after = self.can_names_be_misdirected().then_some(RECLAIM_AFTER);
         config.label = self.guard.label.into();
@@ -270,9 +272,11 @@ impl Scenario {
         config
     }
 
-    /// Returns whether nodes find links beside the list's.
-    const fn finds_links(&self) -> bool {
-        matches!(self.mode, Mode::Matching) && self.seed % 8 == 5
+    /// Checks a node's configuration, and adds the extra settings of this scenario.
+    fn params(&self, config: Config) -> Params {
+        let params =
+            Params::try_from(config).and_then(|params| params.with(Route::of(self).extra()));
+        params.expect("a scenario's numbers fit together")
     }
 
     /// The ends of a node's links, each once.
@@ -364,8 +368,7 @@ impl fmt::Display for Scenario {
         writeln!(f, "seed        = {}", self.seed)?;
         writeln!(f, "nodes       = {}", self.nodes)?;
         writeln!(f, "mode        = {:?}", self.mode)?;
-        let found = if self.finds_links() { ", and links that nodes find" } else { "" };
-        writeln!(f, "strides     = {:?}{found}", self.strides)?;
+        writeln!(f, "strides     = {:?}{}", self.strides, Route::of(self))?;
         writeln!(f, "piggyback   = {}", self.piggyback)?;
         writeln!(f, "label       = {label:?}")?;
         writeln!(f, "encryption  = {is_encrypted}")?;
@@ -425,6 +428,21 @@ pub enum Violation {
         /// Number of nodes.
         nodes: usize,
     },
+    /// A member lacks broadcasts that their origin has accepted, and has not reported them as missed.
+    #[error(
+        "no convergence: after {bound:?} {who} lacks the broadcasts {lacking:?}, and has reported {reported}"
+    )]
+    #[non_exhaustive]
+    BroadcastsLost {
+        /// Time allowed.
+        bound: Duration,
+        /// Name of the member.
+        who: String,
+        /// Numbers of the broadcasts.
+        lacking: Vec<u64>,
+        /// Number of broadcasts that the member has reported as missed.
+        reported: u64,
+    },
     /// A leave message did not reach all nodes.
     #[error("no convergence: after {bound:?} {reached} of {nodes} nodes know that {who} left")]
     GoodbyeUnheard {
@@ -448,6 +466,7 @@ impl Violation {
             Self::MembersApart { .. } => "members apart".to_owned(),
             Self::KnowledgeApart { .. } => "knowledge apart".to_owned(),
             Self::GossipSilent { what, .. } => format!("by gossip alone: {what}"),
+            Self::BroadcastsLost { .. } => "broadcasts lost unreported".to_owned(),
             Self::GoodbyeUnheard { .. } => "a leave message not received".to_owned(),
         }
     }

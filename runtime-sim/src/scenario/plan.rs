@@ -9,6 +9,8 @@ use rumormill::Delivery;
 use super::Scenario;
 use super::active_faults::Transition;
 use super::class::Class;
+use super::listener::MESSAGE_LEN;
+use super::route::Route;
 use crate::chance::{Chance, Part};
 use crate::world::{Bandwidth, Link};
 
@@ -26,6 +28,15 @@ const NEARLY: usize = 200;
 const SOURCES_CHANGE_MAX: u64 = 20;
 /// Different keys that broadcasts have.
 const KEYS: u64 = 3;
+/// Maximum number of processes that broadcast bulk payloads. Few origins have many broadcasts each, and so have gaps.
+pub(super) const BULK_WRITERS: usize = 3;
+/// Maximum number of bursts of bulk payloads, and of payloads in a burst.
+const BURSTS_MAX: u64 = 12;
+const BURST_MAX: u64 = 8;
+/// Maximum length of a bulk payload in bytes.
+const BULK_LEN_MAX: usize = 600_000;
+/// Maximum number of bytes that all members together receive of one burst. It keeps large clusters cheap to simulate.
+const BURST_BYTES_MAX: usize = 2_000_000;
 
 /// An action on the cluster, or by its users. Processes are given by their index.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,6 +44,8 @@ pub(super) enum Action {
     Broadcast(usize),
     /// A broadcast of some size, which replaces earlier broadcasts with the same key, if it has a key.
     LongBroadcast(usize, Size, Option<u64>),
+    /// A bulk payload of this many bytes.
+    Bulk(usize, usize),
     Send(usize, usize, Delivery, Size),
     /// Changes the meta of a process: the seed of its tags.
     Meta(usize, u64),
@@ -83,6 +96,9 @@ pub(super) fn plan(scenario: &Scenario) -> Vec<Planned> {
     let mut plan = Planner { scenario, planned: Vec::new() };
     plan.broadcasts();
     plan.errands();
+    if Route::of(scenario) != Route::Listed {
+        plan.bulk();
+    }
     for class in scenario.faults.iter() {
         plan.class(class);
     }
@@ -119,6 +135,24 @@ impl Planner<'_> {
                 }
             };
             self.planned.push(Planned { at, class: None, action });
+        }
+    }
+
+    /// Plans bursts of bulk payloads. With narrow links, every second seed narrows all uplinks for the whole phase.
+    fn bulk(&mut self) {
+        let (mut rng, nodes) = (Chance::child(self.scenario.seed, Part::Bulk), self.scenario.nodes);
+        for _ in 0..=rng.below(BURSTS_MAX) {
+            let (at, writer) =
+                (self.random_time(&mut rng), rng.index_below(BULK_WRITERS.min(nodes)));
+            for len in draw_burst(&mut rng, nodes) {
+                self.planned.push(Planned { at, class: None, action: Action::Bulk(writer, len) });
+            }
+        }
+        if rng.below(2) == 0 && self.scenario.faults.has(Class::Bandwidth) {
+            for index in 0..nodes {
+                let action = Action::Bandwidth(index, draw_uplink(&mut rng), Transition::Begins);
+                self.push(Duration::ZERO, Class::Bandwidth, action);
+            }
         }
     }
 
@@ -324,6 +358,28 @@ impl Planner<'_> {
         let action = Action::Attack(rng.below(u64::MAX));
         self.push(at, class, action);
     }
+}
+
+/// Draws the lengths of the payloads in a burst. Most have up to ten pieces, and one in twelve may have hundreds.
+pub(super) fn draw_burst(rng: &mut Chance, nodes: usize) -> Vec<usize> {
+    let mut budget = BURST_BYTES_MAX / nodes;
+    let lens = (0..=rng.below(BURST_MAX)).map(|_| {
+        let max = match rng.below(12) {
+            0 => BULK_LEN_MAX,
+            1..6 => 6 * LONG,
+            _ => LONG,
+        };
+        let len = rng.index_below(max).min(budget);
+        budget -= len;
+        len.max(MESSAGE_LEN)
+    });
+    lens.collect()
+}
+
+/// Draws an uplink of 1 to 10 Mbit/s, whose queue holds 100 ms.
+pub(super) fn draw_uplink(rng: &mut Chance) -> Bandwidth {
+    let bytes_per_second = 125_000 * (1 + rng.below(10));
+    Bandwidth { bytes_per_second, queue_bytes_max: bytes_per_second / 10 }
 }
 
 /// An address that a router might give to the datagrams of a process; no other process has it.

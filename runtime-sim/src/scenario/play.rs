@@ -1,5 +1,6 @@
 //! The two phases of a scenario: faults, and the rules that must hold once all faults have ended.
 
+mod bulk;
 mod recovery;
 
 use core::net::SocketAddr;
@@ -21,6 +22,7 @@ use crate::clock::Clock;
 use crate::process::{ProcessId, Spawn};
 use crate::trace::Tracer;
 use crate::world::{Link, World};
+use bulk::Ledger;
 
 /// Interval at which the first phase checks the rules.
 const RULE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -50,6 +52,7 @@ struct ScenarioRun<'a> {
     world: Stage,
     clocks: Chance,
     told: u64,
+    ledger: Ledger,
     /// Applications of processes that are down.
     left: BTreeMap<ProcessId, Listener>,
     fired: Fired,
@@ -79,6 +82,7 @@ impl<'a> ScenarioRun<'a> {
             world,
             clocks: Class::Clock.rng(scenario.seed ^ 1),
             told: 0,
+            ledger: Ledger::default(),
             left: BTreeMap::new(),
             fired: Fired::default(),
             active_faults: ActiveFaults::default(),
@@ -106,6 +110,7 @@ impl<'a> ScenarioRun<'a> {
         self.run_final_partition()?;
         self.heal()?;
         self.check_delivery()?;
+        self.check_bulk()?;
         self.check_leave()?;
         self.check_payloads()
     }
@@ -215,6 +220,7 @@ impl<'a> ScenarioRun<'a> {
             Action::LongBroadcast(teller, size, key) => {
                 self.broadcast_long(ProcessId::new(teller), size, key);
             }
+            Action::Bulk(writer, len) => self.broadcast_bulk(ProcessId::new(writer), len),
             Action::Send(from, to, delivery, size) => {
                 self.send(ProcessId::new(from), ProcessId::new(to), delivery, size);
             }
@@ -375,6 +381,7 @@ impl<'a> ScenarioRun<'a> {
         self.count_drift(id);
         let Some(mut app) = self.world.crash(id) else { return 0 };
         self.still_since.remove(&id);
+        self.ledger.forget(id);
         self.fired.add(Class::Unsynced, core::mem::take(&mut app.lost));
         self.left.insert(id, app);
         1
@@ -471,7 +478,7 @@ impl<'a> ScenarioRun<'a> {
 }
 
 fn params(scenario: &Scenario, index: usize) -> Params {
-    Params::try_from(scenario.config(index)).expect("a scenario's numbers fit together")
+    scenario.params(scenario.config(index))
 }
 
 /// Length of a payload in bytes, relative to the capacity of this node's datagrams.

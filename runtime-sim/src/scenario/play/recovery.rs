@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
-use rumormill::{Incarnation, Member, MemberState, Node, Params};
+use rumormill::{Incarnation, Member, MemberState, Node};
 
 use super::ScenarioRun;
 use crate::check::{Breach, Rule};
@@ -79,7 +79,7 @@ impl ScenarioRun<'_> {
     }
 
     /// Runs until a condition holds or the bound has passed. Fails only if a rule is broken.
-    fn settle(
+    pub(super) fn settle(
         &mut self,
         bound: Duration,
         reached: impl Fn(&Stage) -> bool,
@@ -96,7 +96,7 @@ impl ScenarioRun<'_> {
             if exchanges == Exchanges::Off {
                 config.push_pull_interval = None;
             }
-            let params = Params::try_from(config).expect("a scenario's numbers fit together");
+            let params = self.scenario.params(config);
             self.world.act(id, |ctl, _| ctl.act(|node, now| node.set_params(now, params)));
         }
     }
