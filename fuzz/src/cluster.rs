@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rumormill::wire::packet::{Opener, PACKET_SIZES};
 use rumormill::{
-    AskId, BootEpoch, Config, Fact, Identity, Incarnation, Instant, Node, NodeName, Output, Params,
-    RumorId, SEEDS_MAX, StreamId, StreamInput,
+    AskId, BootEpoch, Config, ExtraConfig, Fact, Identity, Incarnation, Instant, Node, NodeName,
+    Output, Params, RumorId, SEEDS_MAX, StreamId, StreamInput,
 };
 
 use super::draw::{IPS, NAMES, PORT};
@@ -299,7 +299,11 @@ fn peer(index: usize, config: &Config) -> Peer {
         incarnation: Incarnation(1),
         boot_epoch: BootEpoch(epoch),
     };
-    let params = Params::try_from(config.clone()).expect("the parameters are valid");
+    // The smallest limit, so that short runs reach it.
+    let mut extra = ExtraConfig::default();
+    extra.relay_bytes_max = 64 << 10;
+    let params = Params::try_from(config.clone()).and_then(|params| params.with(extra));
+    let params = params.expect("the parameters are valid");
     let seed = [u8::try_from(index).expect("there are few"); 32];
     Peer {
         node: Node::new(Instant::ZERO, identity, params, seed),

@@ -72,7 +72,7 @@ impl<'a> Draw<'a> {
     }
 
     /// Mostly a number of those that members count with.
-    fn number(&mut self) -> u32 {
+    pub(super) fn number(&mut self) -> u32 {
         if self.once_in(8) { self.u32() } else { u32::from(self.byte() >> 4) }
     }
 

@@ -13,7 +13,7 @@ use rumormill::{BootEpoch, Channel, Delivery, Fact, Mode, StreamInput};
 use super::world::{
     FRIEND, NetworkAction, PLAIN, Setup, World, addr, bytes_of, datagram, sealed_stream,
 };
-use super::{Nodes, assert_never_cut, encoded};
+use super::{Nodes, assert_never_cut, encoded, relay};
 
 /// Maximum length of a user message here: it fits a datagram.
 const USER_LEN_MAX: usize = 4_000;
@@ -35,6 +35,9 @@ pub fn envelope(user: &[u8], nodes: Nodes) {
     for setup in nodes.of([plain, padded, sealed], user) {
         told_by_datagrams(user, setup);
         told_by_a_stream(user, setup);
+        if relay::is_of_route(user) {
+            relay::check_message(user, setup);
+        }
     }
 }
 
@@ -166,8 +169,8 @@ fn told_by_datagrams(user: &[u8], setup: Setup<'_>) {
     assert_eq!(told(&world), expected, "a rumour is told once, a message as often as it comes");
     let refused = world.node.stats().envelopes_refused;
     let is_refused = Envelope::decode(user).is_err() && !says_who(user) && !is_table_digest(user);
-    // Near members and hubs have kinds of their own, which only the core can read.
-    if !user.starts_with(b"RM\x19") && !user.starts_with(b"RM\x1f") {
+    // Near members and the relay route have kinds of their own, which only the core can read.
+    if !user.starts_with(b"RM\x19") && !relay::is_of_route(user) {
         assert_eq!(refused, if is_refused { 2 } else { 0 });
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use rumormill::wire::keyring::Version;
-use rumormill::wire::message::PushPullHeader;
+use rumormill::wire::message::{Message, PushPullHeader};
 use rumormill::wire::packet::put_label;
 use rumormill::wire::stream::put_user_message;
 use rumormill::{
@@ -15,7 +15,7 @@ use rumormill::{
 use super::cluster::{Cluster, Datagram, home, push_bounded};
 use super::draw::{Draw, NAMES};
 use super::world::{bytes_of, datagram, sealed, sealed_stream};
-use super::{encoded, hash};
+use super::{encoded, hash, relay};
 
 /// Minimum number of inputs in a run: when the fuzzer's bytes are exhausted, bytes derived from their hash take over.
 const INPUTS_MIN: usize = 64;
@@ -130,7 +130,8 @@ impl Run {
         let at = draw.below(self.cluster.peers.len());
         match draw.below(32) {
             0..6 => self.network(draw),
-            6..10 => self.forge(draw, at),
+            6..9 => self.forge(draw, at),
+            9 => self.forge_relay_message(draw, at),
             10..14 => self.cluster.pass_to_next(),
             14 => self.cluster.pass(Duration::from_millis(draw.u16().into())),
             15..21 => self.stream(draw, at),
@@ -176,7 +177,19 @@ impl Run {
     fn forge(&mut self, draw: &mut Draw<'_>, to: usize) {
         let count = 1 + draw.below(3);
         let messages: Vec<Vec<u8>> = (0..count).map(|_| bytes_of(&draw.message())).collect();
-        let mut bytes = datagram(&self.base.label, &messages);
+        self.send_forged(draw, to, &messages);
+    }
+
+    /// Forges a message of the relay route. It may refer to a real piece that is on its way.
+    fn forge_relay_message(&mut self, draw: &mut Draw<'_>, to: usize) {
+        let mut flying = self.cluster.flying.iter();
+        let real = flying.find_map(|datagram| relay::Numbers::find_in(&datagram.bytes));
+        let user = relay::draw_message(draw, real);
+        self.send_forged(draw, to, &[bytes_of(&Message::User(&user))]);
+    }
+
+    fn send_forged(&mut self, draw: &mut Draw<'_>, to: usize, messages: &[Vec<u8>]) {
+        let mut bytes = datagram(&self.base.label, messages);
         if !self.cluster.peers[to].node.keyring().is_empty() && !draw.once_in(8) {
             bytes = sealed(&bytes, draw.pick(&[Version::Padded, Version::Plain]));
         }
@@ -226,7 +239,9 @@ impl Run {
     fn rumors(&mut self, draw: &mut Draw<'_>, at: usize) {
         let (channel, kind) = (Channel(draw.byte().into()), draw.below(4));
         let key = u64::from(draw.byte() % 4);
-        let payload = draw.bytes(1_400);
+        // One payload in eight is repeated, so that a few bytes of input make several pieces.
+        let repeats = if channel.0 % 8 == 7 { 200 } else { 1 };
+        let payload = &draw.bytes(1_400).repeat(repeats)[..];
         if kind == 0 {
             let Some(id) = self.cluster.peers[at].rumors.pop_back() else { return };
             if self.cluster.tell(at, |node, _| node.withdraw(&id)) {

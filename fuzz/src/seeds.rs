@@ -199,10 +199,13 @@ pub fn envelope() -> Vec<Seed> {
         seed("pull", b"RM\x18\0\0\0\0\0\0\0\0\0\0\x09"),
         seed("pull-later", b"RM\x18\x01\0\0"),
         seed("table-digest", b"RM\x1a\0\0\0\x01\x02\x03\x04"),
-        seed("rumor-by-hubs", b"RM\x10\x04\0\x01\0\0\0\x05\0\0\0\0\0\0\0\x01\x01\0\0\x01ahello"),
-        seed("hub-ping", b"RM\x1f\0\0\0\0\0\0\x07"),
-        seed("hub-attach", b"RM\x1f\x02\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff\x0a\0\0\x01\x1f\x0a"),
-        seed("hub-accept", b"RM\x1f\x03\0\0\x02"),
+        seed("piece", b"RM\x1b\x03\0\x07\0\0\0\x05\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\x01\
+            \0\0\0\x05\0\0\0\0\0\0\0\x09\x01\0\0\x06friendnews"),
+        seed("piece-of-several", b"RM\x1b\x05\0\x07\0\0\0\x05\0\0\0\0\0\0\xff\xff\xff\xff\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\x01\
+            \0\0\0\x04\0\0\0\x10\0\0\0\x05\0\0\0\0\0\0\0\x09\x01\0\0\x06friendnews"),
+        seed("piece-acks", b"RM\x1c\x01\0\0\0\0\0\x05\0\x07"),
+        seed("piece-offers", b"RM\x1c\x05\0\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\0\0\x09\x14"),
+        seed("piece-request", b"RM\x1c\x06\0\0\0\0\0\0\0\0\0\x0b\0\0\0\x02\0\0\0\x01\0\0\0\0\0\0\0\x10"),
         seed("bare", b"hello"),
         seed("thesis", b"d\0\0\0\0\0\0\0\0{}"),
         seed("sections", channels()),

@@ -96,11 +96,13 @@ pub(super) struct Setup<'a> {
     pub(super) compression: bool,
     /// Whether the application is asked, who then says yes and no in turn.
     pub(super) asks: bool,
+    /// Whether the node finds its links, and so takes part in the relay route.
+    pub(super) relays: bool,
 }
 
 impl<'a> Setup<'a> {
     pub(super) const fn plain(mode: Mode, label: &'a [u8]) -> Self {
-        Self { mode, label, sealed: None, compression: false, asks: false }
+        Self { mode, label, sealed: None, compression: false, asks: false, relays: false }
     }
 
     /// All that a cluster may be, beside plain.
@@ -127,6 +129,7 @@ impl<'a> Setup<'a> {
             spread_bare: Some(true),
             label: self.label.to_vec(),
             neighbors: vec![addr(FRIEND), addr(PLAIN)],
+            find_links: Some(self.relays),
             // Small limits, so that inputs of some kilobytes reach them.
             members_max: 16,
             stream_message_max: 1 << 16,

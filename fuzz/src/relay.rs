@@ -1,0 +1,137 @@
+//! The messages of the relay route: pieces, and the messages that acknowledge and repair them. Only the core can decode
+//! them, so this module writes their bytes itself, as `core/src/wire/relay.rs` describes them.
+
+use rumormill::wire::message::{Alive, Message, NodeAddr};
+use rumormill::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, CAPABILITY_RELAYS};
+use rumormill::{BootEpoch, Fact, Incarnation};
+
+use super::draw::{Draw, NAMES};
+use super::world::{FRIEND, PLAIN, Setup, World, addr, alive, bytes_of, datagram};
+
+const PIECE: &[u8] = b"RM\x1b";
+const CONTROL: &[u8] = b"RM\x1c";
+
+/// The flag of a piece that holds only a part of its payload.
+const PARTIAL: u8 = 4;
+
+/// Returns whether a user message has one of the route's two kinds.
+pub(super) fn is_of_route(user: &[u8]) -> bool {
+    user.starts_with(PIECE) || user.starts_with(CONTROL)
+}
+
+/// Returns whether a piece with these flags names a span of members.
+const fn has_span(flags: u8) -> bool {
+    matches!(flags & 3, 1 | 2)
+}
+
+/// Sends a message from two members to a node that relays. The node must tell at most one rumour, with the message's
+/// last bytes as its payload. The world checks the node's invariants and all that the node sends.
+pub(super) fn check_message(user: &[u8], setup: Setup<'_>) {
+    let mut world = World::new(Setup { relays: true, ..setup });
+    let capabilities = CAPABILITY_ENVELOPE | CAPABILITY_LINKS | CAPABILITY_RELAYS;
+    let meta = Advert { capabilities, epoch: BootEpoch(5), zone: 0 }.add_to(b"");
+    let (meta, home) = (meta.expect("our tag fits an empty meta"), NodeAddr::from(addr(FRIEND)));
+    let relays =
+        Message::Alive(Alive { incarnation: Incarnation(9), ..alive(FRIEND, &home, &meta) });
+    for (from, message) in
+        [(FRIEND, relays), (PLAIN, Message::User(user)), (FRIEND, Message::User(user))]
+    {
+        let packet = datagram(setup.label, &[bytes_of(&message)]);
+        assert_eq!(world.hear(from, &packet), Ok(()), "the layers around the message are valid");
+        world.drain();
+    }
+    // A rumour may wait for earlier ones of its origin.
+    world.wake(24);
+    let mut told = world.facts.iter().filter_map(|fact| match fact {
+        Fact::Rumor { payload, .. } => Some(payload),
+        _ => None,
+    });
+    if let Some(payload) = told.next() {
+        assert!(user.starts_with(PIECE) && user.ends_with(payload), "a piece is told unchanged");
+    }
+    assert_eq!(told.next(), None, "a rumour is told once");
+}
+
+/// The random numbers in a real piece, which no fuzzer would guess.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Numbers {
+    ticket: [u8; 5],
+    feed: [u8; 8],
+}
+
+impl Numbers {
+    /// Reads the first piece of a datagram that is neither encrypted nor compressed.
+    pub(super) fn find_in(datagram: &[u8]) -> Option<Self> {
+        let piece = &datagram[datagram.windows(PIECE.len()).position(|bytes| bytes == PIECE)?..];
+        let feed_at = if has_span(*piece.get(3)?) { 20 } else { 11 };
+        Some(Self {
+            ticket: *piece.get(6..)?.first_chunk()?,
+            feed: *piece.get(feed_at..)?.first_chunk()?,
+        })
+    }
+}
+
+/// Draws a message of the route, mostly a valid one with small numbers or with those of a real piece.
+pub(super) fn draw_message(draw: &mut Draw<'_>, real: Option<Numbers>) -> Vec<u8> {
+    let numbers = real.filter(|_| !draw.once_in(4)).unwrap_or_else(|| Numbers {
+        ticket: [0, 0, 0, draw.byte(), 0],
+        feed: [draw.byte() % 2 * u8::MAX; 8],
+    });
+    if draw.once_in(2) { draw_piece(draw, numbers) } else { draw_control(draw, numbers) }
+}
+
+fn put_numbers(out: &mut Vec<u8>, draw: &mut Draw<'_>, count: usize) {
+    (0..count).for_each(|_| out.extend(draw.number().to_be_bytes()));
+}
+
+fn draw_piece(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8> {
+    let (flags, serial) = (draw.byte() % 16, draw.number());
+    let mut out = [PIECE, &[flags, 0, draw.byte() % 2], &ticket].concat();
+    if has_span(flags) {
+        out.push(draw.byte() % 2);
+        out.extend([draw.u32(), draw.u32()].map(u32::to_be_bytes).as_flattened());
+    }
+    out.extend(feed);
+    out.extend(serial.to_be_bytes());
+    out.extend([0, draw.byte()]);
+    let bytes = draw.bytes(1_400);
+    if flags & PARTIAL != 0 {
+        // Payloads of three pieces, which further forgeries of the same length can complete.
+        let len = u32::try_from(bytes.len()).expect("the piece is short");
+        let total = if draw.once_in(4) { draw.u32() } else { 3 * len };
+        out.extend((u32::from(draw.byte() % 3) * len).to_be_bytes());
+        out.extend(total.to_be_bytes());
+    }
+    // The epoch, the sequence, the hop, the age and the origin.
+    let origin = draw.pick(&NAMES).as_bytes();
+    out.extend([0, 0, 0, 1]);
+    out.extend(u64::from(serial).to_be_bytes());
+    out.extend([
+        draw.byte(),
+        draw.byte(),
+        0,
+        u8::try_from(origin.len()).expect("the name is short"),
+    ]);
+    [&out, origin, bytes].concat()
+}
+
+fn draw_control(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u8> {
+    let kind = draw.byte() % 7;
+    let mut out = [CONTROL, &[kind, 0, 0]].concat();
+    match kind {
+        // An ack, a poll, a ping or a pong, an offer, and a request.
+        0 | 1 => out.extend(ticket.into_iter().chain([draw.byte()])),
+        2 => out.extend(ticket),
+        3 | 4 => put_numbers(&mut out, draw, 1),
+        5 => {
+            out.extend(feed);
+            put_numbers(&mut out, draw, 2);
+            out.push(draw.byte());
+        }
+        _ => {
+            out.extend(feed);
+            put_numbers(&mut out, draw, 4);
+        }
+    }
+    out
+}
