@@ -30,7 +30,8 @@ const ZONE_ANCHORS_MAX: usize = 40;
 /// Minimum gain for which a member changes its anchor, besides half of the round trip.
 const NEARER_BY: Duration = Duration::from_millis(2);
 
-/// Timeout of a ping, and the number of unanswered pings after which an anchor counts as out of reach.
+/// Timeout of a ping, and the number of pings that each anchor gets. The shortest round trip counts, because a single one
+/// may have waited in a queue. An anchor that answers none is out of reach.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 const PINGS_MAX: u8 = 3;
 
@@ -48,7 +49,7 @@ struct Anchor {
     is_in_other_zone: bool,
     /// Shortest measured round trip.
     rtt: Option<Duration>,
-    /// Number of pings before the first answer, and the time at which the last of them expires.
+    /// Number of first pings, and the time at which the last of them expires.
     pings: u8,
     ping_expires_at: Instant,
 }
@@ -103,12 +104,11 @@ impl Anchors {
         self.anchors.iter().find(|anchor| anchor.member == member)
     }
 
-    /// Returns the anchors to ping at this tick: some unmeasured ones, and with `repeats` one more in turn, because a
+    /// Returns the anchors to ping at this tick: some new ones, and with `repeats` one more in turn, because a
     /// first measurement may have been too long.
     pub(super) fn poll_pings(&mut self, now: Instant, repeats: bool) -> Vec<MemberId> {
-        let is_due = |anchor: &&mut Anchor| {
-            anchor.rtt.is_none() && anchor.pings < PINGS_MAX && now >= anchor.ping_expires_at
-        };
+        let is_due =
+            |anchor: &&mut Anchor| anchor.pings < PINGS_MAX && now >= anchor.ping_expires_at;
         let mut targets = Vec::new();
         for anchor in self.anchors.iter_mut().filter(is_due).take(PINGS_PER_TICK) {
             (anchor.pings, anchor.ping_expires_at) = (anchor.pings + 1, now + PING_TIMEOUT);

@@ -20,8 +20,8 @@ use crate::wire::relay::Position;
 /// The window of an origin that has seen no congestion. A payload of 200 kB leaves without waiting for an ack.
 const WINDOW_INITIAL: usize = 256 << 10;
 
-/// Limits of the window. The smallest one still lets one piece out at a time.
-const WINDOW_MIN: usize = 1_000;
+/// Limits of the window. The smallest one still lets two pieces out at a time, so that one lost ack does not idle it.
+const WINDOW_MIN: usize = 1_600;
 const WINDOW_MAX: usize = 4 << 20;
 
 /// Time after a cut during which the window grows slowly. Without further cuts the window also doubles at this
@@ -31,7 +31,7 @@ const CAUTION_FOR: Duration = Duration::from_secs(1);
 /// Writers should wait once a window of bytes waits, or this many. That is enough to keep the window full.
 const WAITING_BYTES_MAX: usize = 64 << 10;
 
-/// An origin's own copies for the whole cluster may take a quarter of its rate. It can save up this many bytes for them,
+/// An origin's own copies for the whole cluster may take an eighth of its uplink. It can save up this many bytes for them,
 /// and at most the bytes of this time.
 const DIRECT_BYTES_MAX: usize = 48 << 10;
 const DIRECT_TIME_MAX: Duration = Duration::from_millis(40);
@@ -193,7 +193,7 @@ impl Backlog {
         bytes_in: impl Fn(Duration) -> usize,
     ) -> bool {
         let (saved, since) = self.direct;
-        let saved = saved.saturating_add(bytes_in(now.saturating_since(since) / 4));
+        let saved = saved.saturating_add(bytes_in(now.saturating_since(since) / 8));
         let saved = saved.min(bytes_in(DIRECT_TIME_MAX)).min(DIRECT_BYTES_MAX);
         let rest = saved.checked_sub(bytes);
         self.direct = (rest.unwrap_or(saved), now);

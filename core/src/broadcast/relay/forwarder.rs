@@ -26,6 +26,9 @@ const FANOUT_MAX: usize = 16;
 const FANOUT_BYTES: usize = 6_000;
 const FANOUT_TIME: Duration = Duration::from_millis(16);
 
+/// A node that sends fewer bytes within [`FANOUT_TIME`] is slow: two full datagrams, or 1.4 Mbit/s.
+const SLOW_BYTES: usize = 2_800;
+
 /// Number of members that a relay serves without further relays, if its rate allows.
 pub(super) const FLAT_MAX: usize = 8;
 
@@ -125,6 +128,15 @@ impl Forwarder {
         self.behind.take(&member)
     }
 
+    /// Returns whether this node's uplink is too narrow for even the narrowest tree of full datagrams.
+    pub(super) fn is_slow(&self) -> bool {
+        self.transport.pacer().is_narrower_than(SLOW_BYTES, FANOUT_TIME)
+    }
+
+    pub(super) fn is_slower_than_others(&self) -> bool {
+        self.is_slow() && !self.transport.peers().are_mostly_busy()
+    }
+
     fn fitness(&self, cx: &Context, table: &Table, member: MemberId) -> Fitness {
         self.transport.peers().fitness(cx.now, table, member)
     }
@@ -157,10 +169,12 @@ impl Forwarder {
                 }
             }
         };
-        let affordable = self.transport.pacer().bytes_in(FANOUT_TIME) / len;
+        let affordable = self.transport.pacer().capacity_in(FANOUT_TIME) / len;
+        // A member that is slower than others hands its span on with a single copy. If all did, the tree would be a chain.
+        let fanout_min = if self.is_slower_than_others() { 1 } else { FANOUT_MIN };
         let fanout = |members| match members <= FLAT_MAX.min(affordable) {
             true => members,
-            false => affordable.min(FANOUT_BYTES / len).clamp(FANOUT_MIN, FANOUT_MAX),
+            false => affordable.min(FANOUT_BYTES / len).clamp(fanout_min, FANOUT_MAX),
         };
         plan.spans.extend(self.layout.divide(span, self.my_key, fanout));
         if span.contains(self.my_key) {

@@ -11,7 +11,7 @@
 //! | `mod` | the entry points, and the order of the work |
 //! | `backlog` | this node's own broadcasts, their window, and backpressure |
 //! | `layout`, `forwarder`, `duties` | members by region and key; the choice of relays; the pieces that this node answers for |
-//! | `transport`, `peers`, `pacer` | acks and retransmissions; round trips; congestion control |
+//! | `transport`, `peers`, `pacer`, `uplink` | acks and retransmissions; round trips; congestion control; this node's capacity |
 //! | `fragment`, `controls`, `compose` | a piece in memory; queued acks and requests; datagrams |
 //! | `reassembly`, `sequencer` | incomplete payloads; the order of delivery |
 //! | `feeds`, `archive`, `repair` | gaps; recent broadcasts; offers and requests for what the relays did not bring |
@@ -34,6 +34,7 @@ mod regions;
 mod repair;
 mod sequencer;
 mod transport;
+mod uplink;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -79,6 +80,10 @@ const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
 
 /// With a queue longer than this time, this node asks not to be chosen as a relay.
 const BUSY_QUEUE: Duration = Duration::from_millis(50);
+
+/// Number of hops after which a slow member no longer hands the whole cluster on. That scope does not shrink, so only
+/// this limit keeps a piece from circling.
+const HANDOVERS_MAX: u8 = 3;
 
 /// Maximum number of silent peers that are pinged at one tick.
 const PINGS_PER_TICK: usize = 8;
@@ -207,7 +212,9 @@ impl RelayRoute {
             let pacer = self.forwarder.transport.pacer();
             // Serving the cluster itself saves the origin a hop, and costs it several copies in place of one.
             if plan.len() <= 1
-                || self.backlog.spend_direct(cx.now, plan.len() * len, |time| pacer.bytes_in(time))
+                || self
+                    .backlog
+                    .spend_direct(cx.now, plan.len() * len, |time| pacer.capacity_in(time))
             {
                 self.forwarder.serve(cx, table, id, fragment, plan);
             } else {
@@ -317,7 +324,13 @@ impl RelayRoute {
             return;
         }
         let id = DutyId::Parent { ticket: piece.ticket.number, addr: from };
-        self.forwarder.serve(cx, table, id, Fragment::received(cx.now, piece, key, origin), plan);
+        let fragment = Fragment::received(cx.now, piece, key, origin);
+        let hands_on = piece.scope == Scope::Cluster && piece.data.hop < HANDOVERS_MAX;
+        if hands_on && plan.len() > 1 && self.forwarder.is_slower_than_others() {
+            self.forwarder.delegate(cx, table, id, fragment);
+        } else {
+            self.forwarder.serve(cx, table, id, fragment, plan);
+        }
         // A duty that is done at once needs no deferred ack.
         self.forwarder.pop_finished();
         self.on_poll(cx.now, from, piece.ticket);
@@ -332,7 +345,9 @@ impl RelayRoute {
     }
 
     fn acknowledge(&mut self, now: Instant, to: SocketAddr, ack: PieceAck) {
-        self.controls.set_busy(self.forwarder.transport.has_queue_beyond(BUSY_QUEUE));
+        self.controls.set_busy(
+            self.forwarder.is_slow() || self.forwarder.transport.has_queue_beyond(BUSY_QUEUE),
+        );
         self.controls.acknowledge(now, to, ack);
     }
 
@@ -440,7 +455,7 @@ impl RelayRoute {
     }
 
     pub(super) fn run_timers(&mut self, cx: &mut Context, table: &Table) {
-        self.forwarder.transport.run_timers(cx.now);
+        self.forwarder.transport.run_timers(cx.now, table);
         self.settle(cx, table);
         self.controls.flush_due(cx.now);
     }

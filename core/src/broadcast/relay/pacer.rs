@@ -11,6 +11,7 @@
 
 use core::time::Duration;
 
+use super::uplink::Uplink;
 use crate::time::Instant;
 
 /// The rate of a node that has seen no congestion, in bytes per second: a little above 100 Mbit/s.
@@ -48,8 +49,9 @@ const NANOS_PER_SECOND: u64 = 1_000_000_000;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SendState {
     delivered: u64,
-    /// Bytes sent at the same instant, up to and including the copy.
+    /// Bytes sent at nearly the same instant, up to and including the copy, and the time since the first of them.
     burst: usize,
+    burst_age: Duration,
     in_flight: usize,
 }
 
@@ -82,6 +84,7 @@ pub(super) struct Pacer {
     burst: (Instant, usize),
     standing: Option<StandingQueue>,
     losses: LossWindow,
+    uplink: Uplink,
     cut_at: Option<Instant>,
     relaxed_at: Instant,
 }
@@ -96,6 +99,7 @@ impl Pacer {
             burst: (Instant::ZERO, 0),
             standing: None,
             losses: LossWindow::default(),
+            uplink: Uplink::default(),
             cut_at: None,
             relaxed_at: Instant::ZERO,
         }
@@ -108,7 +112,17 @@ impl Pacer {
 
     /// Returns the bytes that may be sent in a span of time.
     pub(super) fn bytes_in(&self, time: Duration) -> usize {
-        usize::try_from(u128::from(self.rate) * time.as_micros() / 1_000_000).unwrap_or(usize::MAX)
+        bytes_at(self.rate, time)
+    }
+
+    /// Returns the bytes that leave in a span of time: what the rate allows, or less if the uplink is narrower.
+    pub(super) fn capacity_in(&self, time: Duration) -> usize {
+        bytes_at(self.uplink.capacity().map_or(self.rate, |capacity| capacity.min(self.rate)), time)
+    }
+
+    /// Returns whether the uplink is known to carry fewer than `bytes` in a span of time.
+    pub(super) fn is_narrower_than(&self, bytes: usize, time: Duration) -> bool {
+        self.uplink.capacity().is_some_and(|capacity| bytes_at(capacity, time) < bytes)
     }
 
     /// Returns whether the rate was cut within the given time.
@@ -130,7 +144,12 @@ impl Pacer {
         let is_same_burst = now < self.burst.0 + BURST;
         self.burst = if is_same_burst { (self.burst.0, self.burst.1 + len) } else { (now, len) };
         self.in_flight += len;
-        SendState { delivered: self.delivered, burst: self.burst.1, in_flight: self.in_flight }
+        SendState {
+            delivered: self.delivered,
+            burst: self.burst.1,
+            burst_age: now.saturating_since(self.burst.0),
+            in_flight: self.in_flight,
+        }
     }
 
     /// Records that `len` bytes are no longer in flight, because they were acknowledged or timed out.
@@ -152,18 +171,22 @@ impl Pacer {
         follows_loss: bool,
     ) {
         let delivery_rate = rate_of(self.delivered - sent.delivered, rtt);
+        self.uplink.on_ack(now, sent.burst, sent.burst_age + excess);
         self.count_loss(now, follows_loss, delivery_rate);
         if excess < EXCESS_TARGET {
             self.standing = None;
-            let quarters = if self.was_cut_within(now, CAUTION_FOR) { 5 } else { 8 };
-            self.rate = self.rate.max(delivery_rate / 4 * quarters).min(RATE_MAX);
+            let is_clear = excess < EXCESS_TARGET / 4 && !self.was_cut_within(now, CAUTION_FOR);
+            let target = if is_clear { delivery_rate * 2 } else { delivery_rate / 4 * 5 };
+            // Acks that waited together somewhere show a rate that no link has. One of them must not decide.
+            let step = if is_clear { self.rate / 4 } else { self.rate / 16 };
+            self.rate = target.clamp(self.rate, self.rate + step).min(RATE_MAX);
             return;
         }
         if sent.in_flight < IN_FLIGHT_SIGNIFICANT {
             return;
         }
         // On a long path a short burst delivers few bytes per round trip. The time in which it drained says more.
-        let rate = delivery_rate.max(rate_of(sent.burst as u64, excess));
+        let rate = delivery_rate.max(rate_of(sent.burst as u64, sent.burst_age + excess));
         let queue = self.standing.get_or_insert(StandingQueue { since: now, acks: 0, rate });
         (queue.acks, queue.rate) = (queue.acks + 1, queue.rate.max(rate));
         if queue.acks >= STANDING_ACKS && now >= queue.since + STANDING_FOR {
@@ -192,10 +215,15 @@ impl Pacer {
 
     /// Raises a rate that has not been cut for a while. The route calls this at each gossip tick.
     pub(super) fn relax(&mut self, now: Instant) {
+        self.uplink.expire(now);
         if self.rate < RATE_INITIAL && now >= self.relaxed_at + CAUTION_FOR {
             (self.rate, self.relaxed_at) = ((self.rate * 2).min(RATE_INITIAL), now);
         }
     }
+}
+
+fn bytes_at(rate: u64, time: Duration) -> usize {
+    usize::try_from(u128::from(rate) * time.as_micros() / 1_000_000).unwrap_or(usize::MAX)
 }
 
 fn rate_of(bytes: u64, time: Duration) -> u64 {

@@ -87,6 +87,8 @@ pub(super) struct Peers {
     /// The longest of the peers' shortest round trips, which stands in for that of an unmeasured peer.
     farthest: Option<Duration>,
     period_began_at: Instant,
+    /// One bit for each of the last acks, which is set if its sender was busy.
+    busy_acks: u32,
 }
 
 impl Peers {
@@ -129,6 +131,19 @@ impl Peers {
         self.silent.insert(member)
     }
 
+    /// Records whether the sender of an ack asks to be passed over as a relay.
+    pub(super) fn note_busy(&mut self, now: Instant, member: MemberId, is_busy: bool) {
+        self.busy_acks = self.busy_acks << 1 | u32::from(is_busy);
+        if is_busy {
+            self.entry(member).mark_strained(now);
+        }
+    }
+
+    /// Returns whether at least half of the last acks came from busy members.
+    pub(super) const fn are_mostly_busy(&self) -> bool {
+        self.busy_acks.count_ones() >= u32::BITS / 2
+    }
+
     /// Records an ack or a pong.
     pub(super) fn on_answer(&mut self, now: Instant, member: MemberId) {
         let peer = self.by_member.entry(member).or_default();
@@ -146,8 +161,8 @@ impl Peers {
         rtt: Duration,
     ) -> Option<Duration> {
         let peer = self.by_member.entry(member).or_default();
-        // The probes of membership have often measured the peer before there was any load.
-        let known = peer.base_rtt.or_else(|| table.rtt(member));
+        // The probes of membership are short, and have often measured the peer before there was any load.
+        let known = [peer.base_rtt, table.rtt(member)].into_iter().flatten().min();
         let base = known.map_or(rtt, |known| known.min(rtt));
         peer.base_rtt = Some(base);
         peer.recent_rtt = Some(peer.recent_rtt.map_or(rtt, |recent| recent.min(rtt)));

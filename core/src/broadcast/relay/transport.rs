@@ -49,7 +49,7 @@ const BACKOFF_MAX: u8 = 3;
 const LIFETIME: Duration = Duration::from_secs(30);
 
 /// A copy that waited this long in the queue reports congestion to the origin.
-const CONGESTED_WAIT: Duration = Duration::from_millis(100);
+const CONGESTED_WAIT: Duration = Duration::from_millis(250);
 
 /// A lost copy reports congestion if its peer's round trip has this excess. A full queue causes both, a bad link only
 /// the loss.
@@ -263,9 +263,7 @@ impl Transport {
         if !ack.is_deferred {
             self.measure(now, table, &mut copy, ack.ticket.attempt);
         }
-        if is_busy {
-            self.peers.entry(copy.to).mark_strained(now);
-        }
+        self.peers.note_busy(now, copy.to, is_busy);
         self.wake(copy.to);
         if ack.is_done {
             let is_congested = copy.is_congested || ack.is_congested;
@@ -313,10 +311,12 @@ impl Transport {
     // ── Timeouts ────────────────────────────────────────────────────────────────────────────────
 
     /// Handles the copies whose deadline has come.
-    pub(super) fn run_timers(&mut self, now: Instant) {
-        while let Some(&(_, number)) = self.timers.first().filter(|&&(at, _)| at <= now)
-            && let Some(mut copy) = self.take(number, false)
-        {
+    pub(super) fn run_timers(&mut self, now: Instant, table: &Table) {
+        while let Some(&(_, number)) = self.timers.first().filter(|&&(at, _)| at <= now) {
+            if self.extend_deadline(now, table, number) {
+                continue;
+            }
+            let Some(mut copy) = self.take(number, false) else { break };
             copy.timeouts += u8::from(matches!(copy.state, State::InFlight { .. }));
             let to = copy.to;
             let answered_at = self.peers.get(to).and_then(|peer| peer.answered_at);
@@ -337,6 +337,22 @@ impl Transport {
             }
             self.wake(to);
         }
+    }
+
+    /// Gives a copy in flight more time if round trips have grown since it was sent. Returns whether it did.
+    fn extend_deadline(&mut self, now: Instant, table: &Table, number: u32) -> bool {
+        let Some(copy) = self.copies.get_mut(&number) else { return false };
+        let (State::InFlight { sent_at, .. }, Some(before)) = (copy.state, copy.deadline) else {
+            return false;
+        };
+        let deadline = sent_at + self.peers.timeout(table, copy.to);
+        if deadline <= now {
+            return false;
+        }
+        self.timers.remove(&(before, number));
+        self.timers.insert((deadline, number));
+        copy.deadline = Some(deadline);
+        true
     }
 
     /// Does the periodic work, and ends the wait for peers that have been silent for too long.
