@@ -343,7 +343,7 @@ impl Config {
         }
     }
 
-    /// The same for a cluster of Rumormill members, where broadcasts travel at once along automatically found links, in
+    /// The same for a cluster of Rumormill members, where broadcasts travel at once by relays that members choose themselves, in
     /// milliseconds where [`lan`](Self::lan) takes most of a second. Members with either preset reach each other, and
     /// members of memberlist; to change a cluster, restart its members in turn.
     #[must_use]

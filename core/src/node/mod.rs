@@ -213,7 +213,8 @@ impl Node {
     }
 
     /// Leaves the cluster. The node goes on answering; [`EventKind::LeaveDone`](crate::EventKind::LeaveDone) reports
-    /// that the leave message has been sent often enough. Leaving cannot be undone. A node whose name [is
+    /// that the leave message has been sent often enough, and that the cluster has acknowledged this node's relayed
+    /// broadcasts; it waits 5 s at most for both. Leaving cannot be undone. A node whose name [is
     /// taken](crate::EventKind::NameTaken) sends no leave message, because that would make the name's owner leave. With
     /// [`serf_intents`](crate::Config::serf_intents), Serf's leave intent goes first.
     pub fn leave(&mut self, now: Instant) {
@@ -307,6 +308,9 @@ impl Node {
     /// [`EventKind::SeedReached`](crate::EventKind::SeedReached) nobody is there. In
     /// [`Mode::Matching`](crate::Mode::Matching) members that come within
     /// [`Config::payload_cache_for`](crate::Config::payload_cache_for) get it, too.
+    ///
+    /// A program that may write faster than the network carries must wait while [`is_backlogged`](Self::is_backlogged)
+    /// is true. This call never refuses a payload for that reason.
     ///
     /// # Errors
     ///
