@@ -65,11 +65,13 @@ def check(port, folder, authority):
     client.ask("SUBSCRIBE", "news")
     assert answered("listener", lambda: Sealed(port, authority).ask("PUBLISH", "news", "hello"))
     assert client.read()[-1] == "hello"
-    try:
-        Redis(port).ask("GET", "k")
-        sys.exit("a client without TLS was answered")
-    except Refused as refused:
-        assert "rediss://" in str(refused), refused
+    # The server refuses the long command while the client is still sending it.
+    for command in (["GET", "k"], ["SET", "k", 16 * LONG]):
+        try:
+            Redis(port).ask(*command)
+            sys.exit("a client without TLS was answered")
+        except Refused as refused:
+            assert "rediss://" in str(refused), refused
     renewed = certify(folder, "renewed")
     for kind in ("key", "pem"):
         (folder / f"renewed.{kind}").replace(folder / f"first.{kind}")

@@ -117,6 +117,56 @@ fn a_request_that_is_too_long_is_told_what_to_shorten() {
     }
 }
 
+/// Most clients send their whole request before they read. These requests exceed the buffers of both sockets, so the
+/// client is still sending when the server refuses them.
+#[test]
+fn a_client_that_is_still_sending_gets_the_refusal_and_no_reset() {
+    let dir = Dir::new("early-refusals");
+    let (node, cell) = (Node::start(&dir, "a", &[]), Cell::start(&dir));
+    wait_for("the cell's port opens", || TcpStream::connect(cell.http).ok());
+    let long = "a".repeat(16 << 20);
+    for (addr, put) in [(node.http, "PUT /kv/k"), (cell.http, "PUT /v1/kv/k")] {
+        for (status, line, headers, body) in [
+            ("431", "GET /", format!("x: {long}\r\n"), ""),
+            ("400", "PUT /a space", String::new(), &long),
+            ("413", put, String::new(), &long),
+        ] {
+            let refused = ask(addr, line, &headers, body);
+            assert!(refused.starts_with(&format!("HTTP/1.1 {status}")), "{line}: {refused}");
+        }
+    }
+}
+
+#[test]
+fn a_client_beyond_the_limit_of_connections_can_send_its_body_and_read_the_refusal() {
+    let dir = Dir::new("full");
+    let program = binary().get_program().to_str().unwrap().to_owned();
+    let node_args = "--bind 127.0.0.1:0 --http 127.0.0.1:0 --name a";
+    let start = format!("ulimit -n 260 && exec '{program}' node {node_args}");
+    let node = Node::spawn(&dir, "a", Command::new("sh").args(["-c", &start]));
+    // A client that waits for a change is not idle, so the node does not evict it.
+    let mut watchers = Vec::new();
+    wait_for("all connections are taken", || {
+        let mut watcher = connect(node.http);
+        let request = "GET /events?after=999&wait_ms=60000 HTTP/1.1\r\nhost: localhost\r\n\r\n";
+        watcher.write_all(request.as_bytes()).unwrap();
+        watchers.push(watcher);
+        ask(node.http, "GET /healthz", "", "").starts_with("HTTP/1.1 503").then_some(())
+    });
+    let body = "v".repeat(16 << 20);
+    let head =
+        format!("PUT /kv/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n", body.len());
+    // A refused client has only two seconds, which a busy machine may exceed.
+    let refused = wait_for("the whole request is sent and answered", || {
+        let (mut client, mut answer) = (connect(node.http), String::new());
+        write!(client, "{head}\r\n{body}")
+            .and_then(|()| client.read_to_string(&mut answer))
+            .ok()?;
+        Some(answer)
+    });
+    assert!(refused.starts_with("HTTP/1.1 503") && refused.contains("too many"), "{refused}");
+}
+
 /// Memory of a process in KiB.
 #[cfg(target_os = "linux")]
 fn memory(process: u32) -> usize {

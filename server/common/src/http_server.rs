@@ -10,6 +10,7 @@ use core::pin::{Pin, pin};
 use core::time::Duration;
 use std::net::SocketAddr;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
@@ -29,6 +30,7 @@ use tokio::task::yield_now;
 
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
 use crate::measured_io::{MeasuredBody, MeasuredStream, RequestError};
+use crate::socket::close_lingering;
 
 /// Maximum time until a request's head has arrived, from the connection or from the last response.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -124,7 +126,27 @@ async fn serve_any(
 
 /// Serves a connection until the client disconnects or the server shuts down.
 async fn serve_client(
-    stream: Box<dyn AnyStream>,
+    mut stream: Box<dyn AnyStream>,
+    from: SocketAddr,
+    routes: Router,
+    slot: &Arc<ConnectionSlot>,
+    shutdown: watch::Receiver<()>,
+) {
+    let mut linger_shutdown = shutdown.clone();
+    serve_requests(&mut stream, from, routes, slot, shutdown).await;
+    // The buffers of the last request and response are freed, so they no longer count as the client's memory.
+    slot.set_response(0);
+    tokio::select! {
+        // The last response may have refused a request that the client is still sending.
+        () = close_lingering(&mut stream) => {}
+        // Clients keep idle connections open in their pools, and must not delay the server's shutdown.
+        _ = linger_shutdown.changed() => {}
+    }
+}
+
+/// Responds to the requests of a connection until either side ends the connection.
+async fn serve_requests(
+    stream: &mut Box<dyn AnyStream>,
     from: SocketAddr,
     routes: Router,
     slot: &Arc<ConnectionSlot>,
@@ -156,7 +178,7 @@ async fn serve_client(
     let stream = MeasuredStream::new(stream, Arc::clone(slot));
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), response));
     tokio::select! {
-        // An error here means that the client has disconnected.
+        // An error here means that the client has disconnected, or that its request was malformed.
         _ = connection.as_mut() => return,
         _ = shutdown.changed() => connection.as_mut().graceful_shutdown(),
     }
@@ -164,17 +186,26 @@ async fn serve_client(
 }
 
 /// Responds that the limit of connections is reached.
-async fn refuse(stream: Box<dyn AnyStream>) {
+async fn refuse(mut stream: Box<dyn AnyStream>) {
     const TIMEOUT: Duration = Duration::from_secs(2);
-    let response = service_fn(async |_: Request<Incoming>| {
+    let has_body = AtomicBool::new(false);
+    let response = service_fn(|request: Request<Incoming>| {
+        has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
         let text =
             "too many clients are connected: close unused connections, or try again in a moment\n";
         let mut response = Response::new(Body::from(text));
         *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
         response.headers_mut().insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
-        Ok::<_, Infallible>(response)
+        core::future::ready(Ok::<_, Infallible>(response))
     });
-    let mut builder = http1::Builder::new();
-    let connection = builder.keep_alive(false).serve_connection(TokioIo::new(stream), response);
-    let _ = tokio::time::timeout(TIMEOUT, connection).await;
+    let respond = async {
+        let mut builder = http1::Builder::new();
+        builder.keep_alive(false);
+        let _ = builder.serve_connection(TokioIo::new(&mut stream), response).await;
+        // Only a few clients are refused at a time, so the connection lingers only if more input is due.
+        if has_body.load(Ordering::Relaxed) {
+            close_lingering(&mut stream).await;
+        }
+    };
+    let _ = tokio::time::timeout(TIMEOUT, respond).await;
 }

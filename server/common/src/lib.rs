@@ -5,7 +5,7 @@
 //! | [`http_server`], `connection_limit`, `measured_io`, `error_texts` | HTTP server with limits on time, memory and connections |
 //! | [`blocking`] | blocking queries |
 //! | [`guard`] | passwords, tokens, and protection from foreign web pages |
-//! | [`socket`] | options of TCP sockets: backlog, keepalive, timeouts |
+//! | [`socket`] | options of TCP sockets: backlog, keepalive, timeouts; lingering close |
 //! | [`client_memory`] | limit of the memory for all clients |
 //! | [`page`], [`metrics`] | HTML pages; metrics for Prometheus |
 //! | [`query`] | query parameters |

@@ -1,10 +1,12 @@
-//! Options of TCP sockets that serve many clients for a long time.
+//! Options of TCP sockets that serve many clients for a long time, and how to close such a socket without a reset.
 
 use core::time::Duration;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
 use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::time::timeout;
 
 /// Maximum number of connections that wait to be accepted. The system may allow fewer: `net.core.somaxconn` on Linux.
 ///
@@ -25,6 +27,9 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 /// it counts as memory of the client. By default, the system would buffer some megabytes.
 #[cfg(target_os = "linux")]
 const UNSENT_MAX: u32 = 128 << 10;
+
+/// Maximum time for which a closing connection discards the client's input.
+const LINGER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Binds a port for clients, and sets its [options](set_server_options).
 ///
@@ -67,6 +72,22 @@ where
 pub fn set_client_options(stream: &tokio::net::TcpStream) {
     // Without these options, the client waits for a lost response until its own timeout.
     let _ = rumormill_lock::connector::set_keepalive(stream);
+}
+
+/// Ends the output of a connection, and discards its input until the client closes too, or for ten seconds at most. The
+/// caller then drops the connection.
+///
+/// A server may refuse a request before the client has sent all of it. If the server then simply closed the socket, the
+/// system would answer the rest of the request with a reset. The client's next write would fail, and most clients
+/// report that failure instead of reading the server's error message.
+pub async fn close_lingering(stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) {
+    let discard_input = async {
+        // An error means that the client has disconnected, in which case the first read ends the loop.
+        let _ = stream.shutdown().await;
+        let mut buffer = vec![0; 16 << 10];
+        while matches!(stream.read(&mut buffer).await, Ok(1..)) {}
+    };
+    let _ = timeout(LINGER_TIMEOUT, discard_input).await;
 }
 
 #[cfg(test)]

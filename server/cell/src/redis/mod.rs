@@ -317,7 +317,7 @@ async fn accept_clients(
     loop {
         // Thousands may connect at once: yield, so that connected clients are served in between.
         yield_now().await;
-        let (stream, from) = tokio::select! {
+        let (mut stream, from) = tokio::select! {
             next = listener.accept() => match next {
                 Ok(next) => next,
                 Err(error) => {
@@ -331,7 +331,7 @@ async fn accept_clients(
         let is_full = shared.clients().len() >= clients_max;
         if is_full && !shared.disconnect_unauthenticated() {
             // Client libraries recognize this text and retry.
-            tokio::spawn(refuse(stream, "max number of clients reached"));
+            tokio::spawn(async move { refuse(&mut stream, "max number of clients reached").await });
             continue;
         }
         // Replies are short and clients wait for each, so Nagle's algorithm only adds latency.
@@ -369,12 +369,16 @@ async fn accept_clients(
 }
 
 /// Performs the TLS handshake if TLS is configured. Returns `None` if the handshake fails.
-async fn accept_tls(stream: TcpStream, tls: Option<Arc<ServerConfig>>) -> Option<Box<dyn Stream>> {
+async fn accept_tls(
+    mut stream: TcpStream,
+    tls: Option<Arc<ServerConfig>>,
+) -> Option<Box<dyn Stream>> {
     let Some(tls) = tls else { return Some(Box::new(stream)) };
     let handshake = timeout(PASSWORD_TIMEOUT, async {
         let mut first = [0];
         if stream.peek(&mut first).await.is_ok_and(|len| len > 0) && !is_tls_handshake(first[0]) {
-            refuse(stream, TLS_REQUIRED).await;
+            refuse(&mut stream, TLS_REQUIRED).await;
+            socket::close_lingering(&mut stream).await;
             return None;
         }
         let handshake = TlsAcceptor::from(tls).accept(stream).await;
@@ -387,8 +391,8 @@ async fn accept_tls(stream: TcpStream, tls: Option<Arc<ServerConfig>>) -> Option
     Some(Box::new(handshake.await.ok()??))
 }
 
-/// Sends an error and closes the connection.
-async fn refuse(mut stream: TcpStream, reason: &str) {
+/// Sends the error that explains why the connection is about to be closed.
+async fn refuse(stream: &mut TcpStream, reason: &str) {
     let mut bytes = Vec::new();
     let fault = Fault::from(reason);
     Reply::Fault(fault).encode(Protocol::default(), &mut bytes);

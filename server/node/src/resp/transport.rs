@@ -19,6 +19,8 @@ struct Tls {
     session: ServerConnection,
     /// The client has begun a handshake.
     has_handshake_begun: bool,
+    /// The client has sent plaintext, and was told to use TLS. Its further input is discarded.
+    is_refused: bool,
 }
 
 impl Transport {
@@ -26,7 +28,11 @@ impl Transport {
     pub(super) fn new(socket: TcpStream, tls: Option<&Arc<ServerConfig>>) -> Option<Self> {
         let begin = |tls: &Arc<ServerConfig>| ServerConnection::new(Arc::clone(tls)).ok();
         let tls = match tls {
-            Some(tls) => Some(Box::new(Tls { session: begin(tls)?, has_handshake_begun: false })),
+            Some(tls) => Some(Box::new(Tls {
+                session: begin(tls)?,
+                has_handshake_begun: false,
+                is_refused: false,
+            })),
             None => None,
         };
         Some(Self { socket, tls })
@@ -45,14 +51,20 @@ impl Transport {
     /// As [`std::io::Read::read`].
     pub(super) fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let Self { socket, tls: Some(tls) } = self else { return self.socket.read(buffer) };
+        if tls.is_refused {
+            return discard_input(socket, buffer);
+        }
         if !tls.has_handshake_begun {
             let mut first = [0];
             if socket.peek(&mut first)? > 0 && !is_tls_handshake(first[0]) {
                 let mut reply = Vec::new();
                 Reply::Fault(Fault::from(TLS_REQUIRED)).encode(Protocol::default(), &mut reply);
-                // Best effort: the socket is closed next.
-                let _ = socket.write(&reply);
-                return Err(ErrorKind::InvalidData.into());
+                socket.write_all(&reply)?;
+                // Closing the socket now would reset the connection, and a client that is still sending would fail
+                // before it reads the error.
+                socket.shutdown(Shutdown::Write)?;
+                tls.is_refused = true;
+                return discard_input(socket, buffer);
             }
             tls.has_handshake_begun = true;
         }
@@ -95,6 +107,15 @@ impl Transport {
             let _ = write_records(&mut tls.session, &mut self.socket);
         }
         let _ = self.socket.shutdown(Shutdown::Write);
+    }
+}
+
+/// Reads once and discards the bytes. Returns 0 at the end of the input, and otherwise `Interrupted`, so that the
+/// caller serves other clients before it reads again.
+fn discard_input(socket: &mut TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
+    match socket.read(buffer)? {
+        0 => Ok(0),
+        _ => Err(ErrorKind::Interrupted.into()),
     }
 }
 
