@@ -256,7 +256,8 @@ async fn serve(
         setup.resp.map(|addr| BoundRedisPort::new(addr, extra.resp_sentinel, setup)).transpose()?;
     let rotates_keys = key_store.as_ref().map(|_| (ROTATES_KEYS.to_owned(), "1".to_owned()));
     let tags = redis.as_ref().map(BoundRedisPort::tag).into_iter().chain(rotates_keys).collect();
-    let mut server = start_server(setup, listener.local_addr().map_err(bind_error)?, tags).await?;
+    let http = listener.local_addr().map_err(bind_error)?;
+    let mut server = start_server(setup, &extra.server, http, tags).await?;
     let wan = match &setup.wan {
         Some(wan) => Some(join_wan(setup, wan, &server).await?),
         None => None,
@@ -305,6 +306,7 @@ async fn serve(
 /// Starts the server, which announces the address of its HTTP API and `own_tags` beside the operator's tags.
 async fn start_server(
     setup: &CellSetup,
+    server: &ServerOptions,
     http: SocketAddr,
     own_tags: Vec<(String, String)>,
 ) -> Result<Server, CellError> {
@@ -312,7 +314,7 @@ async fn start_server(
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: setup.advertise,
-        params: setup.settings.params()?,
+        params: setup.settings.guest_config(server.forwards_foreign()).try_into()?,
         incarnation: None,
     };
     let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));

@@ -60,13 +60,22 @@ pub struct ChatSetup {
 ///
 /// [`ChatError`]
 pub fn run(setup: &ChatSetup) -> Result<(), ChatError> {
+    run_as_guest(setup, true)
+}
+
+/// Like [`run`], with the choice of whether the member forwards the broadcasts of other memberlist programs.
+///
+/// # Errors
+///
+/// [`ChatError`]
+pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), ChatError> {
     let system = |what| move |source| ChatError::System { what, source };
     let (mut runtime, handle) = Runtime::new(Chat::default())?;
     let node = runtime.add(NodeOptions {
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: None,
-        params: setup.settings.params()?,
+        params: setup.settings.guest_config(forwards_foreign).try_into()?,
         incarnation: None,
     })?;
     let tags = Tags { group: setup.group.clone(), order: setup.order };

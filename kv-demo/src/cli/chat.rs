@@ -33,7 +33,7 @@ pub(crate) struct ChatArgs {
     order: Order,
     /// Store the lines and their order in a cell, through these HTTP addresses of its servers. Members with
     /// the same cell and group chat with each other, and may join and leave at any time. No gossip is used
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = super::cell::http_addr, conflicts_with_all = ["order", "join", "bind", "expect", "stay", "timeout", "delay", "drop", "profile", "label", "encrypt_key_file"])]
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = super::cell::http_addr, conflicts_with_all = ["order", "join", "bind", "expect", "stay", "timeout", "delay", "drop", "profile", "label", "encrypt_key_file", "forward_foreign"])]
     cell: Vec<SeedAddr>,
     /// Members to join, in the forms that `kv-demo node --join` takes. One is enough
     #[arg(long, value_name = "[NAME/]HOST[:PORT]|_SERVICE,...", value_parser = values::seeds)]
@@ -70,6 +70,9 @@ pub(crate) struct ChatArgs {
     /// Encrypt all messages with the keys in this file, as `kv-demo node` does
     #[arg(long, value_name = "FILE")]
     encrypt_key_file: Option<PathBuf>,
+    /// Whether broadcasts of other memberlist programs are forwarded, as by `kv-demo node` [default: on]
+    #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = kv_demo::config::switch())]
+    forward_foreign: Option<bool>,
 }
 
 fn orders() -> impl TypedValueParser<Value = Order> {
@@ -134,7 +137,7 @@ impl ChatArgs {
             self.expect.unwrap_or(if matches!(self.order, Order::Total(_)) { 3 } else { 2 });
         let millis = |millis: u32| Duration::from_millis(millis.into());
         let seeds = unlisted(&self.join);
-        kv_chat::run(&ChatSetup {
+        let setup = ChatSetup {
             group: self.group.clone(),
             order: self.order,
             expect: expect.into(),
@@ -149,8 +152,8 @@ impl ChatArgs {
             roughness: Roughness { delay: millis(self.delay), drop: self.drop },
             stays: self.stay,
             timeout: millis(self.timeout),
-        })?;
-        Ok(())
+        };
+        Ok(kv_chat::run::run_as_guest(&setup, self.forward_foreign.unwrap_or(true))?)
     }
 
     /// Command for other members to join the group, without the address.

@@ -126,6 +126,10 @@ pub(crate) enum SetupError {
     )]
     ThesisMode,
     #[error(
+        "--forward-foreign off needs --mode classic or matching: in the thesis modes, the node's own broadcasts look like foreign ones"
+    )]
+    ThesisForwarding,
+    #[error(
         "--fsync, or KV_DEMO_FSYNC, is for a store on the disk: name its folder with --data-dir, or leave it \
          out"
     )]
@@ -200,6 +204,9 @@ impl NodeArgs {
             self.data_dir.is_some() || self.redis.resp.is_some() || self.election.is_some();
         if has_more && !core_mode(mode).has_channels() {
             return Err(SetupError::ThesisMode);
+        }
+        if !self.server.options.forwards_foreign() && !core_mode(mode).has_channels() {
+            return Err(SetupError::ThesisForwarding);
         }
         if self.fsync.is_some() && self.data_dir.is_none() {
             return Err(SetupError::FsyncWithoutDir);
@@ -395,6 +402,20 @@ pub(crate) mod tests {
             assert_eq!(addresses(&again), addresses(&first), "{text}");
             assert_eq!(again.resolver.server(), first.resolver.server());
         }
+    }
+
+    #[test]
+    fn forwarding_is_turned_off_by_a_key_of_the_file_but_not_in_the_thesis_modes() {
+        let text =
+            check("kv-demo node --name a --bind 127.0.0.1:7946 --forward-foreign off").unwrap();
+        let path = std::env::temp_dir().join(format!("kv-demo-guest-{}.toml", std::process::id()));
+        std::fs::write(&path, text).unwrap();
+        let node = args(&format!("kv-demo node --name a --config {}", path.display()));
+        std::fs::remove_file(&path).unwrap();
+        assert!(!node.extra_settings().server.forwards_foreign());
+        assert!(args("kv-demo node").extra_settings().server.forwards_foreign());
+        let thesis = args("kv-demo node --mode thesis-classic --forward-foreign off").setup();
+        assert!(matches!(thesis, Err(SetupError::ThesisForwarding)));
     }
 
     #[test]

@@ -2,6 +2,8 @@
 
 use clap::{Args, ValueEnum};
 
+use crate::switch;
+
 /// Settings of any server. A field is a flag, a variable and a key of the file at once; nodes and cells find it in their
 /// `ExtraSettings`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
@@ -11,6 +13,19 @@ pub struct ServerOptions {
     /// datagram [default: the filter in RUST_LOG, else info]
     #[arg(long, value_name = "LEVEL")]
     pub log: Option<LogLevel>,
+    /// Whether broadcasts of other memberlist programs, such as Alertmanager or Serf, are forwarded. Off, this member
+    /// uses up their retransmissions, so that the other members may miss them. On, a datagram that such a program sends
+    /// to this member alone reaches all members too, unless it is Serf's. Give all members the same [default: on]
+    #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
+    pub forward_foreign: Option<bool>,
+}
+
+impl ServerOptions {
+    /// Returns whether the server forwards the broadcasts of other memberlist programs, which is the default.
+    #[must_use]
+    pub fn forwards_foreign(&self) -> bool {
+        self.forward_foreign.unwrap_or(true)
+    }
 }
 
 /// Severity from which messages are logged.

@@ -83,6 +83,17 @@ impl Settings {
         self.wire.apply(&mut config);
         config
     }
+
+    /// Builds the configuration of a member that may be a guest in the cluster of another memberlist program.
+    ///
+    /// Such a program sends each broadcast to a few random members, and relies on them to forward it. The library leaves
+    /// that to the application, but our programs cannot read foreign messages, so they let the core forward them. The
+    /// thesis modes ignore `forwards_foreign`, because their own broadcasts look like foreign ones.
+    #[must_use]
+    pub fn guest_config(&self, forwards_foreign: bool) -> Config {
+        let spread_bare = core_mode(self.mode).has_channels().then_some(forwards_foreign);
+        Config { spread_bare, ..self.config() }
+    }
 }
 
 /// Default for compression. The original's programs compress, and so do the modes and the preset that
@@ -192,6 +203,19 @@ mod tests {
         for preset in Preset::ALL {
             for mode in Mode::ALL {
                 assert!(Settings { mode, ..settings(preset) }.params().is_ok(), "{preset} {mode}");
+            }
+        }
+    }
+
+    #[test]
+    fn only_a_guest_changes_the_librarys_default_for_foreign_broadcasts() {
+        for mode in Mode::ALL {
+            let settings = Settings { mode, ..settings(Preset::Lan) };
+            let is_thesis = matches!(mode, Mode::ThesisClassic | Mode::ThesisMatching);
+            assert_eq!(settings.config().spread_bare, None);
+            for forwards in [true, false] {
+                let expected = if is_thesis { None } else { Some(forwards) };
+                assert_eq!(settings.guest_config(forwards).spread_bare, expected, "{mode}");
             }
         }
     }

@@ -138,6 +138,12 @@ pub fn id_of(message: &[u8]) -> Option<MessageId> {
     (tag == TAG).then_some(MessageId(i64::from_be_bytes(id)))
 }
 
+/// Returns whether `input` begins like a message, with the header and a JSON object. The tag alone is a single letter,
+/// with which the messages of other programs may begin too.
+pub(crate) fn resembles_message(input: &[u8]) -> bool {
+    id_of(input).is_some() && input.get(HEAD_LEN) == Some(&b'{')
+}
+
 /// Generator of increasing ids, even if the wall clock goes back.
 #[derive(Clone, Debug)]
 pub struct Snowflake {
@@ -376,6 +382,18 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    #[test]
+    fn a_damaged_message_is_told_apart_from_a_foreign_one() {
+        let message = encode(MessageId(1), b"key", None).unwrap();
+        assert!(resembles_message(&message) && resembles_message(&message[..=HEAD_LEN]));
+        // An Alertmanager's silence, Serf's join intent, text that begins with the tag, and nothing.
+        for foreign in
+            [&b"\x0a\x03sil\x12\x04data"[..], b"\x01\x82\xa5LTime", b"deploy version 2", b""]
+        {
+            assert!(!resembles_message(foreign), "{foreign:?}");
+        }
+    }
     use kv_store::hlc::Clock;
 
     const ID: MessageId = MessageId(0x0102_0304_0506_0708);

@@ -80,8 +80,7 @@ pub(crate) use lenient::read_setting;
 pub use overrides::Overrides;
 pub use seed::LAN_OPEN;
 pub use seed::{BadAddr, BadSeed, SEED_PORT, Seed, SeedAddr, SeedPlace};
-pub(crate) use values::switch;
-pub use values::{millis, pause, read_switch};
+pub use values::{millis, pause, read_switch, switch};
 
 // Names in released versions.
 #[doc(hidden)]

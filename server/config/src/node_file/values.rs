@@ -4,7 +4,8 @@ use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use rumormill::{Config, ConfigError, Params};
 
 /// Returns a parser for `on` and `off`.
-pub(crate) fn switch() -> impl TypedValueParser<Value = bool> {
+#[must_use]
+pub fn switch() -> impl TypedValueParser<Value = bool> {
     PossibleValuesParser::from(switch_words()).map(|word| read_switch(&word) == Some(true))
 }
 

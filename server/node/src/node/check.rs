@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
 use kv_config::keys::Fingerprint;
+use kv_config::server_options::ServerOptions;
 use kv_config::tag::Tag;
 use kv_config::terminal::{escape, escape_json};
 use kv_config::wire::WireWishes;
@@ -57,7 +58,7 @@ struct Node {
 ///
 /// [`NodeError`] if the parameters are inconsistent, the name is invalid, or the address cannot be advertised.
 pub fn check(setup: &NodeSetup) -> Result<String, NodeError> {
-    let params = setup.params()?;
+    let params = setup.params(&ServerOptions::default())?;
     setup.name.as_deref().map(NodeName::new).transpose()?;
     check_tags(setup, params.clone())?;
     check_lan(setup)?;

@@ -113,7 +113,7 @@ pub fn run_with_extra(
     mut observer: Option<Box<dyn Observer>>,
 ) -> Result<(), NodeError> {
     setup.hints.iter().for_each(|hint| tracing::warn!("{hint}"));
-    let (params, key_store) = open_keys(setup, storage)?;
+    let (params, key_store) = open_keys(setup, storage, extra)?;
     check::check_tags(setup, params.clone())?;
     seeds::check_lan(setup)?;
     let token = storage.http_token.read_token().map_err(NodeError::Token)?;
@@ -187,8 +187,11 @@ pub fn run_with_extra(
 fn open_keys(
     setup: &NodeSetup,
     storage: &Storage,
+    extra: &ExtraSettings,
 ) -> Result<(Params, Option<KeyStore>), NodeError> {
-    let Some(file) = setup.key_file.clone() else { return Ok((setup.params()?, None)) };
+    let Some(file) = setup.key_file.clone() else {
+        return Ok((setup.params(&extra.server)?, None));
+    };
     let (store, ring) =
         KeyStore::open(file, &setup.settings.wire.keyring, storage.data_dir.as_deref()).map_err(
             |error| NodeError::System {
@@ -198,7 +201,7 @@ fn open_keys(
         )?;
     let mut setup = setup.clone();
     setup.settings.wire.keyring = ring;
-    Ok((setup.params()?, Some(store)))
+    Ok((setup.params(&extra.server)?, Some(store)))
 }
 
 /// Binds the node's sockets and sets its tags.

@@ -53,8 +53,8 @@ pub struct NodeSetup {
 
 impl NodeSetup {
     /// Returns the validated protocol parameters.
-    pub(super) fn params(&self) -> Result<Params, ConfigError> {
-        let config = self.settings.config();
+    pub(super) fn params(&self, server: &ServerOptions) -> Result<Params, ConfigError> {
+        let config = self.settings.guest_config(server.forwards_foreign());
         let heal_interval = config.heal_interval.map(|interval| interval.min(HEAL_INTERVAL_MAX));
         let delegate_version = versions(config.delegate_version);
         Params::try_from(Config { heal_interval, delegate_version, ..config })

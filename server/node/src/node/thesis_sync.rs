@@ -71,9 +71,15 @@ impl ThesisSync {
     }
 }
 
-/// Applies a message in the thesis' format.
+/// Applies a message in the thesis' format. Other memberlist programs use the same channel, so a message in another
+/// format is ignored and is no error.
 pub(super) fn apply_message(store: &mut Store, now: Now, message: &[u8]) -> Result<(), String> {
-    for (key, entry) in thesis::read(message, now.wall_ms).map_err(|error| error.to_string())? {
+    let writes = match thesis::read(message, now.wall_ms) {
+        Ok(writes) => writes,
+        Err(_) if !thesis::resembles_message(message) => return Ok(()),
+        Err(error) => return Err(error.to_string()),
+    };
+    for (key, entry) in writes {
         store.take_plain(now, &key, entry).map_err(|error| error.to_string())?;
     }
     Ok(())
