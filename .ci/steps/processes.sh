@@ -137,6 +137,12 @@ step_consul_programs() {
     check tests/services/programs.py "$KV"
 }
 
+# Our members do not harm a cluster of Alertmanagers or of Consul's agents that they have joined.
+step_guests() {
+    needs_program
+    check tests/guests.py "$KV"
+}
+
 # Nodes work behind NAT, with two addresses, and with a new address.
 step_nat() {
     needs_program

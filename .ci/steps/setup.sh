@@ -5,8 +5,9 @@
 DEBIAN_PACKAGES=(
     buildah:buildah curl:curl debootstrap:debootstrap dig:bind9-dnsutils faketime:faketime g++:g++ gcc:gcc go:golang-go
     ip:iproute2 mkfs.ext4:e2fsprogs musl-gcc:musl-tools nft:nftables node:nodejs npm:npm openssl:openssl
-    promtool:prometheus python3:python3 redis-server:redis-server serf:serf shellcheck:shellcheck ssh:openssh-client
-    sshd:openssh-server strace:strace systemd-analyze:systemd update-ca-certificates:ca-certificates valgrind:valgrind
+    prometheus-alertmanager:prometheus-alertmanager promtool:prometheus python3:python3 redis-server:redis-server
+    serf:serf shellcheck:shellcheck ssh:openssh-client sshd:openssh-server strace:strace systemd-analyze:systemd
+    update-ca-certificates:ca-certificates valgrind:valgrind
 )
 
 # Installs Rust's components, and as root on Debian the missing packages.

@@ -1,0 +1,311 @@
+#!/usr/bin/env python3
+"""Nodes, servers of cells and chats do not harm the cluster of another program that they have joined.
+
+Needs root, Debian's prometheus-alertmanager, and micromamba, which installs Consul from conda-forge into
+~/.cache/rumormill-servers or the folder that RUMORMILL_SERVERS names. Each scenario has a network namespace of its own,
+so the foreign programs can reach nothing but its loopback.
+"""
+
+import datetime
+import json
+import os
+import socket
+import time
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from harness import (
+    Context,
+    Metrics,
+    Node,
+    Process,
+    Response,
+    Server,
+    enter_namespaces,
+    expect,
+    free_port,
+    free_ports,
+    main,
+    request,
+    require_programs,
+    run,
+    wait_until,
+)
+
+HOST = "127.0.0.1"
+CONSUL_PACKAGE = "consul=1.7.3"
+SERVERS = Path(os.environ.get("RUMORMILL_SERVERS") or Path.home() / ".cache/rumormill-servers")
+CONSUL = SERVERS / CONSUL_PACKAGE / "bin/consul"
+
+# The number of broadcasts that a host cluster sends in a scenario.
+BROADCASTS = 20
+# A host gets each broadcast up to 3 times from the other host, and 4 times from two guests. The limit leaves room for
+# guests that do not yet agree on who serves the host; a loop would exceed any limit.
+COPIES_MAX = 16
+
+
+class Alertmanager:
+    """An Alertmanager that exchanges its whole state only when it joins, so that later silences depend on gossip."""
+
+    def __init__(self, context: Context, name: str, peer: "Alertmanager | None" = None) -> None:
+        gossip_port, self.http_port = free_ports(2)
+        self.gossip_address = f"{HOST}:{gossip_port}"
+        config = context.folder / f"{name}.yml"
+        config.write_text("route: {receiver: none}\nreceivers: [{name: none}]\n")
+        self.process = context.spawn(
+            name,
+            "prometheus-alertmanager",
+            f"--config.file={config}",
+            f"--storage.path={context.folder / name}",
+            f"--web.listen-address={HOST}:{self.http_port}",
+            f"--web.external-url=http://{HOST}:{self.http_port}",
+            f"--cluster.listen-address={self.gossip_address}",
+            f"--cluster.advertise-address={self.gossip_address}",
+            "--cluster.pushpull-interval=24h",
+            "--cluster.gossip-interval=50ms",
+            *([f"--cluster.peer={peer.gossip_address}"] if peer else []),
+        )
+        wait_until(lambda: self.get("/-/ready").ok, f"{name} is ready")
+
+    def get(self, path: str) -> Response:
+        return request(HOST, self.http_port, "GET", path)
+
+    def wait_for_members(self, count: int) -> None:
+        wait_until(lambda: len(self.get("/api/v2/status").json()["cluster"]["peers"]) == count, f"{count} have joined")
+
+    def count_messages(self) -> float:
+        """Returns the number of gossip messages received, duplicates included."""
+        return Metrics(self.get("/metrics").text).value(
+            "alertmanager_cluster_messages_received_total", msg_type="update"
+        )
+
+    def create_silence(self) -> str:
+        now = datetime.datetime.now(datetime.UTC)
+        silence = {
+            "matchers": [{"name": "job", "value": "test", "isRegex": False}],
+            "startsAt": now.isoformat(),
+            "endsAt": (now + datetime.timedelta(hours=1)).isoformat(),
+            "createdBy": "test",
+            "comment": "test",
+        }
+        headers = {"Content-Type": "application/json"}
+        created = request(HOST, self.http_port, "POST", "/api/v2/silences", json.dumps(silence), headers)
+        return created.json()["silenceID"]
+
+    def wait_for_silence(self, silence: str) -> None:
+        wait_until(lambda: self.get(f"/api/v2/silence/{silence}").ok, "the silence arrives by gossip")
+
+
+class ConsulAgent:
+    """A Consul server, or with `server` a client agent that joins that server."""
+
+    def __init__(self, context: Context, name: str, key: str, server: "ConsulAgent | None" = None) -> None:
+        gossip_port, self.http_port, rpc_port = free_ports(3)
+        self.gossip_address = f"{HOST}:{gossip_port}"
+        settings = {
+            "node_name": name,
+            "data_dir": str(context.folder / name),
+            "bind_addr": HOST,
+            "client_addr": HOST,
+            "ports": {"serf_lan": gossip_port, "http": self.http_port, "server": rpc_port, "serf_wan": -1, "dns": -1},
+            "encrypt": key,
+            "disable_update_check": True,
+            "performance": {"raft_multiplier": 1},
+            **({"retry_join": [server.gossip_address]} if server else {"server": True, "bootstrap": True}),
+        }
+        config = context.folder / f"{name}.json"
+        config.write_text(json.dumps(settings))
+        self.process = context.spawn(name, CONSUL, "agent", "-config-file", config)
+        wait_until(lambda: len(self.request("GET", "/v1/status/leader").body) > len('""\n'), f"{name} answers")
+        wait_until(lambda: self.request("GET", "/v1/catalog/nodes").ok, f"{name} has a leader")
+
+    def request(self, method: str, path: str) -> Response:
+        return request(HOST, self.http_port, method, path)
+
+    def wait_for_members(self, status: int, names: Sequence[str]) -> None:
+        def has_all() -> bool:
+            members = self.request("GET", "/v1/agent/members").json()
+            return set(names) <= {member["Name"] for member in members if member["Status"] == status}
+
+        wait_until(has_all, f"Consul lists {names} with the status {status}")
+
+    def wait_for_event(self, name: str) -> None:
+        wait_until(lambda: self.request("GET", f"/v1/event/list?name={name}").json(), f"the event {name} arrives")
+
+
+# Serf's numbers for the status of a member.
+ALIVE, LEFT = 1, 3
+
+# A guest's process, and its gossip port.
+Guest = tuple[Process, int]
+
+
+def start_node(context: Context, name: str, seed: str, *flags: str, env: dict[str, str] | None = None) -> Guest:
+    node = context.node(name, *flags, join=[seed], env=env)
+    return node, node.gossip_port
+
+
+def start_server(context: Context, name: str, seed: str, *flags: str) -> Guest:
+    # The cell never gets enough servers to elect a leader, which does not matter for gossip.
+    server = Server(context.program, context.folder, name, *flags, join=[seed], data_dir=context.folder / name)
+    server.expect = 7
+    server.start()
+    return server, server.gossip_port
+
+
+def start_chat(context: Context, name: str, seed: str, *flags: str) -> Guest:
+    # The chat stays because it waits for more members.
+    port = free_port()
+    words = ["chat", "--group", "guests", "--name", name, "--bind", f"{HOST}:{port}", "--join", seed]
+    return context.spawn(name, context.program, *words, "--expect", 99, "--stay", *flags), port
+
+
+def send_user_message(port: int, payload: bytes) -> None:
+    """Sends a datagram as memberlist does for both broadcasts and direct messages: the type 8, then the payload."""
+    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as sender:
+        sender.sendto(b"\x08" + payload, (HOST, port))
+
+
+def expect_no_warning_about_messages(*processes: Process) -> None:
+    for process in processes:
+        lines = [line for line in process.log().splitlines() if "WARN" in line and "message" in line]
+        expect(not lines, f"{process.log_path.name} warns about foreign messages:", lines)
+
+
+def silences_arrive(context: Context, start_guest: Callable[[Context, str, str], Guest]) -> None:
+    require_programs("prometheus-alertmanager", need="PEERS")
+    enter_namespaces(network=True)
+    first = Alertmanager(context, "first")
+    second = Alertmanager(context, "second", first)
+    guests = []
+    for number in range(5):
+        guests.append(start_guest(context, f"guest-{number}", first.gossip_address)[0])
+        first.wait_for_members(2 + len(guests))
+    second.wait_for_members(2 + len(guests))
+    # An Alertmanager sends a silence to three of the six other members. So half of the silences depend on the guests.
+    for _ in range(BROADCASTS):
+        second.wait_for_silence(first.create_silence())
+
+    def is_quiet() -> bool:
+        before = second.count_messages()
+        time.sleep(1)
+        return second.count_messages() == before
+
+    wait_until(is_quiet, "the silences stop circulating")
+    for host in (first, second):
+        copies = host.count_messages() / BROADCASTS
+        expect(copies <= COPIES_MAX, "an Alertmanager got each silence this many times:", copies)
+    expect_no_warning_about_messages(*guests)
+
+
+def alertmanager_with_nodes(context: Context) -> None:
+    """Every silence reaches the other Alertmanager, and only a few times, although most members are nodes."""
+    silences_arrive(context, start_node)
+
+
+def alertmanager_with_servers(context: Context) -> None:
+    """The same holds among the servers of a cell."""
+    silences_arrive(context, start_server)
+
+
+def alertmanager_with_chats(context: Context) -> None:
+    """The same holds among the members of a chat."""
+    silences_arrive(context, start_chat)
+
+
+def forwarding_is_turned_off(context: Context) -> None:
+    """The flag, the variable and the key of the file each keep a foreign datagram from the other members."""
+    require_programs("prometheus-alertmanager", need="PEERS")
+    enter_namespaces(network=True)
+    # Each guest has a host of its own, so that no other guest could be the one that serves the host.
+    hosts = [Alertmanager(context, f"host-{number}") for number in range(5)]
+    seeds, off = [host.gossip_address for host in hosts], "--forward-foreign=off"
+    config = context.folder / "cell.toml"
+    config.write_text("[defaults]\nforward_foreign = false\n")
+    guests = [
+        start_node(context, "by-default", seeds[0]),
+        start_node(context, "by-flag", seeds[1], off),
+        start_node(context, "by-variable", seeds[2], env={"KV_DEMO_FORWARD_FOREIGN": "off"}),
+        start_server(context, "by-file", seeds[3], f"--config={config}"),
+        start_chat(context, "chat", seeds[4], off),
+    ]
+    for host in hosts:
+        host.wait_for_members(2)
+
+    def has_default_forwarded() -> bool:
+        for _, port in guests:
+            send_user_message(port, b"private " + os.urandom(8))
+        return hosts[0].count_messages() >= BROADCASTS
+
+    wait_until(has_default_forwarded, "the guest with the default setting forwards datagrams")
+    for host, (guest, _) in zip(hosts[1:], guests[1:], strict=True):
+        expect(host.count_messages() == 0, f"the guest of {guest.log_path.name} forwarded a datagram")
+
+
+def serfs_direct_messages_stay_private(context: Context) -> None:
+    """With the profile `serf`, a node spreads an event, but not the response to a query."""
+    node = context.node("guest", "--profile", "serf")
+    send_user_message(node.gossip_port, b"\x05a response")
+    # The copies of an event count as duplicates, which shows that the node has read all three datagrams.
+    for _ in range(2):
+        send_user_message(node.gossip_port, b"\x03an event")
+    wait_until(lambda: node.metrics().value("rumormill_rumor_duplicates_total") == 1, "the node has read the datagrams")
+    expect(node.metrics().value("rumormill_rumors_received_total") == 1, "the node took a response for a broadcast")
+    expect_no_warning_about_messages(node)
+
+
+def consul_with_nodes(context: Context) -> None:
+    """Consul's agents list our nodes, exchange events among them, get their keys, and see them leave."""
+    if not CONSUL.exists():
+        require_programs("micromamba", need="PEERS")
+        run(
+            "micromamba",
+            "create",
+            "-y",
+            "-q",
+            "-p",
+            CONSUL.parents[1],
+            "-c",
+            "conda-forge",
+            CONSUL_PACKAGE,
+            timeout=900,
+        )
+    enter_namespaces(network=True)
+    key = context.cli("keygen").stdout.strip()
+    server = ConsulAgent(context, "server", key)
+    client = ConsulAgent(context, "client", key, server)
+    guests: list[Node] = []
+    for number in range(3):
+        key_file = context.folder / f"guest-{number}.keys"
+        key_file.touch(0o600)
+        key_file.write_text(f"{key}\n")
+        flags = ["--profile", "serf", "--encrypt-key-file", key_file]
+        guests.append(context.node(f"guest-{number}", *flags, join=[server.gossip_address]))
+    names = [guest.name for guest in guests]
+    for agent in (server, client):
+        agent.wait_for_members(ALIVE, names)
+
+    for number in range(BROADCASTS):
+        expect(server.request("PUT", f"/v1/event/fire/event-{number}").ok, "Consul fires no event")
+        client.wait_for_event(f"event-{number}")
+
+    def count_key_holders() -> int:
+        # The query fails unless every member responds in time.
+        response = server.request("GET", "/v1/operator/keyring")
+        return response.json()[0]["Keys"][key] if response.ok else 0
+
+    wait_until(lambda: count_key_holders() == 2 + len(guests), "all members list the key")
+    expect_no_warning_about_messages(*guests)
+    guests[0].stop()
+    server.wait_for_members(LEFT, names[:1])
+
+
+if __name__ == "__main__":
+    main(
+        alertmanager_with_nodes,
+        alertmanager_with_servers,
+        alertmanager_with_chats,
+        forwarding_is_turned_off,
+        serfs_direct_messages_stay_private,
+        consul_with_nodes,
+    )
