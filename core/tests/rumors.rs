@@ -307,6 +307,35 @@ fn a_bare_rumour_of_a_plain_peer_enters_once() {
 }
 
 #[test]
+fn a_bare_rumour_is_an_echo_for_two_minutes_and_new_again_after_four() {
+    for has_other_traffic in [false, true] {
+        let mut cluster = settled(3, |_| Config { spread_bare: Some(true), ..Config::lan() });
+        for (pause_s, expected) in [(0, 1), (110, 0), (125, 1), (600, 1), (110, 0)] {
+            cluster.run_for(pause_s * SECOND);
+            if has_other_traffic {
+                cluster.act(0, |node, now| node.broadcast(now, CHANNEL, b"ours")).unwrap();
+            }
+            cluster.hear(0, 9, b"\x08reload");
+            cluster.run_for(5 * SECOND);
+            assert_eq!(told(&mut cluster, b"reload"), [expected; 3], "after {pause_s} s");
+        }
+    }
+}
+
+/// A member that does not spread bare rumours does not remember them either, so it requests each announced one again.
+#[test]
+fn a_bare_rumour_stops_circulating_although_some_members_do_not_spread_it() {
+    let mut cluster =
+        settled(6, |index| Config { spread_bare: Some(index % 2 == 0), ..Config::lan() });
+    cluster.hear(0, 9, b"\x08foreign");
+    cluster.run_for(35 * SECOND);
+    assert_eq!(told(&mut cluster, b"foreign"), [1, 0, 1, 0, 1, 0]);
+    cluster.sent.clear();
+    cluster.run_for(300 * SECOND);
+    assert_eq!(cluster.sent.iter().map(|sent| sent.copies).sum::<u32>(), 0);
+}
+
+#[test]
 fn a_bare_message_is_for_this_node_alone_each_time_that_it_comes() {
     for mode in [Mode::Classic, Mode::Matching] {
         let mut cluster = settled(4, |_| Config { rumor_mode: mode, ..Config::lan() });

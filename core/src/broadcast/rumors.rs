@@ -77,6 +77,10 @@ impl Rumors {
     /// by a plain peer: the first arrival is the rumour. Two numbered rumours of equal content stay two: the bare
     /// message is the first of them.
     pub(super) fn observe_in_either_form(&mut self, now: Instant, arrival: &Arrival<'_>) -> bool {
+        if matches!(arrival.source, Source::Content) {
+            // Numbered ids never recur, but a program may well broadcast the same bytes again later.
+            self.seen.expire(now);
+        }
         if !self.observe(now, arrival.key) {
             return false;
         }

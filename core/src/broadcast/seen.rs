@@ -14,6 +14,8 @@ pub(crate) struct SeenCache {
     old: HashTable<RumorKey>,
     hash: Keyed,
     since: Instant,
+    /// Time at which the older generation began.
+    old_since: Instant,
     ids_max: usize,
     generation: Duration,
 }
@@ -25,6 +27,7 @@ impl SeenCache {
             old: HashTable::new(),
             hash: Keyed::new(rng_seed, 2),
             since: Instant::ZERO,
+            old_since: Instant::ZERO,
             ids_max,
             generation,
         }
@@ -38,12 +41,23 @@ impl SeenCache {
         if self.young.len() >= self.ids_max || now.saturating_since(self.since) >= self.generation {
             core::mem::swap(&mut self.young, &mut self.old);
             self.young.clear();
-            self.since = now;
+            self.old_since = core::mem::replace(&mut self.since, now);
         }
         let hash = &self.hash;
         let of = |key: &RumorKey| hash_of(hash, key.short());
         self.young.insert_unique(of(&key), key, of);
         true
+    }
+
+    /// Forgets each generation whose ids are all older than the minimum time. Without this call only new ids displace
+    /// old ones, so that a quiet node remembers an id forever.
+    pub(super) fn expire(&mut self, now: Instant) {
+        for (ids, since) in [(&mut self.young, self.since), (&mut self.old, self.old_since)] {
+            // A generation takes new ids for one period, and its last id must be remembered for another.
+            if now.saturating_since(since) >= self.generation.saturating_mul(2) {
+                ids.clear();
+            }
+        }
     }
 
     /// Forgets an id; `true` if it was known.
