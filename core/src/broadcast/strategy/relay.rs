@@ -149,14 +149,18 @@ impl Broadcast {
     ) {
         let Some(route) = &mut self.relay else { return };
         route.on_tick(cx, membership.table());
-        if route.other_members(membership.table()) != OtherMembers::Linked {
-            return;
-        }
-        // A member that knows only trees has joined. The overlay's digests offer it what was relayed shortly before, or
-        // is still relayed by origins that have not heard of the member yet.
+        // Members that do not relay understand no offers, so the overlay's digests offer them what was relayed.
+        let off_tree = match route.other_members(membership.table()) {
+            OtherMembers::None => return,
+            // Gossip ticks bring members in mode `classic` nearly everything, so occasional digests suffice.
+            OtherMembers::Unlinked => false,
+            // A member that knows only trees has joined. It lacks all that was relayed shortly before, or is still
+            // relayed by origins that have not heard of the member yet.
+            OtherMembers::Linked => true,
+        };
         for rumor in route.take_recent(cx.params.payload_cache_bytes_max) {
             self.rumors.cache_payload(cx.now, &rumor);
-            self.overlay.track_broadcast(cx, &rumor, ArrivalPath { link: None, off_tree: true });
+            self.overlay.track_broadcast(cx, &rumor, ArrivalPath { link: None, off_tree });
         }
     }
 
