@@ -27,6 +27,9 @@ const BURST: Duration = Duration::from_millis(4);
 /// The excess that counts as a queue.
 const EXCESS_TARGET: Duration = Duration::from_millis(20);
 
+/// A queue this deep halves the rate. After the usual cut by an eighth, a queue of a second would take eight to drain.
+const EXCESS_DEEP: Duration = Duration::from_millis(250);
+
 /// A queue counts once all acks have shown it for this time, and at least this many acks. A burst drains sooner.
 const STANDING_FOR: Duration = Duration::from_millis(60);
 const STANDING_ACKS: u32 = 4;
@@ -190,7 +193,7 @@ impl Pacer {
         let queue = self.standing.get_or_insert(StandingQueue { since: now, acks: 0, rate });
         (queue.acks, queue.rate) = (queue.acks + 1, queue.rate.max(rate));
         if queue.acks >= STANDING_ACKS && now >= queue.since + STANDING_FOR {
-            let rate = queue.rate;
+            let rate = if excess >= EXCESS_DEEP { queue.rate / 2 } else { queue.rate };
             self.cut(now, rate);
         }
     }
