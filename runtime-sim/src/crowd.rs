@@ -5,7 +5,9 @@
 //! A plan also measures the simulator itself: the caller compares virtual time with real time.
 
 pub mod churn;
+pub mod gray;
 
+use core::net::{IpAddr, SocketAddr};
 use core::ops::ControlFlow;
 use core::time::Duration;
 
@@ -14,6 +16,7 @@ use rumormill::wire::message::{Alive, NodeAddr, NodeState, WireState};
 use rumormill::{Channel, Config, Event, Fact, Member, Node, Params, Stagger};
 use serde::Serialize;
 
+use crate::chance::Ratio;
 use crate::network::{Latency, Network};
 use crate::process::{App, Ctl, ProcessId, Spawn};
 use crate::trace::Hash;
@@ -208,6 +211,18 @@ fn network() -> Network {
 
 fn config() -> Config {
     Config { stagger: Stagger::Random, ..Config::lan() }
+}
+
+/// Index of the process at an address of [`Spawn::numbered`].
+fn index_of(addr: SocketAddr) -> usize {
+    let IpAddr::V4(ip) = addr.ip() else { unreachable!("numbered processes have IPv4") };
+    (ip.to_bits() & 0x00ff_ffff) as usize - 1
+}
+
+/// Number of nodes that make up a share of the cluster, rounded up. At least one node is affected and one is spared.
+fn count_affected(share: Ratio, nodes: usize) -> usize {
+    let count = (nodes as u64 * u64::from(share.as_per_million())).div_ceil(1_000_000);
+    usize::try_from(count).unwrap_or(usize::MAX).clamp(1, nodes - 1)
 }
 
 /// Bytes of a member's record in a push/pull.

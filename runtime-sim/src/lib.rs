@@ -59,7 +59,7 @@
 // | `scenario` | a configuration with faults, drawn from a seed |
 // | `swarm` | results of many seeds |
 // | `fields` | reproductions of failures that users have reported |
-// | `crowd` | formation, broadcasts and churn of a large cluster |
+// | `crowd` | formation, broadcasts, churn and gray failures of a large cluster |
 // | `mutants` | mutation testing |
 #[doc(hidden)]
 pub mod chance;

@@ -13,7 +13,8 @@ use serde::Serialize;
 use super::progress::{Pace, bar};
 use super::swarm::Format;
 use super::{EXIT_INTERRUPTED, EXIT_NO_CONVERGENCE, VALUES_AT, interruptions, screen};
-use crate::crowd::churn::{self, Churn, ChurnOutcome};
+use crate::Ratio;
+use crate::crowd::churn::{self, Churn, ChurnOutcome, ChurnPlan};
 use crate::crowd::{NODES_MAX, Outcome, Phase, Plan, RATE_MAX, SECONDS_MAX, Traffic, run};
 
 /// Exit code for a simulator slower than `--at-least`.
@@ -35,6 +36,12 @@ pub(super) struct CrowdArgs {
     /// Measure how a formed cluster recovers from this, in place of forming and broadcasts
     #[arg(long, value_enum, value_name = "KIND", conflicts_with_all = ["seconds", "rate", "at_least"])]
     churn: Option<Churn>,
+    /// Share of the nodes that the churn affects, such as 90% or 0.9; at least one node, and never all
+    #[arg(long, value_name = "P", requires = "churn")]
+    share: Option<Ratio>,
+    /// Share of all datagrams that are lost during the churn [default: 0]
+    #[arg(long, value_name = "P", requires = "churn")]
+    loss: Option<Ratio>,
     /// Seed of all random numbers
     #[arg(long, value_name = "S", default_value_t = 1)]
     seed: u64,
@@ -46,7 +53,7 @@ pub(super) struct CrowdArgs {
     format: Format,
 }
 
-fn nodes(text: &str) -> Result<usize, String> {
+pub(super) fn nodes(text: &str) -> Result<usize, String> {
     let number = text.parse().ok().filter(|nodes| (2..=NODES_MAX).contains(nodes));
     number.ok_or_else(|| format!("give a number of nodes from 2 to {NODES_MAX}"))
 }
@@ -160,6 +167,7 @@ struct ChurnReport {
     delivery_max_s: f64,
     duration_s: f64,
     traffic: Traffic,
+    peak_datagrams: u64,
     peak_memory_bytes: Option<u64>,
     hash: String,
 }
@@ -179,6 +187,7 @@ impl ChurnReport {
             delivery_max_s: outcome.delivery_max.as_secs_f64(),
             duration_s: outcome.duration.as_secs_f64(),
             traffic: outcome.traffic,
+            peak_datagrams: outcome.peak_datagrams,
             peak_memory_bytes: peak_memory(),
             hash: outcome.hash.to_string(),
         }
@@ -200,6 +209,7 @@ impl fmt::Display for ChurnReport {
         writeln!(f, "broadcasts      {share:.4} % of {wanted} pairs, in {slowest:.1} s at most")?;
         writeln!(f, "on the wire     {}", TrafficDisplay(self.traffic))?;
         writeln!(f, "  in            {:.1} s", self.duration_s)?;
+        writeln!(f, "  at the peak   {} datagrams per node and second", self.peak_datagrams)?;
         write_footer(f, self.peak_memory_bytes, &self.hash)
     }
 }
@@ -293,7 +303,9 @@ fn run_churn(
     go_on: impl Fn() -> ControlFlow<()>,
 ) -> Option<ExitCode> {
     let mut progress = CrowdProgress::start(0);
-    let outcome = churn::run(churn, args.seed, args.nodes, |elapsed| {
+    let CrowdArgs { seed, nodes, share, loss, .. } = *args;
+    let plan = ChurnPlan { churn, seed, nodes, share, loss: loss.unwrap_or_default() };
+    let outcome = churn::run(&plan, |elapsed| {
         progress.show_message(format!("{:.1} virtual s", elapsed.as_secs_f64()));
         go_on()
     });
@@ -321,7 +333,7 @@ fn run_plan(args: &CrowdArgs, go_on: impl Fn() -> ControlFlow<()>) -> Option<Exi
     Some(verdict(&outcome, &report, args.at_least))
 }
 
-fn print(report: &(impl fmt::Display + Serialize), format: Format) {
+pub(super) fn print(report: &(impl fmt::Display + Serialize), format: Format) {
     match format {
         Format::Text => screen::print(&report.to_string(), VALUES_AT),
         Format::Json => {

@@ -18,6 +18,7 @@ macro_rules! eprintln {
 
 mod crowd;
 mod fields;
+mod gray;
 mod mutants;
 mod play;
 mod progress;
@@ -109,6 +110,14 @@ enum Command {
     /// Exit codes: 0 all is well, 2 bad arguments, 3 some did not meet or did not hear something, 6
     /// slower than --at-least, 101 a bug of ours, 130 interrupted.
     Crowd(crowd::CrowdArgs),
+    /// Measure gray failures: some members of a large cluster lose most of their packets, but keep running.
+    ///
+    /// The cluster is that of `crowd`, and its nodes know each other from the start. The result has the healthy members
+    /// that were declared dead, the time until the faulty members were removed, and how often they came back. A quick
+    /// run: `sim gray flip-flop --nodes 200`.
+    ///
+    /// Exit codes: 0 the run has ended, whatever its result, 2 bad arguments, 101 a bug of ours, 130 interrupted.
+    Gray(gray::GrayArgs),
 }
 
 #[derive(Debug, Args)]
@@ -267,6 +276,7 @@ pub fn main() -> ExitCode {
         Command::Mutants(args) => mutants::mutants(&args),
         Command::Fields(args) => fields::fields(&args),
         Command::Crowd(args) => crowd::crowd(&args),
+        Command::Gray(args) => gray::gray(&args),
     }
 }
 

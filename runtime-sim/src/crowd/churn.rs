@@ -4,7 +4,6 @@
 //! whether news of members starves the users' messages.
 
 use core::cell::RefCell;
-use core::net::{IpAddr, SocketAddr};
 use core::ops::ControlFlow;
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -12,8 +11,11 @@ use std::rc::Rc;
 
 use rumormill::{Config, Event, EventKind, Instant, Member, MemberState, Node, Params};
 
-use super::{CHANNEL, CHECK_INTERVAL, NODES_MAX, STRIDE, Traffic, config, network};
-use crate::chance::{Chance, Part};
+use super::{
+    CHANNEL, CHECK_INTERVAL, NODES_MAX, STRIDE, Traffic, config, count_affected, index_of, network,
+};
+use crate::chance::{Chance, Part, Ratio};
+use crate::network::Network;
 use crate::process::{App, Ctl, ProcessId, Spawn};
 use crate::trace::Hash;
 use crate::world::{World, WorldStats};
@@ -30,6 +32,8 @@ const RECOVERY_MAX: Duration = Duration::from_secs(120);
 const AFTERMATH: Duration = Duration::from_secs(20);
 /// Checks from one broadcast to the next.
 const CHECKS_PER_BROADCAST: u64 = 50;
+/// Checks in a virtual second.
+const CHECKS_PER_SECOND: u64 = 10;
 
 /// Kind of churn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +45,21 @@ pub enum Churn {
     Die,
     /// A third is cut off for five minutes
     Cut,
+}
+
+/// Parameters of a run with churn.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChurnPlan {
+    /// Kind of churn.
+    pub churn: Churn,
+    /// Seed of all random numbers.
+    pub seed: u64,
+    /// Number of nodes, 2 to [`NODES_MAX`].
+    pub nodes: usize,
+    /// Share of the nodes that restart, die, or are cut off; `None`: the share that [`Churn`] names.
+    pub share: Option<Ratio>,
+    /// Share of all datagrams that are lost.
+    pub loss: Ratio,
 }
 
 /// Result of a run with churn.
@@ -68,6 +87,8 @@ pub struct ChurnOutcome {
     pub duration: Duration,
     /// Traffic of the whole run.
     pub traffic: Traffic,
+    /// Datagrams that a running node sent on average in the busiest second of the run.
+    pub peak_datagrams: u64,
     /// Hash of the run.
     pub hash: Hash,
 }
@@ -135,12 +156,6 @@ impl App for Observer {
     }
 }
 
-/// Index of the process at an address of [`Spawn::numbered`].
-fn index_of(addr: SocketAddr) -> usize {
-    let IpAddr::V4(ip) = addr.ip() else { unreachable!("numbered processes have IPv4") };
-    (ip.to_bits() & 0x00ff_ffff) as usize - 1
-}
-
 /// A planned fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Fault {
@@ -152,7 +167,8 @@ enum Fault {
 
 /// Returns the affected processes, and the faults by their times, the last first. The first process is the seed of
 /// restarts, and is spared.
-fn plan(churn: Churn, seed: u64, nodes: usize) -> (Vec<ProcessId>, Vec<(Duration, Fault)>) {
+fn draw_faults(plan: &ChurnPlan) -> (Vec<ProcessId>, Vec<(Duration, Fault)>) {
+    let ChurnPlan { churn, seed, nodes, share, .. } = *plan;
     let mut chance = Chance::child(seed, Part::Scenario);
     let one_in = match churn {
         Churn::Restart => 10,
@@ -161,7 +177,8 @@ fn plan(churn: Churn, seed: u64, nodes: usize) -> (Vec<ProcessId>, Vec<(Duration
     };
     let mut others: Vec<_> = (1..nodes).map(ProcessId::new).collect();
     let draw = |_| others.swap_remove(chance.index_below(others.len()));
-    let affected: Vec<_> = (0..nodes.div_ceil(one_in)).map(draw).collect();
+    let count = share.map_or(nodes.div_ceil(one_in), |share| count_affected(share, nodes));
+    let affected: Vec<_> = (0..count).map(draw).collect();
     let mut up_to = |max: Duration| max / 1_000 * u32::try_from(chance.below(1_001)).unwrap_or(0);
     let mut faults: Vec<_> = match churn {
         Churn::Restart => {
@@ -198,17 +215,16 @@ struct Trial {
 ///
 /// If there are fewer than 2 nodes, or more than [`NODES_MAX`].
 pub fn run(
-    churn: Churn,
-    seed: u64,
-    nodes: usize,
+    plan: &ChurnPlan,
     mut on_progress: impl FnMut(Duration) -> ControlFlow<()>,
 ) -> Option<ChurnOutcome> {
-    assert!((2..=NODES_MAX).contains(&nodes), "as many nodes as a plan may have");
-    let (affected, mut faults) = plan(churn, seed, nodes);
+    assert!((2..=NODES_MAX).contains(&plan.nodes), "as many nodes as a plan may have");
+    let (affected, mut faults) = draw_faults(plan);
     let faults_end = faults[0].0;
-    let mut trial = Trial::start(churn, seed, nodes, affected);
+    let mut trial = Trial::start(plan, affected);
     let (mut right_after, mut updates_waiting_max) = (None, 0);
     let (mut elapsed, mut end) = (Duration::ZERO, faults_end + RECOVERY_MAX);
+    let (mut datagrams, mut peak_datagrams) = (0, 0);
     for check in 0.. {
         while let Some((at, fault)) = faults.pop_if(|(at, _)| *at <= elapsed) {
             trial.run_until(at);
@@ -218,6 +234,11 @@ pub fn run(
         let running = trial.world.ids().filter_map(|id| trial.world.node(id));
         updates_waiting_max =
             running.map(Node::updates_waiting).fold(updates_waiting_max, Ord::max);
+        if check % CHECKS_PER_SECOND == 0 {
+            let before = core::mem::replace(&mut datagrams, trial.world.stats().datagrams);
+            let running = trial.world.ids().filter_map(|id| trial.world.node(id)).count();
+            peak_datagrams = peak_datagrams.max((datagrams - before) / running as u64);
+        }
         if right_after.is_none() && faults.is_empty() && trial.are_lists_right() {
             right_after = Some(elapsed - faults_end);
             end = elapsed + AFTERMATH;
@@ -249,12 +270,14 @@ pub fn run(
         delivery_max: ledger.delivery_max,
         duration: elapsed,
         traffic: Traffic::between(&WorldStats::default(), world.stats()),
+        peak_datagrams,
         hash: world.hash(),
     })
 }
 
 impl Trial {
-    fn start(churn: Churn, seed: u64, nodes: usize, affected: Vec<ProcessId>) -> Self {
+    fn start(plan: &ChurnPlan, affected: Vec<ProcessId>) -> Self {
+        let ChurnPlan { churn, seed, nodes, loss, .. } = *plan;
         // Observers must miss no event, however long a merged list is.
         let config = Config { events_max: 4 * NODES_MAX, ..config() };
         let params = Params::try_from(config).expect("the preset is valid");
@@ -264,7 +287,7 @@ impl Trial {
         let stable = stable.map(ProcessId::new).collect();
         let up_since = vec![Some(Instant::ZERO); nodes];
         let ledger = Rc::new(RefCell::new(Ledger { up_since, is_affected, ..Ledger::default() }));
-        let world = World::new(seed, network());
+        let world = World::new(seed, Network { loss, ..network() });
         let mut trial = Self { world, ledger, params, affected, stable, wanted: 0, laggard: 0 };
         let process = |index| (Spawn::numbered(index, trial.params.clone()), trial.observer(index));
         let processes: Vec<_> = (0..nodes).map(process).collect();
@@ -337,10 +360,17 @@ impl Trial {
 mod tests {
     use super::*;
 
+    const PLAN: ChurnPlan =
+        ChurnPlan { churn: Churn::Die, seed: 1, nodes: 100, share: None, loss: Ratio::ZERO };
+
+    fn run_to_end(plan: &ChurnPlan) -> ChurnOutcome {
+        run(plan, |_| ControlFlow::Continue(())).unwrap()
+    }
+
     #[test]
     fn lists_are_right_soon_after_each_kind_of_churn() {
         for (churn, affected) in [(Churn::Restart, 10), (Churn::Die, 5), (Churn::Cut, 34)] {
-            let outcome = run(churn, 1, 100, |_| ControlFlow::Continue(())).unwrap();
+            let outcome = run_to_end(&ChurnPlan { churn, ..PLAN });
             assert_eq!(outcome.affected, affected);
             let right_after = outcome.right_after.expect("lists become right");
             assert!(right_after > Duration::ZERO, "{outcome:?}");

@@ -19,6 +19,13 @@ pub const WAITING_MAX: usize = 1_024;
 /// Maximum bytes of datagrams waiting for a paused process; more are lost. Linux' default size of a socket buffer.
 pub const PAUSED_MAX: usize = 212_992;
 
+/// TCP's first retransmission timeout for a handshake (RFC 6298).
+pub(super) const HANDSHAKE_RTO: Duration = Duration::from_secs(1);
+/// TCP's first retransmission timeout for data on a fast network: the minimum of Linux.
+pub(super) const DATA_RTO: Duration = Duration::from_millis(200);
+/// Maximum number of losses of one segment. Data is then 51 s late, longer than a node waits for a stream.
+const RETRANSMISSIONS_MAX: u32 = 8;
+
 /// State of a link from one process to another.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Link {
@@ -60,6 +67,10 @@ pub(super) struct ProcessFaults {
     lag: Duration,
     /// Share of the datagrams from the process, and of the datagrams to the process, that are lost.
     loss: Ratio,
+    /// Share of the packets to the process that are lost, segments of streams included.
+    inbound_loss: Ratio,
+    /// Share of the packets from the process that are lost, segments of streams included.
+    outbound_loss: Ratio,
     /// Distortion of the process' datagrams.
     distortion: Option<Distortion>,
     /// Source address of the process' datagrams.
@@ -185,8 +196,34 @@ impl<A: App, W: Watch> World<A, W> {
 
     /// Returns whether one of the ends loses a datagram.
     pub(super) fn loses(&mut self, from: ProcessId, to: ProcessId) -> bool {
-        let [from, to] = [from, to].map(|id| self.processes[id.index()].faults.loss);
-        self.fault_rng.happens(from) || self.fault_rng.happens(to)
+        let [sender, receiver] = [from, to].map(|id| self.processes[id.index()].faults.loss);
+        self.fault_rng.happens(sender) || self.fault_rng.happens(receiver) || self.drops(from, to)
+    }
+
+    /// Drops these shares of all packets to and from a process, as a faulty interface or a firewall rule does.
+    ///
+    /// Unlike [`set_loss`](Self::set_loss), this affects streams too. Each piece of a stream counts as one segment,
+    /// which is retransmitted after timeouts that double, as in TCP.
+    pub fn set_interface_loss(&mut self, id: ProcessId, inbound: Ratio, outbound: Ratio) {
+        let faults = &mut self.processes[id.index()].faults;
+        (faults.inbound_loss, faults.outbound_loss) = (inbound, outbound);
+    }
+
+    /// Returns whether the interface of one of the ends drops a packet.
+    fn drops(&mut self, from: ProcessId, to: ProcessId) -> bool {
+        self.fault_rng.happens(self.processes[from.index()].faults.outbound_loss)
+            || self.fault_rng.happens(self.processes[to.index()].faults.inbound_loss)
+    }
+
+    /// Draws the time that a segment of a stream spends on retransmissions. The first one follows after `timeout`.
+    pub(super) fn retransmission_delay(
+        &mut self,
+        from: ProcessId,
+        to: ProcessId,
+        timeout: Duration,
+    ) -> Duration {
+        let losses = (0..RETRANSMISSIONS_MAX).take_while(|_| self.drops(from, to));
+        losses.map(|earlier| timeout * (1 << earlier)).sum()
     }
 
     /// Changes each message in the datagrams of a process, so that the message differs from the node's knowledge: a

@@ -5,6 +5,7 @@ use core::time::Duration;
 
 use rumormill::StreamId;
 
+use super::faults::{DATA_RTO, HANDSHAKE_RTO};
 use super::{Link, Pipe, PipeEnd, StreamEvent, Watch, World, WorldEvent};
 use crate::network::{Copies, PIECE_LEN, Path};
 use crate::process::{App, ProcessId};
@@ -189,7 +190,11 @@ impl<A: App, W: Watch> World<A, W> {
         }
         // The transport of a stream slows its sender down, and loses nothing.
         let queued = self.queue_up(end.0, len).unwrap_or_else(|| self.queue_len(end.0));
-        let at = last_arrival.max(self.now + queued + self.stream_delay(end.0, peer));
+        let is_handshake =
+            matches!(event, WorldEvent::Stream { stream_event: StreamEvent::Connected, .. });
+        let timeout = if is_handshake { HANDSHAKE_RTO } else { DATA_RTO };
+        let late = queued + self.retransmission_delay(end.0, peer, timeout);
+        let at = last_arrival.max(self.now + late + self.stream_delay(end.0, peer));
         if let Some(pipe) = self.pipes.get_mut(&end) {
             pipe.last_arrival = at;
         }
@@ -199,7 +204,8 @@ impl<A: App, W: Watch> World<A, W> {
     /// Schedules an event that belongs to no open stream.
     pub(super) fn travel(&mut self, from: ProcessId, to: ProcessId, event: WorldEvent) {
         if self.link(from, to) == Link::Open {
-            let delay = self.stream_delay(from, to);
+            let delay =
+                self.stream_delay(from, to) + self.retransmission_delay(from, to, HANDSHAKE_RTO);
             self.queue.plan(self.now + delay, event);
         } else {
             self.wait(from, to, event);
