@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::util::{Cluster, addr, alive_message, name, parts, ping_from};
+use crate::util::{Accuse, Cluster, accusation, addr, alive_message, name, parts, ping_from};
 use rumormill::wire::keyring::Keyring;
 use rumormill::wire::message::{Message, NodeState, Ping, Source, WireState};
 use rumormill::wire::msgpack::Blob;
@@ -45,6 +45,24 @@ fn old_news_revives_nobody_and_new_news_does() {
     cluster.facts(0);
     cluster.hear(0, 1, &alive_message(2, addr(2), 2));
     assert_eq!(joined(&mut cluster), [name(2).to_string()]);
+}
+
+#[test]
+fn old_news_revives_nobody_after_most_members_have_left() {
+    let mut cluster = Cluster::joined(2, &Config::lan());
+    let departed = 2..70;
+    for index in departed.clone() {
+        cluster.hear(0, 1, &alive_message(index, addr(index), 1));
+    }
+    for index in departed.clone() {
+        cluster.hear(0, 1, &accusation(Accuse::Dead, index, index, 1));
+    }
+    cluster.run_for(100 * SECOND);
+    cluster.facts(0);
+    for index in departed {
+        cluster.hear(0, 1, &alive_message(index, addr(index), 1));
+    }
+    assert_eq!(joined(&mut cluster), [""; 0]);
 }
 
 #[test]
@@ -171,7 +189,7 @@ fn a_refutation_that_has_not_arrived_is_repeated_to_who_answers_us_and_believes_
         Cluster::with(2, |index| if index == 1 { lively.clone() } else { still.clone() });
     cluster.join_pairwise();
     cluster.cut_datagrams(1, 0);
-    let death = crate::util::accusation(crate::util::Accuse::Dead, 1, 0, 1);
+    let death = accusation(Accuse::Dead, 1, 0, 1);
     cluster.hear(0, 1, &death);
     cluster.hear(1, 0, &death);
     // It has said so as often as it should, and nothing of it arrived.

@@ -47,6 +47,8 @@ pub(crate) struct Table {
     name_hash: Keyed,
     addr_hash: KeyedAddr,
     live: usize,
+    /// Highest value that `live` has had. It decides how many tombstones are kept.
+    live_peak: usize,
     /// Sums over all records but the one in `edited`.
     summary: Summary,
     /// Slot of the record that was last handed out for a change.
@@ -92,6 +94,7 @@ impl Table {
             name_hash: Keyed::new(rng_seed, 0),
             addr_hash: KeyedAddr::new(rng_seed),
             live: 0,
+            live_peak: 0,
             summary: Summary::default(),
             edited: None,
             members_max,
@@ -247,6 +250,7 @@ impl Table {
         }
         self.check_room_at(record.addr)?;
         self.live += usize::from(record.state.is_live());
+        self.live_peak = self.live_peak.max(self.live);
         self.version += 1;
         self.summary.add(&record);
         let id = self.store(record);
@@ -286,6 +290,7 @@ impl Table {
         record.since = now;
         self.suspicions.remove(&id.index);
         self.live = self.live + usize::from(state.is_live()) - usize::from(was_live);
+        self.live_peak = self.live_peak.max(self.live);
         if state.is_live() {
             self.revive(id);
         }

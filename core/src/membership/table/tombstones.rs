@@ -17,7 +17,9 @@ use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::message::NodeAddr;
 
-/// Bounds on the maximum number of tombstones. In between, the maximum is the number of live members.
+/// Bounds on the maximum number of tombstones. In between, the maximum is the highest number of live members that
+/// the table has had. The present number would not do: a cluster that shrinks would drop tombstones just when it needs
+/// the most. The upper bound holds against a peer that invents members.
 const TOMBSTONES_MAX: (usize, usize) = (32, 1_024);
 
 /// Retention of dead members and of those that left.
@@ -69,7 +71,7 @@ impl Table {
 
     fn expired_tombstones(&self, now: Instant, keep: Duration) -> Vec<MemberId> {
         let (least, most) = TOMBSTONES_MAX;
-        let surplus = self.tombstones.len().saturating_sub(self.live.clamp(least, most));
+        let surplus = self.tombstones.len().saturating_sub(self.live_peak.clamp(least, most));
         let is_old = |index| now.saturating_since(self.record(index).since) > keep;
         let tombstones = self.tombstones.iter().copied().enumerate();
         let unwanted = tombstones.filter(|&(position, index)| position < surplus || is_old(index));
@@ -196,8 +198,8 @@ mod tests {
     }
 
     #[test]
-    fn there_are_as_many_graves_as_live_members_and_a_few_in_any_cluster() {
-        for (live, died, most) in [(10, 100, 32), (60, 100, 60), (1_100, 1_200, 1_024)] {
+    fn a_cluster_that_shrinks_keeps_its_tombstones_up_to_the_limit() {
+        for (live, died, most) in [(8, 62, 62), (100, 900, 900), (10, 1_200, 1_024)] {
             let (mut table, mut rng) = Table::sample(live + died);
             for name in live..live + died {
                 let id = table.find(format!("{name}").as_bytes()).unwrap();
@@ -206,6 +208,19 @@ mod tests {
             let forgotten = reap(&mut table, &mut rng, at(31));
             assert_eq!(table.tombstones().count(), most, "of {live} live ones");
             assert_eq!(forgotten.len(), usize::from(died) - most);
+        }
+    }
+
+    #[test]
+    fn members_that_come_and_go_leave_as_many_tombstones_as_the_cluster_ever_had_members() {
+        for (live, most) in [(10, 32), (60, 61)] {
+            let (mut table, mut rng) = Table::sample(live);
+            for port in live..live + 100 {
+                let id = table.insert(Record::sample(&format!("{port}"), port), &mut rng).unwrap();
+                table.set_state(id, MemberState::Left, at(0));
+            }
+            reap(&mut table, &mut rng, at(31));
+            assert_eq!(table.tombstones().count(), most, "of {live} live ones");
         }
     }
 
