@@ -80,6 +80,31 @@ fn a_cut_link_loses_datagrams_one_way_and_lets_streams_wait() {
 }
 
 #[test]
+fn an_interface_that_drops_inbound_packets_still_sends_datagrams_but_opens_no_stream() {
+    let mut world = pair(Network::default());
+    world.set_interface_loss(id(B), Ratio::ONE, Ratio::ZERO);
+    for from in [A, B] {
+        tell(&mut world, from, b"datagram", Delivery::BestEffort);
+        tell(&mut world, from, b"stream", Delivery::Reliable);
+    }
+    world.run_for(20 * SECOND);
+    assert_eq!((texts(&world, A), texts(&world, B)), (vec![&b"datagram"[..]], vec![]));
+}
+
+#[test]
+fn a_stream_retransmits_what_an_interface_drops() {
+    let mut world = pair(Network::default());
+    world.set_interface_loss(id(A), Ratio::ZERO, Ratio::percent(20));
+    for _ in 0..20 {
+        tell(&mut world, A, b"stream", Delivery::Reliable);
+    }
+    world.run_for(100 * MS);
+    assert!((1..20).contains(&texts(&world, B).len()), "some segments are late");
+    world.run_for(20 * SECOND);
+    assert_eq!(texts(&world, B).len(), 20);
+}
+
+#[test]
 fn what_waits_on_a_clogged_link_arrives_in_order_when_it_opens() {
     let mut world = pair(Network { jitter: 50 * MS, ..Network::default() });
     world.set_link(id(A), id(B), Link::Clogged);

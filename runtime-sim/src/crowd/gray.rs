@@ -204,3 +204,56 @@ pub fn run(
         hash: world.hash(),
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn run_small(fault: GrayFault, lifeguard: bool) -> GrayOutcome {
+        let plan = GrayPlan {
+            fault,
+            seed: 1,
+            nodes: 50,
+            share: Ratio::percent(4),
+            seconds: 120,
+            lifeguard,
+        };
+        run(&plan, || ControlFlow::Continue(())).unwrap()
+    }
+
+    /// This does not hold for outbound loss: a faulty member's suspicion may reach nobody, and its verdict is believed.
+    #[test]
+    fn with_lifeguard_members_that_lose_inbound_packets_cause_no_false_deaths() {
+        for fault in [GrayFault::InboundLoss, GrayFault::FlipFlop] {
+            let outcome = run_small(fault, true);
+            assert_eq!((outcome.faulty, outcome.false_deaths), (2, 0), "{fault:?}: {outcome:?}");
+            assert!(outcome.suspected > 0, "{fault:?} has an effect: {outcome:?}");
+        }
+    }
+
+    #[test]
+    fn members_that_lose_outbound_packets_are_declared_dead_and_refute_it() {
+        let outcome = run_small(GrayFault::OutboundLoss, true);
+        assert!(outcome.returns > 0 && outcome.listed < Ratio::ONE, "{outcome:?}");
+    }
+
+    #[test]
+    fn members_that_flip_flop_are_removed_and_return() {
+        let outcome = run_small(GrayFault::FlipFlop, true);
+        assert_eq!(outcome.removed_after.len(), 2, "{outcome:?}");
+        assert!(outcome.removed_after[1].as_secs() < FLIP_SECONDS, "{outcome:?}");
+        assert_eq!(outcome.returns, 3 * 2 * 48, "three times, each at all healthy members");
+        assert!((Ratio::percent(50)..Ratio::percent(90)).contains(&outcome.listed), "{outcome:?}");
+        assert_eq!(
+            run_small(GrayFault::FlipFlop, true),
+            outcome,
+            "the same seed gives the same run"
+        );
+    }
+
+    #[test]
+    fn without_lifeguard_faulty_members_declare_healthy_ones_dead() {
+        let outcome = run_small(GrayFault::FlipFlop, false);
+        assert!(outcome.false_deaths_at_faulty > 0, "{outcome:?}");
+    }
+}
