@@ -225,6 +225,57 @@ fn an_answered_probe_improves_the_score() {
     assert_eq!(world.node(0).health(), 0);
 }
 
+// ── Mass failures ───────────────────────────────────────────────────────────────────────────────
+
+/// Node 0 among 200 others, of which only member 1 is left. Member 1 gossips a suspicion in every interval, and if it
+/// `nacks`, answers each request for a probe. Returns the world after 60 intervals, and the probes begun in each.
+fn outlive(config: &Config, nacks: bool) -> (Cluster, Vec<u64>) {
+    // Suspects are probed as long as they are not declared dead.
+    let mut world = Cluster::new(1, &Config { suspicion_mult: 64, ..config.clone() });
+    for index in 1..=200 {
+        world.hear(0, index, &alive(index, |alive| alive.vsn = blob(&[1, 5, 2, 0, 0, 0])));
+    }
+    let mut run_interval = |_| {
+        let before = world.node(0).stats().probes;
+        world.hear(0, 1, &accusation(Accuse::Suspect, 2, 1, 1));
+        for _ in 0..10 {
+            world.run_for(INTERVAL / 10);
+            for sent in std::mem::take(&mut world.sent).iter().filter(|sent| sent.to == addr(1)) {
+                match &parts(&sent.bytes)[0] {
+                    Message::Ping(ping) if nacks => ack(&mut world, 1, ping.seq),
+                    Message::IndirectPing(request) if nacks => nack(&mut world, 1, request.seq),
+                    _ => {}
+                }
+            }
+        }
+        world.node(0).stats().probes - before
+    };
+    let probes = (0..60).map(&mut run_interval).collect();
+    (world, probes)
+}
+
+#[test]
+fn a_node_whose_failures_a_witness_corroborates_is_healthy_and_probes_faster_up_to_a_limit() {
+    for (streams_max, most) in [(128, 32), (1_000, 32), (16, 5)] {
+        let (world, probes) = outlive(&Config { streams_max, ..probing() }, true);
+        assert_eq!(world.node(0).health(), 0);
+        assert_eq!(probes.iter().max(), Some(&most), "{probes:?}");
+    }
+}
+
+#[test]
+fn a_node_that_gets_gossip_but_no_nacks_slows_down() {
+    let (world, probes) = outlive(&probing(), false);
+    assert_eq!(world.node(0).health(), 7);
+    assert!(probes.iter().sum::<u64>() <= 10, "{probes:?}");
+}
+
+#[test]
+fn a_node_without_a_health_score_begins_no_extra_probes() {
+    let (_, probes) = outlive(&Config { awareness_max: 1, ..probing() }, true);
+    assert_eq!(probes.iter().max(), Some(&1), "{probes:?}");
+}
+
 // ── How long a suspicion lasts ──────────────────────────────────────────────────────────────────
 
 /// A cluster of `size` in which member 1 has just been accused by member 2. Nobody is probed, so

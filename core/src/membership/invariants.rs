@@ -14,6 +14,7 @@ impl Membership {
         self.check_table(cx);
         self.updates.queue.check();
         self.approvals.check(streams.held_bytes());
+        self.prober.check();
         self.reachability.check();
         self.source_addresses.check(&self.table);
         self.coordinates.check(&self.table);

@@ -197,6 +197,7 @@ impl Membership {
         from: SocketAddr,
         suspect: &Accusation<'_>,
     ) {
+        self.note_witness(from);
         // A further accuser counts only if known, so an unknown accuser matters for the first accusation alone.
         let matters = |state| state == MemberState::Alive;
         let Some((id, accuser)) = self.resolve_accusation(cx, streams, from, suspect, matters)
@@ -359,9 +360,9 @@ impl Membership {
             self.table.forget_rtt(id);
             self.suspicions.forget(id);
         }
-        if moved && self.prober.is_probing(id) {
+        if moved && let Some(seq) = self.prober.seq_of(id) {
             // The running probe asks at the old address.
-            self.end_probe(cx, streams);
+            self.end_probe(cx, streams, seq);
         }
         if changed.is_some() || !has_same_versions {
             self.table.note_change();

@@ -381,6 +381,26 @@ mod tests {
     }
 
     #[test]
+    fn lists_are_right_within_45_s_after_most_members_die() {
+        for (seed, share, loss) in [(1, 90, 0), (2, 90, 0), (3, 90, 5), (4, 70, 0), (5, 95, 0)] {
+            let (share, loss) = (Some(Ratio::percent(share)), Ratio::percent(loss));
+            let outcome = run_to_end(&ChurnPlan { seed, share, loss, ..PLAN });
+            let right_after = outcome.right_after.expect("lists become right");
+            assert!(right_after <= Duration::from_secs(45), "{outcome:?}");
+            assert_eq!(outcome.false_deaths, 0, "{outcome:?}");
+        }
+    }
+
+    /// Gossip alone sends 15 datagrams per node and second while it has news.
+    #[test]
+    fn a_partition_into_halves_causes_no_storm_of_probes() {
+        let share = Some(Ratio::percent(50));
+        let outcome = run_to_end(&ChurnPlan { churn: Churn::Cut, nodes: 60, share, ..PLAN });
+        assert!((15..=30).contains(&outcome.peak_datagrams), "{outcome:?}");
+        assert!(outcome.right_after.is_some(), "{outcome:?}");
+    }
+
+    #[test]
     fn a_death_is_false_for_as_long_as_the_member_runs() {
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
         let mut ledger = Ledger { up_since: vec![None, Some(at(5))], ..Ledger::default() };

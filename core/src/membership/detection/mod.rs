@@ -9,6 +9,7 @@
 //! | `stream_probe` | the fallback probe over a stream |
 //! | `relays` | probes for other members |
 //! | `awareness` | the local health score: a slow node accuses later |
+//! | `witnesses` | relays that are known to be alive, and extra probes, after most members have died |
 //! | `suspicion`, `suspicions` | the timeout of one suspicion; all suspicions and their expiry |
 //! | `refutation` | refutation of accusations against this node |
 //! | `reach` | whether datagrams or streams get through to a member |
@@ -24,3 +25,4 @@ pub(crate) mod ring;
 mod stream_probe;
 pub(crate) mod suspicion;
 pub(crate) mod suspicions;
+mod witnesses;

@@ -13,6 +13,7 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::awareness::Awareness;
 use crate::identity::{Incarnation, SeqNo, StreamId};
 use crate::membership::member::MemberId;
 use crate::time::Instant;
@@ -27,6 +28,12 @@ pub(crate) struct Probe {
     started_at: Instant,
     direct_until: Instant,
     until: Instant,
+    /// End of the probe if its failure is corroborated: one interval after its start, whatever the health score.
+    unscaled_until: Instant,
+    /// Whether the probe was begun by a corroborated failure, and not by a tick.
+    pub(super) is_extra: bool,
+    /// Number of relays that are [witnesses](super::witnesses).
+    witnesses: usize,
     phase: ProbePhase,
     relays: SmallVec<[AskedRelay; 4]>,
     /// Unknown source addresses of nacks.
@@ -80,7 +87,8 @@ impl Probe {
         seq: SeqNo,
         incarnation: Incarnation,
         timeout: Duration,
-        scaled_interval: Duration,
+        interval: Duration,
+        awareness: Awareness,
     ) -> Self {
         Self {
             target,
@@ -88,7 +96,10 @@ impl Probe {
             incarnation,
             started_at: now,
             direct_until: now + timeout,
-            until: now + scaled_interval,
+            until: now + awareness.scale(interval),
+            unscaled_until: now + interval,
+            is_extra: false,
+            witnesses: 0,
             phase: ProbePhase::Direct,
             relays: SmallVec::new(),
             unknown_nack_sources: SmallVec::new(),
@@ -148,6 +159,7 @@ impl Probe {
         self.interrupted = true;
         self.direct_until += by;
         self.until += by;
+        self.unscaled_until += by;
     }
 
     /// Enters the phase of indirect probes.
@@ -158,6 +170,42 @@ impl Probe {
     pub(crate) fn add_relay(&mut self, member: MemberId, sends_nacks: bool) {
         let nack = if sends_nacks { NackState::Expected } else { NackState::NotExpected };
         self.relays.push(AskedRelay { member, nack });
+    }
+
+    /// Records how many of the relays are witnesses. Their nacks may take a second `interval`, because they arrive
+    /// after the first one where round trips are long.
+    pub(super) fn expect_witnesses(&mut self, witnesses: usize, interval: Duration) {
+        self.witnesses = witnesses;
+        if witnesses > 0 {
+            self.until = self.until.max(self.unscaled_until + interval);
+        }
+    }
+
+    /// Returns whether witnesses were asked, and at least half as many nacks have arrived. The local node is then not
+    /// to blame for a failure. Demanding all nacks would let a little packet loss hide a mass failure.
+    pub(super) fn is_corroborated(&self) -> bool {
+        self.witnesses > 0 && 2 * self.relays_in(NackState::Received).count() >= self.witnesses
+    }
+
+    /// Ends a corroborated probe after the usual interval, since a node that gets nacks needs no extra time for acks.
+    pub(super) fn shorten_if_corroborated(&mut self, now: Instant) {
+        if self.is_corroborated() {
+            self.until = self.until.min(self.unscaled_until.max(now));
+        }
+    }
+
+    /// Relays whose nack is missing.
+    pub(super) fn silent_relays(&self) -> impl Iterator<Item = MemberId> {
+        self.relays_in(NackState::Expected)
+    }
+
+    /// Returns whether more nacks are missing than have arrived.
+    pub(super) fn are_most_relays_silent(&self) -> bool {
+        self.silent_relays().count() > self.relays_in(NackState::Received).count()
+    }
+
+    fn relays_in(&self, state: NackState) -> impl Iterator<Item = MemberId> {
+        self.relays.iter().filter(move |relay| relay.nack == state).map(|relay| relay.member)
     }
 
     /// Number of members that were asked for an indirect probe.
@@ -182,9 +230,12 @@ impl Probe {
     }
 
     /// Change of the local health score after a failure: the number of missing nacks, or one where no relay could send
-    /// any.
+    /// any. A corroborated failure shows the node's health as an ack does.
     pub(super) fn failure_delta(&self) -> i32 {
-        let count = |wanted| self.relays.iter().filter(|relay| relay.nack == wanted).count();
+        if self.is_corroborated() {
+            return -1;
+        }
+        let count = |state| self.relays_in(state).count();
         let missing = count(NackState::Expected);
         if missing == 0 && count(NackState::Received) == 0 {
             return 1;
@@ -210,7 +261,15 @@ mod tests {
 
     fn probe(target: MemberId) -> Probe {
         let start = Instant::ZERO;
-        Probe::start(start, target, SeqNo(1), Incarnation(1), 500 * MILLI, 1_000 * MILLI)
+        Probe::start(
+            start,
+            target,
+            SeqNo(1),
+            Incarnation(1),
+            500 * MILLI,
+            1_000 * MILLI,
+            Awareness::new(8),
+        )
     }
 
     fn at(millis: u32) -> Instant {
@@ -266,6 +325,22 @@ mod tests {
         assert_eq!(probe.failure_delta(), 1, "repeated and uninvited nacks do not count");
         probe.on_nack(Ok(members[3]));
         assert_eq!(probe.failure_delta(), 0);
+    }
+
+    #[test]
+    fn nacks_of_half_the_witnesses_corroborate_a_failure_and_end_its_extra_time() {
+        let members = members(4);
+        let mut probe = probe(members[0]);
+        probe.start_indirect_phase();
+        probe.expect_witnesses(3, 1_000 * MILLI);
+        members[1..].iter().for_each(|&relay| probe.add_relay(relay, true));
+        let mut nack = |relay, millis| {
+            probe.on_nack(Ok(relay));
+            probe.shorten_if_corroborated(at(millis));
+            (probe.is_corroborated(), probe.failure_delta(), probe.deadline())
+        };
+        assert_eq!(nack(members[1], 900), (false, 2, at(2_000)));
+        assert_eq!(nack(members[2], 1_100), (true, -1, at(1_100)));
     }
 
     #[test]

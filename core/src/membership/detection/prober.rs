@@ -1,12 +1,15 @@
-//! This node's own probes, of a single member at a time (`docs/protocol.md#probes`).
+//! This node's own probes (`docs/protocol.md#probes`). One runs at a time, except after a mass failure: see
+//! [`witnesses`](super::witnesses).
 
 use core::net::SocketAddr;
 
 use bytes::Bytes;
+use smallvec::SmallVec;
 
 use super::awareness::Awareness;
 use super::probe::{Probe, ProbeStep};
-use super::ring::{Next, Round, Sampling, sample};
+use super::ring::{Draw, Next, Round, Sampling, sample};
+use super::witnesses::Witnesses;
 use crate::config::Params;
 use crate::context::Context;
 use crate::event::EventKind;
@@ -14,17 +17,24 @@ use crate::identity::SeqNo;
 use crate::log::debug;
 use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState};
+use crate::membership::table::{Record, Table};
 use crate::outbox::Intent;
+use crate::rng::Rng;
 use crate::streams::Streams;
 use crate::time::Instant;
 use crate::wire::NACK_SINCE;
 use crate::wire::message::{Ack, Nack};
 
-/// The running probe, the order of probes, and the local health derived from both.
+/// Maximum number of extra probes at a time. Each costs up to ten datagrams and a stream.
+const EXTRA_PROBES_MAX: usize = 31;
+
+/// The running probes, the order of probes, and the local health derived from both.
 #[derive(Debug)]
 pub(crate) struct Prober {
     round: Round,
-    probe: Option<Probe>,
+    /// At most one regular probe, and the extra probes. No two have the same target.
+    probes: SmallVec<[Probe; 1]>,
+    witnesses: Witnesses,
     pub(crate) awareness: Awareness,
     /// The local process was paused, and no probe begun since has been answered: incoming news may be as old as the
     /// pause.
@@ -35,41 +45,107 @@ impl Prober {
     pub(crate) fn new(params: &Params) -> Self {
         Self {
             round: Round::default(),
-            probe: None,
+            probes: SmallVec::new(),
+            witnesses: Witnesses::default(),
             awareness: Awareness::new(params.awareness_max),
             is_catching_up: false,
         }
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.probe.as_ref().map(Probe::deadline)
+        self.probes.iter().map(Probe::deadline).min()
     }
 
-    /// The running probe, if its ping has this number.
+    /// The running probe whose ping has this number.
     pub(crate) fn find(&mut self, seq: SeqNo) -> Option<&mut Probe> {
-        self.probe.as_mut().filter(|probe| probe.seq == seq)
+        self.probes.iter_mut().find(|probe| probe.seq == seq)
     }
 
-    pub(crate) fn is_probing(&self, member: MemberId) -> bool {
-        self.probe.as_ref().is_some_and(|probe| probe.target == member)
+    /// Number of the ping of the running probe of a member.
+    pub(crate) fn seq_of(&self, member: MemberId) -> Option<SeqNo> {
+        self.probes.iter().find(|probe| probe.target == member).map(|probe| probe.seq)
+    }
+
+    fn take(&mut self, seq: SeqNo) -> Option<Probe> {
+        let index = self.probes.iter().position(|probe| probe.seq == seq)?;
+        Some(self.probes.swap_remove(index))
+    }
+
+    fn extra_probes(&self) -> usize {
+        self.probes.iter().filter(|probe| probe.is_extra).count()
+    }
+
+    /// Returns whether another extra probe may begin. Each may open a stream, so together they take at most a quarter
+    /// of the streams, and leave the rest for exchanges of state.
+    fn has_room_for_extra(&self, params: &Params) -> bool {
+        params.probe_interval.is_some()
+            && self.extra_probes() < EXTRA_PROBES_MAX.min(params.streams_max / 4)
+    }
+
+    /// Draws the relays of a probe: witnesses first, then random members. Also returns the number of witnesses.
+    fn draw_relays(
+        &self,
+        count: usize,
+        table: &Table,
+        rng: &mut Rng,
+        is_eligible: impl Fn(MemberId, &Record) -> bool,
+    ) -> (Draw, usize) {
+        let is_witness = |id, record: &Record| is_eligible(id, record) && sends_nacks(record);
+        let mut relays =
+            sample(count, self.witnesses.members(), table, Sampling::Exhaustive, rng, is_witness);
+        let witnesses = relays.len();
+        let is_other = |id, record: &Record| is_eligible(id, record) && !relays.contains(&id);
+        let others =
+            sample(count - witnesses, table.order(), table, Sampling::Exhaustive, rng, is_other);
+        relays.extend(others);
+        (relays, witnesses)
+    }
+
+    fn on_answered(&mut self) {
+        self.awareness.apply(-1);
+        self.witnesses.on_probe_answered();
+    }
+
+    fn on_failed(&mut self, probe: &Probe, params: &Params) {
+        self.awareness.apply(probe.failure_delta());
+        self.witnesses.on_probe_failed();
+        // Witnesses correct the health score, so a node without a score behaves as in plain SWIM.
+        if params.awareness_max > 1 && probe.are_most_relays_silent() {
+            self.witnesses.on_silent_relays(probe.silent_relays());
+        }
+    }
+
+    pub(crate) fn check(&self) {
+        let extra = self.extra_probes();
+        assert!(extra <= EXTRA_PROBES_MAX, "extra probes stay within their limit");
+        assert!(self.probes.len() <= extra + 1, "a single regular probe runs at a time");
+        self.witnesses.check();
     }
 
     /// Handles a pause of the local process.
     pub(crate) fn postpone(&mut self, by: core::time::Duration) {
         self.awareness.apply(1);
         self.is_catching_up = true;
-        if let Some(probe) = &mut self.probe {
+        for probe in &mut self.probes {
             probe.postpone(by);
         }
     }
 }
 
+fn sends_nacks(relay: &Record) -> bool {
+    relay.versions.protocol_max() >= NACK_SINCE
+}
+
 impl Membership {
-    /// Begins the next probe. If the last one is still running, because this node is slow, this tick is skipped.
+    /// Begins the next regular probe. If the last one is still running, because this node is slow, this tick is skipped.
     pub(crate) fn probe_next_member(&mut self, cx: &mut Context, streams: &mut Streams) {
-        if self.prober.probe.is_some() {
-            return;
+        if self.prober.probes.iter().all(|probe| probe.is_extra) {
+            self.begin_probe(cx, streams, false);
         }
+    }
+
+    /// Begins a probe of the next member in the round, unless that member is being probed already.
+    fn begin_probe(&mut self, cx: &mut Context, streams: &mut Streams, is_extra: bool) {
         let mut checked = 0;
         let target = loop {
             match self.prober.round.next(&self.table, self.me.id, &mut checked) {
@@ -78,13 +154,18 @@ impl Membership {
                 Next::Nobody => return,
             }
         };
+        if self.prober.seq_of(target).is_some() {
+            return;
+        }
         let Some(record) = self.table.get(target) else { return };
         let incarnation = record.incarnation;
         let seq = cx.pings.next();
         let timeout = cx.params.probe_timeout;
-        let interval = self.prober.awareness.scale(cx.params.usual_probe_interval());
-        let probe = Probe::start(cx.now, target, seq, incarnation, timeout, interval);
-        self.prober.probe = Some(probe);
+        let (interval, awareness) = (cx.params.usual_probe_interval(), self.prober.awareness);
+        let mut probe =
+            Probe::start(cx.now, target, seq, incarnation, timeout, interval, awareness);
+        probe.is_extra = is_extra;
+        self.prober.probes.push(probe);
         cx.stats.probes += 1;
         cx.intend(Intent::Ping { target, seq });
         if self.reachability.should_probe_stream(target) {
@@ -93,64 +174,64 @@ impl Membership {
     }
 
     pub(crate) fn run_probe(&mut self, cx: &mut Context, streams: &mut Streams) {
-        let Some(probe) = &self.prober.probe else { return };
-        match probe.due(cx.now) {
-            ProbeStep::Wait => {}
-            ProbeStep::ProbeIndirectly => self.probe_indirectly(cx, streams),
-            ProbeStep::StreamOnly => self.end_probe_by_stream(cx, streams),
-            ProbeStep::Failed => self.fail_probe(cx, streams),
+        let steps = self.prober.probes.iter().map(|probe| (probe.seq, probe.due(cx.now)));
+        for (seq, step) in steps.collect::<SmallVec<[_; 4]>>() {
+            match step {
+                ProbeStep::Wait => {}
+                ProbeStep::ProbeIndirectly => self.probe_indirectly(cx, streams, seq),
+                ProbeStep::StreamOnly => self.end_probe_by_stream(cx, streams, seq),
+                ProbeStep::Failed => self.fail_probe(cx, streams, seq),
+            }
         }
     }
 
-    fn probe_indirectly(&mut self, cx: &mut Context, streams: &mut Streams) {
-        let Some(mut probe) = self.prober.probe.take() else { return };
-        let (target, seq, me) = (probe.target, probe.seq, self.me.id);
+    fn probe_indirectly(&mut self, cx: &mut Context, streams: &mut Streams, seq: SeqNo) {
+        let Some(mut probe) = self.prober.take(seq) else { return };
+        let (target, me) = (probe.target, self.me.id);
         probe.start_indirect_phase();
-        probe.stream = self.ping_by_stream(cx, streams, target, seq, probe.until());
-        let relays = sample(
+        let (relays, witnesses) = self.prober.draw_relays(
             cx.params.indirect_checks,
-            self.table.order(),
             &self.table,
-            Sampling::Exhaustive,
             &mut cx.rngs.membership,
             |id, record| id != me && id != target && record.state == MemberState::Alive,
         );
+        probe.expect_witnesses(witnesses, cx.params.usual_probe_interval());
+        probe.stream = self.ping_by_stream(cx, streams, target, seq, probe.until());
         for relay in relays {
-            let record = self.table.get(relay);
-            let nacks = record.is_some_and(|relay| relay.versions.protocol_max() >= NACK_SINCE);
-            probe.add_relay(relay, nacks);
+            probe.add_relay(relay, self.table.get(relay).is_some_and(sends_nacks));
             cx.intend(Intent::AskRelay { relay, target, seq });
         }
-        self.prober.probe = Some(probe);
+        self.prober.probes.push(probe);
     }
 
-    /// Ends the running probe, for any reason.
+    /// Ends a running probe, for any reason.
     pub(in crate::membership) fn end_probe(
         &mut self,
         cx: &mut Context,
         streams: &mut Streams,
+        seq: SeqNo,
     ) -> Option<Probe> {
-        let probe = self.prober.probe.take()?;
+        let probe = self.prober.take(seq)?;
         if let Some(stream) = probe.stream {
             streams.close(cx, stream);
         }
         Some(probe)
     }
 
-    fn end_probe_by_stream(&mut self, cx: &mut Context, streams: &mut Streams) {
-        let Some(probe) = self.end_probe(cx, streams) else { return };
+    fn end_probe_by_stream(&mut self, cx: &mut Context, streams: &mut Streams, seq: SeqNo) {
+        let Some(probe) = self.end_probe(cx, streams, seq) else { return };
         cx.stats.probes_by_stream_only += 1;
-        self.prober.awareness.apply(-1);
+        self.prober.on_answered();
         self.reachability.on_stream_only_ack(cx, &self.table, probe.target);
         if let Some(name) = self.table.name_of(probe.target) {
             cx.emit(EventKind::DatagramsLost { name });
         }
     }
 
-    fn fail_probe(&mut self, cx: &mut Context, streams: &mut Streams) {
-        let Some(probe) = self.end_probe(cx, streams) else { return };
+    fn fail_probe(&mut self, cx: &mut Context, streams: &mut Streams, seq: SeqNo) {
+        let Some(probe) = self.end_probe(cx, streams, seq) else { return };
         cx.stats.probes_failed += 1;
-        self.prober.awareness.apply(probe.failure_delta());
+        self.prober.on_failed(&probe, &cx.params);
         debug!(
             member = self.table.name_of(probe.target).map(tracing::field::display),
             relays = probe.relays(),
@@ -158,6 +239,18 @@ impl Membership {
             "probe failed: no answer from the member, over a stream or through relays"
         );
         self.suspect_member(cx, probe.target, probe.incarnation, self.me.name.clone());
+        if probe.is_corroborated() && self.prober.has_room_for_extra(&cx.params) {
+            self.begin_probe(cx, streams, true);
+        }
+    }
+
+    /// Notes the sender of an accusation, an ack or a nack as a witness, while witnesses are collected.
+    pub(in crate::membership) fn note_witness(&mut self, from: SocketAddr) {
+        if self.prober.witnesses.is_collecting()
+            && let Some(member) = self.table.find_member_at(self.resolve_source(from))
+        {
+            self.prober.witnesses.add(member);
+        }
     }
 
     /// Handles the ack of this node's own probe.
@@ -168,8 +261,9 @@ impl Membership {
         from: SocketAddr,
         ack: &Ack<'_>,
     ) {
-        let Some(probe) = self.end_probe(cx, streams) else { return };
-        self.prober.awareness.apply(-1);
+        let Some(probe) = self.end_probe(cx, streams, ack.seq) else { return };
+        self.prober.on_answered();
+        self.note_witness(from);
         self.prober.is_catching_up &= probe.is_interrupted();
         let Some(rtt) = probe.round_trip(cx.now) else { return };
         self.reachability.on_datagram_ack(cx, &self.table, probe.target);
@@ -188,7 +282,11 @@ impl Membership {
 
     pub(crate) fn on_nack(&mut self, cx: &mut Context, from: SocketAddr, nack: Nack) {
         match self.prober.find(nack.seq) {
-            Some(probe) => probe.on_nack(self.table.find_addr(from).ok_or(from)),
+            Some(probe) => {
+                probe.on_nack(self.table.find_addr(from).ok_or(from));
+                probe.shorten_if_corroborated(cx.now);
+                self.note_witness(from);
+            }
             None => cx.stats.acks_unmatched += 1,
         }
     }

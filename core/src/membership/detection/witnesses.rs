@@ -1,0 +1,125 @@
+//! Relays that are known to be alive, for times when most members are not (`docs/protocol.md#mass-failures`).
+//!
+//! Lifeguard blames missing nacks on the local node. That is wrong when most members have died, because random relays
+//! are dead then too. Suppose that only A, B and C survive of a hundred members:
+//!
+//! 1. A probes the dead X and asks three random relays, which are dead as well. No nack arrives, so A's health score
+//!    rises. From now on A notes the members that send it accusations, acks or nacks: its *witnesses*.
+//! 2. B gossips a suspicion of its own to A. When the dead Y does not answer A's next probe, A asks B to probe Y.
+//! 3. B sends a nack. So A can send and receive, and Y is silent towards B too: the failure is *corroborated*. A lowers
+//!    its score, and begins an extra probe at once.
+//!
+//! Each corroborated failure starts one extra probe, and an ack starts none. A node therefore settles at about one
+//! answered probe per interval, and all survivors together probe no more often than the whole cluster did before. A node
+//! that receives nothing has no witnesses, and slows down as Lifeguard prescribes.
+
+use alloc::vec::Vec;
+
+use crate::membership::member::MemberId;
+
+/// Maximum number of witnesses. There are many more than a probe asks, so that the choice of relays stays random.
+const WITNESSES_MAX: usize = 16;
+
+/// Number of answered probes in a row after which a node drops its witnesses. While a third of the members is dead,
+/// such a series begins with one probe in 650.
+const ANSWERS_UNTIL_CALM: u8 = 16;
+
+/// Members that this node has recently received a message from. The list is empty in a healthy cluster.
+#[derive(Debug, Default)]
+pub(crate) struct Witnesses {
+    /// The witnesses, oldest first.
+    members: Vec<MemberId>,
+    /// Answered probes that are still needed to end the collection; 0 while nothing is collected.
+    answers_needed: u8,
+}
+
+impl Witnesses {
+    /// Returns whether the senders of messages are to be [added](Self::add).
+    pub(super) const fn is_collecting(&self) -> bool {
+        self.answers_needed > 0
+    }
+
+    pub(super) fn members(&self) -> &[MemberId] {
+        &self.members
+    }
+
+    /// Adds a witness, and drops the oldest one at the limit. A known witness keeps its position: otherwise the nacks of
+    /// members that cannot reach the targets would displace the members that can.
+    pub(super) fn add(&mut self, member: MemberId) {
+        if self.members.contains(&member) {
+            return;
+        }
+        if self.members.len() == WITNESSES_MAX {
+            self.members.remove(0);
+        }
+        self.members.push(member);
+    }
+
+    /// Begins to collect witnesses, because most relays of a failed probe were silent. Those relays may have died since
+    /// they became witnesses, so they are dropped.
+    pub(super) fn on_silent_relays(&mut self, silent: impl Iterator<Item = MemberId>) {
+        self.answers_needed = ANSWERS_UNTIL_CALM;
+        for relay in silent {
+            self.members.retain(|&member| member != relay);
+        }
+    }
+
+    /// Prolongs the collection, if there is one.
+    pub(super) const fn on_probe_failed(&mut self) {
+        if self.is_collecting() {
+            self.answers_needed = ANSWERS_UNTIL_CALM;
+        }
+    }
+
+    /// Counts an answered probe, and drops all witnesses after enough of them in a row.
+    pub(super) fn on_probe_answered(&mut self) {
+        match self.answers_needed {
+            0 => {}
+            1 => *self = Self::default(),
+            _ => self.answers_needed -= 1,
+        }
+    }
+
+    pub(super) fn check(&self) {
+        assert!(self.members.len() <= WITNESSES_MAX, "the witnesses stay within their limit");
+        assert!(self.is_collecting() || self.members.is_empty(), "a calm node has no witnesses");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::membership::table::Table;
+
+    fn members(count: u16) -> Vec<MemberId> {
+        Table::sample(count).0.iter().map(|(id, _)| id).collect()
+    }
+
+    #[test]
+    fn the_newest_witnesses_stay_unless_they_were_silent() {
+        let (members, mut witnesses) = (members(20), Witnesses::default());
+        witnesses.on_silent_relays(core::iter::empty());
+        members.iter().for_each(|&member| witnesses.add(member));
+        witnesses.add(members[4]);
+        assert_eq!(witnesses.members(), &members[4..]);
+        witnesses.on_silent_relays(members[..6].iter().copied());
+        assert_eq!(witnesses.members(), &members[6..]);
+        witnesses.check();
+    }
+
+    #[test]
+    fn only_silent_relays_begin_the_collection_and_a_series_of_answers_ends_it() {
+        let mut witnesses = Witnesses::default();
+        witnesses.on_probe_failed();
+        assert!(!witnesses.is_collecting());
+        witnesses.on_silent_relays(core::iter::empty());
+        witnesses.add(members(1)[0]);
+        for _ in 0..2 {
+            witnesses.on_probe_failed();
+            (1..ANSWERS_UNTIL_CALM).for_each(|_| witnesses.on_probe_answered());
+            assert_eq!(witnesses.members().len(), 1);
+        }
+        witnesses.on_probe_answered();
+        assert!(!witnesses.is_collecting() && witnesses.members().is_empty());
+    }
+}
