@@ -188,8 +188,9 @@ impl Probe {
     }
 
     /// Ends a corroborated probe after the usual interval, since a node that gets nacks needs no extra time for acks.
+    /// After a pause of the local process the probe keeps its time, because an ack may wait in the socket behind a nack.
     pub(super) fn shorten_if_corroborated(&mut self, now: Instant) {
-        if self.is_corroborated() {
+        if self.is_corroborated() && !self.interrupted {
             self.until = self.until.min(self.unscaled_until.max(now));
         }
     }
@@ -341,6 +342,19 @@ mod tests {
         };
         assert_eq!(nack(members[1], 900), (false, 2, at(2_000)));
         assert_eq!(nack(members[2], 1_100), (true, -1, at(1_100)));
+    }
+
+    #[test]
+    fn a_nack_that_waited_during_a_pause_does_not_end_the_probe() {
+        let members = members(2);
+        let mut probe = probe(members[0]);
+        probe.start_indirect_phase();
+        probe.expect_witnesses(1, 1_000 * MILLI);
+        probe.add_relay(members[1], true);
+        probe.postpone(5_000 * MILLI);
+        probe.on_nack(Ok(members[1]));
+        probe.shorten_if_corroborated(at(6_100));
+        assert_eq!((probe.due(at(6_100)), probe.deadline()), (ProbeStep::Wait, at(7_000)));
     }
 
     #[test]
