@@ -8,7 +8,7 @@
 //! | |    |        zone code, 16 hex digits
 //! | |    boot epoch, 8 hex digits
 //! | capabilities, 4 hex digits: 1 = understands DATA and DIRECT envelopes, 2 = follows links,
-//! | 4 = exchanges differences, 40 = relays, 80 = is an anchor; the first two digits are the region
+//! | 4 = exchanges differences, 8 = is far from its anchor, 40 = relays, 80 = is an anchor; the first two digits are the region
 //! version of this tag
 //! ```
 //!
@@ -39,6 +39,9 @@ pub const ROLE_HUB: u16 = 0x20;
 /// Bit among the capabilities of a member that is the anchor of its region.
 const ROLE_ANCHOR: u16 = 0x80;
 
+/// Bit among the capabilities of a member that is far from the anchor of its region.
+const ROLE_REMOTE: u16 = 8;
+
 /// A member's place on the relay route, which its tag states among the capabilities.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Place {
@@ -46,16 +49,23 @@ pub(crate) struct Place {
     pub(crate) region: u8,
     /// Whether other members measure their distance to the region at this member.
     pub(crate) is_anchor: bool,
+    /// Whether the member is far from its anchor, as happens in the wide regions of a scattered cluster.
+    pub(crate) is_remote: bool,
 }
 
 impl Place {
     pub(crate) const fn of(capabilities: u16) -> Self {
-        Self { region: capabilities.to_be_bytes()[0], is_anchor: capabilities & ROLE_ANCHOR != 0 }
+        Self {
+            region: capabilities.to_be_bytes()[0],
+            is_anchor: capabilities & ROLE_ANCHOR != 0,
+            is_remote: capabilities & ROLE_REMOTE != 0,
+        }
     }
 
     /// The bits that state this place.
     pub(crate) fn bits(self) -> u16 {
-        u16::from(self.region) << 8 | if self.is_anchor { ROLE_ANCHOR } else { 0 }
+        let role = if self.is_anchor { ROLE_ANCHOR } else { 0 };
+        u16::from(self.region) << 8 | role | if self.is_remote { ROLE_REMOTE } else { 0 }
     }
 }
 

@@ -8,6 +8,7 @@ use crate::identity::Zone;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
+use crate::wire::tags::Place;
 
 /// Maximum number of anchors, and so of an origin's copies for other regions. The first in the order of names count.
 pub(super) const ANCHORS_MAX: usize = 64;
@@ -158,21 +159,23 @@ impl Anchors {
         self.nearest().is_some_and(|(anchor, _)| !anchor.is_in_other_zone || is_crowded)
     }
 
-    /// Returns the region to join. This node stays in its `current` one unless that has no anchor, or another anchor is
-    /// clearly nearer, or only another is in this node's zone. `None` while the choice is open, or while two anchors
-    /// claim the region's number.
-    pub(super) fn choose_region(&self, current: u8) -> Option<u8> {
-        let (nearest, rtt) = self.nearest()?;
+    /// Returns the place to take. This node stays in its `current` region unless that has no anchor within the radius,
+    /// or another anchor is clearly nearer, or only another is in this node's zone. `None` while the choice is open, or
+    /// while two anchors claim the region's number.
+    pub(super) fn choose_place(&self, current: u8) -> Option<Place> {
+        let (nearest, nearest_rtt) = self.nearest()?;
         let present = self.anchors.iter().filter(|anchor| anchor.region == current);
-        let stays =
-            present.filter_map(|anchor| Some((anchor, anchor.rtt?))).any(|(anchor, its_rtt)| {
-                match anchor.is_in_other_zone == nearest.is_in_other_zone {
-                    true => its_rtt <= rtt * 2 + NEARER_BY,
-                    false => nearest.is_in_other_zone,
-                }
-            });
-        let region = if stays { current } else { nearest.region };
-        (self.claims(region, |_| true) == 1).then_some(region)
+        let may_stay = |&(anchor, rtt): &(&Anchor, Duration)| match anchor.is_in_other_zone
+            == nearest.is_in_other_zone
+        {
+            true => rtt <= nearest_rtt * 2 + NEARER_BY,
+            false => nearest.is_in_other_zone,
+        };
+        let mut present = present
+            .filter_map(|anchor| Some((anchor, anchor.rtt.filter(|&rtt| rtt <= self.radius())?)));
+        let (anchor, rtt) = present.find(may_stay).unwrap_or((nearest, nearest_rtt));
+        let place = Place { region: anchor.region, is_anchor: false, is_remote: rtt > RADIUS };
+        (self.claims(place.region, |_| true) == 1).then_some(place)
     }
 
     fn claims(&self, region: u8, counts: impl Fn(&Anchor) -> bool) -> usize {

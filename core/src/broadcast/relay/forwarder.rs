@@ -266,7 +266,22 @@ impl Forwarder {
                 .is_some_and(|record| record.state.is_live() && record.name != task.fragment.origin)
         };
         let candidates = self.layout.members(span).filter(lacks);
-        let Some((fitness, member)) = self.fittest(cx, table, candidates) else { return };
+        // A relay at the rim of a wide region is a detour for all behind it. Short pieces avoid that detour, and long
+        // ones take it, because they need every uplink.
+        let is_short = task.fragment.wire_len() * FANOUT_MAX <= FANOUT_BYTES;
+        let is_central =
+            |&member: &MemberId| table.get(member).is_some_and(|record| !record.is_remote());
+        let central = self
+            .layout
+            .members(span)
+            .take(CANDIDATES)
+            .filter(|member| is_short && is_central(member) && lacks(member));
+        let central =
+            self.fittest(cx, table, central).filter(|&(fitness, _)| fitness == Fitness::Good);
+        let Some((fitness, member)) = central.or_else(|| self.fittest(cx, table, candidates))
+        else {
+            return;
+        };
         let task = Task { scope: Scope::Span(span), ..task };
         let may_retry = task.failures < FAILURES_MAX;
         let is_cut_off = matches!(fitness, Fitness::Silent | Fitness::Unreachable);

@@ -88,11 +88,8 @@ impl Regions {
             return self.found_region(rng, place);
         }
         // Each change of a tag is gossiped to all, so members wait until the anchors have settled.
-        let chosen = self
-            .anchors
-            .choose_region(place.region)
-            .filter(|_| self.quiet_ticks >= TICKS_PER_ROUND);
-        Place { region: chosen.unwrap_or(place.region), ..place }
+        let chosen = self.anchors.choose_place(place.region);
+        chosen.filter(|_| self.quiet_ticks >= TICKS_PER_ROUND).unwrap_or(place)
     }
 
     /// Returns whether the cluster is too large for direct copies to all, and not all in one place.
@@ -121,6 +118,6 @@ impl Regions {
         let mut numbers = core::iter::once(place.region)
             .chain((0..=u8::MAX).map(|step| step.wrapping_add(start)));
         let region = numbers.find(|&region| !self.anchors.is_taken(region)).unwrap_or(place.region);
-        Place { region, is_anchor: true }
+        Place { region, is_anchor: true, is_remote: false }
     }
 }

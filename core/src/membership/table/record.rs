@@ -45,7 +45,8 @@ impl Flags {
     const FOLLOWS_LINKS: u8 = 4;
     /// Capability from the member's tag, cached too.
     const TAKES_DIFFERENCES: u8 = 8;
-    /// Capability and role from the member's tag, cached too.
+    /// Capability and place from the member's tag, cached too.
+    const IS_REMOTE: u8 = 0x20;
     const RELAYS: u8 = 0x40;
     const IS_ANCHOR: u8 = 0x80;
 
@@ -96,7 +97,9 @@ impl Record {
         self.flags.set(Flags::TAKES_ENVELOPES, capabilities & CAPABILITY_ENVELOPE != 0);
         self.flags.set(Flags::FOLLOWS_LINKS, capabilities & CAPABILITY_LINKS != 0);
         self.flags.set(Flags::RELAYS, capabilities & CAPABILITY_RELAYS != 0);
-        self.flags.set(Flags::IS_ANCHOR, Place::of(capabilities).is_anchor);
+        let place = Place::of(capabilities);
+        self.flags.set(Flags::IS_ANCHOR, place.is_anchor);
+        self.flags.set(Flags::IS_REMOTE, place.is_remote);
         self.flags.set(Flags::TAKES_DIFFERENCES, capabilities & CAPABILITY_DIFFERENCES != 0);
     }
 
@@ -179,6 +182,10 @@ impl Record {
 
     pub(crate) const fn is_anchor(&self) -> bool {
         self.flags.has(Flags::IS_ANCHOR)
+    }
+
+    pub(crate) const fn is_remote(&self) -> bool {
+        self.flags.has(Flags::IS_REMOTE)
     }
 
     /// The member's place on the relay route, parsed at each call. A member without our tag is in region 0.
