@@ -28,6 +28,8 @@ pub struct ReplicaDriver {
     header: Bytes,
     /// Local writes up to this sequence number have been broadcast, or are left to be fetched.
     broadcast_up_to: u64,
+    /// Last local write that was skipped by [`skip_broadcasts`](Self::skip_broadcasts).
+    skipped_up_to: u64,
     broadcasts_left: usize,
     refill_at: Instant,
     /// Time of the next request for the members' status; `None` outside a handoff.
@@ -42,6 +44,7 @@ impl ReplicaDriver {
             channel,
             header,
             broadcast_up_to: replica.store().last_write(),
+            skipped_up_to: 0,
             broadcasts_left: 0,
             refill_at: Instant::ZERO,
             status_request_at: None,
@@ -84,6 +87,7 @@ impl ReplicaDriver {
     ) -> Vec<Bytes> {
         let written = replica.store().last_write();
         let after = core::mem::replace(&mut self.broadcast_up_to, written);
+        replica.set_last_unbroadcast(self.skipped_up_to);
         if now >= self.refill_at {
             self.broadcasts_left = BROADCASTS_PER_SECOND;
             self.refill_at = now + Duration::from_secs(1);
@@ -92,15 +96,20 @@ impl ReplicaDriver {
         let is_alone = replica.members() == 0;
         let is_small_batch = (1..=BROADCAST_WRITES_MAX).contains(&(written - after));
         if is_alone || !is_small_batch || self.broadcasts_left == 0 {
+            replica.set_last_unbroadcast(if written > after { written } else { 0 });
             return Vec::new();
         }
         let len_max = node.broadcast_len_max().saturating_sub(self.header.len());
         let mut payloads = Vec::new();
         for part in replica.store_mut().news(after, len_max.min(SHORT_MAX)) {
             if part.len() > len_max || part.len() > SHORT_MAX && !admit_large(part.len()) {
+                replica.set_last_unbroadcast(written);
                 continue;
             }
-            let Some(left) = self.broadcasts_left.checked_sub(1) else { break };
+            let Some(left) = self.broadcasts_left.checked_sub(1) else {
+                replica.set_last_unbroadcast(written);
+                break;
+            };
             self.broadcasts_left = left;
             payloads.push(self.add_header(&part));
         }
@@ -110,6 +119,7 @@ impl ReplicaDriver {
     /// Leaves all local writes so far to be fetched.
     pub fn skip_broadcasts(&mut self, replica: &Replica) {
         self.broadcast_up_to = replica.store().last_write();
+        self.skipped_up_to = self.broadcast_up_to;
     }
 
     /// Sends a message from [`Replica::poll`]: by stream if the message asks for that, or does not fit a datagram.

@@ -1,36 +1,46 @@
 //! Anti-entropy between the stores of a cluster, over messages that may be lost.
 //!
-//! Every second a node sends its status (version vector, checksum and clock) to a random member, and more often while
-//! there is news. A node that lacks writes requests them in batches. The caller sends the messages, passes on those
-//! that arrive, and calls [`Replica::tick`] at the time of [`Replica::wake_at`].
+//! Every second a node sends its status (version vector, checksum and clock) to the next member, and more often while it
+//! has writes that were not broadcast. A node that lacks writes requests them in batches. The caller sends the messages,
+//! passes on those that arrive, and calls [`Replica::tick`] at the time of [`Replica::wake_at`].
+//!
+//! A status has two forms. The full form has the whole vector, and its receiver fetches at once whatever it lacks. It is
+//! sent when members meet or leave, and to older releases. All other statuses are summaries, which are short and leave
+//! time for broadcasts to arrive.
 //!
 //! A firewall may drop datagrams of a live member, in one direction or both, at any time. So each message in a datagram
 //! requests a reply, and a stream repeats the request if none arrives.
 
+mod acks;
 mod early_requests;
 mod fetch;
 mod handoff;
 mod initial_sync;
+mod summary;
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
+use acks::{AckRequests, HeldAckRequest};
 use early_requests::EarlyRequest;
 use fetch::Fetch;
 use handoff::Handoff;
 use initial_sync::InitialSync;
+use summary::Summaries;
 
 use crate::digest::random_number;
 use crate::hlc::Hlc;
 use crate::store::{Now, Store};
 use crate::vector::VersionVector;
-use crate::wire::{self, BatchRequest, Message, Record, ReplicaStatus, WireError};
+use crate::wire::{self, Message, Record, ReplicaStatus, SummaryKind, WireError};
 
-/// Time between two status messages while nothing is written.
+/// Time between two status messages while broadcasts carry all writes.
 const IDLE_INTERVAL_MS: u64 = 1_000;
-/// Time between two status messages after a change.
+/// Time between two status messages while members depend on them for news.
 const BUSY_INTERVAL_MS: u64 = 100;
+/// Maximum rate of periodic statuses, in bytes per second. A long status lengthens the pause after it.
+const STATUS_BYTES_PER_SECOND: u64 = 4_000;
 /// Timeout for the reply to a datagram. Afterwards a stream repeats the request.
 const REPLY_TIMEOUT_MS: u64 = 700;
 /// Timeout for the reply to a request by stream. No request is lost on a stream, but a batch may take long on a slow
@@ -70,6 +80,27 @@ struct Peer {
     has_clock: bool,
     /// Time at which a stream repeats a status request that has no reply yet.
     retry_at: Option<u64>,
+    /// True if the member's last message has shown that it reads summaries and ack requests.
+    reads_summaries: bool,
+    /// Random position in the order in which members get this node's status.
+    rank: u64,
+    ack_requests: AckRequests,
+    /// Number and checksum of the last request that came by datagram and was answered by stream, and its time.
+    streamed_batch: Option<((u64, u64), u64)>,
+}
+
+impl Peer {
+    /// Records the arrival of a status in either form, which shows the member's wall clock.
+    fn on_status(&mut self, now: Now, wall_ms: u64, is_reply: bool) {
+        self.ahead_ms = wall_ms.cast_signed().wrapping_sub(now.wall_ms.cast_signed());
+        self.has_clock = true;
+        self.retry_at.take_if(|_| is_reply);
+    }
+}
+
+/// Minimum pause after a status of `len` bytes, in milliseconds.
+const fn pause_after_ms(len: usize) -> u64 {
+    len as u64 * 1_000 / STATUS_BYTES_PER_SECOND
 }
 
 /// Timeout for the reply to a request.
@@ -92,7 +123,14 @@ pub struct Replica {
     /// Members that have left, with the last state and the time on the steady clock.
     departed: BTreeMap<Box<[u8]>, (Peer, u64)>,
     next_status_at: u64,
-    last_sent: VersionVector,
+    /// Time to which news may bring the next status forward.
+    earliest_status_at: u64,
+    /// Time up to which statuses are frequent because of a fetch.
+    busy_until: u64,
+    /// Rank of the member that got the last status.
+    last_rank: u64,
+    summaries: Summaries,
+    held_ack_requests: VecDeque<HeldAckRequest>,
     /// Time of the last call.
     ticked: Now,
     out: VecDeque<OutgoingMessage>,
@@ -119,7 +157,11 @@ impl Replica {
             full_until: 0,
             departed: BTreeMap::new(),
             next_status_at: 0,
-            last_sent: VersionVector::default(),
+            earliest_status_at: 0,
+            busy_until: 0,
+            last_rank: 0,
+            summaries: Summaries::default(),
+            held_ack_requests: VecDeque::new(),
             ticked: Now::default(),
             out: VecDeque::new(),
             by_stream: false,
@@ -149,7 +191,9 @@ impl Replica {
             let peer = before.remove(name).unwrap_or_else(|| {
                 // After a partition both have news, and perhaps another clock.
                 met.push(name.into());
-                self.departed.remove(name).map(|(peer, _)| peer).unwrap_or_default()
+                let peer = self.departed.remove(name).map(|(peer, _)| peer).unwrap_or_default();
+                self.draws += 1;
+                Peer { rank: random_number(self.seed, self.draws), reads_summaries: false, ..peer }
             });
             self.peers.insert(name.into(), peer);
         }
@@ -208,16 +252,30 @@ impl Replica {
             self.retry_request(now);
         }
         if self.next_status_at <= now.steady_ms {
-            let vector = self.store.vector();
-            let pause = if vector == self.last_sent { IDLE_INTERVAL_MS } else { BUSY_INTERVAL_MS };
-            self.next_status_at = now.steady_ms + pause;
-            self.retry_silent(now);
-            if let Some(to) = self.random_member() {
-                self.send_status(now, &to);
-            }
-            self.last_sent = vector;
+            self.send_periodic_status(now);
         }
+        self.send_due_acks();
         self.check_initial_sync(now);
+    }
+
+    fn send_periodic_status(&mut self, now: Now) {
+        self.forget_unknown_origins();
+        self.retry_silent(now);
+        let len = self.next_member().map_or(0, |to| self.send_status(now, &to));
+        self.earliest_status_at = now.steady_ms + BUSY_INTERVAL_MS.max(pause_after_ms(len));
+        self.next_status_at = self.earliest_status_at.max(now.steady_ms + IDLE_INTERVAL_MS);
+        // A crowded store drops its tombstones as soon as it has the statuses of all members.
+        if now.steady_ms < self.busy_until
+            || self.has_unbroadcast_news(now)
+            || self.store.is_crowded()
+        {
+            self.hasten_status();
+        }
+    }
+
+    /// Sends the next periodic status as early as the rate limit allows.
+    const fn hasten_status(&mut self) {
+        self.next_status_at = self.earliest_status_at;
     }
 
     /// Repeats unanswered requests by stream. A silent member has no such store, or datagrams to or from it are lost.
@@ -228,8 +286,14 @@ impl Replica {
         silent.sort_unstable();
         self.by_stream = true;
         for (_, name) in silent.into_iter().take(SILENT_RETRIES_MAX) {
-            self.peers.get_mut(&name).into_iter().for_each(|peer| peer.retry_at = None);
-            self.request_status(now, &name);
+            let Some(peer) = self.peers.get_mut(&name) else { continue };
+            peer.retry_at = None;
+            // The member may have restarted with an older release, so it gets summaries again only after it has replied.
+            if core::mem::take(&mut peer.reads_summaries) {
+                self.send_summary(now, &name, SummaryKind::Recent);
+            } else {
+                self.request_status(now, &name);
+            }
         }
         self.by_stream = false;
     }
@@ -248,14 +312,19 @@ impl Replica {
             peer.ahead_ms -= jump;
         }
         let names: Vec<_> = self.peers.keys().cloned().collect();
-        names.iter().for_each(|name| self.send_status(now, name));
+        for name in names {
+            self.send_status(now, &name);
+        }
     }
 
-    fn random_member(&mut self) -> Option<Box<[u8]>> {
-        self.draws += 1;
-        let count = self.peers.len() as u64;
-        let index = random_number(self.seed, self.draws).checked_rem(count)?;
-        self.peers.keys().nth(usize::try_from(index).ok()?).cloned()
+    /// Returns the member whose turn it is to get a status. Members take turns in a random order that is fixed, because
+    /// tombstones wait for a status of every member, and independent draws would miss some member for a long time.
+    fn next_member(&mut self) -> Option<Box<[u8]>> {
+        let first = self.last_rank.wrapping_add(1);
+        let (name, peer) =
+            self.peers.iter().min_by_key(|(_, peer)| peer.rank.wrapping_sub(first))?;
+        self.last_rank = peer.rank;
+        Some(name.clone())
     }
 
     fn status(&self, now: Now) -> ReplicaStatus {
@@ -269,11 +338,16 @@ impl Replica {
         }
     }
 
-    /// Sends the status, and requests a reply if the message fits a datagram.
-    fn send_status(&mut self, now: Now, to: &[u8]) {
+    /// Sends the status in the shortest form that the member reads. Returns its length in bytes.
+    fn send_status(&mut self, now: Now, to: &[u8]) -> usize {
+        if self.peers.get(to).is_some_and(|peer| peer.reads_summaries) {
+            return self.send_summary(now, to, SummaryKind::Recent);
+        }
         let have = self.status(now);
-        let wants_reply = wire::encode_status(&self.store.own().name, &have).len() <= SHORT_MAX;
-        self.queue_status(now, to, &ReplicaStatus { wants_reply, ..have });
+        let len = wire::encode_status(&self.store.own().name, &have).len();
+        // A stream loses nothing, so only a datagram needs a reply.
+        self.queue_status(now, to, &ReplicaStatus { wants_reply: len <= SHORT_MAX, ..have });
+        len
     }
 
     fn request_status(&mut self, now: Now, to: &[u8]) {
@@ -282,10 +356,22 @@ impl Replica {
     }
 
     fn queue_status(&mut self, now: Now, to: &[u8], have: &ReplicaStatus) {
-        let is_by_stream = self.send(to, wire::encode_status(&self.store.own().name, have));
-        if let Some(peer) = self.peers.get_mut(to).filter(|_| have.wants_reply) {
+        let message = wire::encode_status(&self.store.own().name, have);
+        if have.wants_reply {
+            self.send_request_for_status(now, to, message);
+        } else {
+            self.send(to, message);
+        }
+    }
+
+    /// Queues a message that the member answers with its status, and starts the timeout. Returns the message's length.
+    fn send_request_for_status(&mut self, now: Now, to: &[u8], message: Bytes) -> usize {
+        let len = message.len();
+        let is_by_stream = self.send(to, message);
+        if let Some(peer) = self.peers.get_mut(to) {
             peer.retry_at.get_or_insert(now.steady_ms + reply_timeout_ms(is_by_stream));
         }
+        len
     }
 
     /// Queues a message. Returns whether a stream carries it.
@@ -301,36 +387,6 @@ impl Replica {
     pub fn request_statuses(&mut self, now: Now) {
         let names: Vec<_> = self.peers.keys().cloned().collect();
         names.iter().for_each(|name| self.request_status(now, name));
-    }
-
-    /// Requests the status of members that may lack some of this node's writes up to a number. Returns how many there
-    /// are. The request has no version vector: a member that learned from it of missing writes would fetch them and not
-    /// wait for the messages that are under way.
-    pub fn request_missing_acks(&mut self, now: Now, number: u64) -> usize {
-        let question =
-            ReplicaStatus { wants_reply: true, wall_ms: now.wall_ms, ..ReplicaStatus::default() };
-        let unheard = self.acks().filter(|(_, heard)| *heard < number);
-        let unheard: Vec<Box<[u8]>> = unheard.map(|(name, _)| name.into()).collect();
-        unheard.iter().for_each(|name| self.queue_status(now, name, &question));
-        unheard.len()
-    }
-
-    /// Number of members that have all of this node's writes up to a number.
-    #[must_use]
-    pub fn count_acks(&self, number: u64) -> usize {
-        self.peers.values().filter(|peer| peer.acknowledged >= number).count()
-    }
-
-    /// Members that report their status, each with the number up to which it has this node's writes.
-    pub fn acks(&self) -> impl Iterator<Item = (&[u8], u64)> {
-        let telling = self.peers.iter().filter(|(_, peer)| peer.has_clock);
-        telling.map(|(name, peer)| (&**name, peer.acknowledged))
-    }
-
-    /// The greatest number up to which any member has all of this node's writes.
-    #[must_use]
-    pub fn last_acknowledged(&self) -> u64 {
-        self.peers.values().map(|peer| peer.acknowledged).max().unwrap_or(0)
     }
 
     /// Returns whether a fetch is in progress.
@@ -404,6 +460,7 @@ impl Replica {
                 self.on_direct_message(now, &from, direct)?;
             }
         }
+        self.send_due_acks();
         Ok(())
     }
 
@@ -427,22 +484,19 @@ impl Replica {
         message: wire::DirectMessage,
     ) -> Result<(), WireError> {
         match message {
-            wire::DirectMessage::Status(have) => self.on_status(now, from, &have),
-            wire::DirectMessage::BatchRequest(want) => {
-                self.note_vector(from, &want.have);
-                let part = self.store.next_batch(&want, BATCH_LEN);
-                self.send(from, part);
+            wire::DirectMessage::Status { status, reads_summaries } => {
+                self.on_status(now, from, &status, reads_summaries);
             }
+            wire::DirectMessage::Summary(summary) => self.on_summary(now, from, &summary),
+            wire::DirectMessage::AckRequest { write } => self.on_ack_request(from, write),
+            wire::DirectMessage::Ack { write } => self.on_ack(from, write),
+            wire::DirectMessage::BatchRequest(want) => self.on_batch_request(now, from, &want),
             wire::DirectMessage::Batch(batch) => {
                 self.check_times(&batch.records)?;
                 self.on_batch(now, from, batch);
             }
             wire::DirectMessage::CurrentWritesRequest { from: first_write } => {
-                let left = wire::encode_current_writes(
-                    &self.store.own().name,
-                    &self.store.current_writes(first_write),
-                );
-                self.send(from, left);
+                self.on_current_writes_request(from, first_write);
             }
             wire::DirectMessage::CurrentWrites(left) => self.on_current_writes(now, from, left)?,
         }
@@ -469,33 +523,23 @@ impl Replica {
         }
     }
 
-    fn on_status(&mut self, now: Now, from: &[u8], have: &ReplicaStatus) {
+    fn on_status(&mut self, now: Now, from: &[u8], have: &ReplicaStatus, reads_summaries: bool) {
         self.note_vector(from, &have.vector);
-        if self.peers.contains_key(from) {
-            self.note_holder(from, have);
-            self.note_first_status(now, from, have);
-        }
         if let Some(peer) = self.peers.get_mut(from) {
-            peer.ahead_ms = have.wall_ms.cast_signed().wrapping_sub(now.wall_ms.cast_signed());
-            peer.has_clock = true;
-            peer.retry_at.take_if(|_| have.is_reply);
+            peer.reads_summaries = reads_summaries;
+            peer.on_status(now, have.wall_ms, have.is_reply);
+            self.note_holder(from, &have.vector);
+            // A request may come without a vector, which says nothing about what its sender has.
+            if !have.wants_reply || !have.vector.is_empty() {
+                self.note_first_vector(now, from, &have.vector);
+            }
         }
         let (own, out_of_order) = (self.store.vector(), self.store.out_of_order_sum());
-        // No message can be sent to a node that is no member here yet, as after a partition. Once it is, its status is
-        // requested.
-        let is_member = self.peers.contains_key(from);
-        let may_fetch = is_member && self.fetch.is_none() && self.full_until <= now.steady_ms;
         // The origin of a gap may be dead, so that nobody can fill the gap. Writes beyond it must reach all members
         // nevertheless.
         let is_more_out_of_order = have.out_of_order != 0 && have.out_of_order != out_of_order;
-        if may_fetch && (!own.covers(&have.vector) || is_more_out_of_order) {
-            let want = BatchRequest {
-                exchange: 0,
-                out_of_order,
-                have: own.clone(),
-                sent: VersionVector::default(),
-            };
-            self.fetch_from(now, from, want);
+        if !own.covers(&have.vector) || is_more_out_of_order {
+            self.start_fetch(now, from);
         }
         let is_behind =
             !have.vector.covers(&own) || out_of_order != 0 && out_of_order != have.out_of_order;

@@ -4,7 +4,8 @@
 //! |---|---|
 //! | [`store`] | one replica: reads, writes, merges |
 //! | [`exchange`] | anti-entropy between replicas |
-//! | `exchange::fetch` | fetches of missing writes |
+//! | `exchange::summary`, `recency` | short statuses; which writes are late, and which are lost |
+//! | `exchange::fetch`, `exchange::acks` | fetches of missing writes; acknowledgements of local writes |
 //! | `exchange::initial_sync`, `exchange::handoff` | the first synchronization, and the handoff before a node leaves |
 //! | `driver` | runs a replica on a gossip node |
 //! | [`hlc`] | the hybrid logical clock that orders writes |
@@ -49,6 +50,7 @@ mod out_of_order;
 pub mod plain;
 mod ranked;
 mod received;
+mod recency;
 pub mod saved;
 mod schedule;
 mod segments;

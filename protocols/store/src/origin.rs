@@ -10,6 +10,7 @@ use crate::hlc::Hlc;
 use crate::log::DotLog;
 use crate::out_of_order::OutOfOrderSum;
 use crate::received::ReceivedWrites;
+use crate::recency::Recency;
 use crate::vector::VersionVector;
 
 /// One incarnation of a node that writes: its name, and a generation that is new whenever the node may have lost some
@@ -69,6 +70,7 @@ pub(crate) struct OriginState {
     pub(crate) log: DotLog,
     /// Checksum of the writes that have arrived although earlier ones are missing.
     pub(crate) out_of_order: OutOfOrderSum,
+    pub(crate) recency: Recency,
 }
 
 /// All origins that have ever written, this node first.
@@ -105,7 +107,8 @@ impl Origins {
         self.by_id.insert(id, writer);
         let (received, log, out_of_order) =
             (ReceivedWrites::default(), DotLog::default(), OutOfOrderSum::default());
-        self.all.push(OriginState { origin, id, received, log, out_of_order });
+        let recency = Recency::default();
+        self.all.push(OriginState { origin, id, received, log, out_of_order, recency });
         writer
     }
 

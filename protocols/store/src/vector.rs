@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use crate::digest::hash_numbers;
 use crate::origin::OriginId;
 
 /// For each origin the number up to which all of its writes have arrived.
@@ -21,6 +22,18 @@ impl VersionVector {
             let held = self.0.entry(origin).or_default();
             *held = number.max(*held);
         }
+    }
+
+    /// Sets the number of an origin, also to a lower one.
+    pub(crate) fn set(&mut self, origin: OriginId, number: u64) {
+        self.0.remove(&origin);
+        self.raise(origin, number);
+    }
+
+    /// Returns a checksum that is the same at all nodes with this vector.
+    pub(crate) fn checksum(&self) -> u64 {
+        let hashes = self.iter().map(|(origin, number)| hash_numbers([origin.0, number, 0, 0]));
+        hashes.fold(0, u64::wrapping_add)
     }
 
     /// Raises all numbers to the ones of another vector.

@@ -9,16 +9,23 @@
 //! batch:                   exchange | origins | records | vector (sent) | vector (floor) | optional cover
 //! current writes request:  origin id | number                    from this write on
 //! current writes:          ranges | optional next write
+//! summary:                 kind | wall clock | checksum of the vector | checksum | entries
+//! ack request, ack:        origin id | number
 //!
 //! vector:    count | (origin id, number)...
 //! origins:   count | (name, generation)...                       records refer to them by position
 //! cover:     count | (origin, number)...                         the vector that the receiver may adopt
 //! checksum:  of the writes received out of order
+//! kind:      0 (recent origins), 1 (all origins), or 2 (reply) and the request's checksum of the vector
+//! entries:   count | (origin id, number, 2 * (number - due) + is unbroadcast)...
 //! optional:  0, or 1 and the value
 //! ```
 //!
 //! Numbers are varints of seven bits a byte; ids, times and checksums have eight bytes. Decoding is total: any bytes give
 //! a message or an error. No memory is reserved for a count before its items are read.
+//!
+//! Releases up to 0.1.3 know neither summaries nor acks. They ignore the flag by which a status says that its sender
+//! reads those messages, and never set the flag, so they get none.
 
 use std::collections::BTreeMap;
 
@@ -46,10 +53,19 @@ const BATCH_REQUEST: u8 = 3;
 const BATCH: u8 = 4;
 const CURRENT_WRITES_REQUEST: u8 = 5;
 const CURRENT_WRITES: u8 = 6;
+const SUMMARY: u8 = 7;
+const ACK_REQUEST: u8 = 8;
+const ACK: u8 = 9;
 
 /// Flags of a status.
 const WANTS_REPLY: u8 = 1;
 const IS_REPLY: u8 = 1 << 1;
+const READS_SUMMARIES: u8 = 1 << 2;
+
+/// Kinds of summaries.
+const RECENT_SUMMARY: u8 = 0;
+const COMPLETE_SUMMARY: u8 = 1;
+const REPLY_SUMMARY: u8 = 2;
 
 const HAS_SET: u8 = 1;
 const HAS_BYTES: u8 = 1 << 1;
@@ -93,7 +109,10 @@ pub(crate) enum Message {
 /// Message for a single member.
 #[derive(Debug)]
 pub(crate) enum DirectMessage {
-    Status(ReplicaStatus),
+    Status { status: ReplicaStatus, reads_summaries: bool },
+    Summary(Summary),
+    AckRequest { write: (OriginId, u64) },
+    Ack { write: (OriginId, u64) },
     BatchRequest(BatchRequest),
     Batch(Batch),
     CurrentWritesRequest { from: (OriginId, u64) },
@@ -119,6 +138,42 @@ pub(crate) struct ReplicaStatus {
     /// Checksum of the writes that the sender has received out of order.
     pub(crate) out_of_order: u64,
     pub(crate) vector: VersionVector,
+}
+
+/// Short form of a status, which lists only some entries of the sender's version vector.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Summary {
+    pub(crate) kind: SummaryKind,
+    /// Wall clock of the sender.
+    pub(crate) wall_ms: u64,
+    /// Checksum of the sender's whole version vector.
+    pub(crate) checksum: u64,
+    /// Checksum of the writes beyond those gaps that have lasted.
+    pub(crate) out_of_order: u64,
+    pub(crate) entries: Vec<SummaryEntry>,
+}
+
+/// Selection of the origins in a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SummaryKind {
+    /// Request that lists the origins whose writes have arrived lately.
+    Recent,
+    /// Request that lists all origins.
+    Complete,
+    /// Reply that lists the differences to the vector with the checksum `request`.
+    Reply { request: u64 },
+}
+
+/// Entry of a version vector in a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SummaryEntry {
+    pub(crate) origin: OriginId,
+    /// Number up to which the sender has all writes of the origin.
+    pub(crate) number: u64,
+    /// Number up to which the receiver should fetch the writes that it lacks. At most `number`.
+    pub(crate) due: u64,
+    /// True if the write `due` was never broadcast, and false if its broadcast is overdue.
+    pub(crate) is_unbroadcast: bool,
 }
 
 /// Request for the writes that the sender lacks.
@@ -319,13 +374,41 @@ fn start_message(kind: u8, from: &[u8]) -> Vec<u8> {
 
 pub(crate) fn encode_status(from: &[u8], have: &ReplicaStatus) -> Bytes {
     let mut out = start_message(STATUS, from);
-    out.push(
-        if have.wants_reply { WANTS_REPLY } else { 0 } | if have.is_reply { IS_REPLY } else { 0 },
-    );
+    let wants_reply = if have.wants_reply { WANTS_REPLY } else { 0 };
+    out.push(READS_SUMMARIES | wants_reply | if have.is_reply { IS_REPLY } else { 0 });
     put_number(&mut out, have.wall_ms);
     out.extend_from_slice(&have.out_of_order.to_be_bytes());
     put_vector(&mut out, &have.vector);
     out.into()
+}
+
+pub(crate) fn encode_summary(from: &[u8], summary: &Summary) -> Bytes {
+    let mut out = start_message(SUMMARY, from);
+    match summary.kind {
+        SummaryKind::Recent => out.push(RECENT_SUMMARY),
+        SummaryKind::Complete => out.push(COMPLETE_SUMMARY),
+        SummaryKind::Reply { request } => {
+            out.push(REPLY_SUMMARY);
+            out.extend_from_slice(&request.to_be_bytes());
+        }
+    }
+    put_number(&mut out, summary.wall_ms);
+    out.extend_from_slice(&summary.checksum.to_be_bytes());
+    out.extend_from_slice(&summary.out_of_order.to_be_bytes());
+    put_number(&mut out, summary.entries.len() as u64);
+    for entry in &summary.entries {
+        put_write(&mut out, entry.origin, entry.number);
+        put_number(&mut out, (entry.number - entry.due) << 1 | u64::from(entry.is_unbroadcast));
+    }
+    out.into()
+}
+
+pub(crate) fn encode_ack_request(from: &[u8], write: (OriginId, u64)) -> Bytes {
+    encode_write_id(ACK_REQUEST, from, write)
+}
+
+pub(crate) fn encode_ack(from: &[u8], write: (OriginId, u64)) -> Bytes {
+    encode_write_id(ACK, from, write)
 }
 
 pub(crate) fn encode_batch_request(from: &[u8], want: &BatchRequest) -> Bytes {
@@ -365,11 +448,13 @@ pub(crate) fn encode_batch(
     out.into()
 }
 
-pub(crate) fn encode_current_writes_request(
-    from: &[u8],
-    (origin, number): (OriginId, u64),
-) -> Bytes {
-    let mut out = start_message(CURRENT_WRITES_REQUEST, from);
+pub(crate) fn encode_current_writes_request(from: &[u8], write: (OriginId, u64)) -> Bytes {
+    encode_write_id(CURRENT_WRITES_REQUEST, from, write)
+}
+
+/// Encodes a message whose body names one write.
+fn encode_write_id(kind: u8, from: &[u8], (origin, number): (OriginId, u64)) -> Bytes {
+    let mut out = start_message(kind, from);
     put_write(&mut out, origin, number);
     out.into()
 }
@@ -606,20 +691,15 @@ impl MessageReader {
     ) -> Result<DirectMessage, WireError> {
         Ok(match kind {
             STATUS => {
-                let (flags, wall_ms) = (self.byte()?, self.number()?);
+                let (flags, wall_ms) = (self.byte()?, self.wall_clock()?);
                 let (wants_reply, is_reply) = (flags & WANTS_REPLY != 0, flags & IS_REPLY != 0);
-                if wall_ms > Hlc::MS_MAX {
-                    return Err(WireError::Impossible("clock"));
-                }
-                let out_of_order = self.word()?;
-                DirectMessage::Status(ReplicaStatus {
-                    wants_reply,
-                    is_reply,
-                    wall_ms,
-                    out_of_order,
-                    vector: self.vector()?,
-                })
+                let (out_of_order, vector) = (self.word()?, self.vector()?);
+                let status = ReplicaStatus { wants_reply, is_reply, wall_ms, out_of_order, vector };
+                DirectMessage::Status { status, reads_summaries: flags & READS_SUMMARIES != 0 }
             }
+            SUMMARY => DirectMessage::Summary(self.summary()?),
+            ACK_REQUEST => DirectMessage::AckRequest { write: self.write_id()? },
+            ACK => DirectMessage::Ack { write: self.write_id()? },
             BATCH_REQUEST => {
                 let (exchange, out_of_order) = (self.number()?, self.word()?);
                 let (have, sent) = (self.vector()?, self.vector()?);
@@ -632,6 +712,28 @@ impl MessageReader {
             CURRENT_WRITES => DirectMessage::CurrentWrites(self.current_writes()?),
             _ => return Err(WireError::Unknown),
         })
+    }
+
+    fn wall_clock(&mut self) -> Result<u64, WireError> {
+        let wall_ms = self.number()?;
+        if wall_ms <= Hlc::MS_MAX { Ok(wall_ms) } else { Err(WireError::Impossible("clock")) }
+    }
+
+    fn summary(&mut self) -> Result<Summary, WireError> {
+        let kind = match self.byte()? {
+            RECENT_SUMMARY => SummaryKind::Recent,
+            COMPLETE_SUMMARY => SummaryKind::Complete,
+            REPLY_SUMMARY => SummaryKind::Reply { request: self.word()? },
+            _ => return Err(WireError::Unknown),
+        };
+        let (wall_ms, checksum, out_of_order) = (self.wall_clock()?, self.word()?, self.word()?);
+        let mut entries = Vec::new();
+        for _ in 0..self.number()? {
+            let ((origin, number), packed) = (self.write_id()?, self.number()?);
+            let due = number.checked_sub(packed >> 1).ok_or(WireError::Impossible("number"))?;
+            entries.push(SummaryEntry { origin, number, due, is_unbroadcast: packed & 1 != 0 });
+        }
+        Ok(Summary { kind, wall_ms, checksum, out_of_order, entries })
     }
 
     fn batch(&mut self, origins: &mut Origins) -> Result<Batch, WireError> {

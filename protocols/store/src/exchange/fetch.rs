@@ -1,14 +1,17 @@
 //! Fetches missing writes from another member, batch by batch.
 
-use super::{Replica, reply_timeout_ms};
+use super::{BATCH_LEN, Replica, STREAM_REPLY_TIMEOUT_MS, reply_timeout_ms};
 use crate::log::CellId;
 use crate::origin::{Dot, OriginId, OriginIndex};
+use crate::recency::OVERDUE_AFTER_MS;
 use crate::store::Now;
 use crate::vector::VersionVector;
 use crate::wire::{self, Batch, BatchRequest, CurrentWrites, Record, WireError};
 
 /// Pause before the next fetch after the store was full.
 const FULL_PAUSE_MS: u64 = 10_000;
+/// Time for which statuses are frequent after a fetch that has brought writes. Those writes are overdue by its end.
+const BUSY_AFTER_FETCH_MS: u64 = OVERDUE_AFTER_MS + 500;
 
 /// Maximum numbers of writes that a call compares with a list, and of items that it drops: about a millisecond's work.
 const COMPARED_MAX: usize = 10_000;
@@ -69,7 +72,16 @@ enum Stage {
 }
 
 impl Replica {
-    pub(super) fn fetch_from(&mut self, now: Now, from: &[u8], want: BatchRequest) {
+    /// Starts to fetch all that a member has and this node lacks. Returns `false` if that is not possible now.
+    pub(super) fn start_fetch(&mut self, now: Now, from: &[u8]) -> bool {
+        // No message can be sent to a node that is no member here yet, as after a partition. Once it is, its status is
+        // requested.
+        let is_member = self.peers.contains_key(from);
+        if !is_member || self.fetch.is_some() || now.steady_ms < self.full_until {
+            return false;
+        }
+        let (out_of_order, have) = (self.store.out_of_order_sum(), self.store.vector());
+        let want = BatchRequest { out_of_order, have, ..BatchRequest::default() };
         self.fetch = Some(Fetch {
             from: from.into(),
             want,
@@ -83,6 +95,7 @@ impl Replica {
             retry_at: 0,
         });
         self.request_next_batch(now);
+        true
     }
 
     /// Requests the next batch under a new number. Without that, a reply that arrived twice would lead to two requests
@@ -115,6 +128,36 @@ impl Replica {
             self.send_request(now);
             self.by_stream = false;
         }
+    }
+
+    /// Answers a request with the next batch.
+    ///
+    /// On a narrow link a batch takes longer than the timeout of the datagram that requested it, so the member repeats
+    /// the request by stream. If a stream is carrying the batch already, a second copy would only halve its speed.
+    pub(super) fn on_batch_request(&mut self, now: Now, from: &[u8], want: &BatchRequest) {
+        self.note_vector(from, &want.have);
+        let request = (want.exchange, want.have.checksum());
+        let streamed = self.peers.get_mut(from).and_then(|peer| peer.streamed_batch.take());
+        let is_repeated = streamed.is_some_and(|(earlier, at)| {
+            earlier == request && now.steady_ms < at + STREAM_REPLY_TIMEOUT_MS
+        });
+        if is_repeated && self.by_stream {
+            return;
+        }
+        let batch = self.store.next_batch(want, BATCH_LEN);
+        if self.send(from, batch)
+            && !self.by_stream
+            && let Some(peer) = self.peers.get_mut(from)
+        {
+            peer.streamed_batch = Some((request, now.steady_ms));
+        }
+    }
+
+    pub(super) fn on_current_writes_request(&mut self, from: &[u8], first_write: (OriginId, u64)) {
+        // The member has discarded the last batch, and will request it again after the lists.
+        self.peers.get_mut(from).into_iter().for_each(|peer| peer.streamed_batch = None);
+        let list = self.store.current_writes(first_write);
+        self.send(from, wire::encode_current_writes(&self.store.own().name, &list));
     }
 
     pub(super) fn on_batch(&mut self, now: Now, from: &[u8], batch: Batch) {
@@ -221,6 +264,12 @@ impl Replica {
                 && let Some((cover, floor)) = fetch.end
             {
                 self.store.complete(&cover, &floor);
+                for &(writer, _) in &cover {
+                    self.store.origins.get_mut(writer).recency.on_fetched();
+                    // Other members may lack these writes, too, or have more.
+                    self.busy_until = now.steady_ms + BUSY_AFTER_FETCH_MS;
+                    self.hasten_status();
+                }
                 return;
             }
         }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use super::Replica;
 use crate::vector::VersionVector;
-use crate::wire::ReplicaStatus;
 
 /// Progress of a handoff.
 #[derive(Debug, Default)]
@@ -43,9 +42,9 @@ impl Replica {
     }
 
     /// Records the sender of a status as a holder if its vector covers the target.
-    pub(super) fn note_holder(&mut self, from: &[u8], status: &ReplicaStatus) {
+    pub(super) fn note_holder(&mut self, from: &[u8], vector: &VersionVector) {
         self.handoff.has_contact = true;
-        if !self.handoff.target.is_empty() && status.vector.covers(&self.handoff.target) {
+        if !self.handoff.target.is_empty() && vector.covers(&self.handoff.target) {
             self.handoff.holders.insert(from.into());
         }
     }

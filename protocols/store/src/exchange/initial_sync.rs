@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use super::Replica;
 use crate::store::Now;
 use crate::vector::VersionVector;
-use crate::wire::ReplicaStatus;
 
 /// Time without progress after which a store serves clients without what the others have, in milliseconds.
 const PROGRESS_TIMEOUT_MS: u64 = 10_000;
@@ -56,14 +55,9 @@ impl Replica {
     }
 
     /// Adds the first vector that a member reports to the target.
-    pub(super) fn note_first_status(&mut self, now: Now, from: &[u8], status: &ReplicaStatus) {
-        // A request may come without a vector, which says nothing about what its sender has.
-        let has_vector = !status.wants_reply || !status.vector.is_empty();
-        if !self.initial_sync.is_over
-            && has_vector
-            && self.initial_sync.reported.insert(from.into())
-        {
-            self.initial_sync.target.join(&status.vector);
+    pub(super) fn note_first_vector(&mut self, now: Now, from: &[u8], vector: &VersionVector) {
+        if !self.initial_sync.is_over && self.initial_sync.reported.insert(from.into()) {
+            self.initial_sync.target.join(vector);
             self.initial_sync.deadline = Some(now.steady_ms + PROGRESS_TIMEOUT_MS);
         }
     }

@@ -15,9 +15,11 @@ impl Store {
 
     /// Logs a write that an item now consists of.
     pub(crate) fn index_dot(&mut self, dot: Dot, cell: CellId) {
-        let OriginState { id, received, log, out_of_order, .. } = self.origins.get_mut(dot.writer);
+        let OriginState { id, received, log, out_of_order, recency, .. } =
+            self.origins.get_mut(dot.writer);
         let before = log.insert(dot.number, cell);
         if dot.number > received.frontier() {
+            recency.on_reordered(self.now.steady_ms);
             // A peer may name one write under two keys.
             let is_elsewhere = |&before: &CellId| {
                 before != cell && self.table.has_dot(before, dot.writer, dot.number)
@@ -40,10 +42,13 @@ impl Store {
 
     /// Updates the numbers of an origin's received writes. Writes that were beyond a gap may follow without one now.
     pub(crate) fn learn(&mut self, writer: OriginIndex, learn: impl FnOnce(&mut ReceivedWrites)) {
-        let OriginState { received, out_of_order, .. } = self.origins.get_mut(writer);
+        let OriginState { received, out_of_order, recency, .. } = self.origins.get_mut(writer);
         let before = received.frontier();
         learn(received);
         let after = received.frontier();
+        if after > before {
+            recency.on_advance(self.now.steady_ms, before, after);
+        }
         if after == before || out_of_order.is_empty() {
             return;
         }

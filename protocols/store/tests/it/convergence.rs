@@ -114,6 +114,12 @@ fn heal(world: &mut World, seed: u64) {
 pub(crate) fn live(seed: u64, mut act: impl FnMut(&mut SeededRng, &mut World, usize)) -> World {
     let mut rng = SeededRng::new(seed);
     let mut world = World::new(seed, 2 + usize::try_from(rng.below(5)).unwrap());
+    if seed % 4 != 0 {
+        world.expect_broadcasts();
+    }
+    if seed % 4 == 1 {
+        world.is_old = |node| node % 2 == 1;
+    }
     // Some worlds are so slow that tombstones are dropped while nodes are away.
     let pause = [4, 40, 400][usize::try_from(rng.below(3)).unwrap()];
     for _ in 0..2_000 {
@@ -130,6 +136,7 @@ pub(crate) fn live(seed: u64, mut act: impl FnMut(&mut SeededRng, &mut World, us
         world.run(rng.below(pause));
     }
     heal(&mut world, seed);
+    assert_eq!(world.unreadable, 0, "seed {seed}");
     world
 }
 

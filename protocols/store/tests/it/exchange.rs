@@ -71,16 +71,26 @@ fn a_part_that_comes_twice_is_not_asked_for_twice_from_then_on() {
     write(&mut a, 9);
     a.request_statuses(at(1));
     carry(1, &mut a, &mut b);
-    // The path is slow, so the request is repeated, and both are answered.
-    b.tick(at(900));
-    carry(900, &mut b, &mut a);
-    let parts: Vec<OutgoingMessage> =
-        letters(&mut a).into_iter().filter(|it| it.message.len() > LONG.len()).collect();
-    assert_eq!(parts.len(), 2);
+    carry(1, &mut b, &mut a);
+    let part = letters(&mut a).into_iter().find(|it| it.message.len() > LONG.len()).unwrap();
+    let parts = [part.clone(), part];
     deliver(901, &parts[0], &mut b);
     assert_eq!(letters(&mut b).len(), 1, "it asks for the next part");
     deliver(902, &parts[1], &mut b);
     assert_eq!(letters(&mut b).len(), 0, "it has asked for the next part");
+}
+
+#[test]
+fn a_batch_on_a_slow_path_is_sent_once_although_its_request_is_repeated() {
+    let [mut a, mut b] = two();
+    write(&mut a, 2);
+    a.request_statuses(at(1));
+    carry(1, &mut a, &mut b);
+    b.tick(at(900));
+    let requests = letters(&mut b);
+    assert_eq!(requests.iter().filter(|it| it.message[1] == 3).count(), 2);
+    requests.iter().for_each(|request| deliver(900, request, &mut a));
+    assert_eq!(letters(&mut a).iter().filter(|it| it.message.len() > LONG.len()).count(), 1);
 }
 
 #[test]

@@ -22,6 +22,9 @@ static MESSAGES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
         world.broadcast(node);
     }
     world.run_until_equal(5_000).unwrap();
+    let (written, now) = (world.set(0, "acked", "v"), world.now(0));
+    world.nodes[0].replica.request_missing_acks(now, written.number);
+    world.run(3_000);
     world.nodes[2].side = 1;
     world.meet();
     world.delete(0, "k2").unwrap();
@@ -38,7 +41,11 @@ static MESSAGES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
             of_kind.push(message);
         }
     }
-    assert_eq!(seen.keys().copied().collect::<Vec<_>>(), [1, 2, 3, 4, 5, 6], "a kind is missing");
+    assert_eq!(
+        seen.keys().copied().collect::<Vec<_>>(),
+        Vec::from_iter(1..=9),
+        "a kind is missing"
+    );
     seen.into_values().flatten().collect()
 });
 
@@ -91,8 +98,9 @@ fn messages_of_the_corpus_are_survived() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/corpus/store");
     if std::env::var_os("STORE_SEEDS_OUT").is_some() {
         for (number, message) in MESSAGES.iter().enumerate() {
-            let kind =
-                ["news", "have", "want", "batch", "ask-left", "left"][usize::from(message[1]) - 1];
+            let kinds =
+                ["news", "have", "want", "batch", "ask-left", "left", "summary", "ask-ack", "ack"];
+            let kind = kinds[usize::from(message[1]) - 1];
             std::fs::write(format!("{folder}/{kind}-{number}"), message).unwrap();
         }
     }
@@ -148,7 +156,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_harm_who_gets_them(kind in 0..8_u8, bytes in vec(any::<u8>(), 0..200)) {
+    fn no_bytes_harm_who_gets_them(kind in 0..11_u8, bytes in vec(any::<u8>(), 0..200)) {
         let mut replica = victim();
         let _ = replica.receive(now(1), &letter(kind, &[&bytes]));
         let _ = replica.receive(now(2), &[&[2, 1], &bytes[..]].concat().into());

@@ -13,5 +13,6 @@ mod lifecycle;
 mod plain;
 mod saved;
 mod semantics;
+mod traffic;
 
 mod world;

@@ -12,6 +12,12 @@ pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
 /// What does not fit a datagram goes by a stream, which has no random loss.
 pub(crate) const DATAGRAM_LEN: usize = 1_300;
 
+/// Types of messages, which their second byte shows.
+pub(crate) const NEWS: u8 = 1;
+pub(crate) const STATUS: u8 = 2;
+pub(crate) const BATCH: u8 = 4;
+pub(crate) const SUMMARY: u8 = 7;
+
 /// Numbers that follow from a seed.
 #[derive(Clone, Debug)]
 pub(crate) struct SeededRng(u64);
@@ -59,6 +65,16 @@ pub(crate) struct World {
     pub(crate) loss: u64,
     /// From whom to whom none arrives.
     pub(crate) is_silent: fn(usize, usize) -> bool,
+    /// Maximum extra delay of a broadcast, in milliseconds.
+    pub(crate) lateness_ms: u64,
+    /// Whether the nodes report their broadcasts to their replicas, as the driver does.
+    reports_broadcasts: bool,
+    /// Whether a node behaves like release 0.1.3, which does not read summaries.
+    pub(crate) is_old: fn(usize) -> bool,
+    /// Number of messages that were dropped because an old node does not know their type.
+    pub(crate) unreadable: usize,
+    /// Bytes sent, by the type of the message.
+    pub(crate) bytes_by_type: BTreeMap<u8, usize>,
     /// What is under way, by the time when it arrives.
     mail: BTreeMap<(u64, u64), (usize, usize, Bytes, bool)>,
     letters: u64,
@@ -83,6 +99,11 @@ impl World {
             rng: SeededRng::new(seed),
             loss: 0,
             is_silent: |_, _| false,
+            lateness_ms: 0,
+            reports_broadcasts: false,
+            is_old: |_| false,
+            unreadable: 0,
+            bytes_by_type: BTreeMap::new(),
             mail: BTreeMap::new(),
             letters: 0,
             bytes_sent: 0,
@@ -104,7 +125,17 @@ impl World {
         self.boots += 1;
         let origin = Origin { name: name(node).into(), generation: EPOCH_MS + self.boots };
         let seed = u128::from(self.rng.next()).to_be_bytes();
-        Replica::new(Store::new(origin, Limits::default(), seed), seed)
+        let mut replica = Replica::new(Store::new(origin, Limits::default(), seed), seed);
+        if self.reports_broadcasts {
+            replica.set_last_unbroadcast(0);
+        }
+        replica
+    }
+
+    /// Makes the replicas expect a broadcast of every write. A write that is not broadcast then looks like a lost one.
+    pub(crate) fn expect_broadcasts(&mut self) {
+        self.reports_broadcasts = true;
+        self.nodes.iter_mut().for_each(|node| node.replica.set_last_unbroadcast(0));
     }
 
     /// The node starts again without what it knew.
@@ -179,7 +210,13 @@ impl World {
     }
 
     fn post(&mut self, from: usize, to: usize, message: Bytes, by_stream: bool) {
+        if message[1] >= SUMMARY && ((self.is_old)(from) || (self.is_old)(to)) {
+            self.unreadable += 1;
+            return;
+        }
+        let message = self.as_between(from, to, message);
         self.bytes_sent += message.len();
+        *self.bytes_by_type.entry(message[1]).or_default() += message.len();
         if self.keep_mail {
             self.kept.push(message.clone());
         }
@@ -188,9 +225,23 @@ impl World {
         let is_lost = !by_stream && ((self.is_silent)(from, to) || self.rng.happens(self.loss));
         if !is_lost && self.hears(from, to) {
             self.letters += 1;
-            let at = self.now_ms + 1 + self.rng.below(20);
+            let lateness_ms = if message[1] == NEWS { self.lateness_ms } else { 0 };
+            let at = self.now_ms + 1 + self.rng.below(20 + lateness_ms);
             self.mail.insert((at, self.letters), (from, to, message, by_stream));
         }
+    }
+
+    /// Removes the flag that announces summaries from a status, if either node is old: an old node neither sets nor
+    /// reads the flag.
+    fn as_between(&self, from: usize, to: usize, message: Bytes) -> Bytes {
+        if !(self.is_old)(from) && !(self.is_old)(to) {
+            return message;
+        }
+        let mut message = message.to_vec();
+        if message[1] == STATUS {
+            message[3 + name(from).len()] &= 0b11;
+        }
+        message.into()
     }
 
     /// Lets time pass.
@@ -210,12 +261,17 @@ impl World {
                 if self.hears(from, to) {
                     let now = self.now(to);
                     let replica = &mut self.nodes[to].replica;
+                    let written = replica.store().last_write();
                     let taken = if by_stream {
                         replica.receive_by_stream(now, &message)
                     } else {
                         replica.receive(now, &message)
                     };
                     taken.unwrap();
+                    // A merge may write, as when it repeats an expiry.
+                    if self.reports_broadcasts && replica.store().last_write() > written {
+                        self.broadcast(to);
+                    }
                     self.send_all(to);
                 }
             }

@@ -1,7 +1,8 @@
 //! Replication latency of local writes, for the status page: the time until all members have a write.
 //!
-//! Members acknowledge writes only periodically, so while a write is being timed the node polls them, with backoff. The
-//! measurement ends with the last acknowledgement, so it includes the return trip.
+//! Members acknowledge writes only periodically, so the node requests acks for a write that it times. The measurement
+//! ends with the last acknowledgement, so it includes the return trip. Timing a write costs two datagrams per member,
+//! which is more than the write itself, so a node that writes often times only a sample.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -14,10 +15,16 @@ use rumormill::Instant;
 const HISTORY_LEN: usize = 32;
 /// Maximum number of writes timed at once; further writes are not timed.
 const IN_FLIGHT_MAX: usize = 8;
+/// Time that each timed write uses up, per member: on average the node requests five acks a second.
+const COST_PER_MEMBER: Duration = Duration::from_millis(200);
+/// Number of writes that are timed in a row after a quiet period, in a cluster of any size.
+const BURST_WRITES: u32 = 4;
+/// Time that a node may use up in advance beyond that, so that a small cluster times dozens of writes in a row.
+const BURST_TIME: Duration = Duration::from_secs(10);
 /// Delay of the first poll per member, so that the poll does not overtake the write.
 const FIRST_POLL_DELAY: Duration = Duration::from_micros(200);
-/// Pause after a poll, multiplied by the square of the number of members polled: each answer has an entry per writer.
-/// This caps the cost at 260 kB/s for any cluster size.
+/// Pause after a poll, multiplied by the square of the number of members polled. Members of older releases answer every
+/// poll with an entry per writer, and the pause caps that cost at 260 kB/s for any cluster size.
 const POLL_PAUSE: Duration = Duration::from_micros(50);
 /// Time after which timing is abandoned: a member with a full store may never accept the write.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,13 +55,15 @@ pub(super) struct WriteLatencies {
     poll_at: Instant,
     /// Earliest time of the next poll that the bandwidth limit allows.
     throttled_until: Instant,
+    /// Time up to which the timed writes have used up the budget.
+    spent_until: Instant,
 }
 
 impl WriteLatencies {
     /// Starts after the write with sequence number `written`.
     pub(super) const fn new(written: u64) -> Self {
-        let (poll_at, throttled_until) = (Instant::ZERO, Instant::ZERO);
-        Self { writes: VecDeque::new(), seen: written, poll_at, throttled_until }
+        let [poll_at, throttled_until, spent_until] = [Instant::ZERO; 3];
+        Self { writes: VecDeque::new(), seen: written, poll_at, throttled_until, spent_until }
     }
 
     /// Iterates over the writes, newest first.
@@ -100,7 +109,10 @@ impl WriteLatencies {
     fn start_timing(&mut self, now: Instant, at: Now, replica: &Replica) {
         let number = replica.store().last_write();
         let is_new = core::mem::replace(&mut self.seen, number) < number;
-        if !is_new || self.in_flight().count() >= IN_FLIGHT_MAX {
+        let members = u32::try_from(replica.members()).unwrap_or(u32::MAX);
+        let cost = COST_PER_MEMBER.saturating_mul(members);
+        let is_affordable = self.spent_until < now + BURST_TIME + cost * (BURST_WRITES - 1);
+        if !is_new || !is_affordable || self.in_flight().count() >= IN_FLIGHT_MAX {
             return;
         }
         let Some(key) = replica.store().keys_written(number - 1).last() else { return };
@@ -110,7 +122,7 @@ impl WriteLatencies {
         {
             self.writes.remove(oldest);
         }
-        let members = u32::try_from(replica.members()).unwrap_or(u32::MAX);
+        self.spent_until = self.spent_until.max(now) + cost;
         self.poll_at = self.throttled_until.max(now + FIRST_POLL_DELAY.saturating_mul(members));
         let (acked_by, members, took) = (0, 0, None);
         let (since, at_ms, is_in_flight) = (now, at.wall_ms, true);
@@ -130,6 +142,7 @@ mod tests {
     fn replica(name: &[u8]) -> Replica {
         let origin = Origin { name: name.into(), generation: 1 };
         let mut replica = Replica::new(Store::new(origin, Limits::default(), [7; 16]), [7; 16]);
+        replica.set_last_unbroadcast(0);
         replica.set_members(at(0), NAMES.into_iter().filter(|other| *other != name));
         replica
     }
@@ -172,6 +185,27 @@ mod tests {
         exchange(at(32), &mut a, &mut b);
         assert_eq!(turn(33, &mut a), Some((1, Some(Duration::from_millis(31)))));
         assert_eq!(write_latency.wake_at(), None);
+    }
+
+    #[test]
+    fn a_busy_writer_requests_five_acks_a_second() {
+        let [mut a, mut b] = NAMES.map(replica);
+        exchange(at(0), &mut a, &mut b);
+        let (mut write_latency, mut requests) = (WriteLatencies::new(0), 0);
+        for ms in (0..100_000).step_by(10) {
+            let written = a.store_mut().set(at(ms), b"k", b"v", SetOptions::default()).unwrap();
+            let news = a.store_mut().news(written.number - 1, 1_200);
+            news.iter().for_each(|part| b.receive(at(ms), part).unwrap());
+            for ms in [ms, ms + 1] {
+                write_latency.on_turn(Instant::ZERO + Duration::from_millis(ms), at(ms), &mut a);
+            }
+            while let Some(request) = a.poll() {
+                requests += 1;
+                b.receive(at(ms + 1), &request.message).unwrap();
+            }
+            exchange(at(ms + 1), &mut a, &mut b);
+        }
+        assert!((500..560).contains(&requests), "{requests} requests in 100 s");
     }
 
     #[test]

@@ -45,9 +45,9 @@ const PUSH_FLUSH_THRESHOLD: usize = 64 << 10;
 const READ_LEN: usize = 64 << 10;
 /// Time budget for clients per turn of the event loop, so that gossip is not delayed.
 const TURN_BUDGET: Duration = Duration::from_millis(10);
-/// Interval between status requests to the other nodes while a client is in `WAIT`.
+/// Interval between ack requests to the other nodes while a client is in `WAIT`.
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(50);
-/// Delay of the first status request: the write has only just been sent.
+/// Delay of the first ack request: the write has only just been sent.
 const FIRST_ACK_POLL_DELAY: Duration = Duration::from_millis(2);
 /// Backoff after `accept` failed, usually because too many files are open.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
@@ -415,7 +415,10 @@ impl Clients {
             self.poll_acks_at = at + ACK_POLL_INTERVAL;
         } else if self.poll_acks_at <= at {
             self.poll_acks_at = at + ACK_POLL_INTERVAL;
-            replica.request_statuses(now);
+            let waits = self.awaiting_acks.iter();
+            let writes =
+                waits.filter_map(|token| Some(self.clients.get(token)?.session.wait?.write));
+            replica.request_missing_acks(now, writes.max().unwrap_or(0));
         }
     }
 

@@ -1,0 +1,128 @@
+//! Acknowledgements of local writes, for a writer that waits for its members or times them.
+//!
+//! Every status acknowledges writes, but two members exchange one only now and then. A writer that wants to know sooner
+//! sends an ack request. The member holds the request until the write has arrived, so one request and one ack suffice
+//! however late the broadcast is.
+
+use super::{REPLY_TIMEOUT_MS, Replica};
+use crate::origin::{OriginId, Origins};
+use crate::store::Now;
+use crate::wire::{self, ReplicaStatus, SummaryKind};
+
+/// Maximum number of held ack requests. Beyond that the oldest is dropped, and its sender asks again by a summary.
+const HELD_REQUESTS_MAX: usize = 256;
+
+/// Ack request for a write that has not arrived yet.
+#[derive(Debug)]
+pub(super) struct HeldAckRequest {
+    from: Box<[u8]>,
+    write: (OriginId, u64),
+}
+
+/// The ack requests to one member that have no ack yet.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct AckRequests {
+    /// Greatest number whose ack was requested.
+    number: u64,
+    /// Time on the steady clock at which a summary repeats the request.
+    repeat_at: u64,
+}
+
+impl Replica {
+    /// Requests acks from the members that may lack some of this node's writes up to a number, and returns how many such
+    /// members there are. Call it again while acks are missing, since datagrams may be lost.
+    ///
+    /// The request does not make a member fetch writes whose broadcasts are under way.
+    pub fn request_missing_acks(&mut self, now: Now, number: u64) -> usize {
+        let unheard = self.acks().filter(|(_, heard)| *heard < number);
+        let unheard: Vec<Box<[u8]>> = unheard.map(|(name, _)| name.into()).collect();
+        unheard.iter().for_each(|name| self.request_ack(now, name, number));
+        unheard.len()
+    }
+
+    fn request_ack(&mut self, now: Now, to: &[u8], number: u64) {
+        let Some(peer) = self.peers.get_mut(to) else { return };
+        if !peer.reads_summaries {
+            // This status has no version vector, from which an older release would learn of writes and fetch them.
+            let question = ReplicaStatus { wall_ms: now.wall_ms, ..ReplicaStatus::default() };
+            self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..question });
+            return;
+        }
+        let requests = &mut peer.ack_requests;
+        let is_pending = peer.acknowledged < requests.number;
+        let is_late = is_pending && now.steady_ms >= requests.repeat_at;
+        if is_late || !is_pending {
+            requests.repeat_at = now.steady_ms + REPLY_TIMEOUT_MS;
+        }
+        if number > requests.number {
+            requests.number = number;
+            let write = (self.store.origins.get(Origins::OWN).id, number);
+            self.send(to, wire::encode_ack_request(&self.store.own().name, write));
+        }
+        if is_late {
+            // A summary is repeated by stream if datagrams do not pass, and lets the member fetch a lost write.
+            self.send_summary(now, to, SummaryKind::Recent);
+        }
+    }
+
+    pub(super) fn on_ack_request(&mut self, from: &[u8], write: (OriginId, u64)) {
+        if !self.peers.contains_key(from) {
+            return;
+        }
+        if self.held_ack_requests.len() == HELD_REQUESTS_MAX {
+            self.held_ack_requests.pop_front();
+        }
+        self.held_ack_requests.push_back(HeldAckRequest { from: from.into(), write });
+    }
+
+    /// Answers the held requests whose writes have arrived.
+    pub(super) fn send_due_acks(&mut self) {
+        // An ack goes by datagram even if a stream has brought the write.
+        let by_stream = core::mem::take(&mut self.by_stream);
+        let mut held = core::mem::take(&mut self.held_ack_requests);
+        held.retain(|HeldAckRequest { from, write: (origin, number) }| {
+            let known = self.store.origins.find(*origin).map(|it| self.store.origins.get(it));
+            let frontier = known.map_or(0, |known| known.received.frontier());
+            if frontier >= *number {
+                self.send(from, wire::encode_ack(&self.store.own().name, (*origin, frontier)));
+            }
+            frontier < *number
+        });
+        (self.held_ack_requests, self.by_stream) = (held, by_stream);
+    }
+
+    pub(super) fn on_ack(&mut self, from: &[u8], (origin, number): (OriginId, u64)) {
+        // An ack may be meant for an earlier incarnation of this node.
+        let is_own = origin == self.store.origins.get(Origins::OWN).id;
+        if let Some(peer) = self.peers.get_mut(from).filter(|_| is_own) {
+            peer.acknowledged = peer.acknowledged.max(number);
+        }
+    }
+
+    /// Number of members that have all of this node's writes up to a number.
+    #[must_use]
+    pub fn count_acks(&self, number: u64) -> usize {
+        self.peers.values().filter(|peer| peer.acknowledged >= number).count()
+    }
+
+    /// Members that report their status, each with the number up to which it has this node's writes.
+    pub fn acks(&self) -> impl Iterator<Item = (&[u8], u64)> {
+        let telling = self.peers.iter().filter(|(_, peer)| peer.has_clock);
+        telling.map(|(name, peer)| (&**name, peer.acknowledged))
+    }
+
+    /// The greatest number up to which any member has all of this node's writes.
+    #[must_use]
+    pub fn last_acknowledged(&self) -> u64 {
+        self.peers.values().map(|peer| peer.acknowledged).max().unwrap_or(0)
+    }
+
+    /// Number of local writes that no member has acknowledged, although they are old enough for that. Statuses are
+    /// exchanged once a second, so the very last writes of a healthy node are seldom acknowledged.
+    #[must_use]
+    pub fn count_overdue_writes(&self) -> u64 {
+        let own = self.store.origins.get(Origins::OWN);
+        let overdue = own.recency.overdue(self.ticked.steady_ms, own.received.frontier());
+        overdue.saturating_sub(self.last_acknowledged())
+    }
+}

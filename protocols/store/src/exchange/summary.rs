@@ -1,0 +1,229 @@
+//! Summaries: statuses whose length depends on the origins that are writing now, not on all that ever wrote.
+//!
+//! A summary has a checksum of the sender's whole version vector, and lists only the origins whose writes may still be
+//! in flight. For example, A and B know 500 origins, and only X is writing. A sends the checksum and "X: 17". B, which
+//! has X's writes up to 15, puts 17 into a copy of its own vector and gets the same checksum, so B knows A's whole
+//! vector. B replies "X: 15", from which A rebuilds B's vector in the same way. If A cannot, the two differ in an origin
+//! that neither has heard from lately. Only then does A send a complete summary, which lists all origins.
+//!
+//! B does not fetch writes 16 and 17, because their broadcasts are probably under way. Each entry says up to which
+//! number waiting is pointless: those writes are overdue, or were never broadcast.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+
+use super::Replica;
+use crate::origin::{OriginId, OriginState, Origins};
+use crate::store::Now;
+use crate::vector::VersionVector;
+use crate::wire::{self, Summary, SummaryEntry, SummaryKind};
+
+/// Maximum number of recent origins that a summary lists, so that the summary fits a datagram. The origins that wrote
+/// last are listed, because members differ in those.
+const LISTED_MAX: usize = 80;
+/// Number of sent vectors that are kept until their replies arrive.
+const SENT_VECTORS_MAX: usize = 8;
+
+/// State of the exchange of summaries.
+#[derive(Debug, Default)]
+pub(super) struct Summaries {
+    /// The last vectors that were summarized in requests, with their checksums. A reply refers to one of them.
+    sent: VecDeque<(u64, VersionVector)>,
+    /// Last local write that was not broadcast. `None` until the caller reports its broadcasts.
+    own_unbroadcast: Option<u64>,
+    /// For other origins, the last write that is known not to have been broadcast.
+    unbroadcast: BTreeMap<OriginId, u64>,
+    /// Earliest time of the next complete summary, on the steady clock.
+    complete_at: u64,
+}
+
+impl Replica {
+    /// Reports that the local writes after `number` are broadcast, and that the write with this number was not. Pass 0
+    /// if all writes are broadcast.
+    ///
+    /// Other members fetch writes that were not broadcast at once, and wait a moment for all others. Before the first
+    /// call, no write counts as broadcast.
+    pub fn set_last_unbroadcast(&mut self, number: u64) {
+        let before = self.summaries.own_unbroadcast.unwrap_or(0);
+        self.summaries.own_unbroadcast = Some(number.max(before));
+        if number > before {
+            self.hasten_status();
+        }
+    }
+
+    /// Returns the number up to which the origin's writes that are stored here cannot all be expected by broadcast.
+    fn last_unbroadcast(&self, known: &OriginState) -> u64 {
+        let number = if known.id == self.store.origins.get(Origins::OWN).id {
+            self.summaries.own_unbroadcast.unwrap_or(u64::MAX)
+        } else {
+            self.summaries.unbroadcast.get(&known.id).copied().unwrap_or(0)
+        };
+        number.min(known.received.frontier())
+    }
+
+    /// Returns whether this node has recent writes that others get only by a fetch.
+    pub(super) fn has_unbroadcast_news(&self, now: Now) -> bool {
+        self.store.origins.iter().any(|(_, known)| self.entry(now, known.id).is_unbroadcast)
+    }
+
+    /// Drops what members have said about origins that no fetch has brought.
+    pub(super) fn forget_unknown_origins(&mut self) {
+        if self.fetch.is_none() {
+            self.summaries.unbroadcast.retain(|&id, _| self.store.origins.find(id).is_some());
+        }
+    }
+
+    fn origin_state(&self, id: OriginId) -> Option<&OriginState> {
+        self.store.origins.find(id).map(|writer| self.store.origins.get(writer))
+    }
+
+    fn entry(&self, now: Now, origin: OriginId) -> SummaryEntry {
+        let Some(known) = self.origin_state(origin) else {
+            return SummaryEntry { origin, number: 0, due: 0, is_unbroadcast: false };
+        };
+        let number = known.received.frontier();
+        let overdue = known.recency.overdue(now.steady_ms, number);
+        let unbroadcast = self.last_unbroadcast(known);
+        let (due, is_unbroadcast) = (overdue.max(unbroadcast), unbroadcast > overdue);
+        SummaryEntry { origin, number, due, is_unbroadcast }
+    }
+
+    /// Returns the origins whose writes may still be in flight, at most [`LISTED_MAX`].
+    fn recent_origins(&self, now: Now) -> Vec<OriginId> {
+        let arrivals = self.store.origins.iter().filter_map(|(_, known)| {
+            Some((Reverse(known.recency.recent_arrival(now.steady_ms)?), known.id))
+        });
+        let mut arrivals: Vec<_> = arrivals.collect();
+        arrivals.sort_unstable();
+        arrivals.into_iter().take(LISTED_MAX).map(|(_, id)| id).collect()
+    }
+
+    /// Returns the checksum of the writes beyond gaps, for the origins from which nothing has arrived lately. Other
+    /// gaps come from broadcasts that overtake each other, and close by themselves.
+    fn lasting_out_of_order_sum(&self, now: Now) -> u64 {
+        let origins = self.store.origins.iter().map(|(_, known)| known);
+        let quiet = origins.filter(|known| known.recency.recent_arrival(now.steady_ms).is_none());
+        quiet.fold(0, |sum, known| sum.wrapping_add(known.out_of_order.sum()))
+    }
+
+    fn summary(&self, now: Now, kind: SummaryKind, checksum: u64, listed: &[OriginId]) -> Summary {
+        Summary {
+            kind,
+            wall_ms: now.wall_ms,
+            checksum,
+            out_of_order: self.lasting_out_of_order_sum(now),
+            entries: listed.iter().map(|&origin| self.entry(now, origin)).collect(),
+        }
+    }
+
+    /// Sends a summary that requests a reply. Returns its length in bytes.
+    pub(super) fn send_summary(&mut self, now: Now, to: &[u8], kind: SummaryKind) -> usize {
+        let vector = self.store.vector();
+        let listed = match kind {
+            SummaryKind::Complete => vector.iter().map(|(origin, _)| origin).collect(),
+            _ => self.recent_origins(now),
+        };
+        let checksum = vector.checksum();
+        let sent = &mut self.summaries.sent;
+        sent.retain(|(other, _)| *other != checksum);
+        if sent.len() == SENT_VECTORS_MAX {
+            sent.pop_front();
+        }
+        sent.push_back((checksum, vector));
+        let summary = self.summary(now, kind, checksum, &listed);
+        let message = wire::encode_summary(&self.store.own().name, &summary);
+        self.send_request_for_status(now, to, message)
+    }
+
+    pub(super) fn on_summary(&mut self, now: Now, from: &[u8], summary: &Summary) {
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        peer.reads_summaries = true;
+        peer.on_status(now, summary.wall_ms, matches!(summary.kind, SummaryKind::Reply { .. }));
+        let own = self.store.vector();
+        let base = match summary.kind {
+            SummaryKind::Recent => Some(own.clone()),
+            SummaryKind::Complete => Some(VersionVector::default()),
+            SummaryKind::Reply { request } => {
+                let sent = self.summaries.sent.iter().find(|(checksum, _)| *checksum == request);
+                sent.map(|(_, vector)| vector.clone())
+            }
+        };
+        let has_base = base.is_some();
+        let rebuilt = base.map(|base| overlay(base, &summary.entries));
+        let whole = rebuilt.filter(|vector| vector.checksum() == summary.checksum);
+        // Without the whole vector, the listed origins still show some of what the member has.
+        let listed = overlay(VersionVector::default(), &summary.entries);
+        self.note_vector(from, whole.as_ref().unwrap_or(&listed));
+        self.note_holder(from, whole.as_ref().unwrap_or(&listed));
+        whole.iter().for_each(|vector| self.note_first_vector(now, from, vector));
+        let is_fetch_started = self.is_lacking(now, summary) && self.start_fetch(now, from);
+        self.note_unbroadcast(now, &summary.entries, is_fetch_started);
+        if !matches!(summary.kind, SummaryKind::Reply { .. }) {
+            self.reply_to_summary(now, from, summary, &own, whole.as_ref());
+        } else if has_base && whole.is_none() && self.fetch.is_none() {
+            self.send_complete_summary(now, from);
+        }
+    }
+
+    /// Returns whether a summary shows writes that this node lacks, and that no broadcast is expected to bring.
+    fn is_lacking(&self, now: Now, summary: &Summary) -> bool {
+        let known_sums = [0, self.lasting_out_of_order_sum(now), self.store.out_of_order_sum()];
+        summary.entries.iter().any(|entry| self.is_missing(now, entry))
+            || !known_sums.contains(&summary.out_of_order)
+    }
+
+    fn is_missing(&self, now: Now, entry: &SummaryEntry) -> bool {
+        let Some(known) = self.origin_state(entry.origin) else { return entry.due > 0 };
+        let is_expected = !entry.is_unbroadcast && known.recency.is_arriving(now.steady_ms);
+        known.received.frontier() < entry.due && !is_expected
+    }
+
+    /// Remembers which writes were not broadcast, so that this node's summaries pass the fact on. Writes whose broadcast
+    /// has missed this node count as such, because other members may have been missed, too. An unknown origin is
+    /// remembered only for a fetch that is about to bring its writes.
+    fn note_unbroadcast(&mut self, now: Now, entries: &[SummaryEntry], is_fetch_started: bool) {
+        for entry in entries {
+            let is_awaited = is_fetch_started && self.summaries.unbroadcast.len() < Origins::MAX;
+            let is_kept = is_awaited || self.store.origins.find(entry.origin).is_some();
+            if is_kept && (entry.is_unbroadcast || self.is_missing(now, entry)) {
+                let number = self.summaries.unbroadcast.entry(entry.origin).or_default();
+                *number = entry.due.max(*number);
+            }
+        }
+    }
+
+    /// Replies with the origins in which this node's vector differs from the member's, as far as that is known.
+    fn reply_to_summary(
+        &mut self,
+        now: Now,
+        to: &[u8],
+        request: &Summary,
+        own: &VersionVector,
+        theirs: Option<&VersionVector>,
+    ) {
+        let mut compared: BTreeMap<OriginId, Option<u64>> = match theirs {
+            Some(theirs) => own.iter().map(|(id, _)| (id, Some(theirs.get(id)))).collect(),
+            None => self.recent_origins(now).into_iter().map(|id| (id, None)).collect(),
+        };
+        compared.extend(request.entries.iter().map(|entry| (entry.origin, Some(entry.number))));
+        compared.retain(|&id, number| *number != Some(own.get(id)));
+        let listed: Vec<OriginId> = compared.into_keys().collect();
+        let kind = SummaryKind::Reply { request: request.checksum };
+        let reply = self.summary(now, kind, own.checksum(), &listed);
+        self.send(to, wire::encode_summary(&self.store.own().name, &reply));
+    }
+
+    /// Sends a complete summary, within the limit of bytes for statuses: a member with a full store differs for good.
+    fn send_complete_summary(&mut self, now: Now, to: &[u8]) {
+        if now.steady_ms >= self.summaries.complete_at {
+            let len = self.send_summary(now, to, SummaryKind::Complete);
+            self.summaries.complete_at = now.steady_ms + super::pause_after_ms(len);
+        }
+    }
+}
+
+/// Replaces the numbers of the listed origins in a vector.
+fn overlay(mut vector: VersionVector, entries: &[SummaryEntry]) -> VersionVector {
+    entries.iter().for_each(|entry| vector.set(entry.origin, entry.number));
+    vector
+}
