@@ -45,6 +45,41 @@ pub trait App {
         let _ = (ctl, token, event);
     }
 
+    /// Reports that a node is no longer [backlogged](Node::is_backlogged), so the application may broadcast again.
+    ///
+    /// An application that has much to broadcast stops when the node is backlogged, and continues here or in
+    /// [`on_turn`](Self::on_turn), which follows without waiting.
+    ///
+    /// ```
+    /// use std::collections::VecDeque;
+    ///
+    /// use rumormill_mio::rumormill::{Channel, Event};
+    /// use rumormill_mio::{App, Ctl, NodeKey};
+    ///
+    /// struct Sender {
+    ///     node: NodeKey,
+    ///     unsent: VecDeque<Vec<u8>>,
+    /// }
+    ///
+    /// impl App for Sender {
+    ///     type Command = ();
+    ///
+    ///     fn on_event(&mut self, _: &mut Ctl<'_>, _: NodeKey, _: Event) {}
+    ///
+    ///     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
+    ///         while !ctl.node(self.node).is_backlogged() {
+    ///             let Some(payload) = self.unsent.pop_front() else { return };
+    ///             if let Err(error) = ctl.call(self.node, |node, now| node.broadcast(now, Channel(1), &payload)) {
+    ///                 eprintln!("{error}");
+    ///             }
+    ///         }
+    ///     }
+    /// }
+    /// ```
+    fn on_backlog_cleared(&mut self, ctl: &mut Ctl<'_>, node: NodeKey) {
+        let _ = (ctl, node);
+    }
+
     /// Observes a datagram of `len` bytes that a node sends, for traces. Cannot change the datagram.
     fn on_datagram(&mut self, node: NodeKey, to: SocketAddr, len: usize, datagram: &Datagram) {
         let _ = (node, to, len, datagram);

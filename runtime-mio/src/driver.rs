@@ -300,13 +300,18 @@ impl<A: App> Runtime<A> {
             let on_datagram =
                 |to, len, datagram: &Datagram| app.on_datagram(key, to, len, datagram);
             match nodes.all[key.0].next_output(&mut nodes.common, on_datagram) {
-                None | Some(Output::Timer(_)) => return,
+                None | Some(Output::Timer(_)) => break,
                 Some(Output::Event(event)) => {
                     nodes.all[key.0].has_left |= matches!(event.fact, EventKind::LeaveDone);
                     app.on_event(&mut Ctl(nodes), key, event);
                 }
                 Some(_) => {}
             }
+        }
+        if self.nodes.all[key.0].take_backlog_cleared() {
+            // The application's `on_turn` may have run already, and must get a turn to go on writing.
+            self.nodes.has_leftover_work = true;
+            self.app.on_backlog_cleared(&mut Ctl(&mut self.nodes), key);
         }
     }
 }

@@ -37,6 +37,11 @@
 //! the node for no further output: unsent messages stay in the node's queues, which count only transmissions that took
 //! place. The node still handles input.
 //!
+//! # Backpressure
+//!
+//! A node takes broadcasts faster than the cluster may, and drops them when its queue is full. So stop broadcasting while
+//! [`Node::is_backlogged`](rumormill::Node::is_backlogged), and continue at [`App::on_backlog_cleared`].
+//!
 //! # Simulated latency
 //!
 //! [`Runtime::set_delay`] and [`Ctl::set_delay`] delay all traffic to an address, so that nodes on the same host can be

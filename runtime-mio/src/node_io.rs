@@ -41,6 +41,8 @@ pub(crate) struct NodeIo<S = UdpSocket> {
     wake_at: Option<Instant>,
     /// Whether the node was called since its output was last polled.
     is_dirty: bool,
+    /// Whether the node has been backlogged since the application was last told that the backlog has cleared.
+    was_backlogged: bool,
     /// Whether the node has left its cluster.
     pub(crate) has_left: bool,
 }
@@ -98,6 +100,7 @@ impl<S: DatagramSocket> NodeIo<S> {
             connections: BTreeMap::new(),
             wake_at: None,
             is_dirty: true,
+            was_backlogged: false,
             has_left: false,
         }
     }
@@ -116,7 +119,15 @@ impl<S: DatagramSocket> NodeIo<S> {
         call: impl FnOnce(&mut Node, Instant) -> R,
     ) -> R {
         self.is_dirty = true;
-        call(&mut self.node, now)
+        let result = call(&mut self.node, now);
+        self.was_backlogged |= self.node.is_backlogged();
+        result
+    }
+
+    /// Returns `true` once after each backlog of the node, when the backlog has cleared.
+    pub(crate) fn take_backlog_cleared(&mut self) -> bool {
+        let is_backlogged = self.node.is_backlogged();
+        std::mem::replace(&mut self.was_backlogged, is_backlogged) && !is_backlogged
     }
 
     /// Returns whether the node may have output that can be carried out now: after a call, while no datagram is

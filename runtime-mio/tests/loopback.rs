@@ -423,3 +423,59 @@ fn set_delay_adds_latency() {
     assert!(Duration::from_micros(clock.now().as_micros()) >= DELAY);
     assert_eq!(world.stats().datagrams_dropped, 0);
 }
+
+/// Broadcasts for as long as its node is not backlogged, and is woken by nothing but the end of a backlog.
+#[derive(Default)]
+struct EagerWriter {
+    unsent: usize,
+    received: usize,
+    pauses: usize,
+}
+
+impl EagerWriter {
+    fn write(&mut self, ctl: &mut Ctl<'_>, key: NodeKey) {
+        while self.unsent > 0 && !ctl.node(key).is_backlogged() {
+            ctl.call(key, |node, now| node.broadcast(now, Channel(1), &[7; 50_000])).unwrap();
+            self.unsent -= 1;
+        }
+    }
+}
+
+impl App for EagerWriter {
+    type Command = NodeKey;
+
+    fn on_event(&mut self, _: &mut Ctl<'_>, _: NodeKey, event: Event) {
+        self.received += usize::from(matches!(event.fact, EventKind::Rumor { .. }));
+    }
+
+    fn on_command(&mut self, ctl: &mut Ctl<'_>, key: NodeKey) {
+        self.write(ctl, key);
+    }
+
+    fn on_backlog_cleared(&mut self, ctl: &mut Ctl<'_>, key: NodeKey) {
+        self.pauses += 1;
+        self.write(ctl, key);
+    }
+}
+
+#[test]
+fn a_writer_that_pauses_for_backlogs_is_told_when_to_go_on_and_loses_nothing() {
+    let (mut runtime, handle) = Runtime::new(EagerWriter::default()).unwrap();
+    let [ada, bob] = ["ada", "bob"]
+        .map(|name| runtime.add(NodeOptions::quick(name, "127.0.0.1:0").unwrap()).unwrap());
+    let seed = runtime.local_addr(bob);
+    runtime.call(ada, |node, now| node.join(now, &[seed]));
+    let run_until = |runtime: &mut Runtime<EagerWriter>,
+                     is_reached: &dyn Fn(&Runtime<_>) -> bool| {
+        let deadline = std::time::Instant::now() + 4 * TIMEOUT;
+        while !is_reached(runtime) {
+            assert!(std::time::Instant::now() < deadline, "timed out");
+            runtime.turn(Some(Duration::from_millis(100))).unwrap();
+        }
+    };
+    run_until(&mut runtime, &|runtime| runtime.node(ada).live_members() == 2);
+    runtime.app_mut().unsent = 500;
+    handle.send(ada).unwrap();
+    run_until(&mut runtime, &|runtime| runtime.app().received == 500);
+    assert!(runtime.app().pauses > 0);
+}

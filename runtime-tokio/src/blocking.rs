@@ -302,8 +302,8 @@ impl Cluster {
     }
 
     /// Broadcasts a message to all other members, whose applications receive it as
-    /// [`EventKind::Rumor`](rumormill::EventKind::Rumor). Blocks while half of the queue for outgoing messages is in
-    /// use.
+    /// [`EventKind::Rumor`](rumormill::EventKind::Rumor). Blocks while the cluster has yet to take this member's earlier
+    /// messages. Threads take turns in the order of their calls.
     ///
     /// The message reaches the present members; it is no error if there are none. See
     /// [`rumormill_tokio::Cluster`](crate::Cluster::broadcast) for members that join later.

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use rumormill::{BroadcastError, Channel, Instant, MetaError, Node, Output, OwnedMember, RumorId};
 use rumormill_mio::{ExtraOptions, NodeOptions, StartError};
 use tokio::net::{TcpListener, UdpSocket};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::time::Instant as Clock;
 
 use crate::driver::Driver;
@@ -180,6 +180,7 @@ impl Cluster {
     ///         }
     ///         EventKind::Joined { name, .. } => println!("{name} has joined"),
     ///         EventKind::Resync { dropped } => println!("this loop was too slow for {dropped} events"),
+    ///         EventKind::RumorsMissed { origin, count, .. } => println!("{count} messages of {origin} are lost"),
     ///         _ => {}
     ///     }
     /// }
@@ -244,35 +245,27 @@ impl Cluster {
     }
 
     /// Broadcasts a message to all other members, whose applications receive it as
-    /// [`EventKind::Rumor`](rumormill::EventKind::Rumor) from [`events`](Self::events). Waits while half of the queue
-    /// for outgoing messages is in use.
+    /// [`EventKind::Rumor`](rumormill::EventKind::Rumor) from [`events`](Self::events).
+    ///
+    /// Waits while the cluster has yet to take this member's earlier messages, so a loop sends as fast as the network
+    /// allows. Tasks take turns in the order of their calls. Cancel safe, as in `select!`: a cancelled call has sent
+    /// nothing. Call [`leave`](Self::leave) before the program ends, or the last messages may be lost.
     ///
     /// The message reaches all present members; having none is no error. Members that join later, or were cut off for
-    /// longer than [`payload_cache_for`](rumormill::Config::payload_cache_for), miss the message. Use a
-    /// [`map`](Self::map) for information that new and returning members need.
+    /// longer than [`payload_cache_for`](rumormill::Config::payload_cache_for), miss the message. A member that
+    /// notices this gets [`EventKind::RumorsMissed`](rumormill::EventKind::RumorsMissed). Use a [`map`](Self::map) for
+    /// information that new and returning members need.
     ///
     /// # Errors
     ///
-    /// [`BroadcastError`]; the message was not sent.
+    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if the member leaves or
+    /// stops during the wait.
     pub async fn broadcast(
         &self,
         channel: Channel,
         payload: &[u8],
     ) -> Result<RumorId, BroadcastError> {
-        let (admit, admitted) = oneshot::channel();
-        let result = self.shared.call(|state, now| {
-            state.broadcasters.push(admit);
-            state.node.broadcast(now, channel, payload)
-        });
-        if result.is_ok() {
-            // The member may also end first.
-            let mut running = self.running.clone();
-            tokio::select! {
-                _ = admitted => {}
-                _ = running.changed() => {}
-            }
-        }
-        result
+        self.shared.broadcast(channel, payload).await
     }
 
     /// Leaves the cluster and waits until the other members know, and until one of them has all values of this member's

@@ -10,15 +10,20 @@ use rumormill::{EventKind, Instant, Node, Output};
 use rumormill_mio::{SendGuard, SendOutcome, canonical};
 use tokio::sync::{mpsc, watch};
 use tokio::task::coop::consume_budget;
+use tokio::task::yield_now;
 use tokio::time::sleep_until;
 
-use crate::shared::{Shared, State};
+use crate::events::EVENTS_MAX;
+use crate::shared::Shared;
 use crate::transport::{InputTask, Port};
 
 /// Size of the buffers in bytes: the largest datagram, and the largest chunk written to a stream.
 const BUFFER_LEN: usize = 65_536;
 /// Maximum number of datagrams read at once, so that other tasks of the runtime are not starved.
 const READS_MAX: usize = 256;
+/// Number of events after which the driver lets other tasks run. A reader on the same thread can empty its queue only
+/// then, and would otherwise lose a burst.
+const EVENTS_PER_YIELD: usize = EVENTS_MAX / 8;
 /// Timeout of a node that has no timer.
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -45,6 +50,7 @@ impl Drop for EndGuard {
     fn drop(&mut self) {
         self.shared.lock().end();
         self.shared.changed.notify_waiters();
+        self.shared.polled.notify_waiters();
     }
 }
 
@@ -74,10 +80,17 @@ impl Driver {
             retained: None,
             wake_at: None,
             members_version: 0,
+            unyielded_events: 0,
             out: vec![0; BUFFER_LEN],
             packet: vec![0; BUFFER_LEN],
         };
         while driver_loop.drain() == MemberStatus::Running {
+            if driver_loop.must_yield() {
+                yield_now().await;
+                driver_loop.unyielded_events = 0;
+                driver_loop.tick();
+                continue;
+            }
             let wake_at = driver_loop.wake_at.unwrap_or_else(|| self.shared.now() + DAY);
             let is_retained = driver_loop.retained.is_some();
             let status = tokio::select! {
@@ -106,14 +119,20 @@ struct DriverLoop<'a> {
     wake_at: Option<Instant>,
     /// Version of the member list when its watchers were last woken.
     members_version: u64,
+    /// Number of events for the application since the driver last yielded for them.
+    unyielded_events: usize,
     out: Vec<u8>,
     packet: Vec<u8>,
 }
 
 impl DriverLoop<'_> {
-    /// Carries out the node's output.
+    const fn must_yield(&self) -> bool {
+        self.unyielded_events >= EVENTS_PER_YIELD
+    }
+
+    /// Carries out the node's output, until the socket is full or the driver must yield.
     fn drain(&mut self) -> MemberStatus {
-        while self.retained.is_none() {
+        while self.retained.is_none() && !self.must_yield() {
             let mut locked = self.driver.shared.lock();
             let state = &mut *locked;
             match state.node.poll_output(&mut self.out) {
@@ -135,6 +154,7 @@ impl DriverLoop<'_> {
                     let now = self.driver.shared.now();
                     if !state.machines.on_event(&mut state.node, now, &event) {
                         state.listeners.push(&event);
+                        self.unyielded_events += 1;
                     }
                     if matches!(event.fact, EventKind::LeaveDone) {
                         return MemberStatus::Left;
@@ -149,7 +169,10 @@ impl DriverLoop<'_> {
                         continue;
                     }
                     self.wake_at = wake_at.into_iter().chain(state.machines.wake_at()).min();
-                    state.admit_broadcasts();
+                    state.has_unpolled_broadcast = false;
+                    if state.may_broadcast() {
+                        self.driver.shared.polled.notify_waiters();
+                    }
                     let version = state.node.members_version();
                     if mem::replace(&mut self.members_version, version) != version {
                         self.driver.shared.changed.notify_waiters();
@@ -194,6 +217,9 @@ impl DriverLoop<'_> {
             if self.drain() == MemberStatus::Left {
                 return MemberStatus::Left;
             }
+            if self.must_yield() {
+                break;
+            }
         }
         MemberStatus::Running
     }
@@ -208,18 +234,20 @@ impl DriverLoop<'_> {
     }
 }
 
-impl State {
-    /// Wakes the tasks that wait in [`Cluster::broadcast`](crate::Cluster::broadcast) if less than half of the queue is
-    /// in use.
-    fn admit_broadcasts(&mut self) {
-        if self.broadcasters.is_empty() {
-            return;
-        }
-        let room = self.node.params().rumor_queue_bytes_max / 2;
-        if self.node.rumor_bytes_waiting() <= room {
-            for broadcaster in self.broadcasters.drain(..) {
-                // A cancelled task has dropped the receiver.
-                let _ = broadcaster.send(());
+/// Sends the datagrams of the last broadcast: a program may end, or drop its member, as soon as `broadcast` has returned.
+impl Drop for DriverLoop<'_> {
+    fn drop(&mut self) {
+        while !std::thread::panicking() && self.retained.is_none() {
+            let mut state = self.driver.shared.lock();
+            if !state.has_unpolled_broadcast {
+                return;
+            }
+            let output = state.node.poll_output(&mut self.out);
+            drop(state);
+            match output {
+                Output::Send { to, len } => self.send(to, len),
+                Output::Timer(_) => return,
+                _ => {}
             }
         }
     }

@@ -56,6 +56,7 @@
 //! The message of a [`StartError`] names the fix, also when `main` returns the error. After the start, network errors
 //! are logged with `tracing` and never end a member.
 
+mod backpressure;
 pub mod blocking;
 mod cluster;
 mod driver;

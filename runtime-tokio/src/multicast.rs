@@ -123,14 +123,18 @@ fn handle_event(
 
 impl Group {
     /// Sends a message to all members of the group, this one included. Waits while too many earlier messages are
-    /// undelivered.
+    /// undelivered, or the network has yet to take this member's broadcasts.
     ///
     /// # Errors
     ///
     /// If the message is longer than 1 MiB, or the member has left or stopped.
     pub async fn send(&self, message: impl Into<Bytes>) -> io::Result<()> {
         let message = message.into();
-        let sent = self.0.retry(|multicast, now| {
+        let sent = self.0.retry_with_node(|multicast, node, now| {
+            // A parcel that waited in the backlog would be taken for lost, and be sent to each member again.
+            if node.is_backlogged() {
+                return None;
+            }
             let sent = multicast.multicast(now, message.clone());
             (sent != Err(Refused::Full)).then_some(sent)
         });

@@ -9,7 +9,7 @@ use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use rumormill::{Instant, Node, StreamId};
-use tokio::sync::{Notify, mpsc, oneshot};
+use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::Instant as Clock;
 
@@ -26,6 +26,10 @@ pub(crate) struct Shared {
     pub(crate) called: Notify,
     /// Notified when the member list has changed, or this member has ended.
     pub(crate) changed: Arc<Notify>,
+    /// Notified when the node's output was carried out and the node can take a broadcast, or this member has ended.
+    pub(crate) polled: Notify,
+    /// Held by the task whose turn it is to broadcast.
+    pub(crate) broadcast_turn: tokio::sync::Mutex<()>,
     /// Number of datagrams that were dropped before they reached the network.
     pub(crate) datagrams_shed: AtomicU64,
     start: Clock,
@@ -43,8 +47,9 @@ pub(crate) struct State {
     pub(crate) streams: BTreeMap<StreamId, mpsc::Sender<Vec<u8>>>,
     pub(crate) listeners: EventQueues,
     pub(crate) machines: Machines,
-    /// Wake the tasks that wait in `broadcast` until the queue has space.
-    pub(crate) broadcasters: Vec<oneshot::Sender<()>>,
+    /// Whether a broadcast was started since the node's output was last carried out. The next broadcast waits for that,
+    /// because a node keeps only so many datagrams between two polls.
+    pub(crate) has_unpolled_broadcast: bool,
     /// Task that looks up the host names of the seeds again.
     pub(crate) lookups: Option<AbortHandle>,
 }
@@ -72,7 +77,7 @@ impl Shared {
             streams: BTreeMap::new(),
             listeners: EventQueues::default(),
             machines: Machines::default(),
-            broadcasters: Vec::new(),
+            has_unpolled_broadcast: false,
             lookups: None,
         };
         let (state, called, changed) = (Mutex::new(state), Notify::new(), Arc::default());
@@ -81,6 +86,8 @@ impl Shared {
             caller: Mutex::default(),
             called,
             changed,
+            polled: Notify::new(),
+            broadcast_turn: tokio::sync::Mutex::default(),
             datagrams_shed: AtomicU64::new(0),
             start,
             host_clock: rumormill_mio::Clock::start(),
@@ -141,7 +148,6 @@ impl State {
     pub(crate) fn end(&mut self) {
         self.listeners.end();
         self.machines.end();
-        self.broadcasters.clear();
         self.streams.clear();
     }
 }

@@ -42,6 +42,9 @@ const RESUME_WITHIN: Duration = Duration::from_secs(1);
 /// healed. **The last write wins**: of two writes to a key that did not know of each other, all members keep the later
 /// one by the writers' clocks. So a map suits flags, settings and routes, but no counters or locks.
 ///
+/// Writes that come faster than the network takes them stay in this member's copy, from which the others fetch them. Of
+/// several writes to one key they may get only the last.
+///
 /// Values outlive their writer, and are gone when the last member with the map ends.
 #[derive(Clone)]
 pub struct Map {

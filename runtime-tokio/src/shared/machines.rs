@@ -155,6 +155,8 @@ pub(crate) struct Machines {
     left: BTreeSet<String>,
     /// Whether the node or a machine was called since the machines were last driven.
     has_input: bool,
+    /// Whether the node was backlogged at the last look. Machines and their writers wait for the end of a backlog.
+    was_backlogged: bool,
 }
 
 impl fmt::Debug for Machines {
@@ -189,11 +191,14 @@ impl Machines {
     pub(crate) fn turn(&mut self, node: &mut Node, now: Instant, shared: &Arc<Shared>) -> bool {
         let is_due = self.wake_at().is_some_and(|at| at <= now);
         let is_dropped = self.all.iter().any(|(_, work)| work.strong_count() == 0);
-        if !core::mem::take(&mut self.has_input) && !is_due && !is_dropped {
+        let was_backlogged = core::mem::replace(&mut self.was_backlogged, node.is_backlogged());
+        let is_cleared = was_backlogged && !self.was_backlogged;
+        if !core::mem::take(&mut self.has_input) && !is_due && !is_dropped && !is_cleared {
             return false;
         }
         self.refresh_tags(node, now);
         self.each().for_each(|work| work.turn(node, now, shared));
+        self.was_backlogged = node.is_backlogged();
         true
     }
 
@@ -304,14 +309,24 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
         &self,
         mut call: impl FnMut(&mut M, Instant) -> Option<R>,
     ) -> Option<R> {
+        self.retry_with_node(|machine, _, now| call(machine, now)).await
+    }
+
+    /// Like [`retry`](Self::retry), for a closure that also reads the node. The machine has a turn when a backlog of the
+    /// node has cleared.
+    pub(crate) async fn retry_with_node<R>(
+        &self,
+        mut call: impl FnMut(&mut M, &Node, Instant) -> Option<R>,
+    ) -> Option<R> {
         poll_fn(|cx| {
             let mut state = self.shared.lock();
             let mut running = lock(&self.running);
             if running.has_ended {
                 return Poll::Ready(None);
             }
-            let done = call(&mut running.driver.machine, self.shared.now());
+            let done = call(&mut running.driver.machine, &state.node, self.shared.now());
             if done.is_none() {
+                state.machines.was_backlogged |= state.node.is_backlogged();
                 running.wait(cx);
                 return Poll::Pending;
             }

@@ -11,6 +11,7 @@ use kv_config::resolve::Addresses;
 use kv_config::terminal::escape;
 use rumormill::wire::stream::StreamError;
 use rumormill::{Event, Fact, Instant, Member, Node, SEEDS_MAX};
+use rumormill_host::throttle::Throttle;
 use rumormill_mio::{Ctl, NodeKey};
 use tokio::sync::oneshot;
 
@@ -29,9 +30,12 @@ use super::startup::Startup;
 use super::store_service::StoreService;
 use super::wall::{wall, wall_before};
 use super::watchers::{Watchers, version_text};
-use super::write::{PendingWrites, Reply, WriteRejection};
+use super::write::{PendingWrites, ThrottledWrites, WriteRejection, WriteRequest};
 use crate::channels::{NAMES, PUBLISHED};
 use crate::resp::Clients;
+
+/// Bytes of throttled HTTP writes after which no further one is applied in the same turn.
+const RESUMED_BYTES_MAX: usize = 256 << 10;
 
 #[derive(Debug)]
 pub(crate) struct KvApp {
@@ -49,6 +53,10 @@ pub(crate) struct KvApp {
     pub(super) observer: Option<Box<dyn Observer>>,
     /// HTTP writes that have not been answered yet.
     pending_writes: PendingWrites,
+    throttled_writes: ThrottledWrites,
+    /// True if throttled writes are left that could be applied at once.
+    has_resumable_writes: bool,
+    loss_warnings: Throttle,
     watchers: Watchers,
     changes: ChangeLog,
     seed_names: SeedNames,
@@ -83,6 +91,9 @@ impl KvApp {
             clients: None,
             observer: None,
             pending_writes: PendingWrites::default(),
+            throttled_writes: ThrottledWrites::default(),
+            has_resumable_writes: false,
+            loss_warnings: Throttle::default(),
             watchers: Watchers::default(),
             changes: ChangeLog::default(),
             seed_names: SeedNames::default(),
@@ -115,17 +126,40 @@ impl KvApp {
 
     // ── The store ───────────────────────────────────────────────────────────────────────────────
 
-    fn write(&mut self, ctl: &mut Ctl<'_>, key: &[u8], value: Option<&[u8]>, reply: Reply) {
+    /// Applies an HTTP write, unless it has to wait for the network or behind other writes that do.
+    fn on_write(&mut self, ctl: &mut Ctl<'_>, write: WriteRequest) {
+        if ctl.node(self.key).is_backlogged() || self.throttled_writes.deadline().is_some() {
+            self.throttled_writes.push(ctl.now(), write);
+        } else {
+            self.apply_write(ctl, write);
+        }
+    }
+
+    fn apply_write(&mut self, ctl: &mut Ctl<'_>, write: WriteRequest) {
+        let (key, value) = (&write.key, write.value.as_deref());
         let written = if self.is_leaving {
             Err(WriteRejection::Leaving)
         } else {
             ctl.act(self.key, |node, now| self.store_service.write(node, now, key, value))
         };
         match written {
-            Ok(version) => self.pending_writes.add(version, reply),
-            // The receiver is gone if the client has given up.
-            Err(error) => drop(reply.send(Err(error))),
+            Ok(version) => self.pending_writes.add(version, write.reply),
+            Err(rejection) => write.reject(rejection),
         }
+    }
+
+    /// Applies some of the throttled HTTP writes if the network has caught up, and rejects those that have timed out.
+    fn resume_writes(&mut self, ctl: &mut Ctl<'_>) {
+        let (is_backlogged, mut bytes) = (ctl.node(self.key).is_backlogged(), 0);
+        while !is_backlogged
+            && bytes < RESUMED_BYTES_MAX
+            && let Some(write) = self.throttled_writes.pop()
+        {
+            bytes += write.memory();
+            self.apply_write(ctl, write);
+        }
+        self.throttled_writes.expire(ctl.now());
+        self.has_resumable_writes = !is_backlogged && self.throttled_writes.deadline().is_some();
     }
 
     /// Answers HTTP writes that have reached the disk, and executes the commands of Redis clients.
@@ -149,13 +183,22 @@ impl KvApp {
         }
     }
 
+    /// Sends this turn's writes and published messages to the other nodes.
     fn replicate(&mut self, ctl: &mut Ctl<'_>) {
+        let was_backlogged = ctl.node(self.key).is_backlogged();
         for (rumor, message) in self.store_service.on_turn(ctl, self.key) {
             if let Some(observer) = &mut self.observer {
                 observer.on_created(wall(), &rumor, &message);
             }
         }
-        if let Some(handoff_summary) = self.store_service.poll_drain(ctl.now()) {
+        if let Some(clients) = &mut self.clients {
+            // Use the current time, not the turn's start: clients that subscribed earlier in this turn must get the
+            // messages.
+            clients.forward_messages(ctl, self.key, wall().ms(), was_backlogged);
+        }
+        // A node that has left broadcasts nothing, so acknowledged messages go first.
+        let has_unsent = self.clients.as_ref().is_some_and(Clients::has_unsent_messages);
+        if !has_unsent && let Some(handoff_summary) = self.store_service.poll_drain(ctl.now()) {
             tracing::info!("{handoff_summary}");
             self.handoff_summary = handoff_summary.to_string();
             ctl.act(self.key, Node::leave);
@@ -294,7 +337,7 @@ impl KvApp {
         let is_member = ctl.node(self.key).members().any(is_there);
         let Some(name) = self.name_conflicts.on_answer(addr, is_member) else { return };
         let report = name_conflicts::encode_report(&name, addr);
-        // Fails if there is no other member.
+        // Fails only if the node has left, or no other member could read the report.
         let _ = ctl.act(self.key, |node, now| node.broadcast(now, NAMES, &report));
         self.on_conflict_report(ctl, &report);
     }
@@ -413,6 +456,7 @@ impl KvApp {
                     "the store is too large for a state exchange: new members do not get it"
                 );
             }
+            Fact::RumorsMissed { .. } | Fact::Resync { .. } => self.warn_of_loss(&event.fact),
             Fact::SeedReached { seed } => self.on_seed_reached(ctl, seed),
             Fact::SeedFailed { seed, reason, .. } => {
                 self.joins.record(seed, &JoinOutcome::Failed(why_not_joined(&reason)));
@@ -441,13 +485,25 @@ impl KvApp {
         }
     }
 
+    /// Logs that messages of other nodes are lost. Anti-entropy repairs the store and the services, but not Pub/Sub.
+    fn warn_of_loss(&mut self, fact: &Fact) {
+        let Some(suppressed) = self.loss_warnings.pass(tokio::time::Instant::now()) else { return };
+        let effect = "keys and services are repaired, but subscribers may lack messages";
+        if let Fact::RumorsMissed { origin, count, .. } = fact {
+            let origin = escape(&names::text(origin)).to_string();
+            tracing::warn!(%origin, count, suppressed, "missed broadcasts: {effect}");
+        } else if let Fact::Resync { dropped } = fact {
+            tracing::warn!(dropped, suppressed, "too many events at once: {effect}");
+        }
+    }
+
     pub(super) fn on_command(&mut self, ctl: &mut Ctl<'_>, command: Command) {
         let key = self.key;
         // Replies whose receiver has given up are dropped.
         match command {
             Command::Inspect(inspect) => inspect(&self.snapshot(ctl)),
             Command::Write { key, value, reply } => {
-                self.write(ctl, &key, value.as_deref(), reply);
+                self.on_write(ctl, WriteRequest { key, value, reply });
             }
             Command::Watch { key, known, reply } => {
                 let known = known.unwrap_or_else(|| version_text(&self.store_service.get(&key)));
@@ -487,6 +543,7 @@ impl KvApp {
         self.settle_joins(ctl);
         self.check_name_conflicts(ctl);
         self.seek_handoff_target(ctl);
+        self.resume_writes(ctl);
         self.serve_clients(ctl);
         self.replicate(ctl);
         // Must follow `replicate`, which passes new members to the store.
@@ -502,6 +559,8 @@ impl KvApp {
         let elector = self.elector.as_ref().and_then(Elector::wake_at);
         let store = self.store_service.wake_at().into_iter().chain(clients).chain(elector);
         let waits = self.joins.deadline().into_iter().chain(self.watchers.wake_at());
-        store.chain(waits).chain(self.directory.wake_at()).min()
+        let resumable = self.has_resumable_writes.then_some(Instant::ZERO);
+        let writes = resumable.or(self.throttled_writes.deadline());
+        store.chain(waits).chain(writes).chain(self.directory.wake_at()).min()
     }
 }

@@ -1,13 +1,24 @@
-//! Replies to HTTP writes. A write is answered after it has been broadcast and, if required, synced to disk.
+//! Replies to HTTP writes. A write is answered after it has been broadcast and, if required, synced to disk. While
+//! the node is backlogged, a write waits before it is applied.
 
 use std::collections::VecDeque;
+use std::time::Duration;
 
+use bytes::Bytes;
 use kv_config::answers::HostFault;
 use kv_store::plain::Version;
+use rumormill::Instant;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
 use crate::thesis::ThesisError;
+
+/// Maximum time for which a write waits for the network.
+const THROTTLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum number of bytes of all writes that wait for the network.
+const THROTTLED_BYTES_MAX: usize = 32 << 20;
+/// Memory that a waiting write takes besides its key and value, in bytes.
+const WRITE_OVERHEAD: usize = 256;
 
 /// Receives the version of the write.
 pub(crate) type Reply = oneshot::Sender<Result<Version, WriteRejection>>;
@@ -35,11 +46,72 @@ pub(crate) enum WriteRejection {
     /// The node is leaving.
     #[error("the node is leaving the cluster and takes no more writes")]
     Leaving,
+    /// The node has been backlogged for too long, or too many writes wait.
+    #[error(
+        "writes come faster than the network carries them to other nodes: write less, or try again in a moment"
+    )]
+    Backlogged,
 }
 
 impl From<HostFault> for WriteRejection {
     fn from(fault: HostFault) -> Self {
         Self::Disk(fault)
+    }
+}
+
+/// A write that has not been applied yet.
+#[derive(Debug)]
+pub(super) struct WriteRequest {
+    pub(super) key: Bytes,
+    /// `None` deletes the key.
+    pub(super) value: Option<Bytes>,
+    pub(super) reply: Reply,
+}
+
+impl WriteRequest {
+    pub(super) fn memory(&self) -> usize {
+        WRITE_OVERHEAD + self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+
+    pub(super) fn reject(self, rejection: WriteRejection) {
+        // The receiver is gone if the client has given up.
+        let _ = self.reply.send(Err(rejection));
+    }
+}
+
+/// Writes that wait until the node is no longer backlogged, each with its deadline, the oldest first.
+#[derive(Debug, Default)]
+pub(super) struct ThrottledWrites {
+    queue: VecDeque<(Instant, WriteRequest)>,
+    bytes: usize,
+}
+
+impl ThrottledWrites {
+    /// Adds a write, or rejects it if too many wait.
+    pub(super) fn push(&mut self, now: Instant, write: WriteRequest) {
+        if self.bytes + write.memory() > THROTTLED_BYTES_MAX {
+            return write.reject(WriteRejection::Backlogged);
+        }
+        self.bytes += write.memory();
+        self.queue.push_back((now + THROTTLE_TIMEOUT, write));
+    }
+
+    pub(super) fn pop(&mut self) -> Option<WriteRequest> {
+        let (_, write) = self.queue.pop_front()?;
+        self.bytes -= write.memory();
+        Some(write)
+    }
+
+    /// Returns the deadline of the oldest write, if any waits.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.queue.front().map(|(deadline, _)| *deadline)
+    }
+
+    /// Rejects the writes that have waited for too long.
+    pub(super) fn expire(&mut self, now: Instant) {
+        while self.deadline().is_some_and(|deadline| deadline <= now) {
+            self.pop().into_iter().for_each(|write| write.reject(WriteRejection::Backlogged));
+        }
     }
 }
 
@@ -87,6 +159,26 @@ impl PendingWrites {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn throttled_writes_are_rejected_beyond_the_limits_of_memory_and_time() {
+        let (mut writes, value) = (ThrottledWrites::default(), Bytes::from(vec![0; 1 << 20]));
+        let mut answers = Vec::new();
+        for _ in 0..40 {
+            let (reply, answer) = oneshot::channel();
+            let write = WriteRequest { key: "k".into(), value: Some(value.clone()), reply };
+            writes.push(Instant::ZERO, write);
+            answers.push(answer);
+        }
+        let mut count_new_rejections = || {
+            let answers = answers.iter_mut().filter_map(|answer| answer.try_recv().ok());
+            answers.filter(|answer| matches!(answer, Err(WriteRejection::Backlogged))).count()
+        };
+        writes.expire(Instant::ZERO + THROTTLE_TIMEOUT / 2);
+        assert_eq!(count_new_rejections(), 9);
+        writes.expire(Instant::ZERO + THROTTLE_TIMEOUT);
+        assert_eq!((count_new_rejections(), writes.bytes), (31, 0));
+    }
 
     #[test]
     fn pending_writes_fail_with_the_disk() {

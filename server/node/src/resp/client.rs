@@ -2,6 +2,7 @@
 
 use std::io;
 
+use bytes::Bytes;
 use mio::Token;
 
 use super::session::Session;
@@ -33,6 +34,10 @@ pub(super) struct Client {
     pub(super) is_queued: bool,
     /// Number of the store change that must be synced to disk before the replies are sent.
     pub(super) awaited_change: Option<u64>,
+    /// The next command, if it has had to wait for the network. Nothing is read from the client until it has run.
+    pub(super) held_command: Option<Vec<Bytes>>,
+    /// The held command still has to wait.
+    pub(super) is_throttled: bool,
     /// Memory usage last reported to `ClientMemory`, in bytes.
     pub(super) accounted_bytes: usize,
 }
@@ -48,6 +53,8 @@ impl Client {
             has_hung_up: false,
             is_queued: false,
             awaited_change: None,
+            held_command: None,
+            is_throttled: false,
             accounted_bytes: 0,
         }
     }
@@ -70,13 +77,24 @@ impl Client {
 
     /// Returns whether the client can make progress without another readiness event.
     pub(super) fn has_work(&self, is_memory_low: bool) -> bool {
+        if self.held_command.is_some() {
+            return !self.is_throttled && self.awaited_change.is_none();
+        }
         self.may_execute(is_memory_low)
             || self.is_readable && self.session.wants_input(is_memory_low)
     }
 
-    /// Reads once, unless the session applies backpressure.
+    /// Returns the memory that the client takes, in bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.session.memory() + self.held_command.iter().flatten().map(Bytes::len).sum::<usize>()
+    }
+
+    /// Reads once, unless the session or the network applies backpressure.
     pub(super) fn read(&mut self, buffer: &mut [u8], is_memory_low: bool) -> ConnectionState {
-        if self.is_readable && self.session.wants_input(is_memory_low) {
+        if self.is_readable
+            && self.held_command.is_none()
+            && self.session.wants_input(is_memory_low)
+        {
             match self.transport.read(buffer) {
                 Ok(len) => {
                     self.session.receive(&buffer[..len]);

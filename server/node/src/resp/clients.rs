@@ -1,6 +1,7 @@
 //! The Redis listener and its connections, on the node's event loop. No client may stall the loop: each turn has a time
 //! budget, and each client gets one read per turn.
 
+mod backpressure;
 mod limits;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -24,7 +25,7 @@ use rumormill_redis::data::{AccessTracker, Memory};
 use rumormill_redis::introduction::Names;
 use rumormill_redis::reply::{Fault, Reply};
 use rumormill_redis::session::UNREAD_MESSAGES_MAX;
-use rumormill_redis::topics::{ClientKey, Topics};
+use rumormill_redis::topics::ClientKey;
 
 use super::client::{Client, ConnectionState};
 use super::commands;
@@ -76,6 +77,8 @@ pub(crate) struct Clients {
     served: Vec<Token>,
     /// Clients whose replies wait for the disk.
     awaiting_disk: BTreeSet<Token>,
+    /// Clients whose next command waits for the network, the longest first.
+    throttled: Vec<Token>,
     /// Clients blocked in `WAIT`.
     awaiting_acks: Vec<Token>,
     poll_acks_at: Instant,
@@ -122,6 +125,7 @@ impl Clients {
             queue: VecDeque::new(),
             served: Vec::new(),
             awaiting_disk: BTreeSet::new(),
+            throttled: Vec::new(),
             awaiting_acks: Vec::new(),
             poll_acks_at: Instant::ZERO,
             shared: SharedState { password, port, is_on_disk, ..SharedState::default() },
@@ -176,7 +180,8 @@ impl Clients {
             Some(instant_from_ms(until_ms))
         });
         let ack_poll = (!self.awaiting_acks.is_empty()).then_some(self.poll_acks_at);
-        let timers = [self.accept_at, self.timer_at].into_iter().flatten();
+        let timers =
+            [self.accept_at, self.timer_at, self.shared.outbox.wake_at()].into_iter().flatten();
         waits.chain(queued).chain(ack_poll).chain(timers).chain([announcement]).min()
     }
 
@@ -245,6 +250,7 @@ impl Clients {
         self.shared.topics.remove(client.session.client);
         self.memory.remove(client.session.client);
         self.awaiting_acks.retain(|&other| other != token);
+        self.throttled.retain(|&other| other != token);
         if client.transport.is_tls() {
             client.transport.shutdown_write();
         }
@@ -255,7 +261,8 @@ impl Clients {
 
     // ── Commands ────────────────────────────────────────────────────────────────────────────────
 
-    /// Reads and executes commands for at most [`TURN_BUDGET`]. [`send_replies`](Self::send_replies) sends the replies.
+    /// Reads and executes commands for at most [`TURN_BUDGET`]. [`send_replies`](Self::send_replies) sends the replies,
+    /// and [`forward_messages`](Self::forward_messages) the published messages.
     pub(crate) fn serve(
         &mut self,
         ctl: &mut Ctl<'_>,
@@ -282,6 +289,7 @@ impl Clients {
             }
         }
         self.complete_waits(ctl.now(), now, replica);
+        self.resume_throttled(ctl.node(node));
         let until = ctl.now() + TURN_BUDGET;
         for _ in 0..self.queue.len() {
             let Some(token) = self.queue.pop_front() else { break };
@@ -299,6 +307,10 @@ impl Clients {
             if client.session.is_blocked && !self.awaiting_acks.contains(&token) {
                 self.awaiting_acks.push(token);
                 self.poll_acks_at = self.poll_acks_at.min(ctl.now() + FIRST_ACK_POLL_DELAY);
+            }
+            let is_held = client.held_command.is_some() && client.awaited_change.is_none();
+            if is_held && !core::mem::replace(&mut client.is_throttled, true) {
+                self.throttled.push(token);
             }
             self.served.push(token);
             if state == ConnectionState::Closed {
@@ -320,12 +332,6 @@ impl Clients {
         keyspace::publish_events(replica.store_mut(), topics, access_tracker);
         self.deliver_pushes(ctl);
         self.evict(ctl);
-        // Use the current time, not the turn's start: clients that subscribed earlier in this turn must get the
-        // messages.
-        let wall_ms = now.wall_ms + (ctl.now().as_micros() / 1_000).saturating_sub(now.steady_ms);
-        let Topics { news, .. } = &mut self.shared.topics;
-        fanout::forward_messages(ctl, node, core::mem::take(news), wall_ms);
-        self.announcer.on_turn(ctl, node, &mut self.shared.topics, wall_ms);
     }
 
     /// Moves published messages to the output buffers of their subscribers.
@@ -468,7 +474,10 @@ fn serve_one(
     mut env: CommandEnv<'_>,
 ) -> ConnectionState {
     let state = client.read(buffer, is_memory_low);
-    if state == ConnectionState::Closed || client.awaited_change.is_some() {
+    if client.session.is_over {
+        client.held_command = None;
+    }
+    if state == ConnectionState::Closed || client.awaited_change.is_some() || client.is_throttled {
         return state;
     }
     // Bound the work per turn: execute at most one read buffer's worth of pipelined commands.
@@ -480,7 +489,12 @@ fn serve_one(
             prefetched = commands::prefetch(session.requests(), env.replica.store());
         }
         prefetched = prefetched.saturating_sub(1);
-        match session.next_request(is_memory_low) {
+        let held = client.held_command.take();
+        match held.map_or_else(|| session.next_request(is_memory_low), |words| Ok(Some(words))) {
+            Ok(Some(words)) if backpressure::must_wait(&words, env.node, env.shared) => {
+                client.held_command = Some(words);
+                break;
+            }
             Ok(Some(words)) => {
                 let reply = commands::run(&words, session, &mut env);
                 session.reply(&reply);

@@ -1,4 +1,4 @@
-//! Forwards published messages and subscriber counts to the other nodes.
+//! Encodes published messages and subscriber counts for the other nodes.
 //!
 //! ```text
 //! message:  (length of the channel, 2 bytes | channel | length, 4 bytes | message)...
@@ -14,13 +14,15 @@ use std::collections::BTreeSet;
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kv_config::member_role::is_node;
 use rumormill::wire::tags::{CAPABILITY_DIFFERENCES, capabilities};
-use rumormill::{BootEpoch, Delivery, Member, Node, NodeName};
-use rumormill_mio::{Ctl, NodeKey};
+use rumormill::{BootEpoch, Member, Node, NodeName};
 use rumormill_redis::topics::{Counts, Topic, TopicKind};
 
-use crate::channels::PUBLISHED;
-
 const END: u16 = u16::MAX;
+/// Maximum length of a published message's channel, in bytes.
+pub(super) const CHANNEL_LEN_MAX: usize = END as usize - 1;
+/// Maximum length of a published message for other nodes, in bytes. With its channel and all headers it fits the longest
+/// message of a stream.
+pub(super) const MESSAGE_LEN_MAX: usize = (20 << 20) - (66 << 10);
 /// Maximum size of subscriber counts in bytes. Must stay below END, or older nodes would read the counts as a channel
 /// name.
 const COUNTS_LEN_MAX: usize = 60_000;
@@ -64,57 +66,15 @@ pub(super) fn other_nodes(node: &Node) -> BTreeSet<Peer> {
     others.map(|member| (member.name.clone(), member.advert.map(|advert| advert.epoch))).collect()
 }
 
-/// Sends published messages to all other nodes.
-pub(super) fn forward_messages(
-    ctl: &mut Ctl<'_>,
-    node: NodeKey,
-    messages: Vec<(Bytes, Bytes)>,
-    wall_ms: u64,
-) {
-    if messages.is_empty() {
-        return;
-    }
-    let sender = Bytes::copy_from_slice(ctl.node(node).local().name.as_bytes());
-    let len_max = ctl.node(node).broadcast_len_max();
-    for payload in pack(messages, &Stamp { wall_ms, sender }, len_max) {
-        send_to_all(ctl, node, &payload);
-    }
-}
-
-/// Sends a payload to all other nodes: as a broadcast if it fits, otherwise to each node over a stream.
-pub(super) fn send_to_all(ctl: &mut Ctl<'_>, node: NodeKey, payload: &[u8]) {
-    if payload.len() <= ctl.node(node).broadcast_len_max() {
-        // Fails if there is no other member, and then the payload is not needed.
-        let _ = ctl.act(node, |node, now| node.broadcast(now, PUBLISHED, payload));
-    } else {
-        let others = other_nodes(ctl.node(node));
-        send_to(ctl, node, payload, others.into_iter().map(|(name, _)| name));
-    }
-}
-
-pub(super) fn send_to(
-    ctl: &mut Ctl<'_>,
-    node: NodeKey,
-    payload: &[u8],
-    names: impl IntoIterator<Item = NodeName>,
-) {
-    for name in names {
-        let _ = ctl
-            .act(node, |node, now| node.send(now, &name, PUBLISHED, payload, Delivery::Reliable));
-    }
-}
-
-/// Packs messages into payloads of at most `len_max` bytes. A longer message gets a payload of its own.
-fn pack(messages: Vec<(Bytes, Bytes)>, stamp: &Stamp, len_max: usize) -> Vec<BytesMut> {
+/// Packs messages into payloads of at most `len_max` bytes. A longer message gets a payload of its own. A channel must
+/// not be longer than [`CHANNEL_LEN_MAX`].
+pub(super) fn pack(messages: Vec<(Bytes, Bytes)>, stamp: &Stamp, len_max: usize) -> Vec<BytesMut> {
     let mut end = BytesMut::new();
     put_stamp(&mut end, stamp);
     let mut payloads: Vec<BytesMut> = Vec::new();
     for (channel, message) in messages {
-        let lens = (u16::try_from(channel.len()), u32::try_from(message.len()));
-        let (Ok(channel_len), Ok(len)) = lens else { continue };
-        if channel_len == END {
-            continue;
-        }
+        let channel_len = u16::try_from(channel.len()).expect("the channel's length was checked");
+        let len = u32::try_from(message.len()).expect("a command has 64 MiB at most");
         let entry_len = channel.len() + message.len() + 6;
         if payloads.last().is_none_or(|payload| payload.len() + entry_len + end.len() > len_max) {
             payloads.push(BytesMut::new());

@@ -7,7 +7,7 @@
 //! | `session` | per-client state, and state shared by all clients |
 //! | `client`, `clients` | a connection; the listener and the scheduling of all connections |
 //! | `transport` | a socket, with or without TLS |
-//! | `fanout` | forwarding of published messages to other nodes |
+//! | `fanout`, `outbox` | encoding of published messages for other nodes; the queue in which they wait |
 //! | `subscriber_counts` | announcements of local subscriptions to other nodes |
 //! | `keyspace` | keyspace notifications |
 //! | `eviction` | eviction of keys from a full cache |
@@ -21,6 +21,7 @@ mod commands;
 mod eviction;
 mod fanout;
 mod keyspace;
+mod outbox;
 mod session;
 mod subscriber_counts;
 mod transport;

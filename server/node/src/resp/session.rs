@@ -12,6 +12,8 @@ use rumormill_redis::scripts::Scripts;
 use rumormill_redis::session;
 use rumormill_redis::topics::{ClientKey, Topics};
 
+use super::outbox::Outbox;
+
 /// A Redis session, plus the client's progress with writes on this node.
 #[derive(Debug)]
 pub(crate) struct Session {
@@ -65,6 +67,10 @@ pub(crate) struct SharedState {
     pub(crate) password: Option<Password>,
     pub(crate) clients: Clients,
     pub(crate) topics: Topics,
+    /// Bytes of the messages that clients have published in this turn.
+    pub(super) published_len: usize,
+    /// Messages of earlier turns that wait for the network.
+    pub(super) outbox: Outbox,
     /// Cache mode: conditional commands are evaluated on the local replica, although other nodes may decide
     /// differently.
     pub(crate) is_cache: bool,

@@ -13,6 +13,7 @@ use rumormill_mio::{Ctl, NodeKey};
 use rumormill_redis::topics::{CountReporter, Topics};
 
 use super::fanout::{self, Peer, Stamp};
+use super::outbox::Outbox;
 use crate::channels::PUBLISHED;
 
 /// Interval between checks for nodes that joined or left.
@@ -28,11 +29,15 @@ pub(super) struct CountAnnouncer {
     reporter: CountReporter<Peer>,
     announce_at: Instant,
     check_peers_at: Instant,
+    /// The last announcement, until it is sent. The next one waits for that.
+    outbox: Outbox,
 }
 
 impl CountAnnouncer {
     pub(super) fn wake_at(&self, topics: &Topics) -> Instant {
-        if self.reporter.is_outdated(topics.changes()) {
+        if let Some(retry_at) = self.outbox.wake_at() {
+            retry_at
+        } else if self.reporter.is_outdated(topics.changes()) {
             self.announce_at
         } else {
             self.check_peers_at
@@ -51,10 +56,18 @@ impl CountAnnouncer {
         topics: &mut Topics,
         wall_ms: u64,
     ) {
-        let now = ctl.now();
-        if now < self.wake_at(topics) {
-            return;
+        if self.outbox.is_empty() && ctl.now() >= self.wake_at(topics) {
+            self.announce(ctl, node, topics, wall_ms);
         }
+        if !self.outbox.is_empty() {
+            // Announcements have a small budget of their own, and must not wait behind a busy publisher.
+            ctl.call(node, |node, now| self.outbox.flush(node, now, true));
+        }
+    }
+
+    /// Queues the announcement that is due, if any.
+    fn announce(&mut self, ctl: &mut Ctl<'_>, node: NodeKey, topics: &mut Topics, wall_ms: u64) {
+        let now = ctl.now();
         self.check_peers_at = now + PEER_CHECK_INTERVAL;
         let peers = fanout::other_nodes(ctl.node(node));
         let names: BTreeSet<_> = peers.iter().map(|(name, _)| name.as_bytes()).collect();
@@ -72,20 +85,21 @@ impl CountAnnouncer {
         };
         let sender = Bytes::copy_from_slice(ctl.node(node).local().name.as_bytes());
         let stamp = Stamp { wall_ms: due.at_ms, sender };
-        let payload = fanout::pack_counts(&stamp, topics.listeners());
-        if due.is_for_all {
-            fanout::send_to_all(ctl, node, &payload);
-        } else {
-            fanout::send_to(ctl, node, &payload, due.recipients.into_iter().map(|(name, _)| name));
-        }
+        let payload = fanout::pack_counts(&stamp, topics.listeners()).freeze();
         let pause = Duration::from_millis(payload.len() as u64 * 1_000 / BYTES_PER_SECOND);
+        if due.is_for_all {
+            self.outbox.push_for_all(payload);
+        } else {
+            self.outbox
+                .push_for(due.recipients.into_iter().map(|(name, _)| name).collect(), payload);
+        }
         self.announce_at = now + MIN_INTERVAL.max(pause);
     }
 
     /// Sends a reminder to each new peer whose subscribers are counted here already: they may be those of its last boot.
     /// A node that has reported since its start ignores reminders.
     fn remind_new_peers(
-        &self,
+        &mut self,
         ctl: &mut Ctl<'_>,
         node: NodeKey,
         topics: &Topics,
@@ -95,11 +109,12 @@ impl CountAnnouncer {
             if topics.elsewhere.has_subscribers_at(name.as_bytes()) {
                 let stamp = Stamp { wall_ms: 0, sender: Bytes::copy_from_slice(name.as_bytes()) };
                 let payload = fanout::pack_counts(&stamp, core::iter::empty());
-                // There is no second attempt, and a firewall may block either protocol.
-                for delivery in [Delivery::BestEffort, Delivery::Reliable] {
-                    let _ = ctl
-                        .act(node, |node, now| node.send(now, name, PUBLISHED, &payload, delivery));
-                }
+                // There is no second attempt, and a firewall may block either protocol. So the stream below makes up
+                // for a datagram that fails.
+                let delivery = Delivery::BestEffort;
+                let _ =
+                    ctl.call(node, |node, now| node.send(now, name, PUBLISHED, &payload, delivery));
+                self.outbox.push_for(vec![name.clone()], payload.freeze());
             }
         }
     }

@@ -268,7 +268,7 @@ impl From<WriteRejection> for HttpError {
             }
             WriteRejection::Store(WriteError::ValueTooLong { .. })
             | WriteRejection::TooLarge { .. } => StatusCode::PAYLOAD_TOO_LARGE,
-            WriteRejection::Leaving => StatusCode::SERVICE_UNAVAILABLE,
+            WriteRejection::Leaving | WriteRejection::Backlogged => StatusCode::SERVICE_UNAVAILABLE,
             WriteRejection::Store(_) | WriteRejection::Thesis(_) => StatusCode::BAD_REQUEST,
         };
         Self(status, error.to_string())

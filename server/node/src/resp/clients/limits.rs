@@ -15,7 +15,7 @@ impl Clients {
     /// Updates the memory accounted to a client.
     pub(super) fn count_memory(&mut self, token: Token) {
         let Some(client) = self.clients.get_mut(&token) else { return };
-        let now = round_down_to_step(client.session.memory());
+        let now = round_down_to_step(client.memory());
         let before = core::mem::replace(&mut client.accounted_bytes, now);
         if now != before {
             self.memory.change(client.session.client, before, now);
@@ -31,6 +31,7 @@ impl Clients {
             let token = token_of(key);
             let Some(client) = self.clients.get_mut(&token) else { continue };
             client.session.evict(EVICTION_ERROR);
+            client.held_command = None;
             if client.session.is_aborted() {
                 self.drop_slow(ctl, token);
             } else {

@@ -60,6 +60,11 @@ fn apply(ctx: &Context, texts: &Dataset, env: &mut CommandEnv<'_>) -> Result<(),
     if ctx.writes.iter().any(|write| !matches!(write, Write::Publish { .. })) {
         return Err(ONE_DATABASE.into());
     }
+    for write in &ctx.writes {
+        if let Write::Publish { channel, message, .. } = write {
+            publish::check_message(env, channel, message)?;
+        }
+    }
     let mut added_bytes = 0;
     for (key, write) in ctx.write_set.writes() {
         added_bytes += check_write(key, write, texts)?;

@@ -72,6 +72,24 @@ pub(crate) fn prefetch(requests: &Requests, store: &Store) -> usize {
     ahead.len()
 }
 
+/// Traffic to other nodes that a command may cause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Traffic {
+    None,
+    Writes,
+    /// Published messages, and perhaps writes.
+    Messages,
+}
+
+/// Returns the traffic that a command may cause. The commands of a script or a transaction are not examined.
+pub(super) fn traffic(words: &[Bytes]) -> Traffic {
+    match TABLE.find(words).map(|command| (command.name, command.kind)) {
+        Ok(("publish" | "exec" | "eval" | "evalsha", _)) => Traffic::Messages,
+        Ok((_, CommandKind::Write)) => Traffic::Writes,
+        _ => Traffic::None,
+    }
+}
+
 /// Executes a command, or queues it inside `MULTI`.
 pub(crate) fn run(words: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Reply {
     env.shared.total_commands += 1;

@@ -443,6 +443,28 @@ fn a_leaving_node_rejects_writes() {
 }
 
 #[test]
+fn a_message_that_cannot_reach_other_nodes_is_refused() {
+    let mut fixture = Fixture::new(None);
+    let long_channel = format!("PUBLISH {} hello", "c".repeat(65_535));
+    assert_eq!(fixture.send(&long_channel), ":0", "a node that is alone sends nothing");
+    assert!(fixture.shared.topics.news.is_empty());
+    fixture.replica.set_members(fixture.now, [&b"b"[..]]);
+    assert!(fixture.send(&long_channel).starts_with("-ERR the channel's name is too long"));
+    assert_eq!(fixture.send("PUBLISH news hello"), ":0");
+    fixture.is_leaving = true;
+    assert!(fixture.send("PUBLISH news bye").starts_with("-READONLY this node is leaving"));
+    assert_eq!(fixture.shared.topics.news.len(), 1);
+}
+
+#[test]
+fn only_commands_that_cause_traffic_wait_for_the_network() {
+    let traffic = |line: &str| traffic(&typed::split(line.as_bytes()).unwrap());
+    assert_eq!(["GET k", "PING", "SUBSCRIBE c", "NONSENSE"].map(traffic), [Traffic::None; 4]);
+    assert_eq!(["SET k v", "del k", "HSET k f v"].map(traffic), [Traffic::Writes; 3]);
+    assert_eq!(["PUBLISH c m", "EXEC", "EVAL script 0"].map(traffic), [Traffic::Messages; 3]);
+}
+
+#[test]
 fn gossip_subcommands_describe_cluster_and_keys() {
     let mut fixture = Fixture::new(None);
     fixture.send("SET k 1");

@@ -1,0 +1,173 @@
+#!/usr/bin/env python3
+"""Clients that write faster than the network carries are slowed down, and nothing that was acknowledged is lost.
+
+The scenarios with narrow links give each node a network namespace, and need root, `unshare`, `nsenter`, `ip` and `tc`.
+"""
+
+import json
+import os
+import socket
+import threading
+import time
+from collections.abc import Sequence
+
+from harness import Context, Node, Redis, enter_namespaces, expect, main, require_programs, run, wait_until
+
+PASSWORD = "a-password-for-this-test"
+UPLINK_BYTES_PER_S = 250_000
+
+
+class Subscriber:
+    """Reads the channel `c` all the time, and counts the messages by their first byte, which occurs nowhere else."""
+
+    def __init__(self, node: Node) -> None:
+        self.counts = {b"!": 0, b"?": 0, b"#": 0}
+        self._socket = socket.create_connection((node.host, node.redis_port))
+        self._socket.sendall(f"AUTH {PASSWORD}\r\nSUBSCRIBE c\r\n".encode())
+        threading.Thread(target=self._read, daemon=True).start()
+
+    def _read(self) -> None:
+        while data := self._socket.recv(1 << 20):
+            for mark in self.counts:
+                self.counts[mark] += data.count(mark)
+
+
+class NarrowNode(Node):
+    """A node in a namespace of its own. Its gossip passes a narrow uplink, and its clients come over another link."""
+
+    def __init__(self, context: Context, number: int, join: Sequence[Node]) -> None:
+        self.number = number
+        holder = context.spawn(f"namespace-{number}", "unshare", "--net", "sleep", "600")
+        own = os.readlink("/proc/self/ns/net")
+        wait_until(lambda: os.readlink(f"/proc/{holder.pid}/ns/net") != own, "the namespace exists")
+        self.inside = ["nsenter", "--target", str(holder.pid), "--net"]
+        for outer, inner in ((f"g{number}", "gossip"), (f"c{number}", "clients")):
+            run("ip", "link", "add", "name", outer, "type", "veth", "peer", "name", inner, "netns", holder.pid)
+            run("ip", "link", "set", outer, "up")
+            run(*self.inside, "ip", "link", "set", inner, "up")
+        run("ip", "link", "set", f"g{number}", "master", "switch")
+        run("ip", "addr", "add", f"10.1.{number}.1/24", "dev", f"c{number}")
+        run(*self.inside, "ip", "link", "set", "lo", "up")
+        run(*self.inside, "ip", "addr", "add", f"10.1.{number}.2/24", "dev", "clients")
+        run(*self.inside, "ip", "addr", "add", f"10.0.0.{number}/24", "dev", "gossip")
+        limit = ["rate", f"{UPLINK_BYTES_PER_S * 8}bit", "burst", "8k", "latency", "100ms"]
+        run(*self.inside, "tc", "qdisc", "add", "dev", "gossip", "root", "tbf", *limit)
+        options = {"host": f"10.1.{number}.2", "env": {"KV_DEMO_RESP_PASSWORD": PASSWORD}, "wrapper": self.inside}
+        super().__init__(context.program, context.folder, f"n{number}", join=join, **options)
+
+    @property
+    def gossip_address(self) -> str:
+        return f"10.0.0.{self.number}:7946"
+
+    def bytes_sent(self) -> int:
+        return json.loads(run(*self.inside, "tc", "-s", "-j", "qdisc", "show", "dev", "gossip").text)[0]["bytes"]
+
+
+def wait_for_cluster(nodes: Sequence[Node]) -> None:
+    for node in nodes:
+        node.wait_ready()
+    wait_until(
+        lambda: all(node.metrics().value("rumormill_members", state="alive") == len(nodes) for node in nodes),
+        "all nodes know each other",
+    )
+
+
+def start_narrow_cluster(context: Context, size: int) -> list[NarrowNode]:
+    require_programs("nsenter", "tc")
+    enter_namespaces(network=True)
+    run("ip", "link", "add", "name", "switch", "type", "bridge")
+    run("ip", "link", "set", "switch", "up")
+    nodes: list[NarrowNode] = []
+    for number in range(1, size + 1):
+        nodes.append(NarrowNode(context, number, nodes[:1]))
+        nodes[-1].start()
+    wait_for_cluster(nodes)
+    return nodes
+
+
+def connect(node: Node) -> Redis:
+    client = node.redis(timeout=120)
+    if isinstance(node, NarrowNode):
+        client.call("AUTH", PASSWORD)
+    return client
+
+
+def subscribe(publisher: Redis, nodes: Sequence[Node]) -> list[Subscriber]:
+    subscribers = [Subscriber(node) for node in nodes]
+    wait_until(lambda: publisher.call("PUBLISH", "c", "hello") == len(nodes), "the subscribers are counted")
+    return subscribers
+
+
+def publish(publisher: Redis, subscribers: Sequence[Subscriber], message: bytes, count: int, batch: int) -> None:
+    """Publishes in pipelines of `batch` commands, and waits until every subscriber has every message."""
+    for _ in range(count // batch):
+        replies = publisher.pipeline([("PUBLISH", "c", message)] * batch)
+        expect(replies == [len(subscribers)] * batch, "a message was not accepted:", set(map(str, replies)))
+
+    def received() -> list[int]:
+        return [subscriber.counts[message[:1]] for subscriber in subscribers]
+
+    wait_until(lambda: set(received()) == {count}, lambda: f"all have {count} messages: {received()}", 120)
+
+
+def wait_for_keys(clients: Sequence[Redis], count: int) -> None:
+    wait_until(lambda: all(client.call("DBSIZE") == count for client in clients), f"all have {count} keys", 120)
+
+
+def publish_burst(context: Context) -> None:
+    """Subscribers at other nodes get a burst of small messages, large ones, and ones too long for a broadcast."""
+    first = context.node("a")
+    nodes = [first, context.node("b", join=[first]), context.node("c", join=[first])]
+    wait_for_cluster(nodes)
+    publisher = connect(first)
+    subscribers = subscribe(publisher, nodes[1:])
+    publish(publisher, subscribers, b"!".ljust(64, b"x"), 30_000, 100)
+    publish(publisher, subscribers, b"?".ljust(200_000, b"x"), 30, 1)
+    publish(publisher, subscribers, b"#".ljust(12_000_000, b"x"), 2, 2)
+
+
+def half_load(context: Context) -> None:
+    """Writes that fill half of the uplinks cost at most 1.5 bytes on the wire for each byte that must arrive."""
+    nodes = start_narrow_cluster(context, 6)
+    clients = [connect(node) for node in nodes]
+    before, began = sum(node.bytes_sent() for node in nodes), time.monotonic()
+    count, size = 1_000, 1_000
+    for number in range(count):
+        time.sleep(max(0, began + number * size / (UPLINK_BYTES_PER_S / 2) - time.monotonic()))
+        clients[number % len(nodes)].call("SET", f"k{number}", os.urandom(size))
+    wait_for_keys(clients, count)
+    cost = (sum(node.bytes_sent() for node in nodes) - before) / (count * size * (len(nodes) - 1))
+    print(f"{cost:.2f} bytes were sent for each byte that had to arrive")
+    expect(cost <= 1.5, "replication sends too much:", cost)
+
+
+def overload(context: Context) -> None:
+    """A publisher and a writer that would send at any speed are slowed down to that of the uplink."""
+    nodes = start_narrow_cluster(context, 3)
+    clients = [connect(node) for node in nodes]
+    subscribers = subscribe(clients[0], nodes[1:])
+    message, count = b"!".ljust(10_000, b"x"), 150
+    # The node accepts a window and a backlog at once, which together are less than half of the bytes.
+    least_s = count * len(message) / 2 / UPLINK_BYTES_PER_S
+
+    began = time.monotonic()
+    for _ in range(count):
+        expect(clients[0].call("PUBLISH", "c", message) == 2, "a message was not accepted")
+    expect(time.monotonic() - began > least_s, "the publisher was not slowed down")
+    wait_until(lambda: all(it.counts[b"!"] == count for it in subscribers), "all have all messages", 120)
+
+    began = time.monotonic()
+    for number in range(count):
+        if number % 2:
+            clients[1].call("SET", f"k{number}", message)
+        else:
+            # A write that has waited for five seconds is refused, and may be repeated.
+            wait_until(lambda number=number: nodes[1].put(f"/kv/k{number}", message).ok, "the write is accepted")
+    expect(time.monotonic() - began > least_s, "the writer was not slowed down")
+    wait_for_keys(clients, count)
+    for node in nodes:
+        expect(node.metrics().value("rumormill_rumors_dropped_total") == 0, f"{node.name} dropped broadcasts")
+
+
+if __name__ == "__main__":
+    main(publish_burst, half_load, overload)
