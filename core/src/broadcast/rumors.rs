@@ -9,10 +9,10 @@ use super::rumor::{
     Arrival, Rumor, RumorId, RumorKey, ShortId, Source, Topic, came_bare, content_key, numbered_key,
 };
 use super::seen::SeenCache;
-use super::transmit_queue::TransmitQueue;
 use crate::config::Params;
 use crate::identity::{BootEpoch, Channel, NodeName};
 use crate::time::Instant;
+use crate::transmit_queue::TransmitQueue;
 
 /// Maximum delay of a forwarded rumour's retransmission; applies if gossip ticks are disabled.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(10);
@@ -71,6 +71,11 @@ impl Rumors {
     /// Notes an id; `true` the first time.
     pub(super) fn observe(&mut self, now: Instant, key: RumorKey) -> bool {
         self.seen.observe(now, key)
+    }
+
+    /// Returns whether a rumour was received or started before.
+    pub(super) fn has_seen(&self, key: RumorKey) -> bool {
+        self.seen.contains(key)
     }
 
     /// Notes an arrival; `true` the first time. A rumour of channel 0 may come in our envelope and also bare, passed on

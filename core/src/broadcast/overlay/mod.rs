@@ -4,7 +4,8 @@
 //! | file | contents |
 //! |---|---|
 //! | `mod` | the state, and the reconciliation of links with members |
-//! | `spread` | arrival and forwarding of rumours |
+//! | `spread` | arrival of rumours, and its consequences for trees |
+//! | `broadcast_state` | what this node knows about each recent rumour |
 //! | `paths` | the choice between two paths of a tree |
 //! | `announcements` | incoming announcements, missing rumours, silent neighbours |
 //! | `send_control` | outgoing control messages |
@@ -28,7 +29,7 @@
 //! and then ids until its next message.
 
 mod announcements;
-mod broadcast_state;
+pub(crate) mod broadcast_state;
 mod compose;
 pub(crate) mod controls;
 mod handle_control;
@@ -49,13 +50,13 @@ use core::time::Duration;
 
 use smallvec::SmallVec;
 
-use super::hubs::Hubs;
 use super::links::floor::RINGS_MAX;
 use super::links::vicinity::Vicinity;
 use super::links::{Kind, LinkId, LinkSet, Links, floor};
 use super::rumor::ShortId;
 use super::unlinked::classic_members::Unlinked;
 use super::unlinked::proxies::Proxies;
+use super::unlinked::repeats::Repeats;
 use crate::config::Params;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
@@ -69,7 +70,7 @@ pub(crate) use repair::DigestScope;
 use repair::Digests;
 use requests::Requests;
 use shares::{Admission, admit};
-pub(crate) use spread::{ArrivalPath, PullOnly};
+pub(crate) use spread::{ArrivalPath, PullOnly, is_late};
 use trees::Trees;
 
 /// Maximum number of remembered rumours that neighbours refused before the rumours arrived here.
@@ -95,7 +96,6 @@ pub(crate) struct Overlay {
     pub(crate) links: Links,
     pub(crate) vicinity: Vicinity,
     pub(crate) trees: Trees,
-    pub(crate) hubs: Hubs,
     pub(crate) broadcasts: BroadcastStates,
     pub(crate) missing: MissingRumors,
     pub(crate) tree_lag: TreeLagEstimator,
@@ -112,7 +112,7 @@ pub(crate) struct Overlay {
     has_sparse_eager_links: bool,
     digests: Digests,
     /// This node's successor and predecessor in the first ring.
-    ring: Option<(SocketAddr, SocketAddr)>,
+    pub(super) ring: Option<(SocketAddr, SocketAddr)>,
     /// Lag of the predecessor in the ring behind this node, by tree.
     predecessor_lag: TreeLagEstimator,
     /// Number of rumours that each tree has delivered since its last local change, with the time of the first.
@@ -129,6 +129,29 @@ pub(crate) struct Overlay {
 impl Overlay {
     pub(crate) fn new(params: &Params) -> Self {
         Self { links: Links::new(&params.neighbors), ..Self::default() }
+    }
+
+    /// Adopts new parameters. Every link that the new parameters still want keeps its place in the trees, and pending
+    /// requests and confirmations keep their deadlines.
+    pub(super) fn set_params(&mut self, old: &Params, new: &Params) {
+        if old.has_overlay() != new.has_overlay() {
+            // Nothing maintains the overlay's state in a mode without one.
+            *self = Self::new(new);
+            return;
+        }
+        // The next reconciliation adds the links that are wanted now, and assigns the trees again.
+        self.reconciled_version = None;
+        if old.finds_links() != new.finds_links() || !new.finds_links() && !new.floor {
+            for kind in [Kind::Ring, Kind::Floor, Kind::Near] {
+                self.set_links(kind, &[]);
+            }
+            (self.ring, self.vicinity) = (None, Vicinity::default());
+        }
+        self.set_links(Kind::Static, &new.neighbors);
+        if new.gossip_interval.is_none() {
+            // Only gossip ticks send these, so they would wait forever.
+            self.proxies.repeats = Repeats::default();
+        }
     }
 
     /// Sets the ring links to this node's neighbours in the rings.
@@ -201,7 +224,7 @@ impl Overlay {
     }
 
     /// Links that carry a tree's payloads.
-    fn eager(&mut self, tree: u8) -> LinkSet {
+    pub(super) fn eager(&mut self, tree: u8) -> LinkSet {
         let first = self.links.initially_eager();
         self.trees.eager(tree, first).intersection(self.links.answering())
     }
@@ -247,7 +270,7 @@ impl Overlay {
     }
 
     /// Returns whether a tree changed here since the last call.
-    const fn take_tree_changed(&mut self, tree: u8) -> bool {
+    pub(super) const fn take_tree_changed(&mut self, tree: u8) -> bool {
         let bit = 1 << (tree % TREES);
         let was_shaped = self.unchanged_trees & bit != 0;
         self.unchanged_trees |= bit;
@@ -287,7 +310,6 @@ impl Overlay {
     pub(crate) fn check(&self) {
         self.links.check();
         self.vicinity.check();
-        self.hubs.check();
         self.broadcasts.check();
         self.missing.check();
         self.controls.check();
