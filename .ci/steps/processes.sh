@@ -10,6 +10,7 @@ step_scenarios() {
     check tests/node_backup.py "$KV"
     check tests/vanished_hosts.py "$KV"
     check tests/suspend.py "$KV"
+    check tests/backpressure.py "$KV"
     check tests/import_functions.py "$KV"
 }
 
@@ -168,5 +169,6 @@ step_upgrade() {
     needs history released-program
     needs_program release
     check tests/upgrade.py "$RELEASED_KV" "$KV"
+    check tests/large_upgrade.py "$KV" --from "$RELEASED_KV"
     check tests/rolling.py "$KV" --times "$(rolling_runs)" --from "$RELEASED_KV"
 }

@@ -130,8 +130,8 @@ pub struct Config {
     /// was declared dead by mistake learns of it.
     pub gossip_to_dead: Duration,
     /// Time for which dead members and members that left are remembered, if longer than `gossip_to_dead`, so that old
-    /// news revives no member. A cluster remembers as many as there are live members, at least 32 and at most 1 024.
-    /// Zero is memberlist's way: forgotten after `gossip_to_dead`.
+    /// news revives no member. A node remembers as many as the cluster had live members at its largest, at least 32
+    /// and at most 1 024. Zero is memberlist's way: forgotten after `gossip_to_dead`.
     pub remember_dead: Duration,
     /// Start of periodic actions.
     pub stagger: Stagger,

@@ -15,7 +15,9 @@ pub enum Mode {
     /// Along the overlay's links, in steps that can be switched one by one: forwarded at once
     /// ([`immediate`](crate::Config::immediate)), along trees ([`prune`](crate::Config::prune)), repaired by digests
     /// ([`repair`](crate::Config::repair)), over links that hold when the listed ones fail
-    /// ([`floor`](crate::Config::floor)). Duplicates are dropped.
+    /// ([`floor`](crate::Config::floor)). Duplicates are dropped. Members that [find their
+    /// links](crate::Config::find_links) use relays in place of trees, with congestion control and
+    /// [backpressure](crate::Node::is_backlogged).
     Matching,
 }
 

@@ -7,7 +7,7 @@ use kv_config::answers::{Change, ChangeKind};
 use kv_config::names::text;
 use kv_config::port_diagnosis::why_not_joined;
 use kv_config::tag::{Tags, tags_of};
-use rumormill::wire::tags::{Advert, ROLE_HUB};
+use rumormill::wire::tags::Advert;
 use rumormill::{Fact, Member, NodeName, Reach};
 
 /// Maximum number of changes kept; older changes are dropped.
@@ -99,10 +99,11 @@ pub(crate) const fn subject(fact: &Fact) -> Option<&NodeName> {
 }
 
 fn describe_update(before: &[u8], after: &[u8]) -> String {
-    let is_hub = |meta| Advert::find(meta).is_some_and(|it| it.capabilities & ROLE_HUB != 0);
-    match (is_hub(before), is_hub(after)) {
-        (false, true) => "it has become a hub for broadcasts".to_owned(),
-        (true, false) => "it is no longer a hub for broadcasts".to_owned(),
+    let role = |meta| Advert::find(meta).map(|advert| (advert.epoch, advert.capabilities));
+    match role(before).zip(role(after)) {
+        Some((old, new)) if old.0 == new.0 && old.1 != new.1 => {
+            "its region or its role for broadcasts has changed".to_owned()
+        }
         _ => format!("its meta went from {} to {} bytes", before.len(), after.len()),
     }
 }

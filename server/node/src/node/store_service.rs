@@ -182,8 +182,7 @@ impl StoreService {
     /// Returns the store's gauges: name, help text and value.
     pub(crate) fn gauges(&self) -> Vec<(&'static str, &'static str, u64)> {
         let (store, replica) = (self.replica.store(), &self.replica);
-        let written = store.last_write();
-        let unacked = written - replica.last_acknowledged().min(written);
+        let unacked = replica.count_overdue_writes();
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         vec![
             ("kv_keys", "Keys with a value or elements.", count(store.keys())),
@@ -198,7 +197,7 @@ impl StoreService {
                 "Clock skew against the majority of members.",
                 replica.clock_skew_ms(),
             ),
-            ("kv_unheard_writes", "Local writes that no other member has acknowledged.", unacked),
+            ("kv_unheard_writes", "Local writes that no member has acknowledged in time.", unacked),
             (
                 "kv_disk_failing",
                 "1 while the disk fails and writes are rejected.",
