@@ -53,7 +53,9 @@ impl RelayRoute {
         buf: &mut [u8],
     ) -> Option<Output> {
         cx.datagram.begin(Cause::Control);
-        let addr = table.get(to).map(|record| record.addr.socket_addr());
+        // The copies for a member that has left or died fail here, and their scopes go to other members.
+        let live = table.get(to).filter(|record| record.state.is_live());
+        let addr = live.map(|record| record.addr.socket_addr());
         let (now, mut writer) = (cx.now, cx.writer(buf, Checksum::Present));
         let mut has_retransmission = false;
         self.forwarder.transport.fill(now, table, to, |transmission| {
