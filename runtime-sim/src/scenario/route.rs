@@ -39,13 +39,13 @@ impl Route {
     }
 
     pub(super) fn apply(self, index: usize, config: &mut Config) {
-        config.find_links = Some(self != Self::Listed);
         match self {
             Self::Zones => config.zone = Some(Zone::named(ZONES[index % ZONES.len()])),
             Self::SmallMemory => config.payload_cache_bytes_max = SMALL_MEMORY / 2,
             Self::Mixed => config.coordinates = index != 1,
             Self::Listed | Self::Relays => {}
         }
+        config.find_links = Some(self != Self::Listed && config.coordinates);
     }
 
     pub(super) fn extra(self) -> ExtraConfig {

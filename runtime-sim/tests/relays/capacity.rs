@@ -64,24 +64,36 @@ fn percentile(cast: &Cast, numbers: Range<usize>, percent: usize) -> Duration {
     times[times.len() * percent / 100]
 }
 
+/// Widens all uplinks to 10 Mbit/s, and returns the bytes that each member sends at a load of 0.3.
+fn shares_at_10_mbit(cast: &mut Cast, writers: usize) -> Vec<f64> {
+    (0..SIZE).for_each(|index| limit_uplink(cast, index, 5 * UPLINK));
+    bytes_sent_during(cast, |cast| {
+        let said = write(cast, 0..writers, 5 * 30, 2 * SECOND);
+        assert_delivered(cast, SECOND, said);
+    })
+}
+
 #[test]
-fn all_members_relay_equally_much_and_send_little_besides_payloads() {
+fn all_members_relay_equally_much() {
+    for (seed, writers) in seeds().flat_map(|seed| [(seed, SIZE), (seed, 1)]) {
+        let sent = shares_at_10_mbit(&mut narrow(seed, SIZE), writers);
+        let busiest = sent.iter().copied().fold(0.0, f64::max) / mean(&sent);
+        assert!(busiest <= 1.5, "{writers} writers: one member sends {busiest:.2} times the mean");
+    }
+}
+
+#[test]
+fn narrow_uplinks_carry_little_besides_payloads() {
     for (seed, writers) in seeds().flat_map(|seed| [(seed, SIZE), (seed, 1)]) {
         let mut cast = narrow(seed, SIZE);
         let wire_bytes = cast.world.stats().wire_bytes();
-        let sent = bytes_sent_during(&mut cast, |cast| {
-            let said = write(cast, 0..writers, 30, 5 * SECOND);
-            assert_eq!(said.len(), 376, "no writer has to wait");
-            assert_delivered(cast, SECOND, said);
-        });
-        let owed = cast.said.len() * (SIZE - 1) * PAYLOAD_LEN;
+        let said = write(&mut cast, 0..writers, 30, 5 * SECOND);
+        assert_eq!(said.len(), 376, "no writer has to wait");
+        assert_delivered(&mut cast, SECOND, said.clone());
+        let owed = said.len() * (SIZE - 1) * PAYLOAD_LEN;
         let cost = (cast.world.stats().wire_bytes() - wire_bytes) as f64 / owed as f64;
         assert!(cost <= 1.5, "{writers} writers: {cost:.2} bytes for each byte owed");
-        // A single writer sends every payload at least once, whatever the relays do.
-        let relays = if writers == 1 { &sent[1..] } else { &sent[..] };
-        let busiest = relays.iter().copied().fold(0.0, f64::max) / mean(relays);
-        assert!(busiest <= 1.5, "{writers} writers: one member sends {busiest:.2} times the mean");
-        let slowest = percentile(&cast, 0..cast.said.len(), 99);
+        let slowest = percentile(&cast, said, 99);
         assert!(slowest <= 200 * MS, "{writers} writers: {slowest:?}");
     }
 }
@@ -162,10 +174,7 @@ fn a_member_that_lost_datagrams_while_it_joined_gets_no_special_share() {
         cast.world.set_loss(id(FLAKY), Ratio::ZERO);
         assert!(cast.meet(60 * SECOND));
         cast.run(10 * SECOND);
-        let sent = bytes_sent_during(&mut cast, |cast| {
-            let said = write(cast, 0..SIZE, 30, 5 * SECOND);
-            assert_delivered(cast, SECOND, said);
-        });
+        let sent = shares_at_10_mbit(&mut cast, SIZE);
         let share = sent[FLAKY] / mean(&sent);
         assert!((0.5..1.5).contains(&share), "seed {seed}: {share:.2} times the mean");
         assert!(cast.node(0).figures().contains("\nrumormill_hubs 1\n"), "there is one region");

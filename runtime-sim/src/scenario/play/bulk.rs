@@ -2,7 +2,8 @@
 //!
 //! A member can only notice a gap in broadcasts of which it has received an earlier one. So during the faults, a
 //! payload is *owed* to the members that have one from the same boot of its origin. A crash of either ends the debt.
-//! In the healed cluster every payload is owed to all members, and no report excuses its loss.
+//! In the healed cluster every payload is owed to all members, and no report excuses its loss, unless the members
+//! have less memory than the bursts take.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -14,12 +15,15 @@ use crate::process::ProcessId;
 use crate::scenario::Violation;
 use crate::scenario::adversary::Stage;
 use crate::scenario::class::Class;
-use crate::scenario::listener::{BULK_CHANNEL, long_message};
+use crate::scenario::listener::{BULK_CHANNEL, MESSAGE_LEN, long_message};
 use crate::scenario::plan::{BULK_WRITERS, draw_burst, draw_uplink};
 use crate::scenario::route::Route;
 
 /// Maximum time until a payload has arrived or is reported. A member gives a gap up after 22.5 s without progress.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
+
+/// Time in which the last bursts pass the narrowest uplinks.
+const BURSTS_DRAIN_WITHIN: Duration = Duration::from_secs(10);
 
 /// A bulk payload that the relay route has accepted.
 #[derive(Debug)]
@@ -92,15 +96,14 @@ impl ScenarioRun<'_> {
         if self.scenario.faults.has(Class::Bandwidth) {
             self.ids().for_each(|id| self.world.set_bandwidth(id, Some(draw_uplink(&mut rng))));
         }
-        let first = self.ledger.0.len();
-        for writer in self.ids().take(BULK_WRITERS) {
-            for len in draw_burst(&mut rng, self.scenario.nodes) {
-                // A backlog that never drains fails the check below.
-                self.settle(SETTLED_WITHIN, |world| {
-                    world.node(writer).is_some_and(|node| !node.is_backlogged())
-                })?;
-                self.broadcast_bulk(writer, len);
-            }
+        let (nodes, mut first) = (self.scenario.nodes, self.ledger.0.len());
+        self.broadcast_in_turn(|| draw_burst(&mut rng, nodes))?;
+        if Route::of(self.scenario) == Route::SmallMemory {
+            // Such members cannot hold all that is in flight, so the bursts count like those of the first phase. A
+            // short payload from each writer follows, which must arrive and shows the gaps before it.
+            self.run_to(self.world.now() + BURSTS_DRAIN_WITHIN)?;
+            first = self.ledger.0.len();
+            self.broadcast_in_turn(|| vec![MESSAGE_LEN])?;
         }
         let mut healed = Ledger(self.ledger.0.split_off(first));
         for entry in &mut healed.0 {
@@ -110,6 +113,20 @@ impl ScenarioRun<'_> {
         self.ids().for_each(|id| self.world.set_bandwidth(id, None));
         let faulty = core::mem::take(&mut self.ledger);
         self.await_payloads(&faulty, reported)
+    }
+
+    /// Has each writer broadcast payloads of the lengths that `draw` returns, and wait while it is backlogged.
+    fn broadcast_in_turn(&mut self, mut draw: impl FnMut() -> Vec<usize>) -> Result<(), Violation> {
+        for writer in self.ids().take(BULK_WRITERS) {
+            for len in draw() {
+                // A backlog that never drains shows as payloads that do not arrive.
+                self.settle(SETTLED_WITHIN, |world| {
+                    world.node(writer).is_some_and(|node| !node.is_backlogged())
+                })?;
+                self.broadcast_bulk(writer, len);
+            }
+        }
+        Ok(())
     }
 
     /// Runs until no process lacks more payloads of a ledger than `excused` returns for it, and checks their lengths.
