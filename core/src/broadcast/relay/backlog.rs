@@ -63,6 +63,8 @@ pub(super) struct Backlog {
     bytes: usize,
     next: Position,
     window: usize,
+    /// The limit of the window. Other members must have room for all that is in flight.
+    window_max: usize,
     in_flight: usize,
     cut_at: Option<Instant>,
     relaxed_at: Instant,
@@ -71,13 +73,14 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    pub(super) const fn new(feed: u64) -> Self {
+    pub(super) fn new(feed: u64, window_max: usize) -> Self {
         Self {
             queue: VecDeque::new(),
             current: None,
             bytes: 0,
             next: Position { feed, serial: 0 },
-            window: WINDOW_INITIAL,
+            window: WINDOW_INITIAL.min(window_max),
+            window_max: WINDOW_MAX.min(window_max),
             in_flight: 0,
             cut_at: None,
             relaxed_at: Instant::ZERO,
@@ -212,15 +215,16 @@ impl Backlog {
         } else if was_full {
             let is_cautious = self.cut_at.is_some_and(|at| now < at + CAUTION_FOR);
             let growth = if is_cautious { duty.len / 8 } else { duty.len };
-            self.window = (self.window + growth).min(WINDOW_MAX);
+            self.window = (self.window + growth).min(self.window_max);
         }
         self.in_flight -= duty.len;
     }
 
     /// Widens a window that has not been cut for a while and is not in use. The route calls this at each gossip tick.
     pub(super) fn relax(&mut self, now: Instant) {
-        if self.window < WINDOW_INITIAL && self.bytes == 0 && now >= self.relaxed_at + CAUTION_FOR {
-            (self.window, self.relaxed_at) = ((self.window * 2).min(WINDOW_INITIAL), now);
+        let initial = WINDOW_INITIAL.min(self.window_max);
+        if self.window < initial && self.bytes == 0 && now >= self.relaxed_at + CAUTION_FOR {
+            (self.window, self.relaxed_at) = ((self.window * 2).min(initial), now);
         }
     }
 }

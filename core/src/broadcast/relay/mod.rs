@@ -146,8 +146,9 @@ impl RelayRoute {
     /// Creates the route. `rng_seed` must differ between members and between boots, because it names the feed.
     pub(super) fn new(rng_seed: [u8; 32], params: &Params) -> Self {
         let mut rng = Rng::child(rng_seed, RngStream::Relay);
+        let bytes_max = params.extra().relay_bytes_max.max(params.payload_cache_bytes_max);
         Self {
-            backlog: Backlog::new(rng.next_u64()),
+            backlog: Backlog::new(rng.next_u64(), bytes_max / PAYLOAD_SHARE),
             forwarder: Forwarder::new(rng.next_u32(), u16::from_be_bytes(rng.bytes())),
             controls: Controls::default(),
             reassembly: Reassembly::default(),
@@ -157,7 +158,7 @@ impl RelayRoute {
             regions: Regions::default(),
             members: None,
             lateness: Duration::ZERO,
-            bytes_max: params.extra().relay_bytes_max.max(params.payload_cache_bytes_max),
+            bytes_max,
             ping_salt: rng.next_u32(),
             ticks: 0,
             rng,

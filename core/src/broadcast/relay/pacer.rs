@@ -30,6 +30,10 @@ const EXCESS_TARGET: Duration = Duration::from_millis(20);
 /// A queue this deep halves the rate. After the usual cut by an eighth, a queue of a second would take eight to drain.
 const EXCESS_DEEP: Duration = Duration::from_millis(250);
 
+/// The excess from which the rate stops growing. Linux keeps only a few packets of a TCP connection in its own queue, and
+/// a link is shared in proportion to the queued bytes. So a sender that always tried the target would crowd TCP out.
+const EXCESS_TOLERATED: Duration = Duration::from_millis(12);
+
 /// A queue counts once all acks have shown it for this time, and at least this many acks. A burst drains sooner.
 const STANDING_FOR: Duration = Duration::from_millis(60);
 const STANDING_ACKS: u32 = 4;
@@ -178,6 +182,9 @@ impl Pacer {
         self.count_loss(now, follows_loss, delivery_rate);
         if excess < EXCESS_TARGET {
             self.standing = None;
+            if excess >= EXCESS_TOLERATED {
+                return;
+            }
             let is_clear = excess < EXCESS_TARGET / 4 && !self.was_cut_within(now, CAUTION_FOR);
             let target = if is_clear { delivery_rate * 2 } else { delivery_rate / 4 * 5 };
             // Acks that waited together somewhere show a rate that no link has. One of them must not decide.
@@ -212,7 +219,7 @@ impl Pacer {
     }
 
     fn cut(&mut self, now: Instant, delivery_rate: u64) {
-        self.rate = self.rate.min(delivery_rate / 8 * 7).max(RATE_MIN);
+        self.rate = (self.rate.min(delivery_rate) / 8 * 7).max(RATE_MIN);
         (self.standing, self.cut_at, self.relaxed_at) = (None, Some(now), now);
     }
 
