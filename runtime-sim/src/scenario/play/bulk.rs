@@ -58,9 +58,10 @@ fn has(world: &Stage, id: ProcessId, number: u64) -> bool {
     world.app(id).is_some_and(|app| app.bulk.contains_key(&number))
 }
 
-/// Returns the number of broadcasts that a process has reported as missed.
+/// Returns the number of broadcasts that a process has reported as missed. A full queue of events may drop broadcasts,
+/// too, which a `Resync` event reports.
 fn reported(world: &Stage, id: ProcessId) -> u64 {
-    world.node(id).map_or(0, |node| node.stats().rumors_missed)
+    world.node(id).map_or(0, |node| node.stats().rumors_missed + node.stats().events_dropped)
 }
 
 impl ScenarioRun<'_> {
