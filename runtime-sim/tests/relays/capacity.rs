@@ -77,7 +77,9 @@ fn shares_at_10_mbit(cast: &mut Cast, writers: usize) -> Vec<f64> {
 fn all_members_relay_equally_much() {
     for (seed, writers) in seeds().flat_map(|seed| [(seed, SIZE), (seed, 1)]) {
         let sent = shares_at_10_mbit(&mut narrow(seed, SIZE), writers);
-        let busiest = sent.iter().copied().fold(0.0, f64::max) / mean(&sent);
+        // A single writer sends every payload at least once, whatever the relays do.
+        let relays = if writers == 1 { &sent[1..] } else { &sent[..] };
+        let busiest = relays.iter().copied().fold(0.0, f64::max) / mean(relays);
         assert!(busiest <= 1.5, "{writers} writers: one member sends {busiest:.2} times the mean");
     }
 }
