@@ -7,8 +7,7 @@ use std::time::Duration;
 use rumormill::wire::control::Control;
 use rumormill::wire::envelope::Envelope;
 use rumormill::wire::packet::open;
-use rumormill::wire::tags::CAPABILITY_RELAYS;
-use rumormill::{Cause, Config, Instant, Member, Mode, Node, Params};
+use rumormill::{Cause, Config, Instant, Mode, Node, Params};
 use rumormill_sim::{ProcessId, Silent, Spawn, Watch, World};
 
 use super::cast::{CHANNEL, MS, SECOND, addr, network};
@@ -54,16 +53,8 @@ fn kind(control: &Control<'_>) -> &'static str {
     }
 }
 
-fn relays(member: &Member<'_>) -> bool {
-    member.advert.is_some_and(|advert| advert.capabilities & CAPABILITY_RELAYS != 0)
-}
-
 impl Watch for Load {
-    fn sent(&mut self, _: Instant, _: ProcessId, node: &Node, to: SocketAddr, bytes: &[u8]) {
-        // The member that keeps found links on trees finds none itself, so its links are one-sided and cost more ids.
-        if node.members_at(to).any(|member| relays(&member) != relays(&node.local())) {
-            return;
-        }
+    fn sent(&mut self, _: Instant, _: ProcessId, node: &Node, _: SocketAddr, bytes: &[u8]) {
         let mut kinds = Kinds::new();
         for part in open(bytes, b"").unwrap() {
             let Ok(Some(envelope)) = Envelope::decode(&part[1..]) else { continue };
@@ -141,8 +132,7 @@ fn cost(
             cluster.talk(origins, 200, pause);
         }
         let load = cluster.talk(origins, count, pause);
-        let counted = if graph[0].is_empty() { size - 1 } else { size };
-        let per = |datagrams: u64| datagrams as f64 / (count * counted) as f64;
+        let per = |datagrams: u64| datagrams as f64 / (count * size) as f64;
         let (all, small) = load.datagrams();
         println!("{:.2} datagrams, {:.2} without a payload: {load:?}", per(all), per(small));
         assert!(load.payload_bytes > 0, "the payloads have taken trees");
