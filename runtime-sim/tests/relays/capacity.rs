@@ -75,7 +75,16 @@ fn shares_at_10_mbit(cast: &mut Cast, writers: usize) -> Vec<f64> {
 
 #[test]
 fn all_members_relay_equally_much() {
-    for (seed, writers) in seeds().flat_map(|seed| [(seed, SIZE), (seed, 1)]) {
+    assert_even_relaying(SIZE);
+}
+
+#[test]
+fn the_relays_of_a_single_writer_send_equally_much() {
+    assert_even_relaying(1);
+}
+
+fn assert_even_relaying(writers: usize) {
+    for seed in seeds() {
         let sent = shares_at_10_mbit(&mut narrow(seed, SIZE), writers);
         // A single writer sends every payload at least once, whatever the relays do.
         let relays = if writers == 1 { &sent[1..] } else { &sent[..] };
