@@ -161,7 +161,7 @@ def overload(context: Context) -> None:
         if number % 2:
             clients[1].call("SET", f"k{number}", message)
         else:
-            # A write that has waited for five seconds is refused, and may be repeated.
+            # A write that has waited for half a minute is refused, and may be repeated.
             wait_until(lambda number=number: nodes[1].put(f"/kv/k{number}", message).ok, "the write is accepted")
     expect(time.monotonic() - began > least_s, "the writer was not slowed down")
     wait_for_keys(clients, count)

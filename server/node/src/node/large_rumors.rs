@@ -1,10 +1,13 @@
-//! Rate limit for broadcasting large writes. A rumour that exceeds a datagram is pulled over a stream. Under load,
-//! other nodes also fetch the same writes by anti-entropy, so each write would be transferred twice.
+//! Limits for broadcasting writes that exceed a datagram. Other nodes fetch the remaining ones by anti-entropy, whose
+//! streams carry much data with less work than rumours, and without making the node's writers wait.
 
 use std::time::Duration;
 
 use rumormill::Instant;
 
+/// Maximum length of a write that is broadcast. A longer one alone could make the node backlogged, and hold up the writes
+/// of all other clients.
+const LEN_MAX: usize = 32 << 10;
 /// Bytes of large writes per window, above which they are left to anti-entropy.
 const BYTES_MAX: usize = 1 << 20;
 /// Length of a window. Each rejected write extends the window, so broadcasts resume only after the load has dropped.
@@ -19,6 +22,9 @@ pub(super) struct LargeRumorLimiter {
 impl LargeRumorLimiter {
     /// Returns whether a write of `len` bytes may be broadcast, and counts it if so.
     pub(super) fn try_admit(&mut self, now: Instant, len: usize) -> bool {
+        if len > LEN_MAX {
+            return false;
+        }
         if now >= self.window_end {
             *self = Self { admitted: 0, window_end: now + WINDOW };
         }
@@ -42,10 +48,11 @@ mod tests {
         let mut admitted = |every_ms: u64, from_ms: u64| {
             let times =
                 (0..100).map(|n| Instant::ZERO + Duration::from_millis(from_ms + n * every_ms));
-            times.filter(|&now| rumors.try_admit(now, 100_000)).count()
+            times.filter(|&now| rumors.try_admit(now, 20_000)).count()
         };
-        assert_eq!(admitted(200, 0), 100, "500 kB a second");
-        assert_eq!(admitted(20, 60_000), 11, "5 MB a second");
-        assert_eq!(admitted(200, 63_000), 100);
+        assert_eq!(admitted(40, 0), 100, "500 kB a second");
+        assert_eq!(admitted(4, 60_000), 53, "5 MB a second");
+        assert_eq!(admitted(40, 63_000), 100);
+        assert!(!LargeRumorLimiter::default().try_admit(Instant::ZERO, LEN_MAX + 1));
     }
 }

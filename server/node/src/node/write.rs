@@ -14,7 +14,7 @@ use tokio::sync::oneshot;
 use crate::thesis::ThesisError;
 
 /// Maximum time for which a write waits for the network.
-const THROTTLE_TIMEOUT: Duration = Duration::from_secs(5);
+const THROTTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of bytes of all writes that wait for the network.
 const THROTTLED_BYTES_MAX: usize = 32 << 20;
 /// Memory that a waiting write takes besides its key and value, in bytes.
