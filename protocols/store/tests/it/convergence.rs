@@ -114,7 +114,7 @@ fn heal(world: &mut World, seed: u64) {
 pub(crate) fn live(seed: u64, mut act: impl FnMut(&mut SeededRng, &mut World, usize)) -> World {
     let mut rng = SeededRng::new(seed);
     let mut world = World::new(seed, 2 + usize::try_from(rng.below(5)).unwrap());
-    if seed % 4 != 0 {
+    if !seed.is_multiple_of(4) {
         world.expect_broadcasts();
     }
     if seed % 4 == 1 {
