@@ -3,7 +3,7 @@
 use core::time::Duration;
 
 use rumormill::{BootEpoch, Channel, Config, Delivery, Event, Fact, MemberState, Params};
-use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
+use rumormill_sim::{App, Bandwidth, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
 
 const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
@@ -46,6 +46,55 @@ fn a_reliable_message_of_many_pieces_arrives_whole_and_in_order_whatever_the_jit
     });
     assert!(world.run_until(5 * SECOND, |world| message(world, b).is_some()));
     assert!(message(&world, b) == Some(payload));
+}
+
+#[test]
+fn senders_share_a_downlink_which_drops_the_datagrams_beyond_its_queue() {
+    let mut world = at_rest(quiet());
+    let receiver = ProcessId::new(0);
+    let narrow = Bandwidth { bytes_per_second: 10_000, queue_bytes_max: 5_000 };
+    world.set_downlink(receiver, Some(narrow));
+    for sender in [1, 2, 1, 2, 1, 2, 1, 2] {
+        send_to_first(&mut world, sender, &[7; 900], Delivery::BestEffort);
+    }
+    // Each datagram takes a little over 90 ms, and five fit the queue.
+    let counts = [0; 7].map(|_| {
+        world.run_for(100 * MS);
+        count_messages(&world, receiver)
+    });
+    assert_eq!(counts, [1, 2, 3, 4, 5, 5, 5]);
+    assert_eq!(world.stats().overflowed, 3);
+
+    world.set_downlink(receiver, None);
+    send_to_first(&mut world, 1, &[7; 900], Delivery::BestEffort);
+    world.run_for(10 * MS);
+    assert_eq!(count_messages(&world, receiver), 6);
+}
+
+#[test]
+fn a_downlink_slows_a_stream_down_and_loses_none_of_it() {
+    let mut world = at_rest(quiet());
+    let receiver = ProcessId::new(0);
+    let narrow = Bandwidth { bytes_per_second: 100_000, queue_bytes_max: 5_000 };
+    world.set_downlink(receiver, Some(narrow));
+    let payload: Vec<u8> = (0..200_000_u32).map(|i| (i % 251) as u8).collect();
+    send_to_first(&mut world, 1, &payload, Delivery::Reliable);
+    world.run_for(2 * SECOND);
+    assert_eq!(count_messages(&world, receiver), 0);
+    world.run_for(100 * MS);
+    assert!(message(&world, receiver) == Some(payload));
+}
+
+fn send_to_first(world: &mut World<Notebook>, sender: usize, payload: &[u8], delivery: Delivery) {
+    let name = world.name(ProcessId::new(0)).clone();
+    world.call(ProcessId::new(sender), |ctl, _| {
+        ctl.act(|node, now| node.send(now, &name, Channel(3), payload, delivery)).unwrap();
+    });
+}
+
+fn count_messages(world: &World<Notebook>, id: ProcessId) -> usize {
+    let events = &world.app(id).unwrap().0;
+    events.iter().filter(|event| matches!(event.fact, Fact::Message { .. })).count()
 }
 
 #[test]

@@ -8,12 +8,14 @@
 //! | `mod` | processes, time, accessors |
 //! | `dispatch` | execution of scheduled events |
 //! | `transport` | datagrams and streams in flight |
+//! | `downlink` | limits on the bandwidth at which a process receives |
 //! | `known` | processes that share one table of members |
 //! | `faults` | closed and slow links, distortion, pauses, forgeries |
 //! | `queue` | the event queue |
 //! | `watch` | hooks for observers |
 
 mod dispatch;
+mod downlink;
 mod faults;
 mod known;
 mod queue;
@@ -26,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill::{BootEpoch, Identity, Incarnation, Instant, Node, NodeName, Params, StreamId};
 
+use self::downlink::Downlink;
 use self::faults::{ClosedLink, ProcessFaults};
 use self::queue::{Queue, StreamEvent, WorldEvent};
 use crate::chance::{Chance, Part, Ratio};
@@ -120,6 +123,7 @@ struct Process<A> {
     /// The earliest wake-up in the queue.
     armed: Option<Instant>,
     faults: ProcessFaults,
+    downlink: Option<Downlink>,
     /// Bytes of datagrams and streams that have reached its nodes.
     bytes_received: u64,
 }
@@ -246,6 +250,7 @@ impl<A: App, W: Watch> World<A, W> {
             wake: None,
             armed: None,
             faults: ProcessFaults::default(),
+            downlink: None,
             bytes_received: 0,
         });
         (id, params)
@@ -375,7 +380,11 @@ impl<A: App, W: Watch> World<A, W> {
         let planned = self.queue.pop()?;
         self.now = self.now.max(planned.at);
         self.stats.steps += 1;
-        self.dispatch(planned.event);
+        if planned.is_past_downlink {
+            self.dispatch(planned.event);
+        } else if let Some(event) = self.unless_on_downlink(planned.event) {
+            self.dispatch(event);
+        }
         Some(self.now)
     }
 

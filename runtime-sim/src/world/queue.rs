@@ -31,6 +31,8 @@ pub(super) struct QueuedEvent {
     pub(super) at: Instant,
     sequence: u64,
     pub(super) event: WorldEvent,
+    /// Whether the event has already crossed the downlink of its process.
+    pub(super) is_past_downlink: bool,
 }
 
 impl PartialEq for QueuedEvent {
@@ -62,9 +64,18 @@ pub(super) struct Queue {
 
 impl Queue {
     pub(super) fn plan(&mut self, at: Instant, event: WorldEvent) {
+        self.push(at, event, false);
+    }
+
+    /// Plans an event that must not wait at the downlink of its process again.
+    pub(super) fn plan_past_downlink(&mut self, at: Instant, event: WorldEvent) {
+        self.push(at, event, true);
+    }
+
+    fn push(&mut self, at: Instant, event: WorldEvent, is_past_downlink: bool) {
         let sequence = self.sequence;
         self.sequence += 1;
-        self.planned.push(Reverse(QueuedEvent { at, sequence, event }));
+        self.planned.push(Reverse(QueuedEvent { at, sequence, event, is_past_downlink }));
     }
 
     /// Time of the next event.
