@@ -8,9 +8,12 @@
 //! | a message | travels as long as a datagram of ours, and overtakes none before it |
 //! | to connect | takes one round trip until the caller can send, half of one more until the other end can; nobody has to look for addresses, relays or holes |
 //! | to hang up | is heard by the other end after all that was sent before, if it did not hang up too |
-//! | loss, congestion, queues | there are none |
+//! | loss | there is none: what does not fit a link waits, in a queue without limit |
+//! | uplinks | carry one message after the other at full speed; no slow start, no congestion window, no flow control |
+//! | downlinks | carry a message in segments, as they arrive |
+//! | backpressure, deaths | the state machines know neither, so writers never wait, and no connection times out |
 //! | bytes | the message as iroh-gossip encodes it, its length, and UDP's and IP's headers once for all that one end sends at a time; no handshake, no ack, nothing of QUIC and TLS |
-//! | settings | its defaults |
+//! | settings | its defaults, but the maximum size of a message grows to fit the payload |
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -23,13 +26,14 @@ use iroh_gossip::proto::{
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use rumormill::Instant;
+use rumormill_sim::chance::Ratio;
 use rumormill_sim::world::HEADERS_LEN;
 use rumormill_sim::{Chance, Network, chance::Part};
 
+use crate::links::LosslessLink;
 use crate::plan::{self, Plan};
-use crate::regions_file;
 use crate::run::{Progress, Side};
-use crate::tally::SharedTally;
+use crate::tally::{SharedTally, Traffic};
 
 pub const NAME: &str = "iroh-gossip";
 
@@ -37,6 +41,10 @@ pub const NAME: &str = "iroh-gossip";
 const TOPIC_LEN: usize = 32;
 /// Bytes of a message's length before it.
 const LENGTH_LEN: usize = 4;
+/// Upper bound of the bytes that a message has besides its payload.
+const ENVELOPE_LEN_MAX: usize = 256;
+/// Bytes in which a message crosses a downlink: as many as a datagram of ours has.
+const SEGMENT_LEN: usize = 1_400;
 
 /// Pause between two nodes that join.
 const JOIN_EVERY: Duration = Duration::from_millis(10);
@@ -45,23 +53,38 @@ const JOIN_AGAIN: Duration = Duration::from_secs(5);
 
 type Node = State<usize, StdRng>;
 
+/// Something that is planned for a node.
+enum Step {
+    /// Bytes reach the node's downlink. The last segment of a message has the event.
+    Segment {
+        len: usize,
+        event: Option<InEvent<usize>>,
+    },
+    Event(InEvent<usize>),
+}
+
 pub struct IrohSide {
     nodes: Vec<Node>,
     now: Instant,
     /// What the nodes take for time zero.
     epoch: std::time::Instant,
     /// What happens when to whom; the number keeps the order of what happens at the same time.
-    queue: BTreeMap<(Instant, u64), (usize, InEvent<usize>)>,
+    queue: BTreeMap<(Instant, u64), (usize, Step)>,
     planned: u64,
     network: Network,
     /// See [`Plan::distances`].
     distances: Vec<Vec<Duration>>,
+    distance_jitter: Ratio,
+    uplinks: Vec<LosslessLink>,
+    downlinks: Vec<LosslessLink>,
+    size: u32,
     rng: Chance,
     /// From whom to whom something can be sent: both directions of all connections. Who hangs up ends
     /// its own.
     open: BTreeMap<(usize, usize), Direction>,
     tally: SharedTally,
-    bytes: u64,
+    /// Bytes that each node has sent.
+    bytes: Vec<u64>,
 }
 
 struct Direction {
@@ -81,9 +104,12 @@ impl IrohSide {
     #[allow(clippy::disallowed_methods, reason = "any time will do for time zero")]
     pub fn start(plan: &Plan, tally: &SharedTally, progress: &mut Progress) -> Self {
         let mut seeds = StdRng::seed_from_u64(plan.seed);
+        let mut config = Config::default();
+        config.max_message_size =
+            config.max_message_size.max(plan.size as usize + ENVELOPE_LEN_MAX);
         let mut node = |index| {
             let rng = StdRng::from_rng(&mut seeds);
-            State::new(index, PeerData::default(), Config::default(), rng)
+            State::new(index, PeerData::default(), config.clone(), rng)
         };
         let mut side = Self {
             nodes: (0..plan.nodes).map(&mut node).collect(),
@@ -93,10 +119,18 @@ impl IrohSide {
             planned: 0,
             network: plan.network(),
             distances: plan.distances(),
+            distance_jitter: plan.distance_jitter(),
+            uplinks: (0..plan.nodes)
+                .map(|node| LosslessLink::new(plan.links.uplink(node)))
+                .collect(),
+            downlinks: (0..plan.nodes)
+                .map(|node| LosslessLink::new(plan.links.downlink(node)))
+                .collect(),
+            size: plan.size,
             rng: Chance::child(plan.seed, Part::Network),
             open: BTreeMap::new(),
             tally: Rc::clone(tally),
-            bytes: 0,
+            bytes: vec![0; plan.nodes],
         };
         side.meet(&mut seeds, progress);
         side
@@ -123,9 +157,24 @@ impl IrohSide {
         self.handle(node, InEvent::Command(topic(), command));
     }
 
-    fn plan(&mut self, at: Instant, node: usize, event: InEvent<usize>) {
-        self.queue.insert((at, self.planned), (node, event));
+    fn plan(&mut self, at: Instant, node: usize, step: Step) {
+        self.queue.insert((at, self.planned), (node, step));
         self.planned += 1;
+    }
+
+    /// Plans the arrival of a segment at a node's downlink, or at the node itself if the downlink is unlimited.
+    fn plan_arrival(
+        &mut self,
+        at: Instant,
+        node: usize,
+        len: usize,
+        event: Option<InEvent<usize>>,
+    ) {
+        if self.downlinks[node].is_limited() {
+            self.plan(at, node, Step::Segment { len, event });
+        } else if let Some(event) = event {
+            self.plan(at, node, Step::Event(event));
+        }
     }
 
     fn handle(&mut self, node: usize, event: InEvent<usize>) {
@@ -135,7 +184,7 @@ impl IrohSide {
             match wish {
                 OutEvent::SendMessage(to, message) => self.send(node, to, message),
                 OutEvent::ScheduleTimer(delay, timer) => {
-                    self.plan(self.now + delay, node, InEvent::TimerExpired(timer));
+                    self.plan(self.now + delay, node, Step::Event(InEvent::TimerExpired(timer)));
                 }
                 OutEvent::DisconnectPeer(peer) => self.hang_up(node, peer),
                 OutEvent::EmitEvent(_, Event::Received(message)) => {
@@ -159,20 +208,30 @@ impl IrohSide {
             self.open.insert((from, to), Direction::since(caller_can));
             self.open.entry((to, from)).or_insert(Direction::since(called_can));
         }
-        let direction = self.open.get_mut(&(from, to)).expect("a connection, maybe a new one");
-        if direction.last_sent.replace(self.now) != Some(self.now) {
-            self.bytes += HEADERS_LEN;
+        let direction = &self.open[&(from, to)];
+        if direction.last_sent != Some(self.now) {
+            self.bytes[from] += HEADERS_LEN;
         }
-        self.bytes += (encoded.len() - TOPIC_LEN + LENGTH_LEN) as u64;
-        let arrival = (direction.since.max(self.now) + way).max(direction.last_arrival);
-        direction.last_arrival = arrival;
-        self.plan(arrival, to, InEvent::RecvMessage(from, message));
+        let mut rest = encoded.len() - TOPIC_LEN + LENGTH_LEN;
+        self.bytes[from] += rest as u64;
+        let (since, mut arrival) = (direction.since, direction.last_arrival);
+        let mut event = Some(InEvent::RecvMessage(from, message));
+        while rest > 0 {
+            let len = rest.min(SEGMENT_LEN);
+            rest -= len;
+            arrival = arrival.max(since.max(self.uplinks[from].carry(self.now, len)) + way);
+            self.plan_arrival(arrival, to, len, event.take_if(|_| rest == 0));
+        }
+        self.open.insert(
+            (from, to),
+            Direction { since, last_sent: Some(self.now), last_arrival: arrival },
+        );
     }
 
     fn hang_up(&mut self, from: usize, to: usize) {
         if let Some(direction) = self.open.remove(&(from, to)) {
             let arrival = (self.now + self.way(from, to)).max(direction.last_arrival);
-            self.plan(arrival, to, InEvent::PeerDisconnected(from));
+            self.plan_arrival(arrival, to, 0, Some(InEvent::PeerDisconnected(from)));
         }
     }
 
@@ -187,7 +246,7 @@ impl IrohSide {
         let delay =
             self.network.latency.between(from, to) + self.rng.below_duration(self.network.jitter);
         let Some(&distance) = self.distances.get(from).map(|row| &row[to]) else { return delay };
-        let jitter = distance * regions_file::JITTER.as_per_million() / 1_000_000;
+        let jitter = distance * self.distance_jitter.as_per_million() / 1_000_000;
         delay + distance + self.rng.below_duration(jitter)
     }
 }
@@ -200,22 +259,33 @@ impl Side for IrohSide {
     fn run_until(&mut self, end: Instant) {
         while let Some(next) = self.queue.first_entry().filter(|next| next.key().0 <= end) {
             self.now = next.key().0;
-            let (node, event) = next.remove();
-            match event {
-                InEvent::PeerDisconnected(peer) if !self.is_news(node, peer) => {}
-                event => self.handle(node, event),
+            let (node, step) = next.remove();
+            match step {
+                Step::Segment { len, event } => {
+                    let received = self.downlinks[node].carry(self.now, len);
+                    if let Some(event) = event {
+                        self.plan(received, node, Step::Event(event));
+                    }
+                }
+                Step::Event(InEvent::PeerDisconnected(peer)) if !self.is_news(node, peer) => {}
+                Step::Event(event) => self.handle(node, event),
             }
         }
         self.now = end;
     }
 
-    fn broadcast(&mut self, origin: usize, number: usize) {
-        let payload = plan::payload(number).to_vec().into();
-        self.command(origin, Command::Broadcast(payload, Scope::Swarm));
+    fn is_backlogged(&self, _: usize) -> bool {
+        false
     }
 
-    fn bytes(&self) -> u64 {
-        self.bytes
+    fn broadcast(&mut self, origin: usize, number: usize) -> Result<(), String> {
+        let payload = plan::payload(number, self.size).into();
+        self.command(origin, Command::Broadcast(payload, Scope::Swarm));
+        Ok(())
+    }
+
+    fn traffic(&self) -> Traffic {
+        Traffic { bytes: self.bytes.iter().sum(), by_node: self.bytes.clone() }
     }
 }
 

@@ -6,14 +6,14 @@ use std::net::{IpAddr, SocketAddr};
 use std::rc::Rc;
 
 use rumormill::{
-    Channel, Config, Datagram, Event, EventKind, Instant, Mode, Params, RumorId, ShortId,
+    BroadcastError, Channel, Config, Datagram, Event, EventKind, Instant, Mode, Params, ShortId,
 };
+use rumormill_sim::world::HEADERS_LEN;
 use rumormill_sim::{App, Ctl, ProcessId, Spawn, World};
 
 use crate::plan::{self, Plan};
-use crate::regions_file;
 use crate::run::Side;
-use crate::tally::SharedTally;
+use crate::tally::{SharedTally, Traffic};
 
 const CHANNEL: Channel = Channel(1);
 
@@ -27,6 +27,7 @@ pub fn configs() -> Vec<(&'static str, Config)> {
 
 pub struct OurSide {
     world: World<Listener>,
+    size: u32,
 }
 
 impl OurSide {
@@ -34,14 +35,21 @@ impl OurSide {
         let params = Params::try_from(config).expect("a valid configuration");
         let mut world = World::new(plan.seed, plan.network());
         world.set_distances(plan.distances());
-        world.set_distance_jitter(regions_file::JITTER);
+        world.set_distance_jitter(plan.distance_jitter());
         let numbers = Numbers::default();
         let processes = (0..plan.nodes).map(|index| {
             let (tally, numbers) = (Rc::clone(tally), Rc::clone(&numbers));
-            (Spawn::numbered(index, params.clone()), Listener { index, tally, numbers })
+            (
+                Spawn::numbered(index, params.clone()),
+                Listener { index, tally, numbers, bytes_sent: 0 },
+            )
         });
         world.spawn_known(processes);
-        Self { world }
+        for id in world.ids() {
+            world.set_bandwidth(id, plan.links.uplink(id.index()));
+            world.set_downlink(id, plan.links.downlink(id.index()));
+        }
+        Self { world, size: plan.size }
     }
 }
 
@@ -54,16 +62,31 @@ impl Side for OurSide {
         self.world.run_for(end.saturating_since(self.world.now()));
     }
 
-    fn broadcast(&mut self, origin: usize, number: usize) {
-        self.world.act(ProcessId::new(origin), |ctl, listener| {
-            let sent = ctl.act(|node, now| node.broadcast(now, CHANNEL, &plan::payload(number)));
-            let id = sent.as_ref().map(RumorId::short).expect("the payload fits a datagram");
-            listener.numbers.borrow_mut().insert(id, number);
-        });
+    fn is_backlogged(&self, origin: usize) -> bool {
+        self.world.node(ProcessId::new(origin)).is_some_and(rumormill::Node::is_backlogged)
     }
 
-    fn bytes(&self) -> u64 {
-        self.world.stats().wire_bytes()
+    fn broadcast(&mut self, origin: usize, number: usize) -> Result<(), String> {
+        let payload = plan::payload(number, self.size);
+        self.world.call(ProcessId::new(origin), |ctl, listener| {
+            let sent = ctl.act(|node, now| node.broadcast(now, CHANNEL, &payload));
+            let id = sent.map_err(|error| match error {
+                BroadcastError::TooLarge { max, .. } => {
+                    format!("payloads have at most {max} bytes: lower --size, or choose other rows with --only")
+                }
+                error => error.to_string(),
+            })?;
+            listener.numbers.borrow_mut().insert(id.short(), number);
+            Ok(())
+        })
+    }
+
+    fn traffic(&self) -> Traffic {
+        let listeners = self.world.ids().filter_map(|id| self.world.app(id));
+        Traffic {
+            bytes: self.world.stats().wire_bytes(),
+            by_node: listeners.map(|listener| listener.bytes_sent).collect(),
+        }
     }
 }
 
@@ -75,16 +98,23 @@ struct Listener {
     index: usize,
     tally: SharedTally,
     numbers: Numbers,
+    /// Bytes of the datagrams that the node has sent, with their headers.
+    bytes_sent: u64,
 }
 
 impl App for Listener {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
-        if let EventKind::Rumor { payload, .. } = event.fact {
-            self.tally.borrow_mut().deliver(plan::number_in(&payload), self.index, ctl.now());
+        match event.fact {
+            EventKind::Rumor { payload, .. } => {
+                self.tally.borrow_mut().deliver(plan::number_in(&payload), self.index, ctl.now());
+            }
+            EventKind::Failed { .. } => self.tally.borrow_mut().count_death(),
+            _ => {}
         }
     }
 
-    fn on_datagram(&mut self, _: Instant, to: SocketAddr, _: usize, datagram: &Datagram) {
+    fn on_datagram(&mut self, _: Instant, to: SocketAddr, len: usize, datagram: &Datagram) {
+        self.bytes_sent += len as u64 + HEADERS_LEN;
         for (id, copies) in datagram.rumors() {
             let number = self.numbers.borrow()[id];
             for _ in 0..*copies {

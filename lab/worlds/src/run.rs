@@ -5,7 +5,7 @@ use std::time::Duration;
 use rumormill::Instant;
 
 use crate::plan::Plan;
-use crate::tally::{Row, SharedTally};
+use crate::tally::{Row, SharedTally, Traffic};
 
 /// Copies that are still sent this long after the last message are not waited for.
 const QUIET_AFTER_MAX: Duration = Duration::from_secs(120);
@@ -24,26 +24,35 @@ pub trait Side {
     /// Lets everything happen until then.
     fn run_until(&mut self, end: Instant);
 
-    /// A node sends a message to all others.
-    fn broadcast(&mut self, origin: usize, number: usize);
+    /// Returns whether a node asks its writer to wait.
+    fn is_backlogged(&self, origin: usize) -> bool;
+
+    /// A node sends a message to all others. Fails if the protocol cannot carry such a payload at all.
+    fn broadcast(&mut self, origin: usize, number: usize) -> Result<(), String>;
 
     /// Everything that was sent so far.
-    fn bytes(&self) -> u64;
+    fn traffic(&self) -> Traffic;
 }
 
-pub fn run(plan: &Plan, side: &mut dyn Side, tally: &SharedTally, progress: &mut Progress) -> Row {
+pub fn run(
+    plan: &Plan,
+    side: &mut dyn Side,
+    tally: &SharedTally,
+    progress: &mut Progress,
+) -> Result<Row, String> {
     let first = side.now() + Duration::from_secs(plan.settle.into());
     let [warm, all] = [plan.warm, plan.warm + plan.messages].map(|count| count as usize);
-    let mut bytes_before = 0;
-    for number in 0..all {
-        side.run_until(first + plan.sent_after(number));
-        if number == warm {
-            bytes_before = side.bytes();
+    for turn in 0..all {
+        side.run_until(first + plan.sent_after(turn));
+        if turn == warm {
+            tally.borrow_mut().end_warm_up(side.traffic());
         }
-        let origin = plan.origin(number);
-        tally.borrow_mut().send(origin, side.now());
-        side.broadcast(origin, number);
-        progress.say(|| format!("message {number} of {all}"));
+        let origin = plan.origin(turn);
+        if !(plan.backpressure && side.is_backlogged(origin)) {
+            let number = tally.borrow_mut().send(origin, side.now());
+            side.broadcast(origin, number)?;
+        }
+        progress.say(|| format!("message {turn} of {all}"));
     }
     let last = side.now();
     let mut copies_before = None;
@@ -56,7 +65,7 @@ pub fn run(plan: &Plan, side: &mut dyn Side, tally: &SharedTally, progress: &mut
         side.run_until(side.now() + LOOK_EVERY);
         progress.say(|| format!("{:?} after the last message", side.now().saturating_since(last)));
     }
-    tally.borrow().row(progress.name, side.bytes() - bytes_before)
+    tally.borrow().row(progress.name, &side.traffic())
 }
 
 /// Says on stderr how far a side is, if it takes long.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use rumormill::Instant;
 use serde::Serialize;
 
-use crate::plan::{PAYLOAD_LEN, Plan};
+use crate::plan::Plan;
 
 /// For all nodes of a side.
 pub type SharedTally = Rc<RefCell<Tally>>;
@@ -15,6 +15,18 @@ pub type SharedTally = Rc<RefCell<Tally>>;
 pub struct Tally {
     plan: Plan,
     messages: Vec<Message>,
+    /// Number of messages that were sent to warm up, and the traffic until then.
+    warm: usize,
+    warm_traffic: Traffic,
+    deaths: usize,
+}
+
+/// Bytes that the nodes of a side have sent, with the headers of UDP and IP.
+#[derive(Default)]
+pub struct Traffic {
+    pub bytes: u64,
+    /// The bytes of each node. Rumormill's streams are left out, because the simulator counts only their sum.
+    pub by_node: Vec<u64>,
 }
 
 struct Message {
@@ -37,16 +49,18 @@ struct Message {
 pub struct Row {
     pub name: String,
     pub nodes: usize,
+    /// Messages that count. With backpressure these are fewer than the writers offered.
     pub messages: usize,
     /// Share of the others that got a message.
     pub reliability: f64,
-    /// Copies of the payload for each delivery, beyond the first; and for the last tenth of the messages.
+    /// Copies of the payload for each delivery, beyond the first; and for the last tenth of the messages. Of a payload
+    /// in several pieces, the copies of the first piece count.
     pub rmr: f64,
     pub rmr_last_tenth: f64,
     /// Until all nodes had a message.
     pub t_full_p50: Option<f64>,
     pub t_full_p99: Option<f64>,
-    /// Median time to reach all, as a multiple of the longest direct path from the message's origin.
+    /// Median time to reach all, as a multiple of the message's [floor](Plan::floor).
     pub t_full_p50_over_floor: Option<f64>,
     pub t_full_p99_over_floor: Option<f64>,
     /// Until half of the nodes had a message, median.
@@ -56,15 +70,39 @@ pub struct Row {
     pub all_bytes: f64,
     /// Copies of a message from one region to another; `None` where there are no regions.
     pub copies_between_regions: Option<f64>,
+    /// The [load](Plan::load) that the writers offered, and the load of the messages that they sent.
+    pub load: Option<f64>,
+    pub load_accepted: Option<f64>,
+    /// All bytes sent, divided by one payload for each message and receiver.
+    pub bytes_per_byte_owed: f64,
+    /// Bytes of the node that sent most, divided by the mean of all nodes.
+    pub busiest_over_mean: f64,
+    /// How often a node declared another one dead. No node dies in these runs, so each time is a mistake.
+    pub deaths: usize,
 }
 
 impl Tally {
     pub fn shared(plan: &Plan) -> SharedTally {
-        Rc::new(RefCell::new(Self { plan: plan.clone(), messages: Vec::new() }))
+        Rc::new(RefCell::new(Self {
+            plan: plan.clone(),
+            messages: Vec::new(),
+            warm: 0,
+            warm_traffic: Traffic::default(),
+            deaths: 0,
+        }))
     }
 
-    /// The next message is sent now.
-    pub fn send(&mut self, origin: usize, now: Instant) {
+    /// Leaves the messages and the traffic so far out of the figures.
+    pub fn end_warm_up(&mut self, traffic: Traffic) {
+        (self.warm, self.warm_traffic) = (self.messages.len(), traffic);
+    }
+
+    pub const fn count_death(&mut self) {
+        self.deaths += 1;
+    }
+
+    /// Records that the next message is sent now, and returns its number.
+    pub fn send(&mut self, origin: usize, now: Instant) -> usize {
         let mut has = vec![false; self.plan.nodes];
         has[origin] = true;
         self.messages.push(Message {
@@ -77,6 +115,7 @@ impl Tally {
             copies: 0,
             far_copies: 0,
         });
+        self.messages.len() - 1
     }
 
     /// A node sends the payload of a message to another one.
@@ -109,9 +148,20 @@ impl Tally {
         (copies, self.messages.iter().all(|message| message.full.is_some()))
     }
 
-    /// The figures of all messages that count. `bytes` were sent since the first of them.
-    pub fn row(&self, name: &str, bytes: u64) -> Row {
-        let messages = &self.messages[self.plan.warm as usize..];
+    /// The figures of all messages that count. `traffic` is the side's traffic since its start.
+    pub fn row(&self, name: &str, traffic: &Traffic) -> Result<Row, String> {
+        let messages = &self.messages[self.warm..];
+        if messages.is_empty() {
+            return Err(
+                "the writers were backlogged at each turn after the warm-up: give more messages"
+                    .to_owned(),
+            );
+        }
+        let (bytes, size) = (traffic.bytes - self.warm_traffic.bytes, f64::from(self.plan.size));
+        let by_node = traffic.by_node.iter().zip(&self.warm_traffic.by_node);
+        let by_node: Vec<u64> = by_node.map(|(now, before)| now - before).collect();
+        let mean = by_node.iter().sum::<u64>() as f64 / by_node.len() as f64;
+        let accepted = messages.len() as f64 / f64::from(self.plan.messages);
         let last_tenth = &messages[messages.len() - messages.len().div_ceil(10)..];
         let wanted = messages.len() * (self.plan.nodes - 1);
         let copies: u64 = messages.iter().map(|message| message.copies).sum();
@@ -123,7 +173,7 @@ impl Tally {
             quantile(messages.iter().map(ratio), share)
         };
         let per_node_and_message = (messages.len() * self.plan.nodes) as f64;
-        Row {
+        Ok(Row {
             name: name.to_owned(),
             nodes: self.plan.nodes,
             messages: messages.len(),
@@ -135,13 +185,18 @@ impl Tally {
             t_full_p50_over_floor: over_floor(0.5),
             t_full_p99_over_floor: over_floor(0.99),
             t_half_p50: quantile(messages.iter().map(|message| message.half.map(millis)), 0.5),
-            payload_bytes: copies as f64 * PAYLOAD_LEN as f64 / per_node_and_message,
+            payload_bytes: copies as f64 * size / per_node_and_message,
             all_bytes: bytes as f64 / per_node_and_message,
             copies_between_regions: self
                 .plan
                 .has_regions()
                 .then_some(far_copies as f64 / messages.len() as f64),
-        }
+            load: self.plan.load(),
+            load_accepted: self.plan.load().map(|load| load * accepted),
+            bytes_per_byte_owed: bytes as f64 / (wanted as f64 * size),
+            busiest_over_mean: by_node.iter().max().map_or(0.0, |&most| most as f64 / mean),
+            deaths: self.deaths,
+        })
     }
 }
 
