@@ -58,6 +58,7 @@ NOT_RUN = [
     ("docs/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
     ("docs/figures.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
+    ("docs/figures.md", r"^lab/footprint/", "a measurement: minutes of builds in a workspace of its own"),
     ("docs/figures.md", r"^awk ", "writes the input of a benchmark"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),

@@ -4,8 +4,11 @@
 //! A [`Node`] knows no socket, no clock, no thread and no random source. Bytes, time and calls go in through a few
 //! methods; all requested actions come out of [`Node::poll_output`]. Programs use a crate with sockets:
 //! `rumormill-tokio` for programs on tokio, its module `blocking` for programs with threads, `rumormill-mio` for
-//! programs with an event loop. This crate alone runs anywhere, in a simulator or on a microcontroller: it is `no_std`
-//! with `alloc`.
+//! programs with an event loop. This crate alone is `no_std` with `alloc`, so it also runs in a simulator or a browser.
+//!
+//! The crate links for microcontrollers, but fits only large ones, and has not been run on any. It takes about half a
+//! megabyte of flash, a busy member can take megabytes of heap unless you lower its limits, and a join needs streams
+//! such as TCP. `docs/figures.md#footprint` in the repository has the measurements.
 //!
 //! # A whole member
 //!
