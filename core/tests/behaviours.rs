@@ -1,4 +1,4 @@
-//! The tables beside this file name tests that exist, and leave nothing out.
+//! The tables beside this file and in `core/AUDIT.md` name tests and code that exist, and leave nothing out.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -69,17 +69,25 @@ TestShuffleNodes TestSuspicionTimeout TestUtil_PortFunctions";
 const GO_TESTS_COUNT: usize = 148;
 
 /// How many rows each table of `HOSTILE.md` has.
-const HOSTILE_ROWS: [(&str, usize); 4] =
-    [("datagram ", 30), ("statement ", 18), ("stream ", 19), ("attack ", 14)];
+const HOSTILE_ROWS: [(&str, usize); 3] = [("datagram ", 24), ("statement ", 13), ("stream ", 11)];
+
+/// Number of attacks in `AUDIT.md`.
+const ATTACKS: usize = 14;
 
 fn root() -> PathBuf {
     [env!("CARGO_MANIFEST_DIR"), ".."].iter().collect()
 }
 
-/// First and last column of a row.
+/// Returns the text of a file of the repository; an empty text if there is no such file.
+fn read(path: &str) -> String {
+    fs::read_to_string(root().join(path)).unwrap_or_default()
+}
+
+/// The three columns of a row.
 #[derive(Debug)]
 struct Row {
     name: String,
+    middle: String,
     ours: String,
 }
 
@@ -93,10 +101,10 @@ fn rows(file: &str) -> Vec<Row> {
 fn row(line: &str) -> Option<Row> {
     let cells = line.strip_prefix('|')?.strip_suffix('|')?;
     let (name, rest) = cells.split_once('|')?;
-    let (_, ours) = rest.rsplit_once('|')?;
+    let (middle, ours) = rest.rsplit_once('|')?;
     let (name, ours) = (name.trim().to_owned(), ours.trim().to_owned());
-    let is_head = ours == "ours" || ours.starts_with("---");
-    (!is_head).then_some(Row { name, ours })
+    let is_head = ours == "ours" || ours == "checked by" || ours.starts_with("---");
+    (!is_head).then_some(Row { name, middle: middle.to_owned(), ours })
 }
 
 /// The tests that a row names, as path and function.
@@ -157,7 +165,7 @@ fn every_test_of_memberlist_has_one_of_ours_or_a_reason() {
     let missing: Vec<_> = theirs.difference(&listed).collect();
     assert!(missing.is_empty(), "not in the table: {missing:?}");
     let gaps = listed.iter().filter(|name| name.starts_with("gap ")).count();
-    assert_eq!(gaps, 13);
+    assert_eq!(gaps, 10);
     let restart = "TestMemberlist_Restart_delegateMeta_Update";
     assert!(listed.contains(restart) && listed.len() == GO_TESTS_COUNT + 1 + gaps);
 }
@@ -172,6 +180,66 @@ fn every_hostile_input_has_a_test_or_a_reason() {
         .collect();
     let listed: Vec<_> = rows.iter().map(|row| row.name.clone()).collect();
     assert_eq!(listed, expected);
+}
+
+/// The words of a text that stand in backticks, each with the text before it.
+fn quoted(text: &str) -> impl Iterator<Item = (&str, &str)> {
+    text.split('`').step_by(2).zip(text.split('`').skip(1).step_by(2))
+}
+
+fn is_path(word: &str) -> bool {
+    word.ends_with(".rs") || word.ends_with('/')
+}
+
+/// Returns the references of a row of `AUDIT.md` that lead nowhere, apart from tests.
+fn broken_references(row: &Row) -> Vec<&str> {
+    let (paths, names): (Vec<_>, Vec<_>) =
+        quoted(&row.middle).map(|(_, word)| word).partition(|word| is_path(word));
+    let source: String = paths.iter().map(|path| read(&format!("core/src/{path}"))).collect();
+    let words: BTreeSet<_> = source.split(|c: char| !c.is_alphanumeric() && c != '_').collect();
+    let check_exists =
+        |&(before, name): &(&str, &str)| match before.trim_end().rsplit([' ', '>']).next() {
+            Some("fuzz") => root().join(format!("fuzz/fuzz_targets/{name}.rs")).exists(),
+            Some("rule") => read("runtime-sim/src/check.rs").contains(&format!("[`Rule::{name}`]")),
+            Some("fault") => {
+                read("runtime-sim/src/scenario/class.rs").contains(&format!("= \"{name}\","))
+            }
+            _ => name.contains(".rs::"),
+        };
+    let paths = paths.into_iter().filter(|path| !root().join("core/src").join(path).exists());
+    let names = names.into_iter().filter(|name| !words.contains(name));
+    let checks = quoted(&row.ours).filter(|check| !check_exists(check)).map(|(_, name)| name);
+    paths.chain(names).chain(checks).collect()
+}
+
+#[test]
+fn the_guide_for_auditors_names_only_code_and_checks_that_exist() {
+    let guide = read("core/AUDIT.md");
+    let (introduction, tables) = guide.split_once("\n## Invariants\n").unwrap();
+    let mut broken = Vec::new();
+    for (_, path) in quoted(introduction).filter(|(_, word)| is_path(word)) {
+        if !root().join(path).exists() && !root().join("core/src").join(path).exists() {
+            broken.push(path.to_owned());
+        }
+    }
+    let (rows, mut sources) = (Vec::from_iter(tables.lines().filter_map(row)), BTreeMap::new());
+    for row in &rows {
+        assert!(row.middle.contains('`'), "{}: name the code that enforces this", row.name);
+        assert!(row.ours.contains('`') || row.ours.contains("**No test**"), "{row:?}");
+        broken.extend(broken_references(row).into_iter().map(str::to_owned));
+        broken.extend(tests(row).first().and_then(|_| fault(row, &mut sources)));
+    }
+    assert!(broken.is_empty(), "correct these references in core/AUDIT.md: {broken:#?}");
+    let attacks = rows.iter().filter_map(|row| row.name.split_once(". ")?.0.parse::<usize>().ok());
+    assert!(attacks.eq(1..=ATTACKS), "comments cite the attacks by their numbers");
+}
+
+#[test]
+fn a_broken_reference_of_the_guide_is_found() {
+    let code = "`KEYS_MAX`, `KEYS` in `wire/keyring.rs`, `wire/none.rs`, `wire/`";
+    let checks = "fuzz `node`; fuzz `a`<br>rule `Merged`; rule `b`; fault `loss`; fault `c`; `d`";
+    let row = row(&format!("| name | {code} | {checks} |")).unwrap();
+    assert_eq!(broken_references(&row), ["wire/none.rs", "KEYS", "a", "b", "c", "d"]);
 }
 
 #[test]

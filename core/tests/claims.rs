@@ -1,6 +1,6 @@
 //! What a peer claims takes no memory: every length on the wire at every value that might, into a
-//! node, with the peak of the heap held against the bytes that came (attack 1 of the reliability
-//! page: twice what was received and 64 KiB).
+//! node, with the peak of the heap held against the bytes that came (attack 1 of
+//! `core/AUDIT.md`: twice what was received and 64 KiB).
 //!
 //! One test, because the heap is one.
 
