@@ -4,9 +4,11 @@
 The scenarios with narrow links give each node a network namespace, and need root, `unshare`, `nsenter`, `ip` and `tc`.
 """
 
+import contextlib
 import json
 import os
 import socket
+import sys
 import threading
 import time
 from collections.abc import Sequence
@@ -169,5 +171,35 @@ def overload(context: Context) -> None:
         expect(node.metrics().value("rumormill_rumors_dropped_total") == 0, f"{node.name} dropped broadcasts")
 
 
+def shared_link(context: Context) -> None:
+    """A TCP download keeps at least a third of an uplink, although the node behind it is asked to send more than fits."""
+    nodes = start_narrow_cluster(context, 3)
+    publisher = connect(nodes[0])
+    subscribers = subscribe(publisher, nodes[1:])
+
+    def publish_for_ever() -> None:
+        with contextlib.suppress(OSError):
+            while True:
+                publisher.call("PUBLISH", "c", b"!".ljust(10_000, b"x"))
+
+    threading.Thread(target=publish_for_ever, daemon=True).start()
+    wait_until(lambda: subscribers[0].counts[b"!"] >= 50, "the broadcasts fill the uplink")
+
+    run("ip", "addr", "add", "10.0.0.254/24", "dev", "switch")
+    with socket.create_server(("10.0.0.254", 8000)) as listener:
+        listener.settimeout(30)
+        send = "import socket; socket.create_connection(('10.0.0.254', 8000)).sendall(bytes(100_000_000))"
+        context.spawn("download", *nodes[0].inside, sys.executable, "-c", send)
+        download, _ = listener.accept()
+    download.settimeout(30)
+    began, messages, downloaded = time.monotonic(), subscribers[0].counts[b"!"], 0
+    while (took := time.monotonic() - began) < 10:
+        downloaded += len(download.recv(1 << 16))
+    share, messages = downloaded / took / UPLINK_BYTES_PER_S, subscribers[0].counts[b"!"] - messages
+    print(f"the download had {share:.0%} of the uplink, and {messages} messages of 10 kB arrived beside it")
+    expect(share >= 1 / 3, "the broadcasts leave too little for TCP:", share)
+    expect(messages > 0, "the broadcasts have stopped")
+
+
 if __name__ == "__main__":
-    main(publish_burst, half_load, overload)
+    main(publish_burst, half_load, overload, shared_link)

@@ -62,6 +62,7 @@ NOT_RUN = [
     ("docs/figures.md", r"^awk ", "writes the input of a benchmark"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),
+    ("docs/hacking.md", r"^lab/mutants/", "changes the sources, and builds the core dozens of times"),
     ("docs/hacking.md", r"suite.py", "needs a checkout of Valkey"),
     ("docs/hacking.md", r"^cargo bench", "a benchmark: minutes of an idle machine"),
     ("docs/multicast.md", r"^cargo bench", "a benchmark: minutes of an idle machine"),

@@ -30,6 +30,7 @@ class Subscriber:
         self.node, self._received = node, bytearray()
         self._socket = socket.create_connection((node.host, node.redis_port))
         self._socket.sendall(b"SUBSCRIBE c\r\n")
+        expect(b"subscribe" in self._socket.recv(1 << 16), f"{node.name} confirms the subscription")
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self) -> None:
@@ -69,12 +70,11 @@ class Load(threading.Thread):
             self.nodes = list(nodes)
 
 
-def wait_for_cluster(nodes: Sequence[Node], subscribers: Sequence[Subscriber]) -> None:
-    """Waits until every node knows all members and all subscribers."""
+def wait_for_cluster(nodes: Sequence[Node]) -> None:
     for node in nodes:
-        wait_until(lambda node=node: node.metrics().value("rumormill_members", state="alive") == len(nodes), "all meet", 120)
-        with node.redis() as client:
-            wait_until(lambda client=client: client.call("PUBLISH", "c", "-") == len(subscribers), "all subscribe", 120)
+        wait_until(
+            lambda node=node: node.metrics().value("rumormill_members", state="alive") == len(nodes), "all meet", 120
+        )
 
 
 def wait_for_messages(subscribers: Sequence[Subscriber], owed: dict[str, int], load: Load) -> None:
@@ -99,12 +99,14 @@ def under_load(context: Context) -> None:
         node.wait_ready(120)
         node.join = [nodes[0], nodes[-1]]
     subscribers = {node.name: Subscriber(node) for node in nodes}
-    wait_for_cluster(nodes, list(subscribers.values()))
+    wait_for_cluster(nodes)
     owed = dict.fromkeys(subscribers, 0)
     load = Load(nodes)
     load.start()
     if len(nodes) > 64:
-        wait_until(lambda: all(node.metrics().value("rumormill_hubs") for node in nodes), "the release elects a hub", 120)
+        wait_until(
+            lambda: all(node.metrics().value("rumormill_hubs") for node in nodes), "the release elects a hub", 120
+        )
         # A node of the release uses hubs once they have not changed for 4 s.
         time.sleep(6)
 
@@ -118,7 +120,7 @@ def under_load(context: Context) -> None:
         for node in batch:
             node.wait_ready(120)
             subscribers[node.name] = Subscriber(node)
-        wait_for_cluster(nodes, list(subscribers.values()))
+        wait_for_cluster(nodes)
         with load.lock:
             owed |= dict.fromkeys((node.name for node in batch), len(load.written))
 
@@ -130,7 +132,9 @@ def under_load(context: Context) -> None:
     wait_for_messages(list(subscribers.values()), owed, load)
     for node in nodes:
         with node.redis() as client:
-            wait_until(lambda client=client: client.call("DBSIZE") == len(load.written), f"{node.name} has all keys", 60)
+            wait_until(
+                lambda client=client: client.call("DBSIZE") == len(load.written), f"{node.name} has all keys", 60
+            )
     expect(sum(node.metrics().value("rumormill_pieces_sent_total") for node in nodes) > 0, "nothing was relayed")
     print(f"{len(nodes)} nodes have all {len(load.written)} keys, and their subscribers missed no message")
 

@@ -6,7 +6,7 @@
 //! | runs on tokio | this crate: a [`Cluster`] that any task can call |
 //! | has threads and no async | this crate's [`blocking`] module: the same calls, blocking |
 //! | has or wants an event loop, runs many members, or avoids tokio | [`rumormill-mio`](rumormill_mio): one event loop that calls your application |
-//! | has other sockets or none: another executor, a simulator, a microcontroller | [`rumormill`] alone: the state machine behind all of these |
+//! | has other sockets or none: another executor, a simulator, a large microcontroller | [`rumormill`] alone: the state machine behind all of these |
 //!
 //! # A service
 //!

@@ -352,7 +352,7 @@ impl<A: App, W: Watch> World<A, W> {
     pub fn resume(&mut self, id: ProcessId) {
         let Some(paused) = self.processes[id.index()].faults.paused.take() else { return };
         for event in paused.waiting {
-            self.queue.plan(self.now, event);
+            self.queue.plan_past_downlink(self.now, event);
         }
     }
 

@@ -162,11 +162,9 @@ impl Forwarder {
                 plan.spans.extend(
                     others.filter_map(|&(region, _)| self.layout.whole_region(region, turn)),
                 );
-                Span {
-                    region: self.my_region,
-                    first: self.my_key,
-                    last: self.my_key.wrapping_sub(1),
-                }
+                // This node's region rotates, too, or a single writer would always choose the same relays.
+                let Some(own) = self.layout.whole_region(self.my_region, turn) else { return plan };
+                own
             }
         };
         let affordable = self.transport.pacer().capacity_in(FANOUT_TIME) / len;
