@@ -57,6 +57,14 @@ impl Watch for Load {
     fn sent(&mut self, _: Instant, _: ProcessId, node: &Node, _: SocketAddr, bytes: &[u8]) {
         let mut kinds = Kinds::new();
         for part in open(bytes, b"").unwrap() {
+            match &part[1..] {
+                [b'R', b'M', 0x1b, ..] => {
+                    kinds.insert("payload");
+                    self.payload_bytes += part.len() as u64;
+                }
+                [b'R', b'M', 0x1c, ..] => drop(kinds.insert("ack")),
+                _ => {}
+            }
             let Ok(Some(envelope)) = Envelope::decode(&part[1..]) else { continue };
             match envelope {
                 Envelope::Data(_) => {
@@ -76,6 +84,14 @@ impl Watch for Load {
     }
 }
 
+/// The route of members that find their links.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    Relays,
+    /// They use trees only beside a member that does not relay.
+    Trees,
+}
+
 struct Cluster {
     world: World<Silent, Load>,
     ids: Vec<ProcessId>,
@@ -84,14 +100,15 @@ struct Cluster {
 impl Cluster {
     /// Members that know each other and have found their links; the trees of these origins have their
     /// shape.
-    fn warm(graph: &Graph, origins: &[usize]) -> Self {
+    fn warm(graph: &Graph, route: Route, origins: &[usize]) -> Self {
         let mut world = World::watched(1, network(), Load::default());
         let spawns = graph.iter().enumerate().map(|(index, neighbors)| {
             let config = Config {
                 rumor_mode: Mode::Matching,
                 neighbors: neighbors.iter().copied().map(addr).collect(),
-                // Members that find their links use trees only beside one that does not relay.
-                coordinates: !neighbors.is_empty() || index + 1 < graph.len(),
+                coordinates: route == Route::Relays
+                    || !neighbors.is_empty()
+                    || index + 1 < graph.len(),
                 ..Config::lan()
             };
             (Spawn::numbered(index, Params::try_from(config).unwrap()), Silent)
@@ -120,6 +137,7 @@ impl Cluster {
 /// Has some talk among all members, and asserts the most datagrams for each member and message: all of them,
 /// or those without a payload.
 fn cost(
+    route: Route,
     origins: &[usize],
     count: usize,
     pause: Duration,
@@ -127,7 +145,7 @@ fn cost(
 ) -> Vec<Load> {
     let size = 1 << dimension();
     let cost = |graph: Graph| {
-        let mut cluster = Cluster::warm(&graph, origins);
+        let mut cluster = Cluster::warm(&graph, route, origins);
         if pause < SECOND {
             cluster.talk(origins, 200, pause);
         }
@@ -135,7 +153,7 @@ fn cost(
         let per = |datagrams: u64| datagrams as f64 / (count * size) as f64;
         let (all, small) = load.datagrams();
         println!("{:.2} datagrams, {:.2} without a payload: {load:?}", per(all), per(small));
-        assert!(load.payload_bytes > 0, "the payloads have taken trees");
+        assert!(load.payload_bytes > 0, "the payloads are counted");
         assert!(most(per(all), per(small)), "{load:?}");
         load
     };
@@ -145,20 +163,20 @@ fn cost(
 
 #[test]
 fn a_message_among_idle_members_costs_each_three_datagrams_with_the_payload() {
-    cost(&[0], 5, 10 * SECOND, |all, _| all <= 3.0);
+    cost(Route::Relays, &[0], 5, 10 * SECOND, |all, _| all <= 3.0);
 }
 
 #[test]
 fn at_200_messages_a_second_two_payloads_cost_one_small_datagram_at_most() {
     let origins = [0, 9, 21, 30, 38, 47, 55, 63].map(|index| index % (1 << dimension()));
-    for load in cost(&origins, 400, 5 * MS, |_, small| small <= 0.5) {
+    for load in cost(Route::Trees, &origins, 400, 5 * MS, |_, small| small <= 0.5) {
         assert!(load.id_bytes <= load.payload_bytes, "{load:?}");
     }
 }
 
 /// How long a message takes to all who live, if these have just died.
 fn first_after(victims: &[usize]) -> Duration {
-    let mut cluster = Cluster::warm(&cube(6), &[0]);
+    let mut cluster = Cluster::warm(&cube(6), Route::Trees, &[0]);
     cluster.talk(&[0], 8, SECOND);
     for &victim in victims {
         cluster.world.crash(cluster.ids[victim]);

@@ -11,7 +11,7 @@
 
 use core::time::Duration;
 
-use super::uplink::Uplink;
+use super::uplink::{PeakDelivery, Uplink};
 use crate::time::Instant;
 
 /// The rate of a node that has seen no congestion, in bytes per second: a little above 100 Mbit/s.
@@ -41,6 +41,9 @@ const STANDING_ACKS: u32 = 4;
 /// With fewer bytes in flight, this node cannot be the cause of a queue. Light traffic therefore keeps its rate when a
 /// busy host delays all acks.
 const IN_FLIGHT_SIGNIFICANT: usize = 4_096;
+
+/// On a wide uplink it takes more to cause a queue: its peak delivery divided by this, which leaves in 12 ms.
+const PEAK_SHARE: usize = 8;
 
 /// Losses count as congestion if they reach a quarter of this many copies. Fewer losses are typical of a bad link,
 /// on which a lower rate would not help.
@@ -92,6 +95,7 @@ pub(super) struct Pacer {
     standing: Option<StandingQueue>,
     losses: LossWindow,
     uplink: Uplink,
+    peak: PeakDelivery,
     cut_at: Option<Instant>,
     relaxed_at: Instant,
 }
@@ -107,6 +111,7 @@ impl Pacer {
             standing: None,
             losses: LossWindow::default(),
             uplink: Uplink::default(),
+            peak: PeakDelivery::default(),
             cut_at: None,
             relaxed_at: Instant::ZERO,
         }
@@ -160,9 +165,10 @@ impl Pacer {
     }
 
     /// Records that `len` bytes are no longer in flight, because they were acknowledged or timed out.
-    pub(super) const fn on_settled(&mut self, len: usize, is_delivered: bool) {
+    pub(super) fn on_settled(&mut self, len: usize, delivered_at: Option<Instant>) {
         self.in_flight -= len;
-        if is_delivered {
+        if let Some(now) = delivered_at {
+            self.peak.on_delivered(now, len);
             self.delivered += len as u64;
         }
     }
@@ -180,19 +186,19 @@ impl Pacer {
         let delivery_rate = rate_of(self.delivered - sent.delivered, rtt);
         self.uplink.on_ack(now, sent.burst, sent.burst_age + excess);
         self.count_loss(now, follows_loss, delivery_rate);
-        if excess < EXCESS_TARGET {
-            self.standing = None;
-            if excess >= EXCESS_TOLERATED {
-                return;
-            }
+        let significant = IN_FLIGHT_SIGNIFICANT.max(self.peak.bytes() / PEAK_SHARE);
+        if excess < EXCESS_TOLERATED || sent.in_flight < significant / 2 {
             let is_clear = excess < EXCESS_TARGET / 4 && !self.was_cut_within(now, CAUTION_FOR);
             let target = if is_clear { delivery_rate * 2 } else { delivery_rate / 4 * 5 };
             // Acks that waited together somewhere show a rate that no link has. One of them must not decide.
             let step = if is_clear { self.rate / 4 } else { self.rate / 16 };
             self.rate = target.clamp(self.rate, self.rate + step).min(RATE_MAX);
+        }
+        if excess < EXCESS_TARGET {
+            self.standing = None;
             return;
         }
-        if sent.in_flight < IN_FLIGHT_SIGNIFICANT {
+        if sent.in_flight < significant {
             return;
         }
         // On a long path a short burst delivers few bytes per round trip. The time in which it drained says more.
@@ -264,7 +270,7 @@ mod tests {
             while let Some(&(_, sent_at, state)) = acks.front().filter(|(at, ..)| *at <= now) {
                 acks.pop_front();
                 let rtt = now.saturating_since(sent_at);
-                pacer.on_settled(LEN, true);
+                pacer.on_settled(LEN, Some(now));
                 pacer.on_ack(now, state, rtt, rtt - BASE, false);
                 if counts {
                     (carried, longest) = (carried + LEN as u64, longest.max(rtt - BASE));
@@ -289,10 +295,29 @@ mod tests {
         let late = Duration::from_millis(300);
         for now in (0..100).map(|second| Instant::from_micros(second * 1_000_000)) {
             let state = pacer.on_send(now, LEN);
-            pacer.on_settled(LEN, true);
+            pacer.on_settled(LEN, Some(now + late));
             pacer.on_ack(now + late, state, late, late - BASE, true);
         }
         assert_eq!(pacer.rate(), RATE_INITIAL);
+    }
+
+    /// A busy host delays every ack by 40 ms, however little is sent, and its socket takes 128 datagrams.
+    #[test]
+    fn a_delay_that_no_queue_causes_does_not_starve_a_wide_link() {
+        let (mut pacer, mut acks, mut carried) = (Pacer::new(), VecDeque::new(), 0);
+        let late = Duration::from_millis(40);
+        for now in (0..10_000).map(|ms| Instant::from_micros(ms * 1_000)) {
+            while pacer.ready_at() <= now && acks.len() < 128 {
+                acks.push_back((now + late, pacer.on_send(now, LEN)));
+            }
+            while let Some(&(_, state)) = acks.front().filter(|(at, _)| *at <= now) {
+                acks.pop_front();
+                pacer.on_settled(LEN, Some(now));
+                pacer.on_ack(now, state, late, late, false);
+                carried += LEN;
+            }
+        }
+        assert!(carried > 5_000_000, "{carried} bytes in ten seconds");
     }
 
     #[test]

@@ -258,7 +258,7 @@ impl Transport {
 
     /// Handles an ack. The ticket alone identifies the copy, because a peer may answer from another address.
     pub(super) fn on_ack(&mut self, now: Instant, table: &Table, ack: PieceAck, is_busy: bool) {
-        let Some(mut copy) = self.take(ack.ticket.number, true) else { return };
+        let Some(mut copy) = self.take(ack.ticket.number, Some(now)) else { return };
         self.peers.on_answer(now, copy.to);
         if !ack.is_deferred {
             self.measure(now, table, &mut copy, ack.ticket.attempt);
@@ -316,7 +316,7 @@ impl Transport {
             if self.extend_deadline(now, table, number) {
                 continue;
             }
-            let Some(mut copy) = self.take(number, false) else { break };
+            let Some(mut copy) = self.take(number, None) else { break };
             copy.timeouts += u8::from(matches!(copy.state, State::InFlight { .. }));
             let to = copy.to;
             let answered_at = self.peers.get(to).and_then(|peer| peer.answered_at);
@@ -375,13 +375,13 @@ impl Transport {
     }
 
     fn fail(&mut self, number: u32) {
-        if let Some(copy) = self.take(number, false) {
+        if let Some(copy) = self.take(number, None) {
             self.outcomes.push_back(Outcome::Failed(copy.task));
         }
     }
 
     /// Removes a copy, and releases its timer and its share of the queue or of the window.
-    fn take(&mut self, number: u32, is_delivered: bool) -> Option<OutgoingCopy> {
+    fn take(&mut self, number: u32, acknowledged_at: Option<Instant>) -> Option<OutgoingCopy> {
         let copy = self.copies.remove(&number)?;
         if let Some(deadline) = copy.deadline {
             self.timers.remove(&(deadline, number));
@@ -389,7 +389,7 @@ impl Transport {
         match copy.state {
             State::Queued => self.queued_bytes -= copy.task.fragment.wire_len(),
             State::InFlight { len, charge, .. } => {
-                self.pacer.on_settled(len, is_delivered);
+                self.pacer.on_settled(len, acknowledged_at);
                 self.peers.entry(copy.to).in_flight -= charge;
             }
             State::Delegated => {}

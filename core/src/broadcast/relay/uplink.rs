@@ -1,8 +1,8 @@
-//! An estimate of this node's uplink, from the way in which its bursts spread out.
+//! Estimates of this node's uplink: from what it has delivered, and from the way in which its bursts spread out.
 //!
 //! The last copy of a burst waits for all before it, so its round trip is longer than usual by at least the time that
 //! the burst takes on the uplink. Each such ack therefore gives a lower bound of the capacity, and the highest bound is
-//! close to the truth. One burst suffices, long before a queue stands and the [pacer](super::pacer) reacts. The estimate
+//! close to the truth. One burst suffices, long before a queue stands and the [pacer](super::pacer) reacts. That estimate
 //! only shapes trees, and holds no datagram back.
 
 use core::time::Duration;
@@ -21,6 +21,36 @@ const GENERATION: Duration = Duration::from_secs(5);
 
 /// Time without a burst after which the estimate is dropped. A slow node sends few bursts, and must try again at times.
 const KEPT_FOR: Duration = Duration::from_secs(30);
+
+/// Length of the periods in which delivered bytes are counted, and the time for which the highest count is kept at least.
+const PEAK_PERIOD: Duration = Duration::from_millis(100);
+const PEAK_KEPT_FOR: Duration = Duration::from_secs(30);
+
+/// The most bytes that the uplink has lately delivered within a tenth of a second. Unlike a burst, that many bytes do not
+/// fit the bucket of a traffic shaper.
+#[derive(Debug, Default)]
+pub(super) struct PeakDelivery {
+    period: (Instant, usize),
+    young: (Instant, usize),
+    old: usize,
+}
+
+impl PeakDelivery {
+    pub(super) fn on_delivered(&mut self, now: Instant, len: usize) {
+        if now >= self.young.0 + PEAK_KEPT_FOR {
+            self.old = core::mem::replace(&mut self.young, (now, 0)).1;
+        }
+        if now >= self.period.0 + PEAK_PERIOD {
+            self.period = (now, 0);
+        }
+        self.period.1 += len;
+        self.young.1 = self.young.1.max(self.period.1);
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        self.young.1.max(self.old)
+    }
+}
 
 /// The highest recent bounds of the uplink's capacity, in bytes per second.
 #[derive(Debug, Default)]

@@ -2,8 +2,7 @@
 //!
 //! A member can only notice a gap in broadcasts of which it has received an earlier one. So during the faults, a
 //! payload is *owed* to the members that have one from the same boot of its origin. A crash of either ends the debt.
-//! In the healed cluster every payload is owed to all members, and no report excuses its loss, unless the members
-//! have less memory than the bursts take.
+//! In the healed cluster every payload is owed to all members, and no report excuses its loss.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -15,15 +14,12 @@ use crate::process::ProcessId;
 use crate::scenario::Violation;
 use crate::scenario::adversary::Stage;
 use crate::scenario::class::Class;
-use crate::scenario::listener::{BULK_CHANNEL, MESSAGE_LEN, long_message};
+use crate::scenario::listener::{BULK_CHANNEL, long_message};
 use crate::scenario::plan::{BULK_WRITERS, draw_burst, draw_uplink};
 use crate::scenario::route::Route;
 
 /// Maximum time until a payload has arrived or is reported. A member gives a gap up after 22.5 s without progress.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
-
-/// Time in which the last bursts pass the narrowest uplinks.
-const BURSTS_DRAIN_WITHIN: Duration = Duration::from_secs(10);
 
 /// A bulk payload that the relay route has accepted.
 #[derive(Debug)]
@@ -97,15 +93,8 @@ impl ScenarioRun<'_> {
         if self.scenario.faults.has(Class::Bandwidth) {
             self.ids().for_each(|id| self.world.set_bandwidth(id, Some(draw_uplink(&mut rng))));
         }
-        let (nodes, mut first) = (self.scenario.nodes, self.ledger.0.len());
+        let (nodes, first) = (self.scenario.nodes, self.ledger.0.len());
         self.broadcast_in_turn(|| draw_burst(&mut rng, nodes))?;
-        if Route::of(self.scenario) == Route::SmallMemory {
-            // Such members cannot hold all that is in flight, so the bursts count like those of the first phase. A
-            // short payload from each writer follows, which must arrive and shows the gaps before it.
-            self.run_to(self.world.now() + BURSTS_DRAIN_WITHIN)?;
-            first = self.ledger.0.len();
-            self.broadcast_in_turn(|| vec![MESSAGE_LEN])?;
-        }
         let mut healed = Ledger(self.ledger.0.split_off(first));
         for entry in &mut healed.0 {
             entry.owed_to = self.ids().filter(|&id| id != entry.origin).collect();
