@@ -21,6 +21,9 @@ use crate::wire::relay::{Scope, Span};
 const FANOUT_MIN: usize = 2;
 const FANOUT_MAX: usize = 16;
 
+/// The upper limit in a scattered cluster, where each further hop may cross a wide region again.
+const FANOUT_MAX_SCATTERED: usize = 48;
+
 /// A relay's copies of one piece take at most these bytes, and this time at its rate. Small pieces thus get wide and
 /// shallow trees, because a hop costs them more than a copy does. Large pieces and slow relays get narrow trees.
 const FANOUT_BYTES: usize = 6_000;
@@ -34,6 +37,9 @@ pub(super) const FLAT_MAX: usize = 8;
 
 /// Number of members that are compared when one is chosen.
 const CANDIDATES: usize = 16;
+
+/// Number of members among which one near its anchor is sought.
+const CENTRAL_CANDIDATES: usize = 256;
 
 /// Number of recipients that may fail before a task is left to repair.
 const FAILURES_MAX: u8 = 6;
@@ -170,9 +176,10 @@ impl Forwarder {
         let affordable = self.transport.pacer().capacity_in(FANOUT_TIME) / len;
         // A member that is slower than others hands its span on with a single copy. If all did, the tree would be a chain.
         let fanout_min = if self.is_slower_than_others() { 1 } else { FANOUT_MIN };
+        let fanout_max = if self.layout.is_scattered { FANOUT_MAX_SCATTERED } else { FANOUT_MAX };
         let fanout = |members| match members <= FLAT_MAX.min(affordable) {
             true => members,
-            false => affordable.min(FANOUT_BYTES / len).clamp(fanout_min, FANOUT_MAX),
+            false => affordable.min(FANOUT_BYTES / len).clamp(fanout_min, fanout_max),
         };
         plan.spans.extend(self.layout.divide(span, self.my_key, fanout));
         if span.contains(self.my_key) {
@@ -272,8 +279,8 @@ impl Forwarder {
         let central = self
             .layout
             .members(span)
-            .take(CANDIDATES)
-            .filter(|member| is_short && is_central(member) && lacks(member));
+            .take(if is_short { CENTRAL_CANDIDATES } else { 0 })
+            .filter(|member| is_central(member) && lacks(member));
         let central =
             self.fittest(cx, table, central).filter(|&(fitness, _)| fitness == Fitness::Good);
         let Some((fitness, member)) = central.or_else(|| self.fittest(cx, table, candidates))

@@ -28,6 +28,8 @@ pub(super) struct Layout {
     slots: Vec<Slot>,
     /// The slots of each region that has members.
     regions: Vec<(u8, Range<usize>)>,
+    /// Whether any member is far from its anchor.
+    pub(super) is_scattered: bool,
 }
 
 impl Layout {
@@ -38,7 +40,9 @@ impl Layout {
             key: record.name_key,
             member,
         });
-        Self::of_slots(slots.collect())
+        let is_scattered =
+            table.iter().any(|(_, record)| record.state.is_live() && record.is_remote());
+        Self { is_scattered, ..Self::of_slots(slots.collect()) }
     }
 
     fn of_slots(mut slots: Vec<Slot>) -> Self {
@@ -49,7 +53,7 @@ impl Layout {
             regions.push((region[0].region, start..start + region.len()));
             start += region.len();
         }
-        Self { slots, regions }
+        Self { slots, regions, is_scattered: false }
     }
 
     /// Number of members, without this node.

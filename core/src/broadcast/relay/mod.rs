@@ -379,22 +379,23 @@ impl RelayRoute {
         message: RelayControl<'_>,
     ) {
         // Tickets identify acks and polls. All else needs a member, so that no forged address gets answers.
-        let member = || table.find_member_at(from);
-        match message {
-            RelayControl::Acks { is_busy, acks } => {
+        let is_for_ticket = matches!(message, RelayControl::Acks { .. } | RelayControl::Poll(_));
+        let member = if is_for_ticket { None } else { table.find_member_at(from) };
+        match (message, member) {
+            (RelayControl::Acks { is_busy, acks }, _) => {
                 acks.iter()
                     .for_each(|ack| self.forwarder.transport.on_ack(cx.now, table, ack, is_busy));
                 self.settle(cx, table);
             }
-            RelayControl::Poll(ticket) => drop(self.on_poll(cx.now, from, ticket)),
-            _ if member().is_none() => cx.stats.controls_refused += 1,
-            RelayControl::Ping(number) => self.controls.send(from, RelayControl::Pong(number)),
-            RelayControl::Pong(number) => {
-                member().into_iter().for_each(|member| self.on_pong(cx.now, table, member, number))
+            (RelayControl::Poll(ticket), _) => drop(self.on_poll(cx.now, from, ticket)),
+            (_, None) => cx.stats.controls_refused += 1,
+            (RelayControl::Ping(number), _) => self.controls.send(from, RelayControl::Pong(number)),
+            (RelayControl::Pong(number), Some(member)) => {
+                self.on_pong(cx.now, table, member, number);
             }
-            RelayControl::Offers(offers) => self.on_offers(cx, member(), offers),
-            RelayControl::Request { feed, ranges } => {
-                member().into_iter().for_each(|member| self.on_request(cx, member, feed, ranges));
+            (RelayControl::Offers(offers), _) => self.on_offers(cx, member, offers),
+            (RelayControl::Request { feed, ranges }, Some(member)) => {
+                self.on_request(cx, member, feed, ranges);
             }
         }
     }
