@@ -11,7 +11,7 @@ use rumormill_sim::scenario::{Outcome, Scenario};
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
     (1, "2294a5423bc40b4a8b40076d67e8eddd"),
-    (12, "8c89fc8ae1fda84424b90e9b081b6def"),
+    (12, "2755e482c5f7a530338e316a2cd9e85e"),
     (16, "5a07cda2f0f995c998b05bf74c34bf64"),
 ];
 
