@@ -25,7 +25,9 @@ class Subscriber:
     def __init__(self, node: Node) -> None:
         self.counts = {b"!": 0, b"?": 0, b"#": 0}
         self._socket = socket.create_connection((node.host, node.redis_port))
-        self._socket.sendall(f"AUTH {PASSWORD}\r\nSUBSCRIBE c\r\n".encode())
+        # A node without a password would answer AUTH with an error that contains one of the marks.
+        login = f"AUTH {PASSWORD}\r\n" if isinstance(node, NarrowNode) else ""
+        self._socket.sendall(f"{login}SUBSCRIBE c\r\n".encode())
         threading.Thread(target=self._read, daemon=True).start()
 
     def _read(self) -> None:
