@@ -423,6 +423,8 @@ def troubleshooting(m):
 SMALL = {
     r"--dim [\d,]+": "--dim 3",
     r"--nodes \d+": "--nodes 16",
+    # Of so few nodes only one would survive, which cannot tell that from its own isolation.
+    r"--share 90%": "--share 75%",
     r"--(repeat|seeds|calibrate-rounds) \d+": r"--\1 1",
     r"--runs \d+": "--runs 2 --sites 50",
     r"experiment election$": "experiment election --runs 1 --members 3",

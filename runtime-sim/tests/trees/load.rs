@@ -62,7 +62,8 @@ impl Watch for Load {
                     kinds.insert("payload");
                     self.payload_bytes += part.len() as u64;
                 }
-                [b'R', b'M', 0x1c, ..] => drop(kinds.insert("ack")),
+                // Acks and polls count. Anchors are pinged without a message, too.
+                [b'R', b'M', 0x1c, 0..=2, ..] => drop(kinds.insert("ack")),
                 _ => {}
             }
             let Ok(Some(envelope)) = Envelope::decode(&part[1..]) else { continue };

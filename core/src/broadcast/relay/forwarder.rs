@@ -156,6 +156,16 @@ impl Forwarder {
 
     /// Returns the copies that cover a scope, for a piece that takes `len` bytes on a link.
     pub(super) fn plan(&mut self, scope: Scope, len: usize) -> Plan {
+        self.plan_without(scope, len, Some(self.my_key))
+    }
+
+    /// Like [`plan`](Self::plan), for a piece of this node's own broadcast. All relays skip the origin, so its key need
+    /// not cut a span. Such a cut would make the next member a relay every time.
+    pub(super) fn plan_own(&mut self, len: usize) -> Plan {
+        self.plan_without(Scope::Cluster, len, None)
+    }
+
+    fn plan_without(&mut self, scope: Scope, len: usize, my_key: Option<u32>) -> Plan {
         let mut plan = Plan { may_detour: !matches!(scope, Scope::Detour(_)), ..Plan::default() };
         let span = match scope {
             Scope::Recipient => return plan,
@@ -181,8 +191,8 @@ impl Forwarder {
             true => members,
             false => affordable.min(FANOUT_BYTES / len).clamp(fanout_min, fanout_max),
         };
-        plan.spans.extend(self.layout.divide(span, self.my_key, fanout));
-        if span.contains(self.my_key) {
+        plan.spans.extend(self.layout.divide(span, my_key, fanout));
+        if my_key.is_some_and(|key| span.contains(key)) {
             let same_key = Span { first: self.my_key, last: self.my_key, ..span };
             plan.twins.extend(self.layout.members(same_key).take(FANOUT_MAX));
         }

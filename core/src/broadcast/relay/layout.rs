@@ -115,8 +115,13 @@ impl Layout {
     ///
     /// No resulting span contains `my_key`. Spans therefore shrink with each hop, and a piece cannot circle, however
     /// much the member lists differ.
-    pub(super) fn divide(&self, span: Span, my_key: u32, fanout: impl Fn(usize) -> usize) -> Spans {
-        let parts = if span.contains(my_key) {
+    pub(super) fn divide(
+        &self,
+        span: Span,
+        my_key: Option<u32>,
+        fanout: impl Fn(usize) -> usize,
+    ) -> Spans {
+        let parts = if let Some(my_key) = my_key.filter(|&key| span.contains(key)) {
             let before =
                 (my_key != span.first).then(|| Span { last: my_key.wrapping_sub(1), ..span });
             let after =
@@ -176,7 +181,7 @@ mod tests {
         for (first, last) in ends.iter().flat_map(|&first| ends.map(|last| (first, last))) {
             let span = Span { region: 1, first, last };
             for (my_key, fanout) in ends.iter().flat_map(|&key| [1, 2, 3, 16].map(|n| (key, n))) {
-                let parts = layout.divide(span, my_key, |_| fanout);
+                let parts = layout.divide(span, Some(my_key), |_| fanout);
                 assert!(parts.len() <= fanout + 1, "{parts:?}");
                 assert!(parts.iter().all(|&part| layout.count(part) > 0), "{parts:?}");
                 for key in keys {
@@ -193,7 +198,7 @@ mod tests {
         let layout = layout(&Vec::from_iter((1..=12).map(|index| index * index)));
         let all = layout.whole_region(1, 7).unwrap();
         assert_eq!((all.first, layout.count(all)), (64, 12));
-        let parts = layout.divide(Span { region: 1, first: 0, last: u32::MAX }, 0, |_| 4);
+        let parts = layout.divide(Span { region: 1, first: 0, last: u32::MAX }, Some(0), |_| 4);
         assert_eq!(Vec::from_iter(parts.iter().map(|&part| layout.count(part))), [3; 4]);
         assert_eq!(layout.whole_region(2, 0), None);
     }

@@ -209,7 +209,7 @@ impl RelayRoute {
             fragment.unsettled = u16::try_from(serial - first_in_flight).unwrap_or(u16::MAX);
             let (id, len) =
                 (DutyId::Own { feed, serial, offset: fragment.offset }, fragment.wire_len());
-            let plan = self.forwarder.plan(Scope::Cluster, len);
+            let plan = self.forwarder.plan_own(len);
             let pacer = self.forwarder.transport.pacer();
             // Serving the cluster itself saves the origin a hop, and costs it several copies in place of one.
             if plan.len() <= 1

@@ -198,14 +198,12 @@ impl Pacer {
             self.standing = None;
             return;
         }
-        if sent.in_flight < significant {
-            return;
-        }
         // On a long path a short burst delivers few bytes per round trip. The time in which it drained says more.
         let rate = delivery_rate.max(rate_of(sent.burst as u64, sent.burst_age + excess));
         let queue = self.standing.get_or_insert(StandingQueue { since: now, acks: 0, rate });
-        (queue.acks, queue.rate) = (queue.acks + 1, queue.rate.max(rate));
-        if queue.acks >= STANDING_ACKS && now >= queue.since + STANDING_FOR {
+        (queue.acks, queue.rate) = (queue.acks.saturating_add(1), queue.rate.max(rate));
+        let is_standing = queue.acks >= STANDING_ACKS && now >= queue.since + STANDING_FOR;
+        if is_standing && sent.in_flight >= significant {
             let rate = if excess >= EXCESS_DEEP { queue.rate / 2 } else { queue.rate };
             self.cut(now, rate);
         }
