@@ -98,3 +98,8 @@ fn links_that_the_new_parameters_do_not_want_are_dropped() {
     reconfigure(&mut cluster, 0, Config { rumor_mode: Mode::Classic, ..Config::lan() });
     assert!(links(&cluster, 0).is_empty());
 }
+
+#[test]
+fn the_preset_quick_differs_from_lan_in_its_mode_alone() {
+    assert_eq!(Config::quick(), Config { rumor_mode: Mode::Matching, ..Config::lan() });
+}
