@@ -120,8 +120,13 @@ impl Broadcast {
         self.overlay.on_datagram(cx);
     }
 
-    /// Drops the waiting requests for payloads, because a node that has left serves none.
-    pub(crate) fn on_left(&mut self) {
+    /// Drops the waiting requests for payloads, because a node that has left serves none. Counts the own broadcasts
+    /// that the leave could not wait for as dropped.
+    pub(crate) fn on_left(&mut self, cx: &mut Context) {
+        if let Some(route) = &mut self.relay {
+            cx.stats.rumors_dropped += route.waiting() as u64;
+            route.retain_waiting(|_| false);
+        }
         self.overlay.requests.take();
     }
 

@@ -214,7 +214,8 @@ impl Node {
 
     /// Leaves the cluster. The node goes on answering; [`EventKind::LeaveDone`](crate::EventKind::LeaveDone) reports
     /// that the leave message has been sent often enough, and that the cluster has acknowledged this node's relayed
-    /// broadcasts; it waits 5 s at most for both. Leaving cannot be undone. A node whose name [is
+    /// broadcasts; it waits 5 s at most for both, and counts the broadcasts that are still unsent in
+    /// [`Stats::rumors_dropped`](crate::Stats::rumors_dropped). Leaving cannot be undone. A node whose name [is
     /// taken](crate::EventKind::NameTaken) sends no leave message, because that would make the name's owner leave. With
     /// [`serf_intents`](crate::Config::serf_intents), Serf's leave intent goes first.
     pub fn leave(&mut self, now: Instant) {

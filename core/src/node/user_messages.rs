@@ -176,7 +176,7 @@ impl Node {
             self.membership.begin_leaving(&mut self.cx);
         }
         if self.membership.finish_leaving(&mut self.cx, || self.broadcast.has_own_pending()) {
-            self.broadcast.on_left();
+            self.broadcast.on_left(&mut self.cx);
         }
     }
 }

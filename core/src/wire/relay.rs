@@ -195,7 +195,7 @@ fn put_numbers<S: Sink + ?Sized, const N: usize>(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PieceAck {
     pub(crate) ticket: Ticket,
-    /// Whether the whole scope has the piece. Otherwise a deferred ack will follow.
+    /// Whether every member of the scope has the piece, or has been left to repair. Otherwise a deferred ack will follow.
     pub(crate) is_done: bool,
     /// Whether the piece waited long in a queue somewhere in the scope.
     pub(crate) is_congested: bool,

@@ -68,7 +68,7 @@ impl Archive {
             Some(before) => self.bytes -= rumor_cost(&before.rumor),
             None => {
                 self.order.push_back(position);
-                self.new += 1;
+                self.new = (self.new + 1).min(self.order.len());
             }
         }
         while self.bytes > bytes_max {

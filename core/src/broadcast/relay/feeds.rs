@@ -17,7 +17,7 @@ const FEEDS_MAX: usize = 16_384;
 const GAPS_MAX: usize = 16_384;
 
 /// Time without news after which a feed is forgotten. Broadcasts that are missed in a longer partition are not counted.
-const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
+pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
 /// This node's knowledge of one feed.
 #[derive(Debug)]

@@ -130,6 +130,8 @@ pub(super) struct RelayRoute {
     feeds: Feeds,
     archive: Archive,
     regions: Regions,
+    /// The last broadcast that this node has sent completely, and the time of its last piece.
+    last_own: Option<(Position, Instant)>,
     /// The version of the member table that was read last, and the members that it has besides relays.
     members: Option<(u64, OtherMembers)>,
     /// The highest recent age of arriving pieces. Repair waits the longer, the later pieces are.
@@ -156,6 +158,7 @@ impl RelayRoute {
             feeds: Feeds::default(),
             archive: Archive::default(),
             regions: Regions::default(),
+            last_own: None,
             members: None,
             lateness: Duration::ZERO,
             bytes_max,
@@ -222,6 +225,7 @@ impl RelayRoute {
                 self.forwarder.delegate(cx, table, id, fragment);
             }
             if let Some(rumor) = completes {
+                self.last_own = Some((position, cx.now));
                 self.archive.insert(position, rumor, cx.now, self.bytes_max);
             }
             self.settle(cx, table);

@@ -13,7 +13,7 @@ const TIMEOUT_MARGIN: Duration = Duration::from_millis(40);
 /// The assumed round trip while no peer at all has been measured.
 const RTT_UNKNOWN: Duration = Duration::from_millis(250);
 
-/// A longer excess counts as this one, so that a single paused peer does not stretch the timeouts for all.
+/// A longer excess counts as this one, so that a pause of a peer or of this node does not stretch the timeouts.
 const EXCESS_MAX: Duration = Duration::from_secs(1);
 
 /// Time for which a busy or lossy peer is passed over as a relay.
@@ -169,8 +169,8 @@ impl Peers {
         self.farthest = self.farthest.max(Some(base));
         known?;
         let excess = rtt - base;
-        peer.last_excess = excess;
         let capped = excess.min(EXCESS_MAX);
+        peer.last_excess = capped;
         self.excess_deviation = (self.excess_deviation * 3 + self.excess.abs_diff(capped)) / 4;
         self.excess = (self.excess * 7 + capped) / 8;
         Some(excess)

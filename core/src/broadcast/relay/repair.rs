@@ -11,7 +11,9 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::feeds::{Gap, Loss};
+use bytes::Bytes;
+
+use super::feeds::{FORGOTTEN_AFTER, Gap, Loss};
 use super::{RelayRoute, origin_name};
 use crate::context::Context;
 use crate::event::EventKind;
@@ -79,11 +81,24 @@ impl RelayRoute {
 
     /// Returns the offers that fit `room` bytes.
     fn offers(&mut self, cx: &Context, room: usize) -> Vec<Offer> {
-        if self.archive.is_empty() || cx.params.repair.is_none() {
+        let own = self.last_own.filter(|&(_, at)| cx.now < at + FORGOTTEN_AFTER);
+        if self.archive.is_empty() && own.is_none() || cx.params.repair.is_none() {
             return Vec::new();
         }
         let max = (room.saturating_sub(RelayControl::OVERHEAD) / Offer::LEN).min(OFFERS_MAX);
-        self.archive.offers(cx.now, cx.now.before(cx.params.payloads_found_for()), max)
+        let mut offers =
+            self.archive.offers(cx.now, cx.now.before(cx.params.payloads_found_for()), max);
+        // An origin goes on naming the end of its feed when it keeps none of it. A member that was cut off for long
+        // would otherwise never learn that it has missed the last broadcasts.
+        if let Some((Position { feed, serial }, at)) = own
+            && offers.len() < max
+            && offers.iter().all(|offer| offer.feed != feed)
+        {
+            let age_tenths =
+                u8::try_from(cx.now.saturating_since(at).as_millis() / 100).unwrap_or(u8::MAX);
+            offers.push(Offer { feed, first: serial + 1, end: serial + 1, age_tenths });
+        }
+        offers
     }
 
     /// Adds offers to a probe.
@@ -280,7 +295,9 @@ impl RelayRoute {
         for fragment in
             ranges.iter().take(RANGES_MAX).flat_map(|range| self.archive.find(feed, range))
         {
-            let fragment = fragment.slice(0..fragment.bytes.len().min(budget));
+            let mut fragment = fragment.slice(0..fragment.bytes.len().min(budget));
+            // A slice would keep the whole payload in memory after the archive has dropped it.
+            fragment.bytes = Bytes::copy_from_slice(&fragment.bytes);
             budget = budget.saturating_sub(fragment.wire_len());
             self.forwarder.supply(cx, from, fragment);
             if budget == 0 {

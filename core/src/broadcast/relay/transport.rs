@@ -23,7 +23,7 @@ use super::peers::{Fitness, Peer, Peers};
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
-use crate::wire::relay::{PieceAck, Ticket};
+use crate::wire::relay::{PieceAck, Scope, Ticket};
 
 /// Room in a peer's receive buffer that this node may fill, besides the bytes that the path holds. Linux gives a socket
 /// some 208 kB by default.
@@ -58,7 +58,7 @@ const CONGESTED_EXCESS: Duration = Duration::from_millis(50);
 /// The end of a copy.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// The whole scope has the piece.
+    /// The recipient has done all that it can for the scope.
     Done { task: Task, is_congested: bool },
     /// The recipient did not take the piece.
     Failed(Task),
@@ -265,7 +265,8 @@ impl Transport {
         }
         self.peers.note_busy(now, copy.to, is_busy);
         self.wake(copy.to);
-        if ack.is_done {
+        // A recipient without a scope has nothing to wait for, and must not hold the copy by claiming otherwise.
+        if ack.is_done || copy.task.scope == Scope::Recipient {
             let is_congested = copy.is_congested || ack.is_congested;
             self.outcomes.push_back(Outcome::Done { task: copy.task, is_congested });
             return;
