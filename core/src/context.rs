@@ -174,3 +174,12 @@ impl PingNumbers {
         SeqNo(u32::from_be_bytes([a, b, c, d]))
     }
 }
+
+#[cfg(test)]
+impl Context {
+    /// Returns the context of a node with [`Params::quick`] at time zero.
+    pub(crate) fn sample() -> Self {
+        let rngs = Rngs::new([1; 32], Rng::child([1; 32], RngStream::Membership));
+        Self::new(Instant::ZERO, Params::quick(), [1; 32], rngs)
+    }
+}

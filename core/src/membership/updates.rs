@@ -193,3 +193,21 @@ impl Membership {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn updates_beyond_the_limit_are_dropped_and_counted() {
+        let ((table, _), mut cx) = (Table::sample(4), Context::sample());
+        let [a, b, c, d] =
+            [b"0", b"1", b"2", b"3"].map(|name| Update::Alive(table.find(name).unwrap()));
+        let len = encoded_len(|sink| d.encode(&table, sink));
+        let mut updates = Updates { queue: TransmitQueue::new(len * 5 / 2), batch: None };
+        [a, b, c].into_iter().for_each(|update| updates.add(&mut cx, &table, update));
+        assert_eq!(cx.stats.updates_dropped, 1);
+        updates.add_urgent(&mut cx, &table, d);
+        assert_eq!(cx.stats.updates_dropped, 2);
+    }
+}

@@ -128,6 +128,20 @@ fn after_a_longer_partition_each_member_reports_exactly_what_it_has_missed() {
     }
 }
 
+#[test]
+fn the_last_broadcast_of_a_quiet_origin_is_reported_although_nobody_keeps_it() {
+    let mut cast = local(0, 8, |_, _| ());
+    cast.say(0);
+    cast.run(SECOND);
+    cast.part(&SIDES[0], &SIDES[1], Link::Cut);
+    cast.say(0);
+    cast.run(60 * SECOND);
+    cast.world.open_links();
+    assert!(cast.meet(120 * SECOND));
+    cast.run(60 * SECOND);
+    assert_eq!(Vec::from_iter(cast.world.watch().missed.values().copied()), [1; 4]);
+}
+
 /// The payload takes the origin's uplink for a second, which is longer than a leave message takes.
 #[test]
 fn a_member_may_broadcast_and_leave_at_once() {

@@ -209,3 +209,106 @@ impl Anchors {
         earlier().count() >= ANCHORS_MAX || earlier().any(is_near)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::BootEpoch;
+    use crate::wire::tags::Advert;
+
+    const NOW: Instant = Instant::ZERO;
+    const MS: Duration = Duration::from_millis(1);
+
+    /// Returns the anchors of a cluster in which member N is the anchor of region N, as member `me` sees them.
+    fn anchors(size: u8, me: u8) -> Anchors {
+        let (mut table, _) = Table::sample(size.into());
+        let find =
+            |table: &Table, number| table.find(alloc::format!("{number}").as_bytes()).unwrap();
+        for region in 0..size {
+            let capabilities = Place { region, is_anchor: true, is_remote: false }.bits();
+            let meta = Advert { capabilities, epoch: BootEpoch(1), zone: 0 }.add_to(b"").unwrap();
+            table.get_mut(find(&table, region)).unwrap().set_meta(&meta);
+        }
+        let (mut anchors, me) = (Anchors::default(), find(&table, me));
+        let changes = [(); 2].map(|()| anchors.reconcile(&table, me, None));
+        assert_eq!(changes, [true, false]);
+        anchors
+    }
+
+    fn choose_region(anchors: &Anchors, current: u8) -> Option<u8> {
+        anchors.choose_place(current).map(|place| place.region)
+    }
+
+    fn measure(anchors: &mut Anchors, index: usize, rtt: Duration) -> bool {
+        anchors.measure(anchors.anchors[index].member, rtt)
+    }
+
+    #[test]
+    fn anchors_are_bounded_and_a_full_list_has_no_vacancy() {
+        let mut anchors = anchors(99, 98);
+        (0..ANCHORS_MAX).for_each(|index| _ = measure(&mut anchors, index, 100 * MS));
+        assert_eq!((anchors.anchors.len(), anchors.distances().len()), (ANCHORS_MAX, ANCHORS_MAX));
+        assert!(!anchors.has_vacancy(NOW) && anchors.supersede_me());
+    }
+
+    #[test]
+    fn an_election_waits_until_the_pings_of_a_silent_anchor_have_expired() {
+        let (mut anchors, mut now) = (anchors(3, 0), NOW);
+        measure(&mut anchors, 0, 100 * MS);
+        for _ in 0..PINGS_MAX {
+            assert!(!anchors.has_vacancy(now));
+            assert_eq!([(); 2].map(|()| anchors.poll_pings(now, false).len()), [2, 0]);
+            assert!(!anchors.has_vacancy(now));
+            now += PING_TIMEOUT;
+        }
+        assert!(anchors.has_vacancy(now) && anchors.poll_pings(now, false).is_empty());
+        let [first, second, third] = [(); 3].map(|()| anchors.poll_pings(now, true));
+        assert!(first != second && first == third, "repeated pings take turns");
+    }
+
+    #[test]
+    fn a_member_changes_its_region_only_for_a_clearly_nearer_anchor() {
+        let mut anchors = anchors(3, 0);
+        measure(&mut anchors, 0, RADIUS + MS);
+        assert!(!anchors.has_near_anchor() && choose_region(&anchors, 1).is_none());
+        let shorter = [RADIUS, RADIUS, RADIUS + MS].map(|rtt| measure(&mut anchors, 0, rtt));
+        assert!(shorter == [true, false, false] && anchors.has_near_anchor());
+        let threshold = (RADIUS - NEARER_BY) / 2;
+        measure(&mut anchors, 1, threshold);
+        assert_eq!([1, 2, 9].map(|current| choose_region(&anchors, current)), [1, 2, 2].map(Some));
+        measure(&mut anchors, 1, threshold - MS / 10);
+        assert_eq!(choose_region(&anchors, 1), Some(2));
+        anchors.anchors[1].is_in_other_zone = true;
+        assert_eq!(choose_region(&anchors, 2), Some(1), "the own zone comes first");
+        anchors.anchors[1].region = 1;
+        assert_eq!(choose_region(&anchors, 1), None, "two anchors claim the number");
+    }
+
+    #[test]
+    fn an_anchor_yields_only_to_a_near_anchor_with_an_earlier_name() {
+        let mut anchors = anchors(3, 1);
+        assert_eq!([0, 1, 2].map(|region| anchors.is_taken(region)), [true, false, true]);
+        assert_eq!([0, 2].map(|region| anchors.is_taken_with_precedence(region)), [true, false]);
+        measure(&mut anchors, 1, MS);
+        measure(&mut anchors, 0, RESIGN_WITHIN + MS);
+        assert!(!anchors.supersede_me());
+        measure(&mut anchors, 0, RESIGN_WITHIN);
+        assert!(anchors.supersede_me());
+        anchors.anchors[0].is_in_other_zone = true;
+        assert!(!anchors.supersede_me());
+    }
+
+    #[test]
+    fn the_radius_doubles_with_many_anchors() {
+        let counts =
+            [RADIUS_GROWS_FROM - 1, RADIUS_GROWS_FROM, RADIUS_GROWS_FROM + ANCHORS_PER_DOUBLING];
+        let radii = counts.map(|count| anchors(count as u8 + 1, 0).radius());
+        assert_eq!(radii, [RADIUS, RADIUS * 2, RADIUS * 4]);
+    }
+
+    #[test]
+    fn an_ordinary_member_is_no_anchor() {
+        let ((table, _), mut anchors) = (Table::sample(3), Anchors::default());
+        assert!(!anchors.reconcile(&table, table.find(b"0").unwrap(), None) && anchors.is_empty());
+    }
+}

@@ -228,3 +228,112 @@ impl Backlog {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::vec::Vec;
+
+    use super::super::duties::{Duties, DutyId};
+    use super::*;
+    use crate::identity::Channel;
+
+    const NOW: Instant = Instant::ZERO;
+
+    fn rumor(channel: u16, len: usize) -> Arc<Rumor> {
+        Arc::new(Rumor { payload: alloc::vec![7; len].into(), ..Rumor::sample(Channel(channel)) })
+    }
+
+    /// Finishes a piece of 800 bytes that was sent at `began_at`, while `in_flight` bytes are in flight.
+    fn finish(backlog: &mut Backlog, in_flight: usize, times: [Instant; 2], is_congested: bool) {
+        let (mut duties, id) = (Duties::default(), DutyId::Own { feed: 1, serial: 0, offset: 0 });
+        let [began_at, now] = times;
+        duties.open(began_at, id, 800);
+        backlog.in_flight = in_flight;
+        backlog.on_done(now, &duties.end_task(now, id, is_congested).unwrap());
+        assert_eq!(backlog.in_flight, in_flight - 800);
+    }
+
+    #[test]
+    fn a_payload_leaves_in_equally_long_pieces() {
+        let (mut backlog, cx) = (Backlog::new(1), Context::sample());
+        backlog.push(rumor(1, 3_000), usize::MAX);
+        let mut pieces = Vec::new();
+        while let Some(OwnPiece { fragment, position, completes }) = backlog.pop_piece(&cx) {
+            let is_sending = completes.is_none();
+            assert_eq!(
+                (backlog.is_sending(position), backlog.has_sendable()),
+                (is_sending, is_sending)
+            );
+            assert_eq!(backlog.len(), usize::from(is_sending));
+            assert_eq!(backlog.contains(|rumor| rumor.channel == Channel(1)), is_sending);
+            pieces.push((fragment.offset, fragment.bytes.len(), is_sending));
+        }
+        assert_eq!(pieces, [(0, 1_000, true), (1_000, 1_000, true), (2_000, 1_000, false)]);
+        assert!(backlog.bytes() == 0 && backlog.has_in_flight());
+    }
+
+    #[test]
+    fn a_dropped_broadcast_uses_up_a_serial_and_a_withdrawn_one_does_not() {
+        let (mut backlog, cost) = (Backlog::new(1), rumor_cost(&rumor(1, 10)));
+        let queued = [1, 2, 3, 4].map(|channel| backlog.push(rumor(channel, 10), 3 * cost));
+        assert_eq!(queued, [true, true, true, false]);
+        assert_eq!(backlog.retain(|rumor| rumor.channel == Channel(2)), 2);
+        assert_eq!((backlog.len(), backlog.bytes()), (1, cost));
+        assert_eq!(backlog.pop_piece(&Context::sample()).unwrap().position.serial, 1);
+        assert!(backlog.push(rumor(1, 10), 0), "an empty backlog takes any broadcast");
+    }
+
+    #[test]
+    fn the_last_serial_begins_a_new_feed() {
+        let mut backlog = Backlog::new(1);
+        backlog.next.serial = u32::MAX - 1;
+        assert_eq!(backlog.take_position(), Position { feed: 1, serial: u32::MAX - 1 });
+        assert_eq!(backlog.take_position(), Position { feed: mix(1), serial: 0 });
+    }
+
+    #[test]
+    fn the_window_grows_only_when_full_and_is_cut_once_per_flight() {
+        let (mut backlog, later) = (Backlog::new(1), NOW + Duration::from_millis(10));
+        finish(&mut backlog, WINDOW_INITIAL - 1, [NOW, NOW], false);
+        finish(&mut backlog, WINDOW_INITIAL, [NOW, NOW], false);
+        assert_eq!(backlog.window, WINDOW_INITIAL + 800);
+        finish(&mut backlog, 40_000, [NOW, later], true);
+        finish(&mut backlog, 40_000, [NOW, later], true);
+        assert_eq!(backlog.window, 30_000);
+        finish(&mut backlog, 40_000, [later, later], false);
+        assert_eq!(backlog.window, 30_100, "growth is cautious after a cut");
+        finish(&mut backlog, 40_000, [later, later + CAUTION_FOR], false);
+        assert_eq!(backlog.window, 30_900);
+        finish(&mut backlog, 800, [later, later + CAUTION_FOR], true);
+        assert_eq!(backlog.window, WINDOW_MIN);
+    }
+
+    #[test]
+    fn an_unused_window_doubles_up_to_the_initial_one() {
+        let mut backlog = Backlog::new(1);
+        finish(&mut backlog, 800, [NOW, NOW], true);
+        let mut window_after = |time| {
+            backlog.relax(NOW + time);
+            backlog.window
+        };
+        let windows = [CAUTION_FOR / 2, CAUTION_FOR, CAUTION_FOR].map(&mut window_after);
+        assert_eq!(windows, [WINDOW_MIN, 2 * WINDOW_MIN, 2 * WINDOW_MIN]);
+        (2..30).for_each(|turn| _ = window_after(CAUTION_FOR * turn));
+        assert_eq!(backlog.window, WINDOW_INITIAL);
+
+        backlog.window = WINDOW_MIN;
+        backlog.push(rumor(1, WINDOW_MIN), usize::MAX);
+        backlog.relax(NOW + CAUTION_FOR * 60);
+        assert!(backlog.window == WINDOW_MIN && backlog.is_long());
+    }
+
+    #[test]
+    fn direct_copies_get_an_eighth_of_the_uplink() {
+        let mut backlog = Backlog::new(1);
+        let bytes_in = |time: Duration| time.as_millis() as usize;
+        assert!(backlog.spend_direct(NOW, bytes_in(DIRECT_TIME_MAX), bytes_in));
+        let later = NOW + Duration::from_millis(80);
+        let spent = [11, 10, 1].map(|bytes| backlog.spend_direct(later, bytes, bytes_in));
+        assert_eq!(spent, [false, true, false]);
+    }
+}

@@ -110,3 +110,55 @@ impl Controls {
         self.batches.iter().find(|batch| !batch.acks.is_empty()).map(|batch| batch.until)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::relay::Ticket;
+
+    const NOW: Instant = Instant::ZERO;
+
+    const ACK: PieceAck = PieceAck {
+        ticket: Ticket { number: 7, attempt: 0 },
+        is_done: true,
+        is_congested: false,
+        is_deferred: false,
+    };
+
+    fn addr(peer: usize) -> SocketAddr {
+        SocketAddr::from(([10, 0, 0, 1], peer as u16))
+    }
+
+    /// Empties the queue, and returns the number of acks in each message.
+    fn drain(controls: &mut Controls) -> Vec<usize> {
+        let head = encoded(|bytes| {
+            RelayControl::Acks { is_busy: false, acks: Entries::none() }.encode_head(bytes)
+        });
+        let messages = core::iter::from_fn(|| controls.pop());
+        messages.map(|(_, bytes)| (bytes.len() - head.len()) / PieceAck::LEN).collect()
+    }
+
+    #[test]
+    fn the_first_ack_goes_at_once_and_later_ones_when_the_batch_is_full_or_due() {
+        let mut controls = Controls::default();
+        controls.acknowledge(NOW, addr(1), ACK);
+        assert_eq!((drain(&mut controls), controls.deadline()), ([1].into(), None));
+        (0..ACKS_MAX + 2).for_each(|_| controls.acknowledge(NOW, addr(1), ACK));
+        controls.flush_due(NOW);
+        assert_eq!(drain(&mut controls), [ACKS_MAX]);
+        assert_eq!(controls.deadline(), Some(NOW + ACK_DELAY));
+        controls.flush_due(NOW + ACK_DELAY);
+        assert_eq!((drain(&mut controls), controls.deadline()), ([2].into(), None));
+    }
+
+    #[test]
+    fn batches_and_queued_messages_are_bounded() {
+        let mut controls = Controls::default();
+        for expected in [ACK_BATCHES_MAX + 1, 1] {
+            (0..=ACK_BATCHES_MAX).for_each(|peer| controls.acknowledge(NOW, addr(peer), ACK));
+            assert_eq!(drain(&mut controls).len(), expected, "a peer without a batch never waits");
+        }
+        (0..=QUEUE_MAX).for_each(|peer| controls.send(addr(peer), RelayControl::Ping(1)));
+        assert_eq!(drain(&mut controls).len(), QUEUE_MAX);
+    }
+}

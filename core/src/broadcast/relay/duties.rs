@@ -138,3 +138,47 @@ impl Duties {
         assert!(open.map(|duty| duty.tasks).sum::<usize>() <= copies, "every task has a copy");
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Instant = Instant::ZERO;
+
+    fn parent(ticket: usize) -> DutyId {
+        DutyId::Parent { ticket: ticket as u32, addr: SocketAddr::from(([10, 0, 0, 1], 1)) }
+    }
+
+    #[test]
+    fn a_duty_ends_with_its_last_task_and_keeps_any_sign_of_congestion() {
+        let (mut duties, id) = (Duties::default(), parent(1));
+        duties.open(NOW, id, 100);
+        duties.add_task(Some(id));
+        assert!(duties.end_task(NOW, id, true).is_none());
+        assert_eq!(duties.bytes(), 100);
+        assert!(duties.end_task(NOW, id, false).unwrap().is_congested);
+        assert_eq!(duties.bytes(), 0);
+    }
+
+    #[test]
+    fn finished_duties_are_bounded_by_number_and_age() {
+        let mut duties = Duties::default();
+        for ticket in 0..=REMEMBERED_MAX {
+            duties.open(NOW, parent(ticket), 1);
+            duties.end_task(NOW, parent(ticket), false);
+        }
+        assert!(duties.get(parent(0)).is_none() && duties.get(parent(1)).is_some());
+        duties.expire(NOW + REMEMBERED_FOR);
+        assert!(duties.get(parent(REMEMBERED_MAX)).is_none());
+    }
+
+    #[test]
+    fn the_first_serial_in_flight_is_that_of_the_same_feed() {
+        let mut duties = Duties::default();
+        for (feed, serial) in [(2, 9), (2, 5), (4, 3)] {
+            duties.open(NOW, DutyId::Own { feed, serial, offset: 0 }, 1);
+        }
+        let first = [1, 2, 4, 5].map(|feed| duties.first_own_serial(feed));
+        assert_eq!(first, [None, Some(5), Some(3), None]);
+    }
+}

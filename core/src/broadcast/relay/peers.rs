@@ -201,3 +201,80 @@ impl Peers {
         self.farthest = self.by_member.values().filter_map(Peer::base_rtt).max().or(self.farthest);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: Instant = Instant::ZERO;
+    const MS: Duration = Duration::from_millis(1);
+
+    fn members() -> (Table, [MemberId; 3]) {
+        let (table, _) = Table::sample(3);
+        let ids = [b"0", b"1", b"2"].map(|name| table.find(name).unwrap());
+        (table, ids)
+    }
+
+    #[test]
+    fn fitness_follows_strain_silence_and_membership() {
+        let ((mut table, [a, ..]), mut peers) = (members(), Peers::default());
+        peers.note_busy(NOW, a, true);
+        assert_eq!(peers.fitness(NOW + (AVOID_FOR - MS), &table, a), Fitness::Strained);
+        assert_eq!(peers.fitness(NOW + AVOID_FOR, &table, a), Fitness::Good);
+        assert_eq!([peers.mark_silent(NOW, a), peers.mark_silent(NOW + MS, a)], [true, false]);
+        assert!(peers.silent().eq([a]) && peers.get(a).unwrap().is_silent());
+        assert_eq!(peers.fitness(NOW + (UNREACHABLE_AFTER - MS), &table, a), Fitness::Silent);
+        assert_eq!(peers.fitness(NOW + UNREACHABLE_AFTER, &table, a), Fitness::Unreachable);
+        peers.on_answer(NOW, a);
+        assert_eq!(
+            (peers.fitness(NOW + PERIOD, &table, a), peers.silent().count()),
+            (Fitness::Good, 0)
+        );
+        table.set_state(a, MemberState::Dead, NOW);
+        assert_eq!(peers.fitness(NOW, &table, a), Fitness::Down);
+    }
+
+    #[test]
+    fn peers_are_mostly_busy_while_half_of_the_last_acks_say_so() {
+        let ((_, [a, ..]), mut peers) = (members(), Peers::default());
+        let mut is_busy_after = |(acks, is_busy)| {
+            (0..acks).for_each(|_| peers.note_busy(NOW, a, is_busy));
+            peers.are_mostly_busy()
+        };
+        let verdicts = [(15, true), (1, true), (16, false), (1, false)].map(&mut is_busy_after);
+        assert_eq!(verdicts, [false, true, true, false]);
+    }
+
+    #[test]
+    fn a_timeout_covers_the_round_trip_and_the_smoothed_excess() {
+        let ((table, [a, b, unmeasured]), mut peers) = (members(), Peers::default());
+        assert!(peers.timeout(&table, a) > RTT_UNKNOWN);
+        assert_eq!(
+            [peers.measure(&table, a, 80 * MS), peers.measure(&table, b, 8 * MS)],
+            [None; 2]
+        );
+        assert_eq!(peers.timeout(&table, unmeasured), 90 * MS + TIMEOUT_MARGIN);
+        assert_eq!(peers.measure(&table, a, 144 * MS), Some(64 * MS));
+        assert_eq!((peers.excess, peers.excess_deviation), (8 * MS, 16 * MS));
+        assert_eq!(peers.timeout(&table, a), (90 + 2 * 64) * MS + TIMEOUT_MARGIN);
+        assert_eq!(peers.timeout(&table, b), (9 + 8 + 4 * 16) * MS + TIMEOUT_MARGIN);
+        peers.measure(&table, a, 80 * MS);
+        assert_eq!((peers.excess, peers.excess_deviation), (7 * MS, 14 * MS));
+    }
+
+    #[test]
+    fn a_new_period_forgets_unused_peers_and_old_round_trips() {
+        let ((table, [a, b, c]), mut peers) = (members(), Peers::default());
+        peers.measure(&table, a, 10 * MS);
+        peers.entry(a).in_flight = 1;
+        peers.entry(b).queue.push_back(1);
+        peers.mark_silent(NOW, c);
+        peers.expire(NOW + PERIOD);
+        peers.measure(&table, a, 30 * MS);
+        peers.expire(NOW + (PERIOD * 2 - MS));
+        assert!(peers.get(c).is_some() && peers.get(a).unwrap().base_rtt() == Some(10 * MS));
+        peers.expire(NOW + PERIOD * 2);
+        assert_eq!([a, b, c].map(|member| peers.get(member).is_some()), [true, true, false]);
+        assert_eq!((peers.get(a).unwrap().base_rtt(), peers.silent().count()), (Some(30 * MS), 0));
+    }
+}

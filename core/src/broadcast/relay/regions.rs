@@ -121,3 +121,23 @@ impl Regions {
         Place { region, is_anchor: true, is_remote: false }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::BTreeSet;
+
+    use super::*;
+
+    #[test]
+    fn the_candidates_among_twenty_members_spread_over_all_ticks_of_five_rounds() {
+        let ((table, mut rng), cx) = (Table::sample(20), Context::sample());
+        let draw_wait = |_| {
+            let mut regions = Regions { has_distant_member: true, ..Regions::default() };
+            let place = regions.on_tick(&cx, &table, &mut rng, Place::default(), true);
+            assert_eq!(place.is_anchor, regions.election_in == Some(0));
+            regions.election_in.unwrap()
+        };
+        let waits: BTreeSet<_> = (0..2_000).map(draw_wait).collect();
+        assert!(waits.into_iter().eq(0..5 * TICKS_PER_ROUND));
+    }
+}

@@ -95,3 +95,56 @@ impl Sequencer {
         });
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::Channel;
+
+    /// Adds the broadcast with a serial while serial 0 is awaited. The broadcast's channel is its serial.
+    fn push(sequencer: &mut Sequencer, cx: &mut Context, serial: u16, bytes_max: usize) {
+        let rumor = Rumor { received_at: cx.now, ..Rumor::sample(Channel(serial)) };
+        let receipt = (Arc::new(rumor), SocketAddr::from(([10, 0, 0, 1], 1)));
+        sequencer.push(
+            cx,
+            Position { feed: 1, serial: serial.into() },
+            receipt,
+            Some(0),
+            bytes_max,
+        );
+    }
+
+    /// Returns the serials of the broadcasts that the application gets now.
+    fn drain(sequencer: &mut Sequencer, cx: &mut Context) -> Vec<u16> {
+        let next = || {
+            sequencer.report_next(cx);
+            let EventKind::Rumor { channel, .. } = cx.events.pop(cx.now)?.fact else { return None };
+            Some(channel.0)
+        };
+        core::iter::from_fn(next).collect()
+    }
+
+    #[test]
+    fn a_broadcast_waits_for_earlier_ones_until_it_is_overdue() {
+        let (mut sequencer, mut cx) = (Sequencer::default(), Context::sample());
+        push(&mut sequencer, &mut cx, 2, usize::MAX);
+        cx.now += HOLD_MAX / 2;
+        push(&mut sequencer, &mut cx, 3, usize::MAX);
+        push(&mut sequencer, &mut cx, 1, usize::MAX);
+        sequencer.release_overdue(cx.now);
+        assert!(drain(&mut sequencer, &mut cx).is_empty());
+        sequencer.release_overdue(Instant::ZERO + HOLD_MAX);
+        assert_eq!(drain(&mut sequencer, &mut cx), [1, 2]);
+        sequencer.release(1, None);
+        assert_eq!(drain(&mut sequencer, &mut cx), [3]);
+        assert_eq!((sequencer.bytes, cx.stats.rumors_received), (0, 3));
+    }
+
+    #[test]
+    fn beyond_the_limit_the_earliest_broadcast_is_delivered_out_of_order() {
+        let (mut sequencer, mut cx) = (Sequencer::default(), Context::sample());
+        let bytes_max = 2 * rumor_cost(&Rumor::sample(Channel(1)));
+        [3, 1, 2].into_iter().for_each(|serial| push(&mut sequencer, &mut cx, serial, bytes_max));
+        assert_eq!((drain(&mut sequencer, &mut cx), sequencer.bytes), ([1].into(), bytes_max));
+    }
+}

@@ -419,3 +419,139 @@ fn window(peer: &Peer, pacer: &Pacer) -> usize {
 fn back_off(timeout: Duration, doublings: u8) -> Duration {
     timeout * (1 << doublings.min(BACKOFF_MAX))
 }
+
+#[cfg(test)]
+mod tests {
+    use alloc::sync::Arc;
+
+    use super::super::fragment::Fragment;
+    use super::*;
+    use crate::broadcast::rumor::Rumor;
+    use crate::identity::Channel;
+    use crate::wire::relay::{Position, Scope};
+
+    /// A transport with one copy for one peer.
+    struct Sender {
+        transport: Transport,
+        table: Table,
+        peer: MemberId,
+        now: Instant,
+    }
+
+    impl Sender {
+        fn new() -> Self {
+            let (table, _) = Table::sample(1);
+            let (peer, now) = (table.find(b"0").unwrap(), Instant::ZERO);
+            let position = Position { feed: 1, serial: 0 };
+            let fragment =
+                Arc::new(Fragment::whole(&Rumor::sample(Channel(1)), position, now).unwrap());
+            let task = Task {
+                fragment,
+                scope: Scope::Cluster,
+                duty: None,
+                may_detour: false,
+                failures: 0,
+            };
+            let mut transport = Transport::new(7);
+            transport.send(now, peer, task);
+            Self { transport, table, peer, now }
+        }
+
+        /// Advances to the next transmission, and returns its ticket and whether it is a poll. `None` if the copy has ended.
+        fn transmit(&mut self) -> Option<(Ticket, bool)> {
+            let mut sent = None;
+            while sent.is_none() {
+                self.now = self.now.max(self.transport.deadline()?);
+                self.transport.run_timers(self.now, &self.table);
+                let Some(to) = self.transport.next_recipient(self.now) else { continue };
+                self.transport.fill(self.now, &self.table, to, |transmission| {
+                    sent = Some(match transmission {
+                        Transmission::Piece(_, ticket) => (ticket, false),
+                        Transmission::Poll(ticket) => (ticket, true),
+                    });
+                    Some(100)
+                });
+                self.transport.check();
+            }
+            sent
+        }
+
+        fn acknowledge(&mut self, ticket: Ticket, is_done: bool, is_congested: bool) {
+            let ack = PieceAck { ticket, is_done, is_congested, is_deferred: false };
+            self.transport.on_ack(self.now, &self.table, ack, false);
+        }
+
+        #[track_caller]
+        fn assert_failed(&mut self, fitness: Fitness) {
+            assert!(matches!(self.transport.pop_outcome(), Some(Outcome::Failed(_))));
+            assert_eq!(self.transport.peers().fitness(self.now, &self.table, self.peer), fitness);
+            assert_eq!(self.transport.peers().get(self.peer).unwrap().in_flight, 0);
+            assert_eq!(self.transport.len(), 0);
+        }
+    }
+
+    #[test]
+    fn a_copy_fails_soon_if_its_peer_answers_nothing() {
+        let mut sender = Sender::new();
+        let attempts = core::iter::from_fn(|| sender.transmit()).map(|(ticket, _)| ticket.attempt);
+        assert!(attempts.eq(0..SILENT_AFTER));
+        sender.assert_failed(Fitness::Silent);
+    }
+
+    #[test]
+    fn a_copy_is_retransmitted_longer_and_ever_more_rarely_if_its_peer_answers_pings() {
+        let (mut sender, mut times) = (Sender::new(), Vec::new());
+        while sender.transmit().is_some() {
+            times.push(sender.now.saturating_since(Instant::ZERO));
+            sender.transport.on_pong(
+                sender.now,
+                &sender.table,
+                sender.peer,
+                Duration::from_millis(1),
+            );
+        }
+        assert_eq!(times.len(), usize::from(TIMEOUTS_MAX));
+        assert_eq!(times[3] - times[2], (times[2] - times[1]) * 2);
+        sender.assert_failed(Fitness::Strained);
+    }
+
+    #[test]
+    fn a_peer_that_is_never_done_is_polled_until_the_copy_is_too_old() {
+        let mut sender = Sender::new();
+        while let Some((ticket, is_poll)) = sender.transmit() {
+            assert!(is_poll == (ticket.attempt > 0) && sender.now < Instant::ZERO + LIFETIME);
+            sender.acknowledge(ticket, false, false);
+        }
+        assert_eq!(sender.now, Instant::ZERO + LIFETIME);
+        sender.assert_failed(Fitness::Strained);
+    }
+
+    #[test]
+    fn a_copy_reports_congestion_of_its_own_queue_and_of_its_scope() {
+        let cases = [(CONGESTED_WAIT / 2, false), (CONGESTED_WAIT, false), (Duration::ZERO, true)];
+        let reports = cases.map(|(wait, is_congested)| {
+            let mut sender = Sender::new();
+            sender.now += wait;
+            let (ticket, _) = sender.transmit().unwrap();
+            sender.acknowledge(ticket, true, is_congested);
+            let Some(Outcome::Done { is_congested, .. }) = sender.transport.pop_outcome() else {
+                panic!("the copy is done");
+            };
+            is_congested
+        });
+        assert_eq!(reports, [false, true, true]);
+    }
+
+    #[test]
+    fn only_an_immediate_ack_measures_the_round_trip() {
+        let rtt = Duration::from_millis(5);
+        let measured = [false, true].map(|is_deferred| {
+            let mut sender = Sender::new();
+            let (ticket, _) = sender.transmit().unwrap();
+            let ack = PieceAck { ticket, is_done: true, is_congested: false, is_deferred };
+            sender.transport.on_ack(sender.now + rtt, &sender.table, ack, false);
+            sender.transport.peers().get(sender.peer).unwrap().base_rtt()
+        });
+        assert_eq!(measured, [Some(rtt), None]);
+    }
+}
