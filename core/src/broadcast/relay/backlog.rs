@@ -255,7 +255,7 @@ mod tests {
 
     #[test]
     fn a_payload_leaves_in_equally_long_pieces() {
-        let (mut backlog, cx) = (Backlog::new(1), Context::sample());
+        let (mut backlog, cx) = (Backlog::new(1, WINDOW_MAX), Context::sample());
         backlog.push(rumor(1, 3_000), usize::MAX);
         let mut pieces = Vec::new();
         while let Some(OwnPiece { fragment, position, completes }) = backlog.pop_piece(&cx) {
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_dropped_broadcast_uses_up_a_serial_and_a_withdrawn_one_does_not() {
-        let (mut backlog, cost) = (Backlog::new(1), rumor_cost(&rumor(1, 10)));
+        let (mut backlog, cost) = (Backlog::new(1, WINDOW_MAX), rumor_cost(&rumor(1, 10)));
         let queued = [1, 2, 3, 4].map(|channel| backlog.push(rumor(channel, 10), 3 * cost));
         assert_eq!(queued, [true, true, true, false]);
         assert_eq!(backlog.retain(|rumor| rumor.channel == Channel(2)), 2);
@@ -285,7 +285,7 @@ mod tests {
 
     #[test]
     fn the_last_serial_begins_a_new_feed() {
-        let mut backlog = Backlog::new(1);
+        let mut backlog = Backlog::new(1, WINDOW_MAX);
         backlog.next.serial = u32::MAX - 1;
         assert_eq!(backlog.take_position(), Position { feed: 1, serial: u32::MAX - 1 });
         assert_eq!(backlog.take_position(), Position { feed: mix(1), serial: 0 });
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn the_window_grows_only_when_full_and_is_cut_once_per_flight() {
-        let (mut backlog, later) = (Backlog::new(1), NOW + Duration::from_millis(10));
+        let (mut backlog, later) = (Backlog::new(1, WINDOW_MAX), NOW + Duration::from_millis(10));
         finish(&mut backlog, WINDOW_INITIAL - 1, [NOW, NOW], false);
         finish(&mut backlog, WINDOW_INITIAL, [NOW, NOW], false);
         assert_eq!(backlog.window, WINDOW_INITIAL + 800);
@@ -310,7 +310,7 @@ mod tests {
 
     #[test]
     fn an_unused_window_doubles_up_to_the_initial_one() {
-        let mut backlog = Backlog::new(1);
+        let mut backlog = Backlog::new(1, WINDOW_MAX);
         finish(&mut backlog, 800, [NOW, NOW], true);
         let mut window_after = |time| {
             backlog.relax(NOW + time);
@@ -329,7 +329,7 @@ mod tests {
 
     #[test]
     fn direct_copies_get_an_eighth_of_the_uplink() {
-        let mut backlog = Backlog::new(1);
+        let mut backlog = Backlog::new(1, WINDOW_MAX);
         let bytes_in = |time: Duration| time.as_millis() as usize;
         assert!(backlog.spend_direct(NOW, bytes_in(DIRECT_TIME_MAX), bytes_in));
         let later = NOW + Duration::from_millis(80);
