@@ -467,9 +467,10 @@ fn a_writer_that_pauses_for_backlogs_is_told_when_to_go_on_and_loses_nothing() {
     runtime.call(ada, |node, now| node.join(now, &[seed]));
     let run_until = |runtime: &mut Runtime<EagerWriter>,
                      is_reached: &dyn Fn(&Runtime<_>) -> bool| {
-        let deadline = std::time::Instant::now() + 4 * TIMEOUT;
+        let clock = rumormill_mio::Clock::start();
+        let deadline = clock.now() + 4 * TIMEOUT;
         while !is_reached(runtime) {
-            assert!(std::time::Instant::now() < deadline, "timed out");
+            assert!(clock.now() < deadline, "timed out");
             runtime.turn(Some(Duration::from_millis(100))).unwrap();
         }
     };
