@@ -3,6 +3,7 @@
 pub(crate) mod machines;
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, ThreadId};
@@ -28,8 +29,9 @@ pub(crate) struct Shared {
     pub(crate) changed: Arc<Notify>,
     /// Notified when the node's output was carried out and the node can take a broadcast, or this member has ended.
     pub(crate) polled: Notify,
-    /// Held by the task whose turn it is to broadcast.
-    pub(crate) broadcast_turn: tokio::sync::Mutex<()>,
+    /// Held by the task whose turn it is to broadcast. The lock guards no data that a panic could leave half changed, and
+    /// the public handles must stay unwind safe.
+    pub(crate) broadcast_turn: AssertUnwindSafe<tokio::sync::Mutex<()>>,
     /// Number of datagrams that were dropped before they reached the network.
     pub(crate) datagrams_shed: AtomicU64,
     start: Clock,
@@ -87,7 +89,7 @@ impl Shared {
             called,
             changed,
             polled: Notify::new(),
-            broadcast_turn: tokio::sync::Mutex::default(),
+            broadcast_turn: AssertUnwindSafe::default(),
             datagrams_shed: AtomicU64::new(0),
             start,
             host_clock: rumormill_mio::Clock::start(),
