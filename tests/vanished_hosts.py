@@ -27,7 +27,9 @@ def create_subnet() -> None:
     run("ip", "addr", "add", f"{IPV4}1/24", "dev", "lan")
     run("ip", "addr", "add", f"{IPV6}1/64", "dev", "lan", "nodad")
     # The kernel adds this route a little later. A request before that would make the own address an unresolved neighbour.
-    wait_until(lambda: f"local {IPV6}1 " in run("ip", "-6", "route", "show", "table", "local").text, "the address is local")
+    wait_until(
+        lambda: f"local {IPV6}1 " in run("ip", "-6", "route", "show", "table", "local").text, "the address is local"
+    )
     # The kernel now queues for three minutes instead of three seconds, so no busy machine can be mistaken for a stall.
     for family in ("ipv4", "ipv6"):
         Path(f"/proc/sys/net/{family}/neigh/lan/retrans_time_ms").write_text("60000")
