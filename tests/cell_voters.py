@@ -186,6 +186,8 @@ def remove_beside_damaged(context: Context) -> None:
     # The slow link and these writes make the restoration last for half a minute.
     for number in range(8):
         cell.put(f"large/{number}", os.urandom(400_000))
+    # For a second after a crash the leader cannot know of it, and a fast machine gets here sooner.
+    wait_until(lambda: leader.get("/v1/operator/autopilot/health").status == 429, "the leader misses the killed server")
     throttle(damaged, "800kbit")
     damaged.start()
     damaged.wait_listening()
