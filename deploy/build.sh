@@ -41,7 +41,12 @@ for crate in libmimalloc-sys mlua-sys; do
 done
 # Packed, the addresses that a static program corrects when it starts take 0.3 MB less. On ARM it has none.
 link=()
-if [ "$arch" = amd64 ]; then link=(-C 'link-arg=-Wl,-z,pack-relative-relocs'); fi
+if [ "$arch" = amd64 ]; then
+    link=(-C 'link-arg=-Wl,-z,pack-relative-relocs')
+    # The linker that comes with Rust also merges identical functions.
+    lld=$(rustc --print target-libdir)/../bin/gcc-ld
+    link+=(-C "link-arg=-B$lld" -C link-arg=-fuse-ld=lld -C 'link-arg=-Wl,--icf=all,-O2')
+fi
 # A server needs no commands of the experiment.
 cargo rustc --profile "$profile" --locked --package kv-demo --bin kv-demo --no-default-features --target "$target" \
     "${small[@]}" -- "${link[@]}" >&2
