@@ -73,15 +73,18 @@ fn run(folder: &Path, first: Vec<DiskWrite>, next: impl Fn(u64) -> Option<DiskWr
             None => *saves.borrow_mut() = None,
         }
     };
-    let database = Database::open(folder.join(FILE)).unwrap();
+    let files = files_around(Database::open(folder.join(FILE)).unwrap(), folder);
+    Writer::new(files, Vec::new(), Fsync::Always, saved).run(&work);
+    saved_numbers.into_inner()
+}
+
+/// Opens the other files of a folder. The journal has no mark, so all writes go to `database`.
+fn files_around(database: Database, folder: &Path) -> Files {
     let journal = Journal::open(folder, None).unwrap().journal;
     let watermark = Watermark::open(&folder.join(WATERMARK_FILE)).unwrap().0;
     let path = folder.join(FILE);
     let position = Position::default();
-    let files =
-        Files { database, path, journal, watermark, position, created_at: 0, format: format(0) };
-    Writer::new(files, Vec::new(), Fsync::Always, saved).run(&work);
-    saved_numbers.into_inner()
+    Files { database, path, journal, watermark, position, created_at: 0, format: format(0) }
 }
 
 fn entry(index: u64) -> DiskWrite {
@@ -220,6 +223,65 @@ fn a_full_disk_has_room_for_votes_behind_all_entries() {
     assert_eq!(votes, 50);
     let opened = Journal::open(&folder, mark).unwrap();
     assert_eq!(opened.saves.len(), usual + full + votes);
+    fs::remove_dir_all(folder).unwrap();
+}
+
+/// A storage backend that can simulate a full disk.
+#[derive(Debug, Default)]
+struct FullDisk {
+    content: redb::backends::InMemoryBackend,
+    is_full: Arc<AtomicBool>,
+}
+
+impl redb::StorageBackend for FullDisk {
+    fn len(&self) -> Result<u64, redb::BackendError> {
+        self.content.len()
+    }
+
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), redb::BackendError> {
+        self.content.read(offset, out)
+    }
+
+    fn set_len(&self, len: u64) -> Result<(), redb::BackendError> {
+        self.content.set_len(len)
+    }
+
+    fn sync_data(&self) -> Result<(), redb::BackendError> {
+        self.content.sync_data()
+    }
+
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), redb::BackendError> {
+        if self.is_full.load(Ordering::Relaxed) {
+            return Err(redb::BackendError::Io(io::ErrorKind::StorageFull.into()));
+        }
+        self.content.write(offset, data)
+    }
+}
+
+#[test]
+fn a_write_that_a_full_disk_refused_is_reported_only_after_a_retry() {
+    let folder = folder("refused");
+    drop(open(&folder));
+    let backend = FullDisk::default();
+    let is_full = Arc::clone(&backend.is_full);
+    let database = Database::builder().create_with_backend(backend).unwrap();
+    is_full.store(true, Ordering::Relaxed);
+
+    // The snapshot wakes the thread before the retry is due. The retry opens the real file, whose disk has room.
+    let (saves, work) = mpsc::channel();
+    let snapshot = Some(vec![2].into());
+    saves.send(entry(1)).unwrap();
+    saves.send(DiskWrite { number: 2, may_wait: true, snapshot, ..DiskWrite::default() }).unwrap();
+    let (saves, has_committed) = (RefCell::new(Some(saves)), Arc::new(AtomicBool::new(false)));
+    let on_saved = |number: Result<u64, String>| {
+        assert!(has_committed.load(Ordering::Relaxed), "{number:?} is reported, but not on disk");
+        saves.take();
+    };
+    let writer = Writer::new(files_around(database, &folder), Vec::new(), Fsync::Always, on_saved);
+    let on_commit = Arc::clone(&has_committed);
+    writer.observer().set(Box::new(move |_| on_commit.store(true, Ordering::Relaxed)));
+    writer.run(&work);
+    assert_eq!(open(&folder).1.entries.len(), 1);
     fs::remove_dir_all(folder).unwrap();
 }
 

@@ -167,9 +167,11 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             } else if waits {
                 self.sync_at = self.sync_at.or(Some(now + SYNC_AFTER));
             }
-        }
-        if let Some(last) = self.last_unreported.take() {
-            (self.on_saved)(Ok(last));
+            // Only a successful attempt may report. The thread also wakes up for the watermark and for snapshots, and
+            // the writes that a full disk has refused are then still only in memory.
+            if let Some(last) = self.last_unreported.take() {
+                (self.on_saved)(Ok(last));
+            }
         }
         if self.watermark_sync_at.is_some_and(|at| is_last || at <= now) {
             let began = self.clock.now();
