@@ -103,6 +103,8 @@ def upgrade(released, program, is_alike, folder):
             node.wait_ready(READY_WITHIN_S)
         end(clients)
         written = old + [key for client in clients for key in client.written]
+        # The restarts have broken the connections, and the first key that is asked for would count as lost.
+        connections = [Connection(node) for node in nodes]
         # Writes of the last moment are still on their way.
         until = time.monotonic() + 30
         while (lost := [lacking(connection, written) for connection in connections]) != [[]] * NODES and time.monotonic() < until:
