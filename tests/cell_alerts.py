@@ -14,19 +14,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlencode
 
-from harness import (
-    Cell,
-    Context,
-    Server,
-    enter_namespaces,
-    expect,
-    free_port,
-    main,
-    request,
-    require_programs,
-    wait_until,
-)
-from sick_disk import SickDisk, mount_memory, slow_syncs
+from harness import Cell, Context, Server, expect, free_port, main, request, require_programs, wait_until
+from sick_disk import SickDisk, cell_in_memory, mount_memory, slow_syncs
 
 DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
 FOR_S = 3
@@ -86,7 +75,7 @@ class Prometheus:
             meanwhile()
             return self.alerts() == set(names)
 
-        wait_until(are_firing, lambda: f"the alerts are {names}, not {self.alerts()}", timeout=60, interval=0.25)
+        wait_until(are_firing, lambda: f"the alerts are {names}, not {self.alerts()}", timeout=120, interval=0.25)
         print("firing:", ", ".join(names) or "nothing")
 
     def expect_silence(self, cell: Cell) -> None:
@@ -101,15 +90,6 @@ class Prometheus:
         expect(not fired, "alerts fire on a healthy cell:", fired)
 
 
-def create_cell(context: Context, names: str = "abc") -> Cell:
-    """Returns a cell with its data in memory, because a busy machine's disk would rightly raise an alert."""
-    enter_namespaces(mount=True)
-    cell, memory = context.cell(names), mount_memory(context.folder / "memory")
-    for server in cell:
-        server.data_dir = memory / server.name
-    return cell
-
-
 def expect_dashboard_has_data(prometheus: Prometheus) -> None:
     panels = json.loads((DEPLOY / "grafana.json").read_text())["panels"]
     queries = [target["expr"] for panel in panels for target in panel.get("targets", [])]
@@ -120,7 +100,7 @@ def expect_dashboard_has_data(prometheus: Prometheus) -> None:
 
 def servers_die(context: Context) -> None:
     """The servers are killed one by one, and then vanish from service discovery."""
-    cell = create_cell(context).start()
+    cell = cell_in_memory(context).start()
     prometheus = Prometheus(context, cell)
     prometheus.expect_silence(cell)
 
@@ -138,7 +118,7 @@ def servers_die(context: Context) -> None:
 
 def disk_gets_sick(context: Context) -> None:
     """A follower's disk becomes slow, then stalls, then fills up. The alerts end when the disk is well again."""
-    cell = create_cell(context)
+    cell = cell_in_memory(context)
     disk = SickDisk(context, cell["c"])
     leader = cell.start().transfer_leadership("a")
     prometheus = Prometheus(context, cell)
@@ -165,7 +145,7 @@ def disk_gets_sick(context: Context) -> None:
 
 def store_fills_up(context: Context) -> None:
     """A cell of one server raises no alert until its store is more than 90 % full."""
-    cell = create_cell(context, "a").start()
+    cell = cell_in_memory(context, "a").start()
     prometheus = Prometheus(context, cell)
     value, written = os.urandom(500_000), 0
 

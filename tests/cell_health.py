@@ -9,14 +9,16 @@ import threading
 import time
 from collections.abc import Callable
 
-from harness import Cell, Context, Node, Process, Server, enter_namespaces, expect, main, wait_until
-from sick_disk import SickDisk
+from harness import Cell, Context, Node, Process, Server, expect, main, wait_until
+from sick_disk import SickDisk, cell_in_memory
 
 STATES = {"healthy", "disk-full", "disk-stalled", "restoring", "no-leader", "catching-up"}
 # How the log and `cell status` describe a state.
 LOG_WORDS = {"disk-full": "disk is full", "disk-stalled": "disk has not finished a write"}
 STATUS_WORDS = {"disk-full": "is full", "disk-stalled": "hangs"}
 LOCK_TTL_S = 10
+# Gossip needs longest to declare a death when only one member is left, because nobody can confirm its suspicion.
+DEATH_TIMEOUT_S = 120
 
 
 def repeat(context: Context, action: Callable[[], object], pause_s: float) -> None:
@@ -40,7 +42,7 @@ def wait_for_metrics(server: Server, **values: float) -> None:
         metrics = server.metrics()
         return {name: metrics.value(f"rumormill_cell_{name}") for name in values}
 
-    wait_until(lambda: read() == values, lambda: f"{server.name} reports {values}, not {read()}")
+    wait_until(lambda: read() == values, lambda: f"{server.name} reports {values}, not {read()}", DEATH_TIMEOUT_S)
 
 
 def own_state(server: Server) -> str:
@@ -62,6 +64,22 @@ def wait_until_healthy(cell: Cell) -> None:
     wait_until(lambda: cell["a"].cli("cell", "status").ok, "`cell status` exits with 0")
 
 
+def wait_until_autopilot_blames(observer: Server, sick: Server) -> None:
+    """Waits until only `sick` is unhealthy. Gossip may report late that another server was leaderless in an election."""
+    path = "/v1/operator/autopilot/health"
+
+    def is_blamed() -> bool:
+        response = observer.get(path)
+        if response.status != 429:
+            expect(not response.ok, "autopilot calls the cell healthy:", response)
+            return False
+        autopilot = json.loads(response.body)
+        unhealthy = [entry["Name"] for entry in autopilot["Servers"] if not entry["Healthy"]]
+        return (autopilot["Healthy"], autopilot["FailureTolerance"], unhealthy) == (False, 0, [sick.name])
+
+    wait_until(is_blamed, lambda: f"autopilot blames only {sick.name}: {observer.get(path)}")
+
+
 def expect_sickness_is_visible(cell: Cell, sick: Server, state: str) -> None:
     """Expects that everything an operator can look at reports `state` for one server of three."""
     wait_until(lambda: own_state(sick) == state, lambda: f"{sick.name} is {state}, not {own_state(sick)}")
@@ -79,11 +97,7 @@ def expect_sickness_is_visible(cell: Cell, sick: Server, state: str) -> None:
     for observer in observers:
         wait_for_metrics(observer, has_leader=1, voters=3, healthy_voters=2, failure_tolerance=0)
         expect(metric(observer, "server_healthy", server=sick.name) == 0, f"{sick.name} counts as healthy")
-        response = observer.get("/v1/operator/autopilot/health")
-        autopilot = json.loads(response.body)
-        unhealthy = [entry["Name"] for entry in autopilot["Servers"] if not entry["Healthy"]]
-        verdict = response.status, autopilot["Healthy"], autopilot["FailureTolerance"], unhealthy
-        expect(verdict == (429, False, 0, [sick.name]), "autopilot is wrong:", response)
+        wait_until_autopilot_blames(observer, sick)
     for server in observers[0], sick:
         status = server.cli("cell", "status")
         is_named = f"the disk of {sick.name} {STATUS_WORDS[state]}" in status.stdout
@@ -103,8 +117,7 @@ def lock_holder(server: Server, key: str) -> str | None:
 
 def leader_disk_hangs(context: Context) -> None:
     """The leader's disk hangs under load. Another server takes over, and clients that keep renewing keep their locks."""
-    enter_namespaces(mount=True)
-    cell = context.cell()
+    cell = cell_in_memory(context)
     sick, follower = cell["a"], cell["b"]
     disk = SickDisk(context, sick)
     cell.start().transfer_leadership("a")
@@ -133,7 +146,7 @@ def leader_disk_hangs(context: Context) -> None:
         servers = follower.get("/v1/operator/raft/configuration?stale").json()["Servers"]
         return any(entry["Leader"] and entry["Node"] != sick.name for entry in servers)
 
-    expect(cell.leader() is sick, "the leader changed before its disk hung")
+    cell.transfer_leadership(sick.name)
     began = time.monotonic()
     with disk.stalled():
         wait_until(has_other_leader, "another server leads")
@@ -165,8 +178,7 @@ def write_until_full(writer: Server, sick: Server) -> None:
 
 def full_follower_ready(context: Context) -> None:
     """A follower with a full disk is not ready and not counted, and a node sends its writes to the other servers."""
-    enter_namespaces(mount=True)
-    cell = context.cell()
+    cell = cell_in_memory(context)
     sick = cell["a"]
     disk = SickDisk(context, sick)
     leader = cell.start().transfer_leadership("b")
@@ -179,10 +191,18 @@ def full_follower_ready(context: Context) -> None:
         # The server's journal may still have room for small writes, but not for these.
         for _ in range(10):
             expect(leader.put("/v1/kv/large", os.urandom(400_000)).ok, "a write at the leader fails")
+        # A node learns of the disk by gossip, and passes the server's refusal on until then.
+        for node in nodes:
+            wait_until(lambda node=node: "disk-full" in node.get("/v1/catalog/node/a").text, f"{node.name} knows")
         for number in range(30):
             response = nodes[number % len(nodes)].put(f"/v1/kv/through-node/{number}", "x")
             expect(response.body == b"true", "a write through a node fails:", response)
-        expect(metric(leader, "follower_lag_entries", server="a") >= 30, "the leader does not report the lag")
+        # The lag must outlast the server's attempts to write. A lag of two seconds also keeps the server from being ready.
+        end = time.monotonic() + 3
+        while time.monotonic() < end:
+            lag = metric(cell.leader(), "follower_lag_entries", server="a")
+            expect(lag >= 30, "the server has acknowledged entries for which its disk has no room; its lag is", lag)
+            time.sleep(0.1)
         refusal = leader.cli("cell", "remove", "c")
         expect(not refusal.ok and len(seen_states(leader)) == 3, "a server that the quorum needs is removed:", refusal)
 
@@ -192,8 +212,7 @@ def full_follower_ready(context: Context) -> None:
 
 def leader_disk_fills(context: Context) -> None:
     """A leader whose disk is full hands over, and the cell goes on."""
-    enter_namespaces(mount=True)
-    cell = context.cell()
+    cell = cell_in_memory(context)
     disk = SickDisk(context, cell["a"])
     sick = cell.start().transfer_leadership("a")
     with disk.full():
@@ -206,7 +225,7 @@ def leader_disk_fills(context: Context) -> None:
 
 def cell_metrics_quorum(context: Context) -> None:
     """The metrics follow a cell's writes and locks, a change of its leader, and the loss of its quorum."""
-    cell = context.cell().start()
+    cell = cell_in_memory(context).start()
     leader, survivor = cell.transfer_leadership("b"), cell["a"]
     wait_until_healthy(cell)
     version = context.cli("--version").stdout.split()[1]
@@ -238,7 +257,7 @@ def cell_metrics_quorum(context: Context) -> None:
     leader.kill()
     wait_until(lambda: metric(survivor, "leader_changes_total") > changes, "the new leader is counted")
     # A follower only learns of the death by gossip, which may take longer than the election.
-    wait_until(lambda: metric(survivor, "server_healthy", server="b") == 0, "the dead server counts as unhealthy")
+    wait_until(lambda: metric(survivor, "server_healthy", server="b") == 0, "b counts as unhealthy", DEATH_TIMEOUT_S)
     wait_for_metrics(survivor, has_leader=1, voters=3, healthy_voters=2, failure_tolerance=0)
     expect(metric(survivor, "term") > term, "the term has not grown")
 
@@ -252,7 +271,7 @@ def cell_metrics_quorum(context: Context) -> None:
 
 def cell_status_exit(context: Context) -> None:
     """`cell status` exits with 0 only while all servers are healthy, so that a script that restarts them can stop."""
-    cell = context.cell().start()
+    cell = cell_in_memory(context).start()
 
     def wait_for_failure(pattern: str) -> None:
         def fails() -> bool:

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """A cell stays safe while its voters change, also beside a server that is rolled back, damaged or on a slow link."""
 
+import contextlib
 import os
 import re
 import shutil
@@ -24,8 +25,11 @@ def copy_disk(server: Server, copy: Path) -> None:
     """Copies the files of a running server at one moment, as the snapshot of a disk does."""
 
     def is_stopped() -> bool:
-        threads = Path(f"/proc/{server.pid}/task").glob("*/status")
-        return all("(stopped)" in thread.read_text() for thread in threads)
+        # A thread may exit before the signal has stopped the process.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            threads = Path(f"/proc/{server.pid}/task").glob("*/status")
+            return all("(stopped)" in thread.read_text() for thread in threads)
+        return False
 
     server.send_signal(signal.SIGSTOP)
     wait_until(is_stopped, f"{server.name} is stopped")
@@ -33,11 +37,11 @@ def copy_disk(server: Server, copy: Path) -> None:
     server.send_signal(signal.SIGCONT)
 
 
-def acquire_lock(server: Server) -> str | None:
-    """Tries once to take the lock `job` with a new session, and returns that session if the lock is granted."""
+def grants_lock(server: Server) -> bool:
+    """Tries once to take the lock `job` with a new session, and returns whether the lock is granted."""
     response = server.put("/v1/session/create", '{"TTL": "600s"}', timeout=2)
     session = response.json()["ID"] if response.ok else None
-    return session if session and server.put(f"/v1/kv/job?acquire={session}", timeout=2).body == b"true" else None
+    return bool(session) and server.put(f"/v1/kv/job?acquire={session}", timeout=2).body == b"true"
 
 
 def grow_and_roll_back(context: Context, newcomers: str) -> tuple[Cell, str]:
@@ -54,7 +58,9 @@ def grow_and_roll_back(context: Context, newcomers: str) -> tuple[Cell, str]:
     cell.start()
     for number in range(1, KEYS):
         cell.put(f"keys/{number}", "x")
-    holder = wait_until(lambda: acquire_lock(cell["b"]), "the lock is granted")
+    # An attempt without an answer may still take the lock, so all attempts use the same session.
+    holder = cell.create_session("b", TTL="600s")
+    wait_until(lambda: cell["b"].put(f"/v1/kv/job?acquire={holder}").body == b"true", "the lock is granted")
     first.kill()
     first.data_dir = context.folder / "old-disk"
     if len(newcomers) > 1:
@@ -76,7 +82,7 @@ def expect_old_disk_rejoins(cell: Cell, holder: str) -> None:
     first.start()
 
     def has_rejoined() -> bool:
-        expect(not acquire_lock(first), "the rolled-back server grants a lock that is held")
+        expect(not grants_lock(first), "the rolled-back server grants a lock that is held")
         exited = [server.name for server in cell if not server.is_running]
         expect(not exited, "these servers exited:", exited)
         return first.is_ready()
@@ -172,6 +178,11 @@ def throttled_bytes() -> int:
     return int(re.findall(r"Sent (\d+)", run("tc", "-s", "class", "show", "dev", "lo", "classid", "1:1").stdout)[0])
 
 
+def is_responsive(observer: Server, server: Server) -> bool:
+    entries = observer.get("/v1/operator/raft/configuration?stale").json()["Servers"]
+    return any(entry["Node"] == server.name and entry["Alive"] for entry in entries)
+
+
 def remove_beside_damaged(context: Context) -> None:
     """A healthy server cannot be removed while another one is being restored, but it can afterwards."""
     enter_namespaces(network=True)
@@ -187,7 +198,7 @@ def remove_beside_damaged(context: Context) -> None:
     for number in range(8):
         cell.put(f"large/{number}", os.urandom(400_000))
     # For a second after a crash the leader cannot know of it, and a fast machine gets here sooner.
-    wait_until(lambda: leader.get("/v1/operator/autopilot/health").status == 429, "the leader misses the killed server")
+    wait_until(lambda: not is_responsive(leader, damaged), "the leader misses the killed server")
     throttle(damaged, "800kbit")
     damaged.start()
     damaged.wait_listening()

@@ -71,7 +71,11 @@ class Alertmanager:
         return request(HOST, self.http_port, "GET", path)
 
     def wait_for_members(self, count: int) -> None:
-        wait_until(lambda: len(self.get("/api/v2/status").json()["cluster"]["peers"]) == count, f"{count} have joined")
+        def count_members() -> int:
+            return len(self.get("/api/v2/status").json()["cluster"]["peers"])
+
+        # Gossip misses a member now and then. That member then has to wait until a guest picks it for a push/pull.
+        wait_until(lambda: count_members() == count, f"{count} have joined", timeout=240)
 
     def count_messages(self) -> float:
         """Returns the number of gossip messages received, duplicates included."""

@@ -147,6 +147,7 @@ def under_load(context: Context) -> None:
     old, new = Key(context, "old"), Key(context, "new")
     deployment = Deployment(context, old)
     deployment.start()
+    wait_until(lambda: deployment.east["b"].get("/v1/kv/far?dc=west").ok, "b knows the west")
     # This request keeps one connection between the datacentres open during the whole rotation.
     index = deployment.west["w"].get("/v1/kv/awaited").headers["x-consul-index"]
     path, answers = f"/v1/kv/awaited?dc=west&raw&index={index}", []

@@ -8,6 +8,12 @@ from collections.abc import Sequence
 from harness import Context, Node, expect, main, wait_until
 
 
+def list_services(node: Node) -> set[str]:
+    """Returns the names of all services, or none while the node refuses to answer because it has just started."""
+    response = node.get("/v1/catalog/services")
+    return set(response.json()) if response.ok else set()
+
+
 def back_up_and_restore(context: Context, names: Sequence[str]) -> None:
     nodes: list[Node] = []
     for name in names:
@@ -43,9 +49,7 @@ def back_up_and_restore(context: Context, names: Sequence[str]) -> None:
     wait_for_value("precious", 200)
     wait_for_value("later", 404)
     for node in nodes:
-        wait_until(
-            lambda node=node: set(node.get("/v1/catalog/services").json()) >= set(names), "all services are back"
-        )
+        wait_until(lambda node=node: list_services(node) >= set(names), "all services are back")
         expect("damaged" not in node.log() and "ERROR" not in node.log(), f"{node.name} logs an error")
 
 

@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from harness import Context, Server, expect, require_programs, run, wait_until
+from harness import Cell, Context, Server, enter_namespaces, expect, require_programs, run, wait_until
 
 
 def mount_memory(folder: Path) -> Path:
@@ -12,6 +12,18 @@ def mount_memory(folder: Path) -> Path:
     folder.mkdir()
     run("mount", "-t", "tmpfs", "memory", folder)
     return folder
+
+
+def cell_in_memory(context: Context, names: str = "abc") -> Cell:
+    """Returns a cell with its data in memory, because a busy machine's disk would rightly be reported as sick.
+
+    Call it first in a scenario, as it enters a mount namespace.
+    """
+    enter_namespaces(mount=True)
+    cell, memory = context.cell(names), mount_memory(context.folder / "memory")
+    for server in cell:
+        server.data_dir = memory / server.name
+    return cell
 
 
 class SickDisk:

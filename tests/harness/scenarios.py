@@ -81,6 +81,8 @@ def main(*scenarios: Scenario, add_arguments: Callable[[argparse.ArgumentParser]
 
     # The default action of SIGTERM would end the script without any cleanup.
     signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    # A shell starts background jobs with SIGINT ignored. The program would inherit that, and honour it.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     if args.in_process:
         _run_in_process(by_name[args.in_process], args)
     codes = {_run_in_child(name) for name in names}
