@@ -1,5 +1,6 @@
 """The page that a server of a cell shows, in a browser. status.py calls this."""
 
+import re
 import socket
 import subprocess
 import tempfile
@@ -20,7 +21,8 @@ def check_queues(page, ports):
         client.sendall(b"blpop jobs more 0\r\n")
     page.until("the longest list is the first", lambda: [row[:2] for row in page.rows("#queues")][:2] == [
         ["emails", "2"], ["<b>\ndatabase 3", "1"]])
-    page.until("its jobs grow old", lambda: page.rows("#queues")[0][2].endswith("3 s"))
+    # The page skips a second now and then, so any age of three seconds or more counts.
+    page.until("its jobs grow old", lambda: re.search(r"\b([3-9]|\d\d+) s$| min$", page.rows("#queues")[0][2]))
     who = "blocked clients: 1 at a, 1 at b, 1 at c"
     page.until("those who wait are told", lambda: [f"jobs\n{who}", "0", ""] in page.rows("#queues"))
     clients[0].sendall(b"select 0\r\nlpop emails 2\r\n")

@@ -146,25 +146,30 @@ fn a_client_beyond_the_limit_of_connections_can_send_its_body_and_read_the_refus
     let node = Node::spawn(&dir, "a", Command::new("sh").args(["-c", &start]));
     // A client that waits for a change is not idle, so the node does not evict it.
     let mut watchers = Vec::new();
-    wait_for("all connections are taken", || {
+    let mut add_watcher = || {
         let mut watcher = connect(node.http);
         let request = "GET /events?after=999&wait_ms=60000 HTTP/1.1\r\nhost: localhost\r\n\r\n";
         watcher.write_all(request.as_bytes()).unwrap();
         watchers.push(watcher);
+    };
+    wait_for("all connections are taken", || {
+        add_watcher();
         ask(node.http, "GET /healthz", "", "").starts_with("HTTP/1.1 503").then_some(())
     });
     let body = "v".repeat(16 << 20);
     let head =
         format!("PUT /kv/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: {}\r\n", body.len());
     // A refused client has only two seconds, which a busy machine may exceed.
-    let refused = wait_for("the whole request is sent and answered", || {
+    let refused = wait_for("the whole request is sent and refused", || {
+        // The last place may have been taken by a probe that the node had not closed yet.
+        add_watcher();
         let (mut client, mut answer) = (connect(node.http), String::new());
         write!(client, "{head}\r\n{body}")
             .and_then(|()| client.read_to_string(&mut answer))
             .ok()?;
-        Some(answer)
+        answer.starts_with("HTTP/1.1 503").then_some(answer)
     });
-    assert!(refused.starts_with("HTTP/1.1 503") && refused.contains("too many"), "{refused}");
+    assert!(refused.contains("too many"), "{refused}");
 }
 
 /// Memory of a process in KiB.
