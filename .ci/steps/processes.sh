@@ -159,8 +159,9 @@ step_store() {
 # Each of a thousand clients, services and elements costs as much as each of a hundred.
 step_crowds() {
     needs_program release
-    check tests/crowds.py "$KV" --clients 1000 --keys 1000 --rounds 1 --lenient
-    check tests/services/crowd.py "$KV" --rounds 1 --lenient
+    # A round may measure only some 20 ms of processor time, so one disturbance can double it. The median does not move.
+    check tests/crowds.py "$KV" --clients 1000 --keys 1000 --rounds 3 --lenient
+    check tests/services/crowd.py "$KV" --rounds 5 --lenient
     check tests/redis/big_keys.py "$KV" --elements 50000 --kinds set --within-ms 500
 }
 
