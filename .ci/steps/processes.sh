@@ -159,7 +159,8 @@ step_store() {
 # Each of a thousand clients, services and elements costs as much as each of a hundred.
 step_crowds() {
     needs_program release
-    # A round may measure only some 20 ms of processor time, so one disturbance can double it. The median does not move.
+    # One round measures as little as 20 ms of processor time, which a single disturbance can double. So the scripts run
+    # several rounds, and compare the medians.
     check tests/crowds.py "$KV" --clients 1000 --keys 1000 --rounds 3 --lenient
     check tests/services/crowd.py "$KV" --rounds 5 --lenient
     check tests/redis/big_keys.py "$KV" --elements 50000 --kinds set --within-ms 500
