@@ -229,7 +229,8 @@ pub struct Config {
     /// its paths are up to twice as long. Members that find their links use trees only beside members that do not
     /// relay, such as those of release 0.1.3. All members must agree.
     pub trees: u8,
-    /// `matching`: whether a new rumour is forwarded at once. Otherwise it waits for the tick.
+    /// `matching`: whether a new rumour is forwarded at once. Otherwise it waits for the tick. Mode `classic` ignores
+    /// this field, and has [`ExtraConfig::classic_immediate`] instead.
     pub immediate: bool,
     /// `matching`: lets links that brought duplicates carry ids only, so that the rest forms trees: a single payload
     /// per member and rumour, and nothing repeated (Plumtree). A rumour too large for a datagram is announced along
@@ -415,11 +416,17 @@ pub struct ExtraConfig {
     /// most half as much. A broadcast may have a quarter of this size. All members should agree, because a member does
     /// not reassemble a payload of more than half its own limit.
     pub relay_bytes_max: usize,
+    /// `classic`: whether a new rumour goes at once to [`gossip_fanout`](Config::gossip_fanout) random members, instead
+    /// of waiting for the next tick. Default: `false`.
+    ///
+    /// These copies count towards the rumour's transmissions, so the rumour spreads sooner but costs no more. The
+    /// setting is the control that separates the effect of forwarding at once from that of following links.
+    pub classic_immediate: bool,
 }
 
 impl Default for ExtraConfig {
     fn default() -> Self {
-        Self { relay_bytes_max: 20 << 20 }
+        Self { relay_bytes_max: 20 << 20, classic_immediate: false }
     }
 }
 
@@ -531,6 +538,11 @@ impl Params {
     /// Returns whether rumours follow links at once.
     pub(crate) fn has_overlay(&self) -> bool {
         self.mode().has_overlay
+    }
+
+    /// Returns whether a new rumour goes to random members at once.
+    pub(crate) fn pushes_at_random(&self) -> bool {
+        self.rumor_mode == Mode::Classic && self.extra.classic_immediate
     }
 
     /// Returns whether this node finds its links itself.

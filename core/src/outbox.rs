@@ -45,6 +45,8 @@ pub(crate) enum Intent {
     Gossip { to: MemberId, load: Load },
     /// A rumour along links.
     Forward { rumor: Arc<Rumor>, to: LinkSet, off_tree: bool },
+    /// A new rumour to a random member.
+    Push { to: MemberId, rumor: Arc<Rumor> },
     /// A rumour to a member that asked for it.
     Supply { to: MemberId, rumor: Arc<Rumor>, off_tree: bool },
     /// A rumour to the plain members for which this node is a proxy, from index `next` on, but not back to its sender.

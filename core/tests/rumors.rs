@@ -118,6 +118,33 @@ fn matching_repeats_by_the_tick_until_the_budget_ends() {
     assert!((0..16).all(|index| cluster.node(index).rumors_waiting() == 0));
 }
 
+/// Copies that a broadcast among 16 members has cost after 20 ms by forwarding, and in the end by all causes.
+fn copies_with(mode: Mode, classic_immediate: bool) -> (u32, u32) {
+    let mut cluster = settled(16, |_| Config { dedup: Some(true), ..with_mode(mode) });
+    let mut extra = rumormill::ExtraConfig::default();
+    extra.classic_immediate = classic_immediate;
+    for index in 0..16 {
+        let params = cluster.node(index).params().clone().with(extra.clone()).unwrap();
+        cluster.act(index, |node, now| node.set_params(now, params));
+    }
+    cluster.act(0, |node, now| node.broadcast(now, Channel::BARE, b"news")).unwrap();
+    cluster.run_for(Duration::from_millis(20));
+    let at_once = copies(&cluster, &[Cause::Forward]);
+    cluster.run_for(30 * SECOND);
+    assert_eq!(receipts(&mut cluster).len(), 15);
+    (at_once, copies(&cluster, &[Cause::Forward, Cause::Tick, Cause::Ack, Cause::Probe]))
+}
+
+#[test]
+fn classic_forwards_at_once_only_on_request_and_at_the_same_cost() {
+    assert!(Config::lan().immediate, "this field has no effect in mode classic");
+    assert_eq!(copies_with(Mode::Classic, false), (0, 16 * 8));
+    let (at_once, all) = copies_with(Mode::Classic, true);
+    assert!(at_once >= 12 * 3 && at_once % 3 == 0, "each receiver sends 3 copies, not {at_once}");
+    assert_eq!(all, 16 * 8);
+    assert_eq!(copies_with(Mode::ThesisClassic, true).0, 0);
+}
+
 #[test]
 fn a_rumour_lost_on_the_way_is_repeated() {
     let mut cluster = bus(Mode::Matching, 8);

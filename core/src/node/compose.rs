@@ -82,6 +82,7 @@ impl Node {
             }
             Intent::Gossip { to, load } => self.compose_gossip(to, load, buf),
             Intent::Forward { .. }
+            | Intent::Push { .. }
             | Intent::Supply { .. }
             | Intent::Plain { .. }
             | Intent::Repeat { .. }

@@ -314,7 +314,9 @@ async fn start_server(
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: setup.advertise,
-        params: setup.settings.guest_config(server.forwards_foreign()).try_into()?,
+        params: setup
+            .settings
+            .params_with(setup.settings.guest_config(server.forwards_foreign()))?,
         incarnation: None,
     };
     let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));

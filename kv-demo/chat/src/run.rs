@@ -75,7 +75,7 @@ pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), Cha
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: None,
-        params: setup.settings.guest_config(forwards_foreign).try_into()?,
+        params: setup.settings.params_with(setup.settings.guest_config(forwards_foreign))?,
         incarnation: None,
     })?;
     let tags = Tags { group: setup.group.clone(), order: setup.order };

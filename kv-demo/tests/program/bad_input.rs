@@ -165,7 +165,7 @@ fn verifying_without_keys() {
 fn switches_that_no_chosen_mode_obeys() {
     for (modes, switch, fix) in [
         ("classic", ["--prune", "off"], "mode matching: choose that mode, or leave --prune out"),
-        ("thesis-matching,classic", ["--immediate", "on"], "mode matching"),
+        ("thesis-matching,thesis-classic", ["--immediate", "on"], "modes classic and matching"),
         ("thesis-classic", ["--repair", "off"], "mode matching"),
         ("thesis-matching", ["--floor", "off"], "mode matching"),
         ("matching", ["--dedup", "off"], "modes thesis-classic, thesis-matching and classic"),

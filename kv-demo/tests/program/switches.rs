@@ -11,7 +11,7 @@ const SWITCHES: [(&str, &[&str], [bool; 4]); 7] = [
     ("--piggyback", &["off"], [true, true, true, false]),
     // The default differs between modes.
     ("--dedup", &["on", "off"], [true, true, true, false]),
-    ("--immediate", &["off"], [false, false, false, true]),
+    ("--immediate", &["on", "off"], [false, false, true, true]),
     ("--prune", &["off"], [false, false, false, true]),
     ("--repair", &["off"], [false, false, false, true]),
     ("--floor", &["off"], [false, false, false, true]),

@@ -56,7 +56,7 @@ pub fn run(
         push_pull_interval: None,
         ..settings.config()
     };
-    let (params, peer) = (Params::try_from(silent)?, Peer::new(settings.mode, Some(trace)));
+    let (params, peer) = (settings.params_with(silent)?, Peer::new(settings.mode, Some(trace)));
     let (mut runtime, handle) = Runtime::new(Subject::new(settings, peer))?;
     let bind = SocketAddr::new(bind, 0);
     let (name, advertise, incarnation) = (None, None, None);
@@ -123,12 +123,12 @@ impl Subject {
                 let mut config = self.settings.config();
                 config.push_pull_interval = Some(Duration::from_millis(push_pull_ms));
                 config.retransmit_mult = retransmit_mult;
-                set_params(ctl, key, config);
+                set_params(ctl, key, self.settings.params_with(config));
                 let seeds: Vec<SocketAddr> = seed.into_iter().collect();
                 ctl.act(key, |node, now| node.join(now, &seeds));
             }
             NodeCommand::Settle => {
-                set_params(ctl, key, self.settings.config());
+                set_params(ctl, key, self.settings.params());
                 self.barrier = BarrierState::Settling;
             }
             NodeCommand::Write { key: name, value } => self.write(ctl, key, &name, value),
@@ -231,8 +231,8 @@ impl App for Subject {
     }
 }
 
-fn set_params(ctl: &mut Ctl<'_>, key: NodeKey, config: Config) {
-    match Params::try_from(config) {
+fn set_params(ctl: &mut Ctl<'_>, key: NodeKey, params: Result<Params, ConfigError>) {
+    match params {
         Ok(params) => ctl.act(key, |node, now| node.set_params(now, params)),
         Err(error) => {
             tracing::error!(%error, "the experiment's parameters do not fit together");

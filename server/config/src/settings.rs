@@ -5,7 +5,9 @@ mod ineffective;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use rumormill::{Config, ConfigError, Instant, MetaError, Node, Params, Stagger, Zone};
+use rumormill::{
+    Config, ConfigError, ExtraConfig, Instant, MetaError, Node, Params, Stagger, Zone,
+};
 
 use crate::tag::Tag;
 use crate::wire::WireSettings;
@@ -57,7 +59,18 @@ impl Settings {
     ///
     /// [`ConfigError`] if the values contradict each other.
     pub fn params(&self) -> Result<Params, ConfigError> {
-        Params::try_from(self.config())
+        self.params_with(self.config())
+    }
+
+    /// Validates a variation of [`config`](Self::config), and adds the settings that a [`Config`] cannot hold.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`] if the values contradict each other.
+    pub fn params_with(&self, config: Config) -> Result<Params, ConfigError> {
+        let mut extra = ExtraConfig::default();
+        extra.classic_immediate = self.overrides.immediate == Some(true);
+        Params::try_from(config)?.with(extra)
     }
 
     /// Sets the node's tags, which are then announced to other members.
@@ -273,6 +286,15 @@ mod tests {
         assert_eq!(config.probe_timeout, Duration::from_millis(150));
         assert_eq!(config.push_pull_interval, None);
         assert!(Params::try_from(config).is_ok());
+    }
+
+    #[test]
+    fn classic_forwards_at_once_only_if_the_switch_is_on() {
+        for (immediate, expected) in [(None, false), (Some(false), false), (Some(true), true)] {
+            let overrides = Overrides { immediate, ..Overrides::default() };
+            let params = Settings::new(Preset::Lan, Mode::Classic, overrides).params().unwrap();
+            assert_eq!(params.extra().classic_immediate, expected, "{immediate:?}");
+        }
     }
 
     #[test]

@@ -36,6 +36,10 @@ impl Broadcast {
             Intent::Forward { rumor, to, off_tree } => {
                 self.compose_forward(cx, membership, rumor, to, off_tree, buf)
             }
+            Intent::Push { to, rumor } => {
+                cx.datagram.begin(Cause::Forward);
+                self.compose_copy(cx, membership, to, &rumor, false, buf)
+            }
             Intent::Supply { to, rumor, off_tree } => {
                 self.compose_supply(cx, membership, to, &rumor, off_tree, buf)
             }

@@ -2,7 +2,7 @@
 //!
 //! | strategy | applies | on arrival the payload goes to | at gossip ticks it goes to |
 //! |---|---|---|---|
-//! | [`random`] | modes `classic` and `thesis-classic` | nobody | random members |
+//! | [`random`] | modes `classic` and `thesis-classic` | nobody; random members with `classic_immediate` | random members |
 //! | [`neighbors`] | `thesis-matching`; `matching` without `prune` and `immediate` | nobody | random neighbours |
 //! | [`flood`] | `matching` without `prune` | all neighbours but the sender | random neighbours |
 //! | [`tree`] | `matching`, for all other rumours | the eager neighbours of its tree | members in mode `classic` |
@@ -32,7 +32,7 @@ use crate::streams::Streams;
 /// The rule by which a node chooses the recipients of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Strategy {
-    /// Random members, at gossip ticks.
+    /// Random members, at gossip ticks. With `classic_immediate`, the first of them get the payload at once.
     Random,
     /// Random neighbours, at gossip ticks.
     Neighbors,
@@ -83,6 +83,9 @@ impl Broadcast {
             {
                 // The rumour arrived in a larger datagram than this node sends, and would stay queued forever.
                 cx.stats.rumors_dropped += 1;
+            }
+            Strategy::Random if cx.params.pushes_at_random() => {
+                self.push_at_random(cx, membership, rumor, from);
             }
             Strategy::Random => self.forward_at_random(cx, rumor),
             Strategy::Neighbors => {

@@ -81,7 +81,10 @@ impl<'a> SimulatedNodes<'a> {
             let file = TraceFile::create(path.clone()).map_err(FileError::at(&path))?;
             let trace = TraceWriter::new(file, plan.trace_format);
             let peer = Peer::new(run.mode, Some(trace));
-            spawns.push((Spawn::numbered(index, params(silent.clone())), SimNode::new(peer)));
+            spawns.push((
+                Spawn::numbered(index, params(&settings, silent.clone())),
+                SimNode::new(peer),
+            ));
             labels.push(node_name(number));
         }
         let ids = match plan.file.start {
@@ -159,9 +162,10 @@ impl Nodes for SimulatedNodes<'_> {
             config.retransmit_mult = barrier.retransmit_mult;
             seeds.extend((index != ORIGIN).then(|| self.world.addr(ProcessId::new(ORIGIN))));
         }
+        let params = params(&self.settings, config);
         self.world.act(id, |ctl, _| {
             ctl.act(|node, now| {
-                node.set_params(now, params(config));
+                node.set_params(now, params);
                 node.join(now, &seeds);
             });
         });
@@ -174,8 +178,8 @@ impl Nodes for SimulatedNodes<'_> {
 
     fn settle(&mut self) {
         for id in self.world.ids() {
-            let config = self.config_of(id);
-            self.world.act(id, |ctl, _| ctl.act(|node, now| node.set_params(now, params(config))));
+            let params = params(&self.settings, self.config_of(id));
+            self.world.act(id, |ctl, _| ctl.act(|node, now| node.set_params(now, params)));
         }
     }
 
@@ -254,8 +258,10 @@ fn count(world: &World<SimNode>, is_so: impl Fn(&rumormill::Node) -> bool) -> us
     world.ids().filter(|&id| world.node(id).is_some_and(&is_so)).count()
 }
 
-fn params(config: Config) -> Params {
-    Params::try_from(config).expect("the experiment checked its parameters before the first run")
+fn params(settings: &Settings, config: Config) -> Params {
+    settings
+        .params_with(config)
+        .expect("the experiment checked its parameters before the first run")
 }
 
 fn check_interrupt() -> Result<(), RunError> {

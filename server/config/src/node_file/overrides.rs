@@ -52,8 +52,9 @@ option_group! {
         /// others]
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub dedup: Option<bool>,
-        /// Mode matching: whether rumours are forwarded the moment they arrive; off, ticks send
-        /// them, and nothing is pruned unless --prune says so
+        /// Modes classic and matching: whether rumours are forwarded the moment they arrive; off,
+        /// ticks send them, and nothing is pruned unless --prune says so [default: off for classic,
+        /// on for matching]
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub immediate: Option<bool>,
         /// Mode matching: whether links that bring duplicates carry ids only from then on, so that a

@@ -25,6 +25,8 @@ enum Scope {
     Linked,
     /// Modes that may queue duplicates.
     Queueing,
+    /// Modes that can forward a broadcast when it arrives.
+    Forwarding,
     /// Mode `matching`.
     Matching,
 }
@@ -40,6 +42,7 @@ impl Scope {
             }
             Self::Linked => !mode.is_classic(),
             Self::Queueing => !has_overlay,
+            Self::Forwarding => !core_mode(mode).is_thesis(),
             Self::Matching => has_overlay,
         }
     }
@@ -53,6 +56,7 @@ impl fmt::Display for Scope {
             }
             Self::Linked => "modes thesis-matching and matching",
             Self::Queueing => "modes thesis-classic, thesis-matching and classic",
+            Self::Forwarding => "modes classic and matching",
             Self::Matching => "mode matching",
         })
     }
@@ -77,7 +81,7 @@ impl IneffectiveSetting {
     const fn choice(&self) -> &'static str {
         match self.scope {
             Scope::Matching => "that mode",
-            Scope::Repeating | Scope::Linked | Scope::Queueing => "one of them",
+            Scope::Repeating | Scope::Linked | Scope::Queueing | Scope::Forwarding => "one of them",
         }
     }
 }
@@ -149,7 +153,7 @@ impl Overrides {
         self.retransmit_mult.take_if(|_| goes("--retransmit", "retransmit_mult", Scope::Repeating));
         self.piggyback.take_if(|_| goes("--piggyback", "piggyback", Scope::Repeating));
         self.dedup.take_if(|_| goes("--dedup", "dedup", Scope::Queueing));
-        self.immediate.take_if(|_| goes("--immediate", "immediate", Scope::Matching));
+        self.immediate.take_if(|_| goes("--immediate", "immediate", Scope::Forwarding));
         self.prune.take_if(|_| goes("--prune", "prune", Scope::Matching));
         self.repair.take_if(|_| goes("--repair", "repair", Scope::Matching));
         self.floor.take_if(|_| goes("--floor", "floor", Scope::Matching));
@@ -191,7 +195,7 @@ mod tests {
         for mode in Mode::ALL {
             let told = all_set().obeyed_by(mode);
             let count = told.limited().count();
-            assert_eq!(count, if mode == Mode::Matching { 4 } else { 3 }, "{mode}");
+            assert_eq!(count, if core_mode(mode).is_thesis() { 3 } else { 4 }, "{mode}");
             assert_eq!(check(told.limited(), Source::Flags, &[mode], told), Ok(()));
         }
     }

@@ -57,7 +57,7 @@ impl NodeSetup {
         let config = self.settings.guest_config(server.forwards_foreign());
         let heal_interval = config.heal_interval.map(|interval| interval.min(HEAL_INTERVAL_MAX));
         let delegate_version = versions(config.delegate_version);
-        Params::try_from(Config { heal_interval, delegate_version, ..config })
+        self.settings.params_with(Config { heal_interval, delegate_version, ..config })
     }
 
     /// Sets the node's tags, including the election tag.

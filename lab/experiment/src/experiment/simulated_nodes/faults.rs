@@ -67,7 +67,7 @@ impl SimulatedNodes<'_> {
         let app = SimNode::new(Peer::new(self.plan.file.run.mode, trace));
         let config = self.config_of(id);
         let seed = self.world.addr(ProcessId::new(ORIGIN));
-        self.world.restart(id, params(config), app);
+        self.world.restart(id, params(&self.settings, config), app);
         self.world.act(id, |ctl, app| {
             app.peer.adopt_again(wall(ctl.now()), ctl.node());
             ctl.act(|node, now| node.join(now, &[seed]));
