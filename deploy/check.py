@@ -86,13 +86,21 @@ for file in sorted(here.glob("compose*.yaml")):
         command = service.get("entrypoint", ["node"])[-1]
         check(f"{file.name}, {name}", command, service["command"], {**image, **service["environment"]})
 
+
+def referenced(source: dict[str, dict[str, str]], fields: dict[str, str]) -> str:
+    """Returns the value of a variable that Kubernetes takes from the secret or from a field of the pod."""
+    if "secretKeyRef" in source:
+        return (folder / source["secretKeyRef"]["key"]).read_text()
+    return fields[source["fieldRef"]["fieldPath"]]
+
+
 for file in sorted(here.glob("kubernetes*.yaml")):
     (pods,) = [thing for thing in yaml.safe_load_all(file.read_text()) if thing["kind"] == "StatefulSet"]
     (container,) = pods["spec"]["template"]["spec"]["containers"]
     command = container.get("command", ["node"])[-1]
     fields = {"metadata.name": "kv-demo-0", "status.podIP": POD_IP}
     variables = {
-        one["name"]: one.get("value") or fields[one["valueFrom"]["fieldRef"]["fieldPath"]]
+        one["name"]: one.get("value") or referenced(one["valueFrom"], fields)
         for one in container["env"]
     }
     filled = {

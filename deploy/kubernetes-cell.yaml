@@ -76,6 +76,7 @@ spec:
             - --encrypt-key-file=/secrets/keys
             # Clients need it, probes do not.
             - --http-token-file=/secrets/token
+            - --require-token
           env:
             # The pod keeps its name when it moves, and gets another address.
             - name: KV_DEMO_NAME

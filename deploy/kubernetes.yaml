@@ -72,7 +72,12 @@ spec:
             - --encrypt-key-file=/secrets/keys
             # Clients need it, probes do not.
             - --http-token-file=/secrets/token
+            # A service mesh's sidecar passes the requests of other pods on from loopback.
+            - --require-token
           env:
+            # Commands that are run by `kubectl exec` read the token here.
+            - name: KV_DEMO_HTTP_TOKEN
+              valueFrom: {secretKeyRef: {name: kv-demo, key: token}}
             # The pod keeps its name when it moves, and gets another address.
             - name: KV_DEMO_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -252,6 +252,8 @@ pub(crate) enum CellFlagsError {
     Wire(#[from] WireError),
     #[error(transparent)]
     File(#[from] ChubbyGoError),
+    #[error(transparent)]
+    Token(#[from] super::server::MissingToken),
 }
 
 impl CellArgs {
@@ -293,6 +295,7 @@ impl CellArgs {
         if self.command.is_some() {
             return Ok(None);
         }
+        self.server.check_token()?;
         let file = self.config.as_deref().filter(|path| !config::is_toml(path));
         let file = file.map(chubbygo::server).transpose()?;
         let file = file.as_ref();

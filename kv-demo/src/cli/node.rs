@@ -129,6 +129,8 @@ pub(crate) enum SetupError {
         "--forward-foreign off needs --mode classic or matching: in the thesis modes, the node's own broadcasts look like foreign ones"
     )]
     ThesisForwarding,
+    #[error(transparent)]
+    Token(#[from] super::server::MissingToken),
     #[error(
         "--fsync, or KV_DEMO_FSYNC, is for a store on the disk: name its folder with --data-dir, or leave it \
          out"
@@ -208,6 +210,7 @@ impl NodeArgs {
         if !self.server.options.forwards_foreign() && !core_mode(mode).has_channels() {
             return Err(SetupError::ThesisForwarding);
         }
+        self.server.check_token()?;
         if self.fsync.is_some() && self.data_dir.is_none() {
             return Err(SetupError::FsyncWithoutDir);
         }

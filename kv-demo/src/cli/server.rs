@@ -52,7 +52,19 @@ impl ServerArgs {
     pub(super) fn http_token(&self) -> Secret {
         secret(self.http_token_file.as_ref(), HTTP_TOKEN)
     }
+
+    /// Refuses `--require-token` without a token, because no client could then be admitted.
+    pub(super) fn check_token(&self) -> Result<(), MissingToken> {
+        let is_missing = self.options.require_token && matches!(self.http_token(), Secret::None);
+        if is_missing { Err(MissingToken) } else { Ok(()) }
+    }
 }
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "--require-token needs a token: name its file with --http-token-file, or set KV_DEMO_HTTP_TOKEN"
+)]
+pub(crate) struct MissingToken;
 
 #[derive(Debug, Args)]
 pub(super) struct RedisArgs {

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 
-use crate::common::{Cell, Dir, Node, TIMEOUT, binary, free_ports, wait_for};
+use crate::common::{Cell, Dir, Node, TIMEOUT, binary, free_ports, refusal, wait_for};
 
 fn connect(addr: SocketAddr) -> TcpStream {
     let socket = TcpStream::connect(addr).unwrap();
@@ -26,6 +26,43 @@ fn ask_by_name(addr: SocketAddr, name: &str, line: &str, headers: &str, body: &s
     let mut answer = String::new();
     socket.read_to_string(&mut answer).unwrap();
     answer
+}
+
+const TOKEN: &str = "authorization: Bearer s3cret\r\n";
+
+/// Returns the status codes of a read, a write, the member list and a probe with these headers.
+fn statuses(node: &Node, headers: &str) -> [u16; 4] {
+    ["GET /kv", "PUT /kv/k", "GET /members", "GET /healthz"]
+        .map(|line| ask(node.http, line, headers, "")[9..12].parse().unwrap())
+}
+
+#[test]
+fn a_request_that_a_proxy_has_forwarded_needs_the_token() {
+    let dir = Dir::new("proxied");
+    let token = dir.file("token", "s3cret");
+    let node = Node::start(&dir, "a", &["--http-token-file", token.to_str().unwrap()]);
+    let open = Node::start(&dir, "b", &[]);
+    assert_eq!(statuses(&node, ""), [200; 4]);
+    for proxy in ["x-forwarded-for: 192.0.2.7\r\n", "Forwarded: for=127.0.0.1\r\n"] {
+        assert_eq!(statuses(&node, proxy), [401, 401, 401, 200], "{proxy}");
+        assert_eq!(statuses(&node, &format!("{proxy}{TOKEN}")), [200; 4], "{proxy}");
+        assert_eq!(statuses(&open, proxy), [200; 4], "a node without a token admits proxies");
+    }
+}
+
+#[test]
+fn a_node_can_require_the_token_from_its_own_machine() {
+    let dir = Dir::new("required");
+    let token = dir.file("token", "s3cret");
+    let flags = ["--require-token", "--http-token-file", token.to_str().unwrap()];
+    let node = Node::start(&dir, "a", &flags);
+    assert_eq!(statuses(&node, ""), [401, 401, 401, 200]);
+    assert_eq!(statuses(&node, TOKEN), [200; 4]);
+    for server in ["node", "cell"] {
+        let text =
+            refusal(binary().args([server, "--require-token", "--data-dir"]).arg(dir.path()));
+        assert!(text.contains("--require-token needs a token"), "{text}");
+    }
 }
 
 const FORM: &str = "content-type: application/x-www-form-urlencoded\r\n";

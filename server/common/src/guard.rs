@@ -38,10 +38,13 @@ pub fn client_addr(head: &Parts) -> Option<SocketAddr> {
     head.extensions.get::<ConnectInfo<SocketAddr>>().map(|info| info.0)
 }
 
-/// Returns whether an HTTP client is on this machine.
+/// Returns whether an HTTP client is on this machine. A proxy on this machine connects from loopback too, but its
+/// clients may be anywhere, so a request that is marked as forwarded is not local.
 #[must_use]
 pub fn is_local(head: &Parts) -> bool {
     client_addr(head).is_some_and(|addr| addr.ip().to_canonical().is_loopback())
+        && !head.headers.contains_key(header::FORWARDED)
+        && !head.headers.contains_key("x-forwarded-for")
 }
 
 /// Responds with status 401, which makes a browser ask for the token. The user name is ignored.

@@ -18,6 +18,10 @@ pub struct ServerOptions {
     /// to this member alone reaches all members too, unless it is Serf's. Give all members the same [default: on]
     #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
     pub forward_foreign: Option<bool>,
+    /// Require the HTTP token from clients on this machine, too. Use it wherever a proxy or a service mesh passes
+    /// connections on from loopback. A cell that has a token always requires it
+    #[arg(long)]
+    pub require_token: bool,
 }
 
 impl ServerOptions {

@@ -143,6 +143,7 @@ pub fn run_with_extra(
         handle: handle.clone(),
         resolver: setup.resolver.clone().of_node(bound).with_lan(lan),
         token: token.map(Arc::new),
+        requires_token: extra.server.require_token,
         keys: KeyManager::new(EventLoop(handle.clone()), key_store),
         catalog: directory.watch(),
         agent: start_agent(&handle, initial_services, storage)?,

@@ -1,4 +1,4 @@
-//! Access control of the HTTP API: a token for other hosts, and defences against web pages.
+//! Access control of the HTTP API: a token for other hosts and for proxies, and defences against web pages.
 //!
 //! Programs send `Authorization: Bearer TOKEN`. Browsers use basic authentication, with any user name and the token as
 //! the password.
@@ -29,22 +29,38 @@ pub(super) struct Trusted;
 /// Paths that need no token, because orchestrators' probes have none.
 const PUBLIC_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 
-pub(super) async fn guard(State(token): State<Token>, request: Request, next: Next) -> Response {
+/// Which requests a node admits.
+#[derive(Clone, Debug)]
+pub(super) struct Admission {
+    pub(super) token: Token,
+    /// Whether clients on this machine need the token, too. If there is no token then, only probes are admitted.
+    pub(super) requires_token: bool,
+}
+
+pub(super) async fn guard(
+    State(admission): State<Admission>,
+    request: Request,
+    next: Next,
+) -> Response {
+    let Admission { token, requires_token } = admission;
     let (mut head, body) = request.into_parts();
     let is_right = token.as_ref().and_then(|token| token.matches_request(&head.headers, true));
     let is_trusted = is_right == Some(true);
     if is_trusted {
         head.extensions.insert(Trusted);
     }
-    if is_trusted || token.is_none() || is_local(&head) || PUBLIC_PATHS.contains(&head.uri.path()) {
+    let is_exempt = !requires_token && (token.is_none() || is_local(&head));
+    if is_trusted || is_exempt || PUBLIC_PATHS.contains(&head.uri.path()) {
         return next.run(Request::from_parts(head, body)).await;
     }
     if is_right.is_some() {
         tokio::time::sleep(on_wrong_password(client_addr(&head))).await;
     }
-    let why = "this node requires a token from other hosts: send `Authorization: Bearer TOKEN`, or give the command the \
-               variable KV_DEMO_HTTP_TOKEN";
-    ask_for_token(why)
+    let clients = if requires_token { "all clients" } else { "other hosts and proxies" };
+    ask_for_token(format!(
+        "this node requires a token from {clients}: send `Authorization: Bearer TOKEN`, or give the command the variable \
+         KV_DEMO_HTTP_TOKEN"
+    ))
 }
 
 /// Returns whether a request may read stored data: not if it may come from DNS rebinding.

@@ -29,7 +29,7 @@ use axum::middleware::from_fn_with_state;
 use rumormill_host::{file_limit, http_server};
 use tokio::sync::oneshot;
 
-use guard::{Token, guard};
+use guard::{Admission, Token, guard};
 use rumormill_host::http_error::HttpError;
 
 use crate::resp;
@@ -104,6 +104,7 @@ impl HttpServer {
 }
 
 fn routes(state: HttpState) -> Router {
+    let admission = Admission { token: state.token.clone(), requires_token: state.requires_token };
     Router::new()
         .merge(consul::routes())
         .merge(keys::routes(state.keys.clone()))
@@ -118,7 +119,7 @@ fn routes(state: HttpState) -> Router {
             let why = "this takes another method: see /".to_owned();
             HttpError(StatusCode::METHOD_NOT_ALLOWED, why)
         })
-        .layer(from_fn_with_state(state.token.clone(), guard))
+        .layer(from_fn_with_state(admission, guard))
         .with_state(state)
 }
 

@@ -37,6 +37,8 @@ pub(crate) struct HttpState {
     pub(crate) resolver: Resolver,
     /// Token that requests from other hosts need.
     pub(crate) token: Token,
+    /// Whether requests from this machine need the token, too.
+    pub(crate) requires_token: bool,
     /// Encryption keys of the gossip cluster.
     pub(crate) keys: Arc<KeyManager<EventLoop>>,
     /// Services of all nodes, with notice of changes.
