@@ -5,6 +5,7 @@ usage: tls.py KV-DEMO
 """
 
 import contextlib
+import os
 import socket
 import ssl
 import subprocess
@@ -76,6 +77,30 @@ def check(port, folder, authority):
     for kind in ("key", "pem"):
         (folder / f"renewed.{kind}").replace(folder / f"first.{kind}")
     assert answered("new certificate", lambda: Sealed(port, renewed).ask("GET", "k") == "v")
+    # A file that was useless at the first try is read again, although its modification time stays, as after a chmod.
+    third, key = certify(folder, "third"), folder / "first.key"
+    key.write_text("")
+    (folder / "third.pem").replace(folder / "first.pem")
+    assert Sealed(port, renewed).ask("GET", "k") == "v"
+    tried = key.stat()
+    key.write_bytes((folder / "third.key").read_bytes())
+    os.utime(key, ns=(tried.st_atime_ns, tried.st_mtime_ns))
+    assert Sealed(port, third).ask("GET", "k") == "v"
+
+
+def check_refusals(start, folder):
+    """A key or a certificate that cannot be used is refused with the true reason."""
+    subprocess.run(["openssl", "genpkey", "-algorithm", "ed448", "-out", "ed448.key"], cwd=folder, check=True)
+    # OpenSSL 3.2 and later write only version 3, so the version number of a certificate is overwritten.
+    der = ssl.PEM_cert_to_DER_cert((folder / "first.pem").read_text())
+    old = der.replace(bytes.fromhex("a003020102"), bytes.fromhex("a003020100"), 1)
+    (folder / "old.pem").write_text(ssl.DER_cert_to_PEM_cert(old))
+    (folder / "cut.pem").write_text(ssl.DER_cert_to_PEM_cert(der[:100]))
+    for cert, key, reason in (("first.pem", "ca.key", "made together"), ("first.pem", "ed448.key", "unsupported kind"),
+                              ("old.pem", "first.key", "version 3"), ("cut.pem", "first.key", "is damaged or cannot")):
+        flags = ["--resp-tls-cert", cert, "--resp-tls-key", key]
+        wrong = subprocess.run([*start, *flags], cwd=folder, capture_output=True, text=True, timeout=TIMEOUT_S)
+        assert wrong.returncode and reason in wrong.stderr, wrong
 
 
 def main():
@@ -90,9 +115,9 @@ def main():
             authority = certify(folder, "first")
             gossip, http, resp = free_ports(3)
             listen_flags = ["--bind", f"127.0.0.1:{gossip}", "--http", f"127.0.0.1:{http}", "--resp", f"127.0.0.1:{resp}"]
-            start = [program, command, *listen_flags, *flags, "--resp-tls-cert", "first.pem", "--resp-tls-key"]
-            wrong = subprocess.run([*start, "ca.key"], cwd=folder, capture_output=True, text=True, timeout=TIMEOUT_S)
-            assert wrong.returncode and "made together" in wrong.stderr, wrong
+            start = [program, command, *listen_flags, *flags]
+            check_refusals(start, folder)
+            start += ["--resp-tls-cert", "first.pem", "--resp-tls-key"]
             with open(folder / "log", "w") as log:
                 server = subprocess.Popen([*start, "first.key"], cwd=folder, stdout=log, stderr=log)
             try:

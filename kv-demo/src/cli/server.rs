@@ -35,7 +35,7 @@ pub(super) struct ServerArgs {
     #[command(flatten)]
     pub(super) options: ServerOptions,
     /// File whose first line is the bearer token of the HTTP API. A cell requires it from all clients. A node requires it
-    /// from other hosts, and lets them operate it. The variable KV_DEMO_HTTP_TOKEN may hold the token instead
+    /// from other hosts and proxies, and lets them operate it. The variable KV_DEMO_HTTP_TOKEN may hold the token instead
     #[arg(long, value_name = "FILE")]
     http_token_file: Option<PathBuf>,
 }

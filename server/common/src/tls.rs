@@ -72,12 +72,8 @@ pub enum TlsError {
         .0.display()
     )]
     Encrypted(PathBuf),
-    /// The key does not belong to the certificate.
-    #[error(
-        "the key in {} is not that of the certificate in {}: name two files that were made together, and in a chain put the server's own certificate first ({source})",
-        files.key.display(),
-        files.cert.display()
-    )]
+    /// The key does not belong to the certificate, or the TLS library cannot use one of them.
+    #[error("{} ({source})", explain_refusal(files, source))]
     Unfit {
         /// Both files.
         files: TlsFiles,
@@ -87,6 +83,34 @@ pub enum TlsError {
     /// The TLS library refuses its own defaults. This never happens.
     #[error(transparent)]
     Settings(#[from] rustls::Error),
+}
+
+/// Says why the TLS library has refused a certificate with its key, and names the fix.
+fn explain_refusal(files: &TlsFiles, error: &rustls::Error) -> String {
+    let (cert, key) = (files.cert.display(), files.key.display());
+    match error {
+        rustls::Error::InconsistentKeys(_) => format!(
+            "the key in {key} is not that of the certificate in {cert}: name two files that were made together, and in a \
+             chain put the server's own certificate first"
+        ),
+        // The library passes this error of its parser on without a type that could be matched.
+        rustls::Error::InvalidCertificate(why)
+            if format!("{why:?}").contains("UnsupportedCertVersion") =>
+        {
+            format!(
+                "the certificate in {cert} is not of X.509 version 3: issue it again with an extension, such as subjectAltName"
+            )
+        }
+        rustls::Error::InvalidCertificate(_) => {
+            format!(
+                "the certificate in {cert} is damaged or cannot be used: check it with `openssl x509 -text -in FILE`"
+            )
+        }
+        _ => format!(
+            "the key in {key} is damaged or of an unsupported kind: use RSA with 2048 to 4096 bits, ECDSA with P-256 or \
+             P-384, or Ed25519"
+        ),
+    }
 }
 
 impl TlsFiles {
@@ -103,7 +127,9 @@ impl TlsFiles {
         let provider = Arc::new(ring::default_provider());
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
-        let loaded = (self.modified_at(), Arc::new(self.load_pair(&provider)?));
+        let modified_at = self.modified_at();
+        let pair = Arc::new(self.load_pair(&provider)?);
+        let loaded = LoadedCertificate { pair, modified_at, has_failed: false };
         let reloader = CertificateReloader { files: self, provider, loaded: Mutex::new(loaded) };
         Ok(Arc::new(builder.with_cert_resolver(Arc::new(reloader))))
     }
@@ -164,7 +190,16 @@ fn to_ascii(bytes: Vec<u8>) -> Vec<u8> {
     units.map(|unit| u8::try_from(unit).unwrap_or(b'?')).collect()
 }
 
-type LoadedCertificate = ([Option<SystemTime>; 2], Arc<CertifiedKey>);
+/// The certificate that clients get, and the outcome of the last attempt to load the files.
+#[derive(Debug)]
+struct LoadedCertificate {
+    pair: Arc<CertifiedKey>,
+    /// Modification times of the files at the last attempt.
+    modified_at: [Option<SystemTime>; 2],
+    /// Whether the last attempt has failed. Each connection then tries again, because correcting a file's owner or mode
+    /// does not change its modification time.
+    has_failed: bool,
+}
 
 /// Provides each new connection with the current certificate, reloading changed files.
 #[derive(Debug)]
@@ -178,17 +213,20 @@ impl ResolvesServerCert for CertificateReloader {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
         let modified_at = self.files.modified_at();
-        if loaded.0 != modified_at {
-            loaded.0 = modified_at;
-            match self.files.load_pair(&self.provider) {
-                Ok(pair) => loaded.1 = Arc::new(pair),
+        let is_changed = loaded.modified_at != modified_at;
+        if is_changed || loaded.has_failed {
+            let pair = self.files.load_pair(&self.provider);
+            (loaded.modified_at, loaded.has_failed) = (modified_at, pair.is_err());
+            match pair {
+                Ok(pair) => loaded.pair = Arc::new(pair),
                 // The files are replaced separately, so they may not match for a moment.
-                Err(error) => {
+                Err(error) if is_changed => {
                     tracing::warn!(%error, "the new certificate cannot be used: clients still get the last one");
                 }
+                Err(_) => {}
             }
         }
-        Some(Arc::clone(&loaded.1))
+        Some(Arc::clone(&loaded.pair))
     }
 }
 
