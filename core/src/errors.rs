@@ -112,15 +112,21 @@ pub enum SendError {
         /// The limit.
         max: usize,
     },
-    /// [`Config::streams_max`](crate::Config::streams_max) streams are open.
+    /// [`Config::streams_max`](crate::Config::streams_max) streams are open. No longer returned, because a message now
+    /// waits for its stream.
     #[error("too many streams are open")]
     TooManyStreams,
-    /// The buffers of all streams are full of data to write and of partly received messages.
-    #[error("the buffers of all streams together would exceed {max} bytes")]
+    /// The queue of reliable messages for this member is full, or the queues for all members together are.
+    #[error(
+        "the queued messages have reached the limit of {max} bytes: send again when some are acknowledged"
+    )]
     BuffersFull {
         /// The limit in bytes.
         max: usize,
     },
+    /// The node has left, so it could not report the outcome of a reliable message.
+    #[error("this member has left the cluster: start a new one to come back")]
+    Left,
 }
 
 #[cfg(test)]

@@ -10,6 +10,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::broadcast::rumor::RumorId;
+use crate::delivery::{MessageFailure, MessageId};
 use crate::identity::{AskId, Channel, Incarnation, NodeName};
 use crate::membership::member::{MemberState, Reach};
 use crate::time::Instant;
@@ -307,6 +308,23 @@ pub enum EventKind {
     Resync {
         /// Number of dropped events.
         dropped: u64,
+    },
+    /// The recipient did not acknowledge a reliable message of this node, and the node has stopped sending it. Reported
+    /// once for each such message; see [`Node::send_reliable`](crate::Node::send_reliable).
+    #[non_exhaustive]
+    MessageFailed {
+        /// Id that [`Node::send_reliable`](crate::Node::send_reliable) returned.
+        id: MessageId,
+        /// Name of the recipient.
+        to: NodeName,
+        /// Channel of the application's protocol.
+        channel: Channel,
+        /// The application's bytes.
+        payload: Bytes,
+        /// Reason of the failure.
+        reason: MessageFailure,
+        /// Whether the message was written to a stream. If not, sending it again cannot deliver it twice.
+        may_have_arrived: bool,
     },
 }
 

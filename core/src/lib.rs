@@ -84,6 +84,8 @@ pub mod codec;
 mod config;
 mod context;
 mod datagram;
+mod delivery;
+mod direct;
 mod errors;
 mod event;
 mod hash;
@@ -118,6 +120,7 @@ pub use config::{
     Config, ConfigError, ExtraConfig, Mode, NEIGHBORS_MAX, NETWORKS_MAX, Params, Stagger,
 };
 pub use datagram::{Cause, Datagram, TreeControl};
+pub use delivery::{MessageFailure, MessageId};
 pub use errors::{ACK_PAYLOAD_MAX, AckPayloadTooLong, BroadcastError, MetaError, SendError};
 pub use event::{Delivery, Event, EventKind, RemoteMember, Sender, StreamFailure};
 pub use identity::{

@@ -109,6 +109,10 @@ impl Outbox {
         Ok(())
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.intents.is_empty()
+    }
+
     pub(crate) fn pop(&mut self) -> Option<Intent> {
         let intent = self.intents.pop_front()?;
         self.datagrams -= usize::from(intent.is_datagram());

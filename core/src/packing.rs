@@ -137,9 +137,20 @@ impl Packing {
     /// Encodes an answer: the message in its layers. An answer has no label, but its encryption depends on that of the
     /// request.
     pub(crate) fn answer(&mut self, params: &Params, label: Label, message: Vec<u8>) -> Vec<u8> {
+        self.frame(params, label, message, params.compression)
+    }
+
+    /// Puts a message into its layers, for a stream whose request has this label.
+    pub(crate) fn frame(
+        &mut self,
+        params: &Params,
+        label: Label,
+        message: Vec<u8>,
+        compress: bool,
+    ) -> Vec<u8> {
         let seal = self.seal_version(params).map(|version| (version, self.nonce_rng.bytes()));
         let layers = Layers {
-            compress: params.compression,
+            compress,
             seal: seal.map(|(version, nonce)| (&self.keyring, version, nonce)),
             label: label.bytes(params),
         };

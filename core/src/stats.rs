@@ -172,6 +172,12 @@ pub struct Stats {
     pub stream_buffers_full: u64,
     /// Streams that failed, timed out or carried invalid data.
     pub streams_failed: u64,
+    /// Reliable direct messages that this node accepted. Each is later counted as acknowledged or as failed.
+    pub messages_sent: u64,
+    /// Reliable direct messages that the recipient acknowledged.
+    pub messages_acknowledged: u64,
+    /// Reliable direct messages that failed; see [`EventKind::MessageFailed`](crate::EventKind::MessageFailed).
+    pub messages_failed: u64,
     /// Push/pulls that this node began and completed.
     pub push_pulls_completed: u64,
     /// Attempts to reconnect to a peer that was believed dead, or to a seed that is not a member.

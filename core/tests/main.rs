@@ -10,6 +10,7 @@ mod captured;
 mod coordinates;
 mod corpora;
 mod differences;
+mod direct;
 mod encryption;
 mod gossip;
 mod graves;

@@ -465,7 +465,7 @@ fn messages_reach_one_member_by_datagram_and_by_stream() {
             panic!("{told:?}");
         };
         assert_eq!((*channel, &got[..], *how), (CHANNEL, payload, delivery));
-        assert_eq!(matches!(from, Sender::Member(_)), delivery == Delivery::BestEffort);
+        assert_eq!(*from, Sender::Member(name(0)));
         assert!(cluster.facts(2).is_empty());
     }
     let nobody = NodeName::new("nobody").unwrap();

@@ -39,7 +39,8 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Wraps an accepted connection.
-    pub(crate) const fn accepted(socket: TcpStream, token: Token) -> Self {
+    pub(crate) fn accepted(socket: TcpStream, token: Token) -> Self {
+        disable_nagle(&socket);
         Self::new(socket, token, false)
     }
 
@@ -125,6 +126,7 @@ impl Connection {
         match self.socket.peer_addr() {
             Ok(_) => {
                 self.is_connecting = false;
+                disable_nagle(&self.socket);
                 Progress::Connected
             }
             Err(error) if error.kind() == io::ErrorKind::NotConnected => {
@@ -156,4 +158,10 @@ impl Connection {
             };
         }
     }
+}
+
+/// Makes short writes leave at once. The node batches by itself, and Nagle's algorithm would hold a message back until
+/// the previous one is acknowledged. A socket that refuses the option still works.
+fn disable_nagle(socket: &TcpStream) {
+    let _ = socket.set_nodelay(true);
 }

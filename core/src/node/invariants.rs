@@ -13,5 +13,6 @@ impl Node {
         self.broadcast.check();
         self.cx.outbox.check();
         self.streams.check();
+        self.direct.check(&self.streams);
     }
 }

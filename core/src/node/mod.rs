@@ -9,6 +9,7 @@
 //! | [`Membership`] | the member table, failure detection, exchanges of state | | streams |
 //! | [`Broadcast`] | rumours, links and trees | membership | streams |
 //! | [`Serf`] | Serf's clock and queries | membership | |
+//! | [`Direct`] | queues and sessions of reliable direct messages | membership | streams |
 //!
 //! A part that needs any other change returns it, and the node carries it out.
 //!
@@ -17,6 +18,7 @@
 //! | `packets`, `stream_inputs` | dispatch of the messages in a datagram, and on a stream |
 //! | `exchanges` | the steps of an exchange of state |
 //! | `user_messages` | rumours, direct messages and Serf's intents |
+//! | `direct_messages` | the calls and events of reliable direct messages |
 //! | `compose` | the bytes of datagrams, written when they are polled |
 //! | `timers` | periodic actions and deadlines |
 //! | `pause` | recovery from a pause of the process |
@@ -26,6 +28,7 @@
 
 mod accessors;
 mod compose;
+mod direct_messages;
 mod exchanges;
 mod invariants;
 mod metrics;
@@ -44,6 +47,7 @@ use crate::broadcast::Broadcast;
 use crate::broadcast::rumor::RumorId;
 use crate::config::Params;
 use crate::context::Context;
+use crate::direct::Direct;
 use crate::errors::{ACK_PAYLOAD_MAX, AckPayloadTooLong, BroadcastError, MetaError, SendError};
 use crate::identity::{AskId, Channel, Identity, NodeName, StreamId};
 use crate::membership::Membership;
@@ -73,6 +77,7 @@ pub struct Node {
     membership: Membership,
     broadcast: Broadcast,
     serf: Serf,
+    direct: Direct,
 }
 
 /// Initial members of a node, itself included.
@@ -135,6 +140,7 @@ impl Node {
             ),
             broadcast,
             serf: Serf::default(),
+            direct: Direct::new(rng_seed),
             cx: Context::new(now, params, rng_seed, rngs),
         }
     }
@@ -159,6 +165,7 @@ impl Node {
     /// A peer has opened a stream to us. `None`: as many are open as may be, hang up.
     pub fn handle_accept(&mut self, now: Instant, from: SocketAddr) -> Option<StreamId> {
         self.enter(now);
+        self.direct.make_room(&mut self.cx, &mut self.streams, from);
         self.streams.accept(&mut self.cx, from)
     }
 
@@ -447,8 +454,12 @@ impl Node {
             return output;
         }
         self.continue_leaving();
-        if let Some(event) = self.cx.events.pop(self.cx.now) {
+        if let Some(event) = self.next_event() {
             return Output::Event(event);
+        }
+        // Last, so that the messages that the application has sent in answer to the events share a batch.
+        if self.direct.flush(&mut self.cx, &self.membership, &mut self.streams) {
+            return self.poll_output(buf);
         }
         #[cfg(debug_assertions)]
         self.check_invariants();

@@ -24,5 +24,6 @@ impl Node {
         self.membership.postpone(&self.cx, lost);
         self.streams.postpone(lost);
         self.broadcast.postpone(lost);
+        self.direct.postpone(lost);
     }
 }

@@ -5,9 +5,11 @@ use core::net::SocketAddr;
 use super::Node;
 use crate::broadcast::rumor::Arrival;
 use crate::event::{Delivery, StreamFailure};
-use crate::identity::{Channel, StreamId};
+use crate::identity::{Channel, NodeName, StreamId};
 use crate::membership::exchange::StateExchange;
 use crate::streams::{Role, StreamInput, StreamOutcome};
+use crate::wire::message::Ping;
+use crate::wire::session::Hello;
 use crate::wire::stream::{StreamError, StreamMessage};
 use crate::wire::user::UserMessage;
 
@@ -17,6 +19,13 @@ impl Node {
         id: StreamId,
         input: StreamInput<'_>,
     ) -> Result<(), StreamError> {
+        if self.streams.is_duplex(id) {
+            let Self { cx, membership, streams, direct, .. } = self;
+            if let Some(peer) = direct.on_stream(cx, membership, streams, id, input)? {
+                membership.on_stream_answered(cx, peer);
+            }
+            return Ok(());
+        }
         let (failed, result) = match self.streams.on_input(&mut self.cx, id, input) {
             StreamOutcome::Handled => return Ok(()),
             StreamOutcome::ExchangeOpened { peer, purpose, sent } => {
@@ -91,9 +100,7 @@ impl Node {
         message: StreamMessage<'_>,
     ) -> Result<Option<StateExchange>, StreamError> {
         match message {
-            StreamMessage::Ping(ping) => {
-                self.membership.serve_ping(&mut self.cx, &mut self.streams, id, &ping)?;
-            }
+            StreamMessage::Ping(ping) => self.serve_ping(id, peer, &ping)?,
             StreamMessage::PushPull(exchange) => return self.serve_push_pull(id, peer, exchange),
             StreamMessage::User(bytes) => {
                 self.on_reliable(peer, bytes);
@@ -105,6 +112,23 @@ impl Node {
             }
         }
         Ok(None)
+    }
+
+    /// Answers a probe, or begins the session that the ping asks for.
+    fn serve_ping(
+        &mut self,
+        id: StreamId,
+        peer: SocketAddr,
+        ping: &Ping<'_>,
+    ) -> Result<(), StreamError> {
+        let Self { cx, membership, streams, direct, .. } = self;
+        if let Some(hello) = Hello::find(ping)
+            && membership.me().is_pinged_by(ping)
+            && let Ok(sender) = NodeName::new(&*ping.source.node)
+        {
+            return direct.on_hello(cx, streams, (id, peer), sender, hello);
+        }
+        membership.serve_ping(cx, streams, id, ping)
     }
 
     fn on_reliable(&mut self, peer: SocketAddr, bytes: &[u8]) {

@@ -103,6 +103,7 @@ enum Timer {
     Heal,
     Seeds,
     Streams,
+    Direct,
     Approvals,
     Leave,
 }
@@ -110,7 +111,7 @@ enum Timer {
 impl Node {
     // As a separate call, this would write the whole list into memory, for a single number.
     #[inline(always)]
-    fn deadlines(&self) -> [(Timer, Option<Instant>); 15] {
+    fn deadlines(&self) -> [(Timer, Option<Instant>); 16] {
         let (membership, broadcast) = (self.membership.deadlines(), self.broadcast.deadlines());
         [
             // A probe often ends at the instant of the next tick. The end comes first, so that the
@@ -129,6 +130,7 @@ impl Node {
             (Timer::Heal, self.ticks.heal),
             (Timer::Seeds, membership.seeds),
             (Timer::Streams, self.streams.deadline()),
+            (Timer::Direct, self.direct.deadline(&self.cx)),
             (Timer::Approvals, membership.approvals),
             (Timer::Leave, membership.leave.or(self.serf.deadline())),
         ]
@@ -167,6 +169,7 @@ impl Node {
             Timer::Heal => self.on_heal_tick(),
             Timer::Seeds => self.membership.try_due_seeds(&mut self.cx, &mut self.streams),
             Timer::Streams => self.run_stream_deadlines(),
+            Timer::Direct => self.run_direct_timers(),
             Timer::Approvals => self.run_approvals(),
             Timer::Leave => self.continue_leaving(),
         }

@@ -10,8 +10,10 @@ use crate::broadcast::rumor::{Arrival, RumorId};
 use crate::errors::SendError;
 use crate::event::{Delivery, EventKind, Sender};
 use crate::identity::{Channel, NodeName};
+use crate::membership::Membership;
+use crate::membership::member::MemberId;
+use crate::membership::table::Record;
 use crate::outbox::Intent;
-use crate::streams::user_message_max;
 use crate::wire::envelope::Envelope;
 use crate::wire::relay::Piece;
 use crate::wire::{encoded, serf};
@@ -68,39 +70,21 @@ impl Node {
         payload: &[u8],
         delivery: Delivery,
     ) -> Result<(), SendError> {
-        let (id, record) = self
-            .membership
-            .table()
-            .find(to.as_bytes())
-            .and_then(|id| self.membership.table().get(id).map(|record| (id, record)))
-            .filter(|(_, record)| record.state.is_live())
-            .ok_or(SendError::UnknownMember)?;
-        let enveloped = record.takes_envelopes();
-        if !enveloped && channel != Channel::BARE {
-            return Err(SendError::NotUnderstood);
+        if delivery == Delivery::Reliable {
+            return self.enqueue_message(to, channel, payload).map(drop);
         }
-        let len = payload.len();
-        let header = if enveloped { Envelope::DIRECT_OVERHEAD } else { 0 };
-        let max = match delivery {
-            Delivery::BestEffort => self.cx.datagram_room(header),
-            Delivery::Reliable => user_message_max(&self.cx) - header,
-        };
-        if len > max {
-            return Err(SendError::TooLarge { len, max });
+        let (id, record) = find_recipient(&self.membership, to, channel)?;
+        let enveloped = record.takes_envelopes();
+        let max = self.cx.datagram_room(if enveloped { Envelope::DIRECT_OVERHEAD } else { 0 });
+        if payload.len() > max {
+            return Err(SendError::TooLarge { len: payload.len(), max });
         }
         let message = match enveloped {
             true => encoded(|bytes| Envelope::Direct { channel, payload }.encode(bytes)).into(),
             false => Bytes::copy_from_slice(payload),
         };
-        match delivery {
-            Delivery::BestEffort => {
-                self.cx.intend(Intent::Direct { to: id, message });
-                Ok(())
-            }
-            Delivery::Reliable => {
-                self.streams.send_reliably(&mut self.cx, self.membership.table(), id, &message)
-            }
-        }
+        self.cx.intend(Intent::Direct { to: id, message });
+        Ok(())
     }
 
     /// Delivers a direct message to the application.
@@ -175,8 +159,34 @@ impl Node {
         if self.serf.end_leave_intent(self.cx.now, is_waiting) {
             self.membership.begin_leaving(&mut self.cx);
         }
+        let Some(deadline) = self.membership.leaving().deadline() else { return };
+        if deadline <= self.cx.now {
+            self.direct.give_up(&mut self.cx, &mut self.streams);
+        }
+        // `LeaveDone` is the last event that a runtime polls, so the outcome of each message must come before it.
+        if self.direct.has_unreported_failures()
+            || self.cx.now < deadline && self.direct.is_busy(&self.streams)
+        {
+            return;
+        }
         if self.membership.finish_leaving(&mut self.cx, || self.broadcast.has_own_pending()) {
             self.broadcast.on_left(&mut self.cx);
         }
     }
+}
+
+/// Finds the live member with this name, if it understands the channel.
+pub(super) fn find_recipient<'a>(
+    membership: &'a Membership,
+    name: &NodeName,
+    channel: Channel,
+) -> Result<(MemberId, &'a Record), SendError> {
+    let table = membership.table();
+    let found = table.find(name.as_bytes()).and_then(|id| Some((id, table.get(id)?)));
+    let (id, record) =
+        found.filter(|(_, record)| record.state.is_live()).ok_or(SendError::UnknownMember)?;
+    if !record.takes_envelopes() && channel != Channel::BARE {
+        return Err(SendError::NotUnderstood);
+    }
+    Ok((id, record))
 }

@@ -1,5 +1,6 @@
 //! Streams: opening, reading, writing and closing, within limits (`docs/protocol.md#streams`). Membership uses streams
-//! for exchanges of state and fallback probes, and broadcast for payloads that exceed a datagram.
+//! for exchanges of state and fallback probes, broadcast for payloads that exceed a datagram, and direct messages
+//! for their sessions.
 //!
 //! ```text
 //! we dial:    Connecting ─► Writing ─► Waiting ─► merged, closed
@@ -10,10 +11,12 @@
 //! |---|---|
 //! | `mod` | inputs of streams, whole messages, refusals and failures |
 //! | `open` | the table of open streams, with their buffers |
+//! | `duplex` | streams that stay open and carry frames in both directions |
 //!
 //! A stream is kept here from the request to open it until its `Close`; inputs for a closed stream are refused as
 //! unknown.
 
+mod duplex;
 mod open;
 
 use alloc::string::ToString;
@@ -36,6 +39,7 @@ use crate::wire::stream::{
     Inbox, Progress, StreamError, StreamMessage, USER_MESSAGE_MAX, put_user_message,
 };
 use crate::wire::{encoded, encoded_len};
+pub(crate) use duplex::Compression;
 pub(crate) use open::{ExchangePurpose, Role, Streams, UserState};
 use open::{Phase, served_share};
 
@@ -82,7 +86,7 @@ pub(crate) struct FailedStream {
 }
 
 impl Streams {
-    /// Sends a user message to a member over a stream of its own.
+    /// Sends a rumour to a member over a stream of its own. Nothing acknowledges it: repair makes up for a loss.
     pub(crate) fn send_reliably(
         &mut self,
         cx: &mut Context,
@@ -227,7 +231,7 @@ impl Streams {
         let room = self.check_buffers(cx, stream.role, bytes.len());
         let stream = self.open.get_mut(&id).ok_or(StreamError::UnknownStream)?;
         let before = stream.inbox.len();
-        if stream.role == Role::Serve && before == 0 {
+        if stream.role == Role::Serve && before == 0 && stream.framing.is_none() {
             stream.label = Label::received(&cx.params, bytes);
         }
         let protection = cx.packing.protection(&cx.params, stream.label);

@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
+use super::duplex::Framing;
 use crate::context::Context;
 use crate::identity::{SeqNo, StreamId};
 use crate::outbox::Intent;
@@ -25,9 +26,15 @@ pub(super) struct Stream {
     /// Bytes handed out and not yet taken.
     pub(super) in_flight: usize,
     pub(super) deadline: Instant,
+    /// `Some` for a duplex stream, whose `deadline` is not used.
+    pub(super) framing: Option<Framing>,
 }
 
 impl Stream {
+    fn timeout_at(&self) -> Option<Instant> {
+        self.framing.is_none().then_some(self.deadline)
+    }
+
     /// Moves the deadline for the next phase. A probe keeps the deadline of the whole probe.
     fn extend(&mut self, deadline: Instant) {
         if !matches!(self.role, Role::Ping { .. } | Role::Check { .. } | Role::NameQuery) {
@@ -141,7 +148,7 @@ impl Streams {
     }
 
     pub(crate) fn deadline(&self) -> Option<Instant> {
-        self.open.values().map(|stream| stream.deadline).min()
+        self.open.values().filter_map(Stream::timeout_at).min()
     }
 
     /// Extends the deadlines after a pause of the local process.
@@ -152,18 +159,24 @@ impl Streams {
     }
 
     pub(crate) fn overdue(&self, now: Instant) -> Option<StreamId> {
-        self.open.iter().find(|(_, stream)| stream.deadline <= now).map(|(&id, _)| id)
+        let is_overdue = |stream: &Stream| stream.timeout_at().is_some_and(|at| at <= now);
+        self.open.iter().find(|(_, stream)| is_overdue(stream)).map(|(&id, _)| id)
     }
 
-    fn served_for(&self, ip: IpAddr) -> usize {
+    /// Returns whether only the streams are left that are kept for this node's own exchanges and probes.
+    pub(crate) fn is_full(&self, cx: &Context) -> bool {
+        self.open.len() >= served_share(cx.params.streams_max)
+    }
+
+    /// Returns whether an address has opened as many streams as it may.
+    pub(crate) fn is_full_for(&self, cx: &Context, ip: IpAddr) -> bool {
         let served = self.open.values().filter(|stream| stream.role == Role::Serve);
-        served.filter(|stream| stream.peer.ip() == ip).count()
+        served.filter(|stream| stream.peer.ip() == ip).count() >= cx.params.streams_per_peer_max
     }
 
     /// Accepts a stream that a peer has opened. `None` if the limit is reached.
     pub(crate) fn accept(&mut self, cx: &mut Context, from: SocketAddr) -> Option<StreamId> {
-        let is_full = self.open.len() >= served_share(cx.params.streams_max);
-        if is_full || self.served_for(from.ip()) >= cx.params.streams_per_peer_max {
+        if self.is_full(cx) || self.is_full_for(cx, from.ip()) {
             cx.stats.streams_refused += 1;
             return None;
         }
@@ -213,6 +226,7 @@ impl Streams {
             written: 0,
             in_flight: 0,
             deadline: cx.now + cx.params.stream_timeout,
+            framing: None,
         };
         self.open.insert(id, stream);
         id
@@ -241,12 +255,12 @@ impl Streams {
             return;
         }
         match stream.role {
-            Role::PushPull { .. } | Role::Ping { .. } | Role::Check { .. } | Role::NameQuery => {
+            Role::Message | Role::Serve if stream.framing.is_none() => self.close(cx, id),
+            _ => {
                 stream.phase = Phase::Waiting;
                 stream.extend(cx.now + cx.params.stream_timeout);
                 self.set_outgoing(id, Vec::new());
             }
-            Role::Message | Role::Serve => self.close(cx, id),
         }
     }
 

@@ -15,6 +15,7 @@
 //! | [`stream`] | layers of a stream: label, encryption, compression; push/pull, reliable message |
 //! | [`envelope`] | Rumormill's header inside a user message |
 //! | [`control`] | control messages of the overlay inside that header |
+//! | `session` | handshake, batches and acknowledgements of reliable direct messages |
 //! | `speaker` | the name of a sender |
 //! | `nearby` | discovery of nearby members, and links with them |
 //! | [`difference`] | digests and inventories of member tables |
@@ -40,6 +41,7 @@ pub mod sections;
 pub mod serf;
 pub mod serf_coordinate;
 pub mod serf_query;
+pub(crate) mod session;
 pub(crate) mod speaker;
 pub mod stream;
 pub mod tags;

@@ -358,11 +358,19 @@ impl Cluster {
     pub fn crash(&mut self, index: usize) {
         self.nodes[index] = None;
         self.wake[index] = None;
+        self.reset_streams(index);
+    }
+
+    /// Breaks all streams of a node. Both ends learn of it, after the bytes that are under way.
+    pub fn reset_streams(&mut self, index: usize) {
         let ends: Vec<_> = self.pipes.keys().copied().filter(|end| end.0 == index).collect();
         for end in ends {
             if let Some((peer, stream)) = self.pipes.remove(&end) {
                 self.pipes.remove(&(peer, stream));
                 self.post(peer, Parcel::Stream { stream, input: Owned::Failed });
+                if self.nodes[index].is_some() {
+                    self.post(index, Parcel::Stream { stream: end.1, input: Owned::Failed });
+                }
             }
         }
     }

@@ -1,0 +1,52 @@
+//! The id of a reliable message, and the reasons for which such a message fails.
+
+use core::fmt;
+
+use thiserror::Error;
+
+/// Id of a reliable message that this node has accepted; unique for the life of the node. A later message has a
+/// greater id.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct MessageId(pub(crate) u64);
+
+impl fmt::Display for MessageId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "m{}", self.0)
+    }
+}
+
+/// Reason for which the recipient did not acknowledge a reliable message. The message may have arrived all the same,
+/// because an acknowledgement can be lost, too.
+#[derive(Clone, Copy, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum MessageFailure {
+    /// The recipient was declared dead.
+    #[error("the recipient was declared dead before it acknowledged the message")]
+    RecipientFailed,
+    /// The recipient left the cluster.
+    #[error("the recipient left the cluster before it acknowledged the message")]
+    RecipientLeft,
+    /// The recipient has restarted, or has forgotten which messages it received. Sending the message again could
+    /// deliver it twice.
+    #[error("the recipient restarted before it acknowledged the message")]
+    RecipientRestarted,
+    /// The recipient could not be reached, or acknowledged nothing, for
+    /// [`Config::stream_timeout`](crate::Config::stream_timeout).
+    #[error("the recipient acknowledged no message within the stream timeout")]
+    TimedOut,
+    /// The stream to a member of memberlist or of release 0.1.3 broke. Such a member cannot detect a duplicate, so the
+    /// message is not sent again.
+    #[error("the stream broke while it carried the message")]
+    Interrupted,
+    /// The message exceeds the recipient's [`Config::stream_message_max`](crate::Config::stream_message_max) or
+    /// [`Config::stream_buffers_max`](crate::Config::stream_buffers_max).
+    #[error(
+        "the message is longer than the recipient accepts: split it, or raise that member's limits"
+    )]
+    TooLarge,
+    /// This member left the cluster, or stopped, before the acknowledgement came.
+    #[error("this member ended before the recipient acknowledged the message")]
+    Left,
+}
+
+crate::debug_as_message!(MessageFailure);

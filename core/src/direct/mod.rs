@@ -1,0 +1,287 @@
+//! Reliable direct messages (`docs/protocol.md#direct-messages`): queued for each recipient, delivered in order and at
+//! most once, and either acknowledged or reported as failed.
+//!
+//! A sends three messages to B. A dials B and says hello, and B answers with the id of a new session. A writes the
+//! messages 0 to 2 as one batch. B hands 0 and 1 to its application, and then the stream breaks before any
+//! acknowledgement has left. A dials again and names the session. B answers that 2 is next, so A counts 0 and 1 as
+//! acknowledged and writes only 2 again. Had B restarted, it would not know the session. Nobody could then tell which
+//! messages B's application got, so A would report all three as failed rather than risk a duplicate.
+//!
+//! Members of memberlist and of release 0.1.3 have no sessions. They get one stream for each message, and the next
+//! stream only when they have closed the last. That keeps the order, and stays below their limit of streams.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `mod` | the part, and the dispatch of stream inputs |
+//! | `queue` | the messages for one recipient with their sequence numbers, and the reports of failures |
+//! | `recipient` | the stream to one recipient: handshake, batches, retries and timeouts |
+//! | `sending` | all recipients, with the limits of memory and of streams that they share |
+//! | `receiving` | the sessions of other members, and their messages until the application takes them |
+//!
+//! Received messages and failures wait here, and become events one at a time when the event queue is empty. That queue
+//! drops its oldest events, so a burst that went through it would be acknowledged and lost.
+
+mod queue;
+mod receiving;
+mod recipient;
+mod sending;
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use crate::context::Context;
+use crate::delivery::{MessageFailure, MessageId};
+use crate::errors::SendError;
+use crate::event::{EventKind, StreamFailure};
+use crate::identity::{Channel, NodeName, StreamId};
+use crate::membership::Membership;
+use crate::membership::member::MemberId;
+use crate::membership::table::Record;
+use crate::streams::{Ending, StreamInput, Streams, user_message_max};
+use crate::time::Instant;
+use crate::wire::DecodeError;
+use crate::wire::session::{Batch, Hello};
+use crate::wire::stream::StreamError;
+use receiving::Sessions;
+use sending::Recipients;
+
+/// Bytes that a message counts beyond its payload, in queues and in the window. It limits the number of short messages.
+const MESSAGE_OVERHEAD: usize = 128;
+
+/// Unacknowledged bytes from which a sender writes no further batch. It bounds what a paused recipient holds.
+const WINDOW: usize = 2 << 20;
+
+/// Number of events after which batches and acknowledgements are written although more events wait.
+const EVENTS_PER_FLUSH: usize = 1_024;
+
+/// Error for a frame that does not continue its session.
+const OUT_OF_SEQUENCE: StreamError =
+    StreamError::Message(DecodeError::OutOfRange { what: "session or sequence number" });
+
+/// Maximum length of the records of one batch in bytes, by this node's limits.
+fn batch_room(cx: &Context) -> usize {
+    user_message_max(cx) - Batch::OVERHEAD
+}
+
+/// Reliable direct messages in both directions.
+#[derive(Debug)]
+pub(crate) struct Direct {
+    recipients: Recipients,
+    sessions: Sessions,
+    /// Whether the application takes no messages and no failures at present.
+    is_paused: bool,
+    events_since_flush: usize,
+}
+
+impl Direct {
+    pub(crate) fn new(rng_seed: [u8; 32]) -> Self {
+        Self {
+            recipients: Recipients::default(),
+            sessions: Sessions::new(rng_seed),
+            is_paused: false,
+            events_since_flush: 0,
+        }
+    }
+
+    /// Maximum payload length of a message to a member that may have sessions.
+    pub(crate) fn payload_max(cx: &Context) -> usize {
+        batch_room(cx) - Batch::RECORD_OVERHEAD
+    }
+
+    /// Queues a message. The next [`flush`](Self::flush) writes it, together with all that was queued meanwhile.
+    pub(crate) fn enqueue(
+        &mut self,
+        cx: &mut Context,
+        to: (MemberId, &Record),
+        channel: Channel,
+        payload: &[u8],
+    ) -> Result<MessageId, SendError> {
+        self.recipients.enqueue(cx, to, channel, payload)
+    }
+
+    pub(crate) fn is_pending(&self, to: &NodeName, id: MessageId) -> bool {
+        self.recipients.is_pending(to, id)
+    }
+
+    pub(crate) fn queued_bytes(&self, to: &NodeName) -> usize {
+        self.recipients.queued_bytes(to)
+    }
+
+    pub(crate) const fn set_paused(&mut self, is_paused: bool) {
+        self.is_paused = is_paused;
+    }
+
+    // ── Inputs ──────────────────────────────────────────────────────────────────────────────────
+
+    /// Closes a stream of ours if a peer's new stream would be refused otherwise. The peer may want to join or to
+    /// probe, which matters more, and the session can be resumed.
+    pub(crate) fn make_room(&mut self, cx: &mut Context, streams: &mut Streams, from: SocketAddr) {
+        if streams.is_full_for(cx, from.ip()) {
+            self.sessions.evict_stream(cx, streams, Some(from.ip()));
+        }
+        if streams.is_full(cx) && !self.recipients.close_idle_stream(cx, streams) {
+            self.sessions.evict_stream(cx, streams, None);
+        }
+    }
+
+    /// Begins or resumes a session on a stream that a peer has opened.
+    pub(crate) fn on_hello(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        stream: (StreamId, SocketAddr),
+        sender: NodeName,
+        hello: Hello,
+    ) -> Result<(), StreamError> {
+        self.sessions.on_hello(cx, streams, stream, sender, hello)
+    }
+
+    /// Applies an input to a duplex stream. Returns the recipient's address if it has answered on the stream.
+    pub(crate) fn on_stream(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
+        id: StreamId,
+        input: StreamInput<'_>,
+    ) -> Result<Option<SocketAddr>, StreamError> {
+        match input {
+            StreamInput::Connected => self.recipients.on_connected(cx, membership, streams, id),
+            StreamInput::Bytes(bytes) => {
+                return self.on_bytes(cx, streams, id, bytes).inspect_err(|&error| {
+                    cx.stats.undecryptable += u64::from(matches!(error, StreamError::Sealed(_)));
+                    self.fail_stream(cx, streams, id, StreamFailure::Answer(error), Ending::Close);
+                });
+            }
+            StreamInput::Written => {
+                streams.on_duplex_written(cx, id);
+                self.recipients.on_written(id);
+                self.sessions.on_written(id);
+            }
+            StreamInput::Closed => {
+                self.recipients.on_closed(cx, streams, id);
+                self.sessions.close_stream(cx, streams, id);
+            }
+            StreamInput::Failed => {
+                self.fail_stream(cx, streams, id, StreamFailure::Connection, Ending::Gone);
+            }
+        }
+        Ok(None)
+    }
+
+    fn on_bytes(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        id: StreamId,
+        mut bytes: &[u8],
+    ) -> Result<Option<SocketAddr>, StreamError> {
+        let mut answered = None;
+        while let Some(inbox) = streams.read_frame(cx, id, &mut bytes)? {
+            let message = inbox.message().ok_or(StreamError::Unfinished)?;
+            if self.sessions.has_stream(id) {
+                self.sessions.on_frame(cx, streams, id, &message)?;
+            } else {
+                answered = self.recipients.on_frame(cx, streams, id, &message)?;
+            }
+        }
+        Ok(answered)
+    }
+
+    fn fail_stream(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        id: StreamId,
+        failure: StreamFailure,
+        ending: Ending,
+    ) {
+        streams.fail(cx, id, failure, ending);
+        self.recipients.on_broken(cx, streams, id);
+        self.sessions.close_stream(cx, streams, id);
+    }
+
+    // ── Outputs ─────────────────────────────────────────────────────────────────────────────────
+
+    /// Takes the next failure or received message. The caller must hand the event to the application at once, because
+    /// the message counts as delivered.
+    pub(crate) fn next_event(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
+    ) -> Option<EventKind> {
+        // A leaving node reports its failures even when paused, because they must come before its last event.
+        let reports_failures = !self.is_paused || membership.leaving().has_begun();
+        let failure = reports_failures.then(|| self.recipients.take_failure()).flatten();
+        if failure.is_some() || self.is_paused {
+            return failure;
+        }
+        let message = self.sessions.take_message(cx, streams)?;
+        self.events_since_flush += 1;
+        if self.events_since_flush >= EVENTS_PER_FLUSH {
+            self.flush(cx, membership, streams);
+        }
+        Some(message)
+    }
+
+    /// Dials, and writes batches and acknowledgements. Returns whether the node may have new output.
+    pub(crate) fn flush(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
+    ) -> bool {
+        self.events_since_flush = 0;
+        let failed_before = cx.stats.messages_failed;
+        self.sessions.write_acks(cx, streams);
+        self.recipients.follow_members(cx, membership.table(), streams);
+        self.recipients.write_batches(cx, streams);
+        self.recipients.dial_waiting(cx, streams, &mut self.sessions);
+        !cx.outbox.is_empty() || cx.stats.messages_failed != failed_before
+    }
+
+    // ── Leaving ─────────────────────────────────────────────────────────────────────────────────
+
+    /// Returns whether a message of ours, or our acknowledgement of a message, is still under way.
+    pub(crate) fn is_busy(&self, streams: &Streams) -> bool {
+        self.recipients.has_messages() || self.sessions.owes_ack(streams)
+    }
+
+    /// Fails all queued messages, because this node ends.
+    pub(crate) fn give_up(&mut self, cx: &mut Context, streams: &mut Streams) {
+        self.recipients.remove_where(cx, streams, |_| Some(MessageFailure::Left));
+    }
+
+    pub(crate) fn has_unreported_failures(&self) -> bool {
+        self.recipients.has_unreported_failures()
+    }
+
+    // ── Time ────────────────────────────────────────────────────────────────────────────────────
+
+    pub(crate) fn deadline(&self, cx: &Context) -> Option<Instant> {
+        Instant::first([self.recipients.deadline(cx), self.sessions.deadline(cx)])
+    }
+
+    /// Applies all timeouts. Returns the addresses of the recipients whose messages have timed out.
+    pub(crate) fn run_timers(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+    ) -> Vec<SocketAddr> {
+        self.sessions.close_silent_streams(cx, streams);
+        self.recipients.run_timers(cx, streams)
+    }
+
+    /// Extends the timeouts after a pause of the local process.
+    pub(crate) fn postpone(&mut self, by: Duration) {
+        self.recipients.postpone(by);
+        self.sessions.postpone(by);
+    }
+
+    pub(crate) fn check(&self, streams: &Streams) {
+        self.recipients.check(streams);
+        self.sessions.check(streams);
+    }
+}

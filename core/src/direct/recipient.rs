@@ -1,0 +1,408 @@
+//! One recipient: its queue, and the stream that carries the queue.
+//!
+//! ```text
+//! with sessions:  Connecting ─► Greeting ─► Session, until it is idle or breaks
+//! without:        Connecting ─► Single, until the recipient closes it
+//! ```
+//!
+//! Only a plain answer to the hello shows that a member of ours has no sessions. A stream that ends without an answer
+//! shows nothing, because a member at its limit of streams hangs up, too.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use super::OUT_OF_SEQUENCE;
+use super::queue::{Ledger, MessageQueue, QueuedMessage};
+use crate::context::Context;
+use crate::delivery::MessageFailure;
+use crate::event::StreamFailure;
+use crate::identity::{BootEpoch, Channel, NodeName, StreamId};
+use crate::membership::member::MemberId;
+use crate::membership::table::Record;
+use crate::streams::{Compression, Ending, Streams, type_of};
+use crate::time::Instant;
+use crate::wire::encoded;
+use crate::wire::envelope::Envelope;
+use crate::wire::message::UserHeader;
+use crate::wire::session::{Batch, BatchAck, Hello, SessionId, Welcome};
+use crate::wire::stream::{StreamError, StreamMessage, put_user_message};
+
+/// Pause before a recipient is dialled again after a failure. It doubles up to a sixteenth of the stream timeout.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+
+/// Length in bytes from which a message is compressed. For shorter ones, latency matters more than bandwidth.
+const COMPRESSED_LEN_MIN: usize = 16 << 10;
+
+/// How a recipient takes reliable messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Dialect {
+    /// In a session, as far as this node knows.
+    Sessions,
+    /// One on each stream, in the envelope: release 0.1.3 and earlier.
+    Enveloped,
+    /// One on each stream, on channel 0 only: memberlist.
+    Bare,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LinkStage {
+    Connecting,
+    /// The hello waits for its answer.
+    Greeting,
+    /// Batches flow, each with at most `room` bytes of records.
+    Session {
+        room: usize,
+    },
+    /// The stream carries the oldest message alone.
+    Single,
+}
+
+/// The open stream to a recipient.
+#[derive(Clone, Copy, Debug)]
+struct Link {
+    stream: StreamId,
+    stage: LinkStage,
+    dialled_at: Instant,
+}
+
+/// What the member table says about a recipient's process. A change makes the stream and the dialect stale.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Process {
+    addr: SocketAddr,
+    epoch: Option<BootEpoch>,
+    takes_envelopes: bool,
+}
+
+impl Process {
+    fn of(record: &Record) -> Self {
+        let epoch = record.advert().map(|advert| advert.epoch);
+        Self { addr: record.addr.socket_addr(), epoch, takes_envelopes: record.takes_envelopes() }
+    }
+
+    const fn first_dialect(self) -> Dialect {
+        if self.takes_envelopes { Dialect::Sessions } else { Dialect::Bare }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct Recipient {
+    pub(super) member: MemberId,
+    pub(super) queue: MessageQueue,
+    process: Process,
+    dialect: Dialect,
+    session: SessionId,
+    link: Option<Link>,
+    /// Last time at which a message was acknowledged, or the oldest message was written for the first time.
+    progress_at: Instant,
+    /// End of the pause after a failure.
+    retry_at: Option<Instant>,
+    backoff: Duration,
+}
+
+impl Recipient {
+    pub(super) fn new(now: Instant, member: MemberId, record: &Record) -> Self {
+        let process = Process::of(record);
+        Self {
+            member,
+            queue: MessageQueue::new(record.name.clone()),
+            process,
+            dialect: process.first_dialect(),
+            session: SessionId::default(),
+            link: None,
+            progress_at: now,
+            retry_at: None,
+            backoff: BACKOFF_MIN,
+        }
+    }
+
+    pub(super) const fn addr(&self) -> SocketAddr {
+        self.process.addr
+    }
+
+    pub(super) fn stream(&self) -> Option<StreamId> {
+        self.link.map(|link| link.stream)
+    }
+
+    pub(super) fn needs_stream(&self) -> bool {
+        self.link.is_none() && self.retry_at.is_none() && !self.queue.is_empty()
+    }
+
+    /// Follows a change of the recipient's record. If the process is another one, a new handshake shows whether the
+    /// session has survived.
+    pub(super) fn follow_record(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        record: &Record,
+    ) {
+        let process = Process::of(record);
+        if core::mem::replace(&mut self.process, process) == process {
+            return;
+        }
+        (self.dialect, self.retry_at) = (process.first_dialect(), None);
+        // A single message cannot be sent again, so its stream runs to the end.
+        if self.link.is_some_and(|link| link.stage != LinkStage::Single) {
+            self.close_stream(cx, streams);
+        }
+    }
+
+    // ── The stream ──────────────────────────────────────────────────────────────────────────────
+
+    pub(super) fn dial(&mut self, cx: &mut Context, streams: &mut Streams) {
+        let stream = streams.dial_duplex(cx, self.addr());
+        let (stage, dialled_at) = (LinkStage::Connecting, cx.now);
+        self.link = stream.map(|stream| Link { stream, stage, dialled_at });
+    }
+
+    pub(super) fn close_stream(&mut self, cx: &mut Context, streams: &mut Streams) {
+        if let Some(link) = self.link.take() {
+            streams.close(cx, link.stream);
+            self.queue.rewind();
+        }
+    }
+
+    /// Ends the stream as failed, and pauses before the next one.
+    pub(super) fn on_broken(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        ledger: &mut Ledger,
+    ) {
+        let Some(link) = self.link else { return };
+        streams.fail(cx, link.stream, StreamFailure::Connection, Ending::Close);
+        self.close_stream(cx, streams);
+        if link.stage == LinkStage::Single {
+            self.queue.fail_attempted(cx, ledger, MessageFailure::Interrupted);
+        }
+        if !self.queue.is_empty() {
+            self.retry_at = Some(cx.now + self.backoff);
+            self.backoff = (self.backoff * 2).min(cx.params.stream_timeout / 16).max(BACKOFF_MIN);
+        }
+    }
+
+    /// Handles the end of the recipient's side. A member without sessions closes its side when it has read the message,
+    /// and that is the only acknowledgement that it gives.
+    pub(super) fn on_closed(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        ledger: &mut Ledger,
+    ) {
+        let Some(link) = self.link else { return };
+        if link.stage == LinkStage::Single && streams.is_flushed(link.stream) {
+            let acknowledged = self.acknowledge(cx, ledger, self.queue.first() + 1);
+            debug_assert!(acknowledged.is_ok(), "the stream carried the oldest message");
+        } else if !self.queue.is_empty() {
+            return self.on_broken(cx, streams, ledger);
+        }
+        self.close_stream(cx, streams);
+    }
+
+    /// Writes the request of a new stream: the hello, or the oldest message.
+    pub(super) fn on_connected(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        ledger: &mut Ledger,
+        me: &NodeName,
+    ) {
+        let Some(link) = self.link.filter(|it| it.stage == LinkStage::Connecting) else { return };
+        let (stage, request) = if self.dialect == Dialect::Sessions {
+            let hello = Hello { session: self.session, first: self.queue.first() };
+            (LinkStage::Greeting, encoded(|bytes| hello.encode(me, &self.queue.to, bytes)))
+        } else {
+            let Some(message) = self.encode_single(cx, ledger) else {
+                return self.close_stream(cx, streams);
+            };
+            (LinkStage::Single, message)
+        };
+        let request = cx.frame_request(request);
+        if streams.write_all(cx, link.stream, request).is_err() {
+            return self.on_broken(cx, streams, ledger);
+        }
+        self.link = Some(Link { stage, ..link });
+        if stage == LinkStage::Single {
+            self.mark_written(cx, 1);
+        }
+    }
+
+    /// Encodes the oldest message that a member without sessions can take.
+    fn encode_single(&mut self, cx: &mut Context, ledger: &mut Ledger) -> Option<Vec<u8>> {
+        // The member may have had sessions, or the envelope, before a restart.
+        self.session = SessionId::default();
+        self.queue.restart(cx, ledger);
+        if self.dialect == Dialect::Bare {
+            let needs_envelope = |message: &QueuedMessage| message.channel != Channel::BARE;
+            self.queue.fail_while(cx, ledger, MessageFailure::RecipientRestarted, &needs_envelope);
+        }
+        let QueuedMessage { channel, payload, .. } = self.queue.oldest()?;
+        let direct = Envelope::Direct { channel: *channel, payload };
+        let enveloped =
+            (self.dialect != Dialect::Bare).then(|| encoded(|bytes| direct.encode(bytes)));
+        Some(encoded(|bytes| put_user_message(bytes, enveloped.as_deref().unwrap_or(payload))))
+    }
+
+    /// Handles the answer to the hello, or an acknowledgement. On an error the caller must end the stream.
+    pub(super) fn on_frame(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        ledger: &mut Ledger,
+        message: &StreamMessage<'_>,
+    ) -> Result<(), StreamError> {
+        let link = self.link.ok_or(StreamError::UnknownStream)?;
+        match (link.stage, message) {
+            (LinkStage::Greeting, StreamMessage::Ack(ack)) => {
+                let Some(welcome) = Welcome::find(ack) else {
+                    self.dialect = Dialect::Enveloped;
+                    self.close_stream(cx, streams);
+                    return Ok(());
+                };
+                if !welcome.is_resumed || welcome.session != self.session {
+                    self.session = welcome.session;
+                    self.queue.restart(cx, ledger);
+                }
+                let stage = LinkStage::Session { room: welcome.room as usize };
+                self.link = Some(Link { stage, ..link });
+                self.acknowledge(cx, ledger, welcome.next)
+            }
+            (LinkStage::Session { .. }, StreamMessage::User(bytes)) => {
+                match BatchAck::decode(bytes)? {
+                    ack if ack.session == self.session => self.acknowledge(cx, ledger, ack.next),
+                    _ => Err(OUT_OF_SEQUENCE),
+                }
+            }
+            (_, StreamMessage::Refusal(_)) => Err(StreamError::Refused),
+            (_, other) => Err(StreamError::UnexpectedAnswer(type_of(other).0)),
+        }
+    }
+
+    fn acknowledge(
+        &mut self,
+        cx: &mut Context,
+        ledger: &mut Ledger,
+        next: u64,
+    ) -> Result<(), StreamError> {
+        if self.queue.acknowledge(cx, ledger, next).ok_or(OUT_OF_SEQUENCE)? > 0 {
+            (self.progress_at, self.backoff) = (cx.now, BACKOFF_MIN);
+        }
+        Ok(())
+    }
+
+    /// Writes the next batch, unless the last one is still being written.
+    pub(super) fn write_batch(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        ledger: &mut Ledger,
+    ) {
+        let Some(Link { stream, stage: LinkStage::Session { room }, .. }) = self.link else {
+            return;
+        };
+        if !self.queue.has_attempted() {
+            let is_too_large = |message: &QueuedMessage| message.record_len() > room;
+            self.queue.fail_while(cx, ledger, MessageFailure::TooLarge, &is_too_large);
+        }
+        if streams.is_writing(stream) {
+            return;
+        }
+        let (first, messages) = self.queue.next_batch(room.min(super::batch_room(cx)));
+        let count = messages.len();
+        let Some(oldest) = messages.clone().next() else { return };
+        let is_long = oldest.payload.len() >= COMPRESSED_LEN_MIN;
+        let len = Batch::OVERHEAD + messages.clone().map(QueuedMessage::record_len).sum::<usize>();
+        let records = messages.map(|message| (message.channel, &message.payload[..]));
+        let batch = encoded(|bytes| {
+            UserHeader { len: u32::try_from(len).unwrap_or(u32::MAX) }.encode(bytes)?;
+            bytes.reserve_exact(len);
+            Batch::encode(self.session, first, records, bytes)
+        });
+        let compression = if is_long { Compression::AsConfigured } else { Compression::Never };
+        match streams.write_frame(cx, stream, batch, compression) {
+            Ok(()) => self.mark_written(cx, count),
+            Err(_) => self.on_broken(cx, streams, ledger),
+        }
+    }
+
+    /// A message that has waited long for a stream still gets the whole timeout for its acknowledgement.
+    fn mark_written(&mut self, cx: &Context, count: usize) {
+        if !self.queue.has_attempted() {
+            self.progress_at = cx.now;
+        }
+        self.queue.mark_written(count);
+    }
+
+    // ── Time ────────────────────────────────────────────────────────────────────────────────────
+
+    /// Time at which the oldest message fails, or at which a recipient without messages is forgotten.
+    fn expires_at(&self, cx: &Context) -> Instant {
+        match self.queue.oldest() {
+            Some(oldest) => self.progress_at.max(oldest.queued_at) + cx.params.stream_timeout,
+            // The recipient closes a silent stream after the whole timeout, so the sender closes first.
+            None => self.progress_at + cx.params.stream_timeout / 2,
+        }
+    }
+
+    /// Time at which an unfinished handshake is given up. While other recipients wait for a stream, it has one turn.
+    fn handshake_ends_at(&self, cx: &Context, is_contended: bool) -> Option<Instant> {
+        let link = self.link?;
+        let timeout = if is_contended { turn(cx) } else { cx.params.stream_timeout };
+        matches!(link.stage, LinkStage::Connecting | LinkStage::Greeting)
+            .then(|| link.dialled_at + timeout)
+    }
+
+    /// Returns whether the session has just made progress after a whole turn, and should yield its stream to others.
+    pub(super) fn has_had_turn(&self, cx: &Context) -> bool {
+        self.link.is_some_and(|link| link.dialled_at + turn(cx) <= self.progress_at)
+    }
+
+    pub(super) fn is_forgettable(&self, cx: &Context) -> bool {
+        self.queue.is_empty() && self.expires_at(cx) <= cx.now
+    }
+
+    pub(super) fn deadline(&self, cx: &Context, is_contended: bool) -> Option<Instant> {
+        let handshake = self.handshake_ends_at(cx, is_contended);
+        Instant::first([Some(self.expires_at(cx)), self.retry_at, handshake])
+    }
+
+    /// Applies the timeouts that are due. Returns whether a stream has timed out or failed until messages were lost.
+    pub(super) fn run_timers(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        ledger: &mut Ledger,
+        is_contended: bool,
+    ) -> bool {
+        let (now, timeout) = (cx.now, cx.params.stream_timeout);
+        let is_retrying = self.retry_at.is_some();
+        self.retry_at.take_if(|at| *at <= now);
+        let is_expired = !self.queue.is_empty() && self.expires_at(cx) <= now;
+        // A message that was never written says nothing about a young stream, which may serve the later messages.
+        let is_stream_silent = is_expired && self.queue.has_attempted()
+            || self.handshake_ends_at(cx, is_contended).is_some_and(|at| at <= now);
+        let has_tried = is_retrying || self.link.is_some();
+        if is_expired {
+            self.queue.fail_attempted(cx, ledger, MessageFailure::TimedOut);
+            let is_old = |message: &QueuedMessage| message.queued_at + timeout <= now;
+            self.queue.fail_while(cx, ledger, MessageFailure::TimedOut, &is_old);
+        }
+        if is_stream_silent {
+            self.on_broken(cx, streams, ledger);
+        }
+        is_expired && has_tried
+    }
+
+    pub(super) fn postpone(&mut self, by: Duration) {
+        let queued_at = self.queue.oldest().map_or(Instant::ZERO, |oldest| oldest.queued_at);
+        self.progress_at = self.progress_at.max(queued_at) + by;
+        if let Some(link) = &mut self.link {
+            link.dialled_at += by;
+        }
+    }
+}
+
+/// Time for which a recipient may keep its stream while others wait for one.
+fn turn(cx: &Context) -> Duration {
+    cx.params.stream_timeout / 8
+}

@@ -1,0 +1,310 @@
+//! All recipients of this node's messages, and the two limits that they share.
+//!
+//! Memory: the queues together hold at most `stream_buffers_max` bytes. Long queues may use only three quarters of
+//! that, so that a few slow recipients cannot make the node refuse messages for the others.
+//!
+//! Streams: at most half of `streams_max` go to recipients. Further recipients wait in order. They get the streams of
+//! idle recipients at once, and those of busy or silent recipients after a turn.
+
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+use core::time::Duration;
+
+use bytes::Bytes;
+
+use super::MESSAGE_OVERHEAD;
+use super::queue::{Ledger, QueuedMessage};
+use super::receiving::Sessions;
+use super::recipient::Recipient;
+use crate::context::Context;
+use crate::delivery::{MessageFailure, MessageId};
+use crate::errors::SendError;
+use crate::event::EventKind;
+use crate::identity::{Channel, NodeName, StreamId};
+use crate::membership::Membership;
+use crate::membership::member::{MemberId, MemberState};
+use crate::membership::table::{Record, Table};
+use crate::streams::Streams;
+use crate::time::Instant;
+use crate::wire::stream::{StreamError, StreamMessage};
+
+/// Bytes in the queue of one recipient from which further messages for it are refused.
+const QUEUE_BYTES_MAX: usize = 8 << 20;
+
+/// Bytes from which a queue counts as long.
+const LONG_QUEUE_BYTES: usize = 64 << 10;
+
+#[derive(Debug, Default)]
+pub(super) struct Recipients {
+    by_name: BTreeMap<NodeName, Recipient>,
+    by_stream: BTreeMap<StreamId, NodeName>,
+    /// Recipients that may have a batch to write, or may need a stream.
+    changed: BTreeSet<NodeName>,
+    /// Recipients that need a stream, in the order in which they get one.
+    waiting: VecDeque<NodeName>,
+    ledger: Ledger,
+    next_id: u64,
+    /// Version of the member table with which the recipients were last compared.
+    table_version: u64,
+}
+
+impl Recipients {
+    pub(super) fn enqueue(
+        &mut self,
+        cx: &mut Context,
+        (member, record): (MemberId, &Record),
+        channel: Channel,
+        payload: &[u8],
+    ) -> Result<MessageId, SendError> {
+        let (queued, all) = (self.queued_bytes(&record.name), cx.params.stream_buffers_max);
+        let shared_max = if queued >= LONG_QUEUE_BYTES { all - all / 4 } else { all };
+        let exceeded = if queued >= QUEUE_BYTES_MAX {
+            Some(QUEUE_BYTES_MAX)
+        } else {
+            (self.ledger.bytes + payload.len() + MESSAGE_OVERHEAD > shared_max)
+                .then_some(shared_max)
+        };
+        if let Some(max) = exceeded {
+            cx.stats.stream_buffers_full += 1;
+            return Err(SendError::BuffersFull { max });
+        }
+        let id = MessageId(self.next_id);
+        self.next_id += 1;
+        cx.stats.messages_sent += 1;
+        let recipient = self.by_name.entry(record.name.clone());
+        let recipient = recipient.or_insert_with(|| Recipient::new(cx.now, member, record));
+        // The name may have been forgotten and taken again since the last flush.
+        recipient.member = member;
+        let payload = Bytes::copy_from_slice(payload);
+        let message = QueuedMessage { id, channel, payload, queued_at: cx.now };
+        recipient.queue.push(&mut self.ledger, message);
+        self.changed.insert(record.name.clone());
+        Ok(id)
+    }
+
+    pub(super) fn queued_bytes(&self, to: &NodeName) -> usize {
+        self.by_name.get(to).map_or(0, |recipient| recipient.queue.bytes())
+    }
+
+    pub(super) fn is_pending(&self, to: &NodeName, id: MessageId) -> bool {
+        self.by_name.get(to).is_some_and(|recipient| recipient.queue.contains(id))
+            || self.ledger.failures.contains_key(&id)
+    }
+
+    pub(super) const fn has_messages(&self) -> bool {
+        self.ledger.bytes > 0
+    }
+
+    pub(super) fn has_unreported_failures(&self) -> bool {
+        !self.ledger.failures.is_empty()
+    }
+
+    pub(super) fn take_failure(&mut self) -> Option<EventKind> {
+        self.ledger.take_failure()
+    }
+
+    /// Changes a recipient, keeps the index of streams right, and has the next flush look at the recipient.
+    fn update(&mut self, name: &NodeName, change: &mut dyn FnMut(&mut Recipient, &mut Ledger)) {
+        let Some(recipient) = self.by_name.get_mut(name) else { return };
+        let before = recipient.stream();
+        change(recipient, &mut self.ledger);
+        if recipient.stream() != before {
+            before.map(|stream| self.by_stream.remove(&stream));
+            self.by_stream.extend(recipient.stream().map(|stream| (stream, name.clone())));
+        }
+        self.changed.insert(name.clone());
+    }
+
+    fn update_at(&mut self, id: StreamId, change: &mut dyn FnMut(&mut Recipient, &mut Ledger)) {
+        if let Some(name) = self.by_stream.get(&id).cloned() {
+            self.update(&name, change);
+        }
+    }
+
+    // ── Inputs of streams ───────────────────────────────────────────────────────────────────────
+
+    pub(super) fn on_connected(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
+        id: StreamId,
+    ) {
+        let me = &membership.me().name;
+        self.update_at(id, &mut |recipient, ledger| {
+            recipient.on_connected(cx, streams, ledger, me)
+        });
+    }
+
+    pub(super) fn on_written(&mut self, id: StreamId) {
+        self.changed.extend(self.by_stream.get(&id).cloned());
+    }
+
+    pub(super) fn on_closed(&mut self, cx: &mut Context, streams: &mut Streams, id: StreamId) {
+        self.update_at(id, &mut |recipient, ledger| recipient.on_closed(cx, streams, ledger));
+    }
+
+    pub(super) fn on_broken(&mut self, cx: &mut Context, streams: &mut Streams, id: StreamId) {
+        self.update_at(id, &mut |recipient, ledger| recipient.on_broken(cx, streams, ledger));
+    }
+
+    /// Handles a recipient's frame, and returns the recipient's address.
+    pub(super) fn on_frame(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        id: StreamId,
+        message: &StreamMessage<'_>,
+    ) -> Result<Option<SocketAddr>, StreamError> {
+        let (is_contended, mut result) = (!self.waiting.is_empty(), Ok(None));
+        self.update_at(id, &mut |recipient, ledger| {
+            result =
+                recipient.on_frame(cx, streams, ledger, message).map(|()| Some(recipient.addr()));
+            if result.is_ok() && is_contended && recipient.has_had_turn(cx) {
+                recipient.close_stream(cx, streams);
+            }
+        });
+        result
+    }
+
+    // ── Flushing ────────────────────────────────────────────────────────────────────────────────
+
+    /// Fails the messages for members that are gone, and follows members that have moved or restarted.
+    pub(super) fn follow_members(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        streams: &mut Streams,
+    ) {
+        if core::mem::replace(&mut self.table_version, table.version()) == table.version() {
+            return;
+        }
+        self.remove_where(cx, streams, |recipient| {
+            match table.get(recipient.member).map(|it| it.state) {
+                Some(MemberState::Alive | MemberState::Suspect) => None,
+                Some(MemberState::Left) => Some(MessageFailure::RecipientLeft),
+                Some(MemberState::Dead) | None => Some(MessageFailure::RecipientFailed),
+            }
+        });
+        for name in self.by_name.keys().cloned().collect::<Vec<_>>() {
+            self.update(&name, &mut |recipient, _| {
+                if let Some(record) = table.get(recipient.member) {
+                    recipient.follow_record(cx, streams, record);
+                }
+            });
+        }
+    }
+
+    /// Forgets the recipients for which `reason_for` returns a reason, and fails their messages with it.
+    pub(super) fn remove_where(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        reason_for: impl Fn(&Recipient) -> Option<MessageFailure>,
+    ) {
+        let ended =
+            self.by_name.iter().filter_map(|(name, it)| Some((name.clone(), reason_for(it)?)));
+        for (name, reason) in ended.collect::<Vec<_>>() {
+            self.remove(cx, streams, &name, reason);
+        }
+    }
+
+    fn remove(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        name: &NodeName,
+        reason: MessageFailure,
+    ) {
+        self.update(name, &mut |recipient, ledger| {
+            recipient.close_stream(cx, streams);
+            recipient.queue.fail_while(cx, ledger, reason, &|_| true);
+        });
+        self.by_name.remove(name);
+        self.waiting.retain(|waiting| waiting != name);
+    }
+
+    pub(super) fn write_batches(&mut self, cx: &mut Context, streams: &mut Streams) {
+        while let Some(name) = self.changed.first().cloned() {
+            self.update(&name, &mut |recipient, ledger| recipient.write_batch(cx, streams, ledger));
+            self.changed.remove(&name);
+            let needs_stream = self.by_name.get(&name).is_some_and(Recipient::needs_stream);
+            if needs_stream && !self.waiting.contains(&name) {
+                self.waiting.push_back(name);
+            }
+        }
+    }
+
+    /// Dials the waiting recipients, as far as there are streams for them.
+    pub(super) fn dial_waiting(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        sessions: &mut Sessions,
+    ) {
+        while let Some(name) = self.waiting.front().cloned() {
+            if self.by_name.get(&name).is_some_and(Recipient::needs_stream) {
+                let has_share = self.by_stream.len() < cx.params.streams_max / 2;
+                let has_room = has_share && !streams.is_full(cx)
+                    || self.close_idle_stream(cx, streams)
+                    || has_share && sessions.evict_stream(cx, streams, None);
+                if !has_room {
+                    return;
+                }
+                self.update(&name, &mut |recipient, _| recipient.dial(cx, streams));
+            }
+            self.waiting.pop_front();
+        }
+    }
+
+    /// Closes the oldest stream of a recipient without messages. Returns `false` if there is none.
+    pub(super) fn close_idle_stream(&mut self, cx: &mut Context, streams: &mut Streams) -> bool {
+        let idle = self.by_stream.iter().find(|(_, name)| self.queued_bytes(name) == 0);
+        let Some((&id, _)) = idle else { return false };
+        self.update_at(id, &mut |recipient, _| recipient.close_stream(cx, streams));
+        true
+    }
+
+    // ── Time ────────────────────────────────────────────────────────────────────────────────────
+
+    pub(super) fn deadline(&self, cx: &Context) -> Option<Instant> {
+        let is_contended = !self.waiting.is_empty();
+        Instant::first(self.by_name.values().map(|recipient| recipient.deadline(cx, is_contended)))
+    }
+
+    /// Applies all timeouts. Returns the addresses of the recipients whose messages have timed out.
+    pub(super) fn run_timers(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+    ) -> Vec<SocketAddr> {
+        let (is_contended, mut silent) = (!self.waiting.is_empty(), Vec::new());
+        let is_due = |it: &&Recipient| it.deadline(cx, is_contended).is_some_and(|at| at <= cx.now);
+        let due: Vec<_> =
+            self.by_name.values().filter(is_due).map(|it| it.queue.to.clone()).collect();
+        for name in due {
+            self.update(&name, &mut |recipient, ledger| {
+                if recipient.run_timers(cx, streams, ledger, is_contended) {
+                    silent.push(recipient.addr());
+                }
+            });
+            if self.by_name.get(&name).is_some_and(|recipient| recipient.is_forgettable(cx)) {
+                self.remove(cx, streams, &name, MessageFailure::TimedOut);
+            }
+        }
+        silent
+    }
+
+    pub(super) fn postpone(&mut self, by: Duration) {
+        self.by_name.values_mut().for_each(|recipient| recipient.postpone(by));
+    }
+
+    pub(super) fn check(&self, streams: &Streams) {
+        self.by_name.values().for_each(|recipient| recipient.queue.check());
+        self.ledger.check(self.by_name.values().map(|recipient| recipient.queue.bytes()).sum());
+        let open = self.by_name.values().filter_map(Recipient::stream);
+        assert_eq!(open.count(), self.by_stream.len(), "the streams of recipients are indexed");
+        assert!(self.by_stream.keys().all(|&id| streams.is_duplex(id)), "their streams are open");
+    }
+}
