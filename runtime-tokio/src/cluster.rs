@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use rumormill::{BroadcastError, Channel, Instant, MetaError, Node, Output, OwnedMember, RumorId};
 use rumormill_mio::{ExtraOptions, NodeOptions, StartError};
 use tokio::net::{TcpListener, UdpSocket};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::time::Instant as Clock;
 
 use crate::driver::Driver;
@@ -32,7 +32,7 @@ pub struct Cluster {
     /// Keeps the member's task running: it stops when the last clone is dropped.
     _interest: mpsc::Sender<()>,
     /// Closed when the member's task has ended.
-    running: watch::Receiver<()>,
+    running: mpsc::Sender<()>,
 }
 
 impl Cluster {
@@ -58,6 +58,10 @@ impl Cluster {
         options: NodeOptions,
         extra: &ExtraOptions,
     ) -> Result<Self, StartError> {
+        #[cfg(feature = "simulation")]
+        if let Some(world) = crate::simulation::World::current() {
+            return world.start_member(options).await;
+        }
         let bound = options.bind_with(extra)?;
         let (local, is_addr_guessed) = (bound.local, bound.is_addr_guessed);
         let (node, udp, tcp) = bound.into_node(Instant::ZERO);
@@ -102,7 +106,7 @@ impl Cluster {
     }
 
     /// Spawns the task that drives the node.
-    fn spawn(
+    pub(crate) fn spawn(
         mut node: Node,
         local: SocketAddr,
         port: Port,
@@ -110,7 +114,7 @@ impl Cluster {
     ) -> Self {
         discard_start_events(&mut node);
         let shared = Shared::new(Clock::now(), node);
-        let ((interest, clusters), (ended, running)) = (mpsc::channel(1), watch::channel(()));
+        let ((interest, clusters), (running, ended)) = (mpsc::channel(1), mpsc::channel(1));
         let driver = Driver { shared: Arc::clone(&shared), port };
         tokio::spawn(driver.run(input(Arc::clone(&shared)), clusters, ended));
         Self {
@@ -282,8 +286,8 @@ impl Cluster {
 
     /// Waits for the end of the member. Unlike a clone of the `Cluster`, the future does not keep the member running.
     pub(crate) fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut running = self.running.clone();
-        async move { while running.changed().await.is_ok() {} }
+        let running = self.running.clone();
+        async move { running.closed().await }
     }
 
     /// Runs a closure on the member's [`Node`], which offers the whole protocol. Another task carries out the resulting

@@ -8,7 +8,7 @@ use std::{io, mem};
 
 use rumormill::{EventKind, Instant, Node, Output};
 use rumormill_mio::{SendGuard, SendOutcome, canonical};
-use tokio::sync::{mpsc, watch};
+use tokio::sync::mpsc;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 use tokio::time::sleep_until;
@@ -43,7 +43,7 @@ enum MemberStatus {
 struct EndGuard {
     shared: Arc<Shared>,
     /// Wakes the tasks that wait for the end when it is dropped.
-    _running: watch::Sender<()>,
+    _running: mpsc::Receiver<()>,
 }
 
 impl Drop for EndGuard {
@@ -60,13 +60,13 @@ impl Driver {
         self,
         input: InputTask,
         mut clusters: mpsc::Receiver<()>,
-        running: watch::Sender<()>,
+        running: mpsc::Receiver<()>,
     ) {
         let shared = Arc::clone(&self.shared);
         let _end = EndGuard { shared: Arc::clone(&shared), _running: running };
         // Dropped before the end is announced, to free the port, as the application may bind the same port again.
         let input = input;
-        tokio::select! {
+        crate::environment::select! {
             () = self.drive() => {}
             () = input => {}
             _ = clusters.recv() => {}
@@ -93,7 +93,7 @@ impl Driver {
             }
             let wake_at = driver_loop.wake_at.unwrap_or_else(|| self.shared.now() + DAY);
             let is_retained = driver_loop.retained.is_some();
-            let status = tokio::select! {
+            let status = crate::environment::select! {
                 () = self.port.readable() => driver_loop.receive(),
                 () = self.port.writable(), if is_retained => MemberStatus::Running,
                 () = self.shared.called.notified() => MemberStatus::Running,

@@ -1,17 +1,16 @@
 //! Leader election for applications.
 
 use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rumormill::NodeName;
 use rumormill_group::election::{self, Algorithm, Event, Leadership, Terms};
 use rumormill_group::votes::Ballot;
-use rumormill_mio::entropy;
 
 use crate::Cluster;
+use crate::environment::{Disk, entropy};
 use crate::participation::ParticipationError;
 use crate::shared::machines::{MachineHandle, MachineKind, NextStep, UnreadQueue};
 
@@ -74,11 +73,11 @@ impl Cluster {
             Some((members, path)) => (Algorithm::Votes, members, Some(path)),
             None => (Algorithm::Highest, 0, None),
         };
-        let mut ballot = Ballot::default();
+        let (mut ballot, disk) = (Ballot::default(), Disk { member: self.local_addr() });
         if let Some(path) = &ballot_file {
-            ballot = read_ballot(path)?;
+            ballot = read_ballot(disk, path)?;
             // An unwritable file must fail here, not at the first vote.
-            write_ballot(path, &ballot.to_bytes()).map_err(|error| with_path(path, error))?;
+            disk.write(path, &ballot.to_bytes()).map_err(|error| with_path(path, error))?;
         }
         let terms = Terms { algorithm, expected, ballot, seed: entropy()? };
         let handle_event = move |event, unread: &mut UnreadQueue<_>| match (event, &ballot_file) {
@@ -90,7 +89,7 @@ impl Cluster {
             }
             (Event::Save(ballot), Some(path)) => {
                 let path = path.clone();
-                NextStep::RunJob(Box::new(move || save_ballot(&path, &ballot)))
+                NextStep::RunJob(Box::new(move || save_ballot(disk, &path, &ballot)))
             }
             (Event::Save(_), None) => NextStep::Continue,
         };
@@ -105,8 +104,8 @@ impl Cluster {
 
 /// Stores a vote. If that fails, the member leaves the election: after forgetting a vote, a member might help to elect
 /// a second leader.
-fn save_ballot(path: &Path, ballot: &[u8]) -> bool {
-    let written = write_ballot(path, ballot);
+fn save_ballot(disk: Disk, path: &Path, ballot: &[u8]) -> bool {
+    let written = disk.write(path, ballot);
     if let Err(error) = &written {
         let path = path.display();
         tracing::error!(%path, %error, "failed to store this member's vote: it leaves the election");
@@ -146,27 +145,14 @@ impl fmt::Debug for Election {
 }
 
 /// Reads the stored vote. Without a file, the member has never voted.
-fn read_ballot(path: &Path) -> io::Result<Ballot<NodeName>> {
-    let bytes = match fs::read(path) {
+fn read_ballot(disk: Disk, path: &Path) -> io::Result<Ballot<NodeName>> {
+    let bytes = match disk.read(path) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Ballot::default()),
         Err(error) => return Err(with_path(path, error)),
     };
     let broken = |error| with_path(path, io::Error::new(io::ErrorKind::InvalidData, error));
     Ballot::from_bytes(&bytes).map_err(broken)
-}
-
-/// Stores a vote atomically: writes a new file and renames it.
-fn write_ballot(path: &Path, ballot: &[u8]) -> io::Result<()> {
-    let mut new = path.as_os_str().to_owned();
-    new.push(".new");
-    let mut file = File::create(&new)?;
-    file.write_all(ballot)?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
-    // The rename must survive a power failure, too.
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    if cfg!(unix) { File::open(folder.unwrap_or(Path::new(".")))?.sync_all() } else { Ok(()) }
 }
 
 fn with_path(path: &Path, source: io::Error) -> io::Error {

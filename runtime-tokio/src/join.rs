@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rumormill::{EventKind, NodeName, SEEDS_MAX, StreamError, StreamFailure};
-use rumormill_mio::{StartError, resolve_for};
+use rumormill_mio::StartError;
 use thiserror::Error;
-use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use crate::Cluster;
+use crate::environment::{resolve, spawn_blocking};
 use crate::shared::Shared;
 
 /// Reason why [`Cluster::join`] or [`Cluster::join_hosts`] reached no seed.
@@ -139,8 +139,7 @@ impl Cluster {
     ) -> Result<(), JoinError> {
         let hosts = hosts.into_iter().map(Into::into).collect();
         let own = self.call(|node, _| node.local().addr);
-        self.join_resolved(Hosts { hosts, resolve: Arc::new(move |host| resolve_for(own, host)) })
-            .await
+        self.join_resolved(Hosts { hosts, resolve: Arc::new(move |host| resolve(own, host)) }).await
     }
 
     async fn join_resolved(&self, hosts: Hosts) -> Result<(), JoinError> {
@@ -148,7 +147,7 @@ impl Cluster {
         let lookups = follow_hosts(Arc::clone(self.shared()), hosts, seeds.clone());
         let ended = self.ended();
         let task = tokio::spawn(async move {
-            tokio::select! {
+            crate::environment::select! {
                 () = lookups => {}
                 () = ended => {}
             }

@@ -61,6 +61,7 @@ pub mod blocking;
 mod cluster;
 mod driver;
 mod election;
+mod environment;
 mod events;
 mod join;
 mod keys;
@@ -68,6 +69,8 @@ mod map;
 mod multicast;
 mod participation;
 mod shared;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 mod streams;
 mod subscription;
 mod sync;

@@ -7,9 +7,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rumormill_group::Peer;
 use rumormill_group::multicast::{Event, Multicast, Order, Refused, Settings};
-use rumormill_mio::entropy;
 
 use crate::Cluster;
+use crate::environment::entropy;
 use crate::participation::ParticipationError;
 use crate::shared::machines::{EventHandler, MachineHandle, MachineKind, NextStep, UnreadQueue};
 

@@ -14,6 +14,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::Instant as Clock;
 
+use crate::environment::start_host_clock;
 use crate::events::EventQueues;
 use crate::sync::lock;
 use machines::Machines;
@@ -37,7 +38,7 @@ pub(crate) struct Shared {
     start: Clock,
     /// Measures how long the machine was suspended. Tokio's clock leaves that time out, so a leader would wake up and
     /// rely on a lease that has expired.
-    host_clock: rumormill_mio::Clock,
+    host_clock: Option<rumormill_mio::Clock>,
     /// Longest suspended time that `host_clock` has reported, in milliseconds.
     suspended_ms: AtomicU64,
 }
@@ -92,7 +93,7 @@ impl Shared {
             broadcast_turn: AssertUnwindSafe::default(),
             datagrams_shed: AtomicU64::new(0),
             start,
-            host_clock: rumormill_mio::Clock::start(),
+            host_clock: start_host_clock(),
             suspended_ms: AtomicU64::new(0),
         })
     }
@@ -134,7 +135,8 @@ impl Shared {
 
     /// Time for which the machine was suspended since the start. Never decreases.
     fn suspended(&self) -> Duration {
-        let measured = u64::try_from(self.host_clock.suspended().as_millis()).unwrap_or(0);
+        let measured = self.host_clock.map_or(Duration::ZERO, |clock| clock.suspended());
+        let measured = u64::try_from(measured.as_millis()).unwrap_or(0);
         let before = self.suspended_ms.fetch_max(measured, Ordering::Relaxed);
         Duration::from_millis(before.max(measured))
     }

@@ -94,7 +94,7 @@ pub(crate) async fn dial<S: Stream>(
     connect: impl Future<Output = io::Result<S>>,
     on_open: impl FnOnce(&S),
 ) {
-    let connected = tokio::select! {
+    let connected = crate::environment::select! {
         connected = connect => connected,
         // The node has closed the stream before it was open.
         _ = chunks.recv() => return,
@@ -124,7 +124,7 @@ pub(crate) fn correct_guessed_addr(shared: &Shared, source: SocketAddr) {
 /// Reads and writes a stream until the node closes it.
 async fn serve<S: Stream>(shared: &Shared, stream: StreamId, io: S, chunks: Chunks) {
     let (reader, writer) = split(io);
-    tokio::select! {
+    crate::environment::select! {
         () = read(shared, stream, reader) => {}
         () = write(shared, stream, writer, chunks) => {}
     }
@@ -153,7 +153,7 @@ async fn write<S: Stream>(
     mut chunks: Chunks,
 ) {
     while let Some(chunk) = chunks.recv().await {
-        let written = tokio::select! {
+        let written = crate::environment::select! {
             written = write_out(&mut io, &chunk) => written,
             // The node sends the next chunk only after this one: the channel was closed.
             _ = chunks.recv() => return,

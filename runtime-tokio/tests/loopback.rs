@@ -12,6 +12,8 @@ mod keys;
 mod maps;
 #[path = "loopback/mistakes.rs"]
 mod mistakes;
+#[path = "loopback/simulated/mod.rs"]
+mod simulated;
 
 use std::net::SocketAddr;
 use std::time::Duration;

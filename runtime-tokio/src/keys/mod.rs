@@ -11,11 +11,11 @@ use std::{fmt, io};
 
 use rumormill::{Event, Instant, Key, Keyring, Node, NodeName};
 use rumormill_group::Peer;
-use rumormill_mio::entropy;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
 use crate::Cluster;
+use crate::environment::{entropy, spawn_blocking};
 use crate::shared::Shared;
 use crate::shared::machines::{MachineKind, MachineTask};
 use crate::sync::lock;
@@ -74,7 +74,7 @@ impl MachineTask for KeyService {
             let (service, shared, save) =
                 (Arc::clone(&self), Arc::clone(shared), Arc::clone(&self.save));
             tokio::spawn(async move {
-                let saved = tokio::task::spawn_blocking(move || (lock(&save))(&ring)).await;
+                let saved = spawn_blocking(move || (lock(&save))(&ring)).await;
                 let saved = saved.map_err(io::Error::other).and_then(|saved| saved);
                 let saved = saved.map_err(|error| format!("cannot store its keys: {error}"));
                 shared.call(|state, now| {

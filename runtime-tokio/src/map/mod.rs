@@ -17,11 +17,11 @@ use bytes::Bytes;
 use futures_core::Stream;
 use kv_store::{KEY_LEN_MAX, VALUE_LEN_MAX, WriteError};
 use rumormill::{Event, Instant, Node};
-use rumormill_mio::{entropy, wall_clock};
 use thiserror::Error;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
+use crate::environment::{entropy, wall_clock};
 use crate::shared::Shared;
 use crate::shared::machines::{MachineKind, MachineTask};
 use crate::subscription::{Subscription, Subscriptions};

@@ -120,7 +120,7 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineTask for Mutex<Runni
             {
                 running.is_busy = true;
                 let (running, shared) = (Arc::clone(&self), Arc::clone(shared));
-                tokio::task::spawn_blocking(move || {
+                crate::environment::spawn_blocking(move || {
                     let is_ok = job();
                     {
                         let mut running = lock(&running);

@@ -1,0 +1,104 @@
+//! Everything nondeterministic that a member takes from its host: random numbers, the wall clock, files, host names,
+//! threads, and the order in which `select!` polls.
+//!
+//! Within a simulation, each of these comes from the simulated world instead, so that a seed repeats a run exactly.
+//! Other modules of this crate must therefore not ask the system themselves.
+
+use std::fs::{self, File};
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use rumormill_mio::{Clock, StartError};
+use tokio::task::JoinHandle;
+
+/// Returns the value of the expression if this thread runs a simulation, and otherwise does nothing.
+macro_rules! return_if_simulated {
+    (|$world:pat_param| $simulated:expr) => {
+        #[cfg(feature = "simulation")]
+        if let Some($world) = crate::simulation::World::current() {
+            return $simulated;
+        }
+    };
+}
+
+/// Tokio's `select!`, which polls its branches from top to bottom within a simulation. Tokio draws the order from a
+/// generator that stable tokio cannot seed. Outside of simulations the order stays random, so that a flood on one
+/// branch starves no other.
+macro_rules! select {
+    ($($branches:tt)*) => {{
+        #[cfg(feature = "simulation")]
+        let selected = if crate::simulation::World::current().is_some() {
+            tokio::select! { biased; $($branches)* }
+        } else {
+            tokio::select! { $($branches)* }
+        };
+        #[cfg(not(feature = "simulation"))]
+        let selected = tokio::select! { $($branches)* };
+        selected
+    }};
+}
+pub(crate) use select;
+
+/// Returns `N` random bytes.
+pub(crate) fn entropy<const N: usize>() -> io::Result<[u8; N]> {
+    return_if_simulated!(|world| Ok(world.entropy()));
+    rumormill_mio::entropy()
+}
+
+/// Time since the Unix epoch.
+pub(crate) fn wall_clock() -> Duration {
+    return_if_simulated!(|world| world.wall_clock());
+    rumormill_mio::wall_clock()
+}
+
+/// Starts the clock that measures how long the machine is suspended. A simulated machine has none.
+pub(crate) fn start_host_clock() -> Option<Clock> {
+    return_if_simulated!(|_| None);
+    Some(Clock::start())
+}
+
+/// Runs a job that may block. A simulation runs the job in an ordinary task, because a thread would finish at a moment
+/// that no seed decides.
+pub(crate) fn spawn_blocking<R: Send + 'static>(
+    job: impl FnOnce() -> R + Send + 'static,
+) -> JoinHandle<R> {
+    return_if_simulated!(|_| tokio::spawn(async move { job() }));
+    tokio::task::spawn_blocking(job)
+}
+
+/// Looks up the addresses of a seed for the member at `own`. Blocks.
+pub(crate) fn resolve(own: SocketAddr, seed: &str) -> Result<Vec<SocketAddr>, StartError> {
+    return_if_simulated!(|world| world.resolve(seed));
+    rumormill_mio::resolve_for(own, seed)
+}
+
+/// The disk of the host on which a member runs.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Disk {
+    /// Address of the member, by which a simulation finds the host.
+    #[cfg_attr(not(feature = "simulation"), allow(dead_code, reason = "there is one real disk"))]
+    pub(crate) member: SocketAddr,
+}
+
+impl Disk {
+    pub(crate) fn read(self, path: &Path) -> io::Result<Vec<u8>> {
+        return_if_simulated!(|world| world.read_file(self.member, path));
+        fs::read(path)
+    }
+
+    /// Replaces a file atomically: writes a new file and renames it.
+    pub(crate) fn write(self, path: &Path, content: &[u8]) -> io::Result<()> {
+        return_if_simulated!(|world| world.write_file(self.member, path, content));
+        let mut new = path.as_os_str().to_owned();
+        new.push(".new");
+        let mut file = File::create(&new)?;
+        file.write_all(content)?;
+        file.sync_all()?;
+        fs::rename(&new, path)?;
+        // The rename must survive a power failure, too.
+        let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
+        if cfg!(unix) { File::open(folder.unwrap_or(Path::new(".")))?.sync_all() } else { Ok(()) }
+    }
+}

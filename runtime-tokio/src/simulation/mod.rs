@@ -1,0 +1,241 @@
+//! Tests of your own service in virtual time, under partitions, delay, packet loss and crashes. The same seed gives the
+//! same run. Needs the feature `simulation`, which belongs in the tests only:
+//!
+//! ```toml
+//! [dev-dependencies]
+//! rumormill-tokio = { version = "0.1", features = ["simulation"] }
+//! ```
+//!
+//! # A test
+//!
+//! The service below does not know of the simulation. Within [`simulate`], [`Cluster::start`] starts the member on a
+//! simulated network, and tokio's clock jumps to the next timer whenever all tasks wait.
+//!
+//! ```
+//! use std::time::Duration;
+//!
+//! use rumormill_tokio::simulation::simulate;
+//! use rumormill_tokio::{Cluster, ElectionMethod};
+//! use tokio::time::sleep;
+//!
+//! /// The service: its leader writes its own name into a map.
+//! async fn serve(name: &str, cluster: Cluster) -> std::io::Result<()> {
+//!     let election = cluster.elect("chief", ElectionMethod::majority_of(3, "chief.vote"))?;
+//!     let status = cluster.map("status").await?;
+//!     // A member that reaches no seed keeps trying.
+//!     let _ = cluster.join_hosts(["ada:7946", "bob:7946", "eve:7946"]).await;
+//!     loop {
+//!         if election.leads() {
+//!             status.set("chief", name).map_err(std::io::Error::other)?;
+//!         }
+//!         sleep(Duration::from_secs(1)).await;
+//!     }
+//! }
+//!
+//! // The body of an ordinary #[test], not of a #[tokio::test].
+//! simulate(0..5, async |sim| {
+//!     let (hosts, minute) = (["ada", "bob", "eve"], Duration::from_secs(60));
+//!     let mut maps = Vec::new();
+//!     for host in hosts {
+//!         let cluster = sim.start(host).await;
+//!         maps.push(cluster.map("status").await?);
+//!         sim.spawn(host, async move { serve(host, cluster).await.unwrap() });
+//!     }
+//!     let chief_at = |index: usize| hosts.iter().position(|host| maps[index].get("chief").is_some_and(|it| it == host));
+//!     sim.wait_until(minute, || chief_at(0).is_some()).await;
+//!
+//!     // The seed chooses how the leader fails. Another member must take over.
+//!     let old = chief_at(0).unwrap();
+//!     match sim.random(2) {
+//!         0 => sim.partition(&[hosts[old]]),
+//!         _ => sim.crash(hosts[old]).await,
+//!     }
+//!     sim.wait_until(minute, || chief_at((old + 1) % 3).is_some_and(|new| new != old)).await;
+//!     Ok(())
+//! });
+//! ```
+//!
+//! A failure names its seed, and `RUMORMILL_SEED=17 cargo test` runs that seed alone.
+//!
+//! # Hosts
+//!
+//! Each member runs on the host that bears the member's name, and faults apply to hosts.
+//!
+//! | | in a simulation |
+//! |---|---|
+//! | address | The one in the [`NodeOptions`]. For `0.0.0.0` and `[::]`, each host has an own address in `10.0.0.0/8`. |
+//! | DNS | [`Cluster::join_hosts`] finds a host by its name once a member has started there; see also [`Simulation::set_dns`]. |
+//! | datagrams | They take 1 to 3 ms, so they may overtake each other. |
+//! | streams | As with TCP, bytes keep their order and are retransmitted with growing pauses. A writer waits when 256 KiB are unread. |
+//! | disk | The votes of elections are stored in memory, apart for each host, and survive a crash. Your own files are real. |
+//! | clocks | All hosts have the same time, in steps of 1 ms. Computing takes no time. |
+//!
+//! To restart a host, [crash](Simulation::crash) it or let its member leave, and start a member with the same name.
+//!
+//! # What your code must avoid
+//!
+//! A seed repeats a run only if your service and your test are deterministic, too. [`simulate`] runs a failed seed a
+//! second time, and tells you if that run was different.
+//!
+//! | avoid | because | use |
+//! |---|---|---|
+//! | `tokio::select!` without `biased;` | tokio picks among ready branches at random | `biased;` as its first line |
+//! | several tasks that wait on one `tokio::sync::watch` | tokio wakes them in random order | `Notify`, or `broadcast` |
+//! | iterating over a `HashMap` or `HashSet`; `RandomState` | the order differs in each run | `BTreeMap`, `BTreeSet` |
+//! | `std::time::Instant`, `SystemTime` | they show real time | `tokio::time::Instant`, [`Cluster::now`] |
+//! | random numbers of the system | | a generator that the test seeds with [`Simulation::seed`] |
+//! | threads, `spawn_blocking`, `tokio::fs`, the [`blocking`](crate::blocking) module | they run in real time | tasks |
+//! | tokio's sockets and signals | the simulated runtime has none, and panics | arguments, such as a future that stands for Ctrl-C |
+//! | a loop that never waits for a timer or a message | virtual time stands still, and the test hangs | `sleep` in place of `yield_now` |
+//!
+//! The first two rows do not apply if you build with `RUSTFLAGS="--cfg tokio_unstable"`, which lets the simulation seed
+//! tokio's generator. A seed belongs to one version of your code and of this crate.
+
+mod network;
+mod run;
+mod stream;
+mod world;
+
+use std::panic::Location;
+use std::sync::Arc;
+use std::time::Duration;
+
+use rumormill_mio::NodeOptions;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep};
+
+use crate::Cluster;
+pub use run::simulate;
+pub(crate) use world::World;
+
+/// Pause between two checks of [`Simulation::wait_until`].
+const CHECK_EVERY: Duration = Duration::from_millis(10);
+
+/// Handle of one simulated run, with which a test starts members and injects faults; see [`simulate`]. Clones are
+/// handles of the same run.
+///
+/// Methods that inject a fault panic if no member or task was ever started on the host, because a misspelt name would
+/// leave the test without its fault.
+#[derive(Clone, Debug)]
+pub struct Simulation(Arc<World>);
+
+impl Simulation {
+    /// Starts or restarts a member with [`NodeOptions::quick`] on the host with this name. Other members join it as
+    /// `NAME:7946`. For other options, call [`Cluster::start`] as in production.
+    ///
+    /// # Panics
+    ///
+    /// If the name is invalid, or if the member still runs.
+    pub async fn start(&self, name: &str) -> Cluster {
+        let started = async { Cluster::start(NodeOptions::quick(name, "0.0.0.0:7946")?).await };
+        started.await.unwrap_or_else(|error| panic!("cannot start the member {name}: {error}"))
+    }
+
+    /// Spawns a task that ends when the host [crashes](Self::crash), such as the main function of your service. The
+    /// task's result is ignored unless you await the handle, so unwrap errors within the task.
+    pub fn spawn<T: Send + 'static>(
+        &self,
+        host: &str,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        let task = tokio::spawn(task);
+        self.0.add_task(host, task.abort_handle());
+        task
+    }
+
+    /// Kills the host's process: aborts the tasks from [`spawn`](Self::spawn), and stops the host's members without a
+    /// leave message. Peers find their streams closed or reset, and new streams refused. For a power failure, after
+    /// which peers receive nothing at all, [partition](Self::partition) the host first.
+    ///
+    /// Tokio cannot tell which host has called `tokio::spawn`, so **such tasks outlive the crash**. They cannot reach
+    /// another member, and see their own member as stopped: subscriptions and watches end, writes fail, and no election
+    /// is led. A loop over [`Cluster::events`] therefore ends by itself. Keep any other task in a
+    /// [`JoinSet`](tokio::task::JoinSet) of the service, which aborts its tasks when the crash drops it.
+    pub async fn crash(&self, host: &str) {
+        self.0.crash(host);
+        // Time advances only when no task can run, so the aborted tasks are gone after this sleep.
+        sleep(Duration::from_millis(1)).await;
+    }
+
+    /// Cuts all links between these hosts and all others, in both directions, until [`heal`](Self::heal). Datagrams are
+    /// lost, and streams stall. Earlier partitions stay in place, so two calls can make three sides.
+    #[track_caller]
+    pub fn partition(&self, side: &[&str]) {
+        self.0.partition(side);
+    }
+
+    /// Delays all traffic from and to a host by this much in each direction. Replaces the host's earlier delay.
+    #[track_caller]
+    pub fn set_delay(&self, host: &str, delay: Duration) {
+        self.0.change_host(host, |host| host.delay = delay);
+    }
+
+    /// Loses this percentage of the packets from and to a host. Streams retransmit, so they only become slower.
+    ///
+    /// # Panics
+    ///
+    /// If `percent` is above 100.
+    #[track_caller]
+    pub fn set_loss(&self, host: &str, percent: u8) {
+        assert!(percent <= 100, "a loss of {percent} % is impossible: use 0 to 100");
+        self.0.change_host(host, |host| host.loss_percent = percent);
+    }
+
+    /// Ends all partitions, delays and packet loss. Crashed hosts stay down.
+    pub fn heal(&self) {
+        self.0.heal();
+    }
+
+    /// Makes a name in DNS stand for these hosts, like a headless service of Kubernetes. Replaces the name's earlier
+    /// hosts. A host is listed once a member has started there.
+    pub fn set_dns(&self, name: &str, hosts: &[&str]) {
+        self.0.set_dns(name, hosts);
+    }
+
+    /// Returns a number below `bound` that depends on the seed, to choose a victim, a key or a pause. The network has
+    /// another generator, so a change of your service does not change these choices.
+    ///
+    /// # Panics
+    ///
+    /// If `bound` is 0.
+    #[must_use]
+    #[track_caller]
+    pub fn random(&self, bound: usize) -> usize {
+        assert!(bound > 0, "no number is below 0: pass the number of choices to `random`");
+        self.0.choose(bound)
+    }
+
+    /// Seed of this run.
+    #[must_use]
+    pub fn seed(&self) -> u64 {
+        self.0.seed
+    }
+
+    /// Waits until the condition holds, and checks it every 10 ms of virtual time.
+    ///
+    /// # Panics
+    ///
+    /// If the condition does not hold within `timeout`. The message names the caller's line.
+    #[track_caller]
+    pub fn wait_until(
+        &self,
+        timeout: Duration,
+        mut condition: impl FnMut() -> bool,
+    ) -> impl Future<Output = ()> {
+        let caller = Location::caller();
+        async move {
+            let start = Instant::now();
+            while !condition() {
+                let is_in_time = start.elapsed() < timeout;
+                assert!(is_in_time, "the condition at {caller} did not hold within {timeout:?}");
+                sleep(CHECK_EVERY).await;
+            }
+        }
+    }
+
+    /// Sets the virtual time since the start of the run after which the test fails; one hour by default. Members never
+    /// run out of timers, so a test that waits in vain would otherwise never end.
+    pub fn set_time_limit(&self, limit: Duration) {
+        self.0.set_time_limit(limit);
+    }
+}
