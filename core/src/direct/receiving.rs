@@ -63,8 +63,6 @@ pub(super) struct Sessions {
     ready: VecDeque<SessionId>,
     /// Sessions that may have an acknowledgement to write.
     unacknowledged: BTreeSet<SessionId>,
-    /// Bytes that the batches of all sessions count.
-    bytes: usize,
     ids: Keyed,
     ids_drawn: u64,
 }
@@ -76,7 +74,6 @@ impl Sessions {
             by_stream: BTreeMap::new(),
             ready: VecDeque::new(),
             unacknowledged: BTreeSet::new(),
-            bytes: 0,
             ids: Keyed::new(rng_seed, 13),
             ids_drawn: 0,
         }
@@ -139,8 +136,7 @@ impl Sessions {
         if let Some(Attachment { stream, .. }) = session.attachment {
             self.close_stream(cx, streams, stream);
         }
-        self.bytes -= session.bytes;
-        streams.release_bytes(session.bytes);
+        streams.remove_undelivered(session.bytes);
         self.ready.retain(|&ready| ready != id);
         self.unacknowledged.remove(&id);
     }
@@ -195,7 +191,8 @@ impl Sessions {
         let session = session.ok_or(OUT_OF_SEQUENCE)?;
         let received = batch.first.checked_add(batch.count).ok_or(OUT_OF_SEQUENCE)?;
         // Half of the buffers stays free for exchanges of state, however long the application pauses.
-        for (held, max) in [(session.bytes, WINDOW), (self.bytes, cx.params.stream_buffers_max / 2)]
+        for (held, max) in
+            [(session.bytes, WINDOW), (streams.undelivered(), cx.params.stream_buffers_max / 2)]
         {
             if held >= max {
                 cx.stats.stream_buffers_full += 1;
@@ -211,8 +208,7 @@ impl Sessions {
         session.batches.push_back(Bytes::copy_from_slice(batch.records));
         (session.received, session.active_at) = (received, cx.now);
         session.bytes += cost;
-        self.bytes += cost;
-        streams.hold_bytes(cost);
+        streams.add_undelivered(cost);
         Ok(())
     }
 
@@ -238,8 +234,7 @@ impl Sessions {
             self.ready.push_back(id);
         }
         session.bytes -= cost;
-        self.bytes -= cost;
-        streams.release_bytes(cost);
+        streams.remove_undelivered(cost);
         session.delivered += 1;
         session.active_at = cx.now;
         if let Some(attachment) = &mut session.attachment {
@@ -302,6 +297,10 @@ impl Sessions {
         assert_eq!(self.attached().count(), self.by_stream.len(), "each stream has its session");
         assert!(self.by_stream.keys().all(|&id| streams.is_duplex(id)), "their streams are open");
         let ready = self.ready.iter().map(|id| self.by_id[id].bytes);
-        assert_eq!(ready.sum::<usize>(), self.bytes, "the bytes of waiting batches are counted");
+        assert_eq!(
+            ready.sum::<usize>(),
+            streams.undelivered(),
+            "the bytes of waiting batches are counted"
+        );
     }
 }

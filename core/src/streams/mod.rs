@@ -214,7 +214,7 @@ impl Streams {
     ) -> Result<(), usize> {
         let all = cx.params.stream_buffers_max;
         let max = if role == Role::Serve { served_share(all) } else { all };
-        if self.buffered + self.held + more > max {
+        if self.buffered + self.held + self.undelivered + more > max {
             cx.stats.stream_buffers_full += 1;
             return Err(max);
         }

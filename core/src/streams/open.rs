@@ -111,6 +111,8 @@ pub(crate) struct Streams {
     pub(super) buffered: usize,
     /// Bytes of received messages that wait elsewhere for a verdict. They count towards the limit of the buffers.
     pub(super) held: usize,
+    /// Bytes of direct messages that the application has yet to poll. They count towards the limit, too.
+    pub(super) undelivered: usize,
     /// Time of the last report about a peer with requests for another cluster.
     pub(super) stranger_reported_at: Option<Instant>,
 }
@@ -135,6 +137,20 @@ impl Streams {
 
     pub(crate) const fn release_bytes(&mut self, len: usize) {
         self.held -= len;
+    }
+
+    pub(crate) const fn undelivered(&self) -> usize {
+        self.undelivered
+    }
+
+    /// Counts received direct messages against the limit of the buffers, until they are
+    /// [removed](Self::remove_undelivered).
+    pub(crate) const fn add_undelivered(&mut self, len: usize) {
+        self.undelivered += len;
+    }
+
+    pub(crate) const fn remove_undelivered(&mut self, len: usize) {
+        self.undelivered -= len;
     }
 
     pub(crate) fn is_open(&self, id: StreamId) -> bool {
