@@ -10,6 +10,8 @@
 //!
 //! Blocking calls panic in a task of tokio. Use [`rumormill_tokio::Cluster`](crate::Cluster) there.
 
+mod direct;
+
 use std::net::SocketAddr;
 use std::{io, thread};
 
@@ -21,6 +23,7 @@ use rumormill_mio::{ExtraOptions, NodeOptions, StartError};
 use tokio::runtime::{Builder, Handle};
 
 use crate::{ElectionMethod, GroupEvent, JoinError, MapError, Member, RotateError};
+pub use direct::Receipt;
 
 /// An async handle of this crate, with blocking calls.
 #[derive(Clone, Debug)]

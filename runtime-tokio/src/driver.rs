@@ -13,8 +13,9 @@ use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 use tokio::time::sleep_until;
 
-use crate::events::EVENTS_MAX;
-use crate::shared::Shared;
+use crate::direct::is_internal_failure;
+use crate::events::{EVENTS_MAX, is_pausable};
+use crate::shared::{Shared, State};
 use crate::transport::{InputTask, Port};
 
 /// Size of the buffers in bytes: the largest datagram, and the largest chunk written to a stream.
@@ -24,6 +25,8 @@ const READS_MAX: usize = 256;
 /// Number of events after which the driver lets other tasks run. A reader on the same thread can empty its queue only
 /// then, and would otherwise lose a burst.
 const EVENTS_PER_YIELD: usize = EVENTS_MAX / 8;
+/// Interval at which the driver checks whether a reader has caught up, while reliable messages are paused for it.
+const PAUSE_INTERVAL: Duration = Duration::from_millis(1);
 /// Timeout of a node that has no timer.
 const DAY: Duration = Duration::from_secs(86_400);
 
@@ -51,6 +54,7 @@ impl Drop for EndGuard {
         self.shared.lock().end();
         self.shared.changed.notify_waiters();
         self.shared.polled.notify_waiters();
+        self.shared.dequeued.notify_waiters();
     }
 }
 
@@ -81,6 +85,7 @@ impl Driver {
             wake_at: None,
             members_version: 0,
             unyielded_events: 0,
+            are_messages_paused: false,
             out: vec![0; BUFFER_LEN],
             packet: vec![0; BUFFER_LEN],
         };
@@ -121,6 +126,8 @@ struct DriverLoop<'a> {
     members_version: u64,
     /// Number of events for the application since the driver last yielded for them.
     unyielded_events: usize,
+    /// Whether the node holds reliable messages back, because a subscription has many unread ones.
+    are_messages_paused: bool,
     out: Vec<u8>,
     packet: Vec<u8>,
 }
@@ -130,8 +137,18 @@ impl DriverLoop<'_> {
         self.unyielded_events >= EVENTS_PER_YIELD
     }
 
+    /// Pauses reliable messages while a reader is behind, so that their senders wait and the reader loses none.
+    fn pace_messages(&mut self, state: &mut State) {
+        let stall_timeout = state.node.params().stream_timeout / 8;
+        self.are_messages_paused = state.listeners.has_slow_reader(stall_timeout);
+        state.node.set_messages_paused(self.are_messages_paused);
+    }
+
     /// Carries out the node's output, until the socket is full or the driver must yield.
     fn drain(&mut self) -> MemberStatus {
+        if self.are_messages_paused {
+            self.pace_messages(&mut self.driver.shared.lock());
+        }
         while self.retained.is_none() && !self.must_yield() {
             let mut locked = self.driver.shared.lock();
             let state = &mut *locked;
@@ -152,8 +169,14 @@ impl DriverLoop<'_> {
                 Output::Close { stream } => drop(state.streams.remove(&stream)),
                 Output::Event(event) => {
                     let now = self.driver.shared.now();
-                    if !state.machines.on_event(&mut state.node, now, &event) {
+                    state.receipts.on_event(&event.fact);
+                    if !state.machines.on_event(&mut state.node, now, &event)
+                        && !is_internal_failure(&event.fact)
+                    {
                         state.listeners.push(&event);
+                        if is_pausable(&event) {
+                            self.pace_messages(state);
+                        }
                         self.unyielded_events += 1;
                     }
                     if matches!(event.fact, EventKind::LeaveDone) {
@@ -168,20 +191,31 @@ impl DriverLoop<'_> {
                     ) {
                         continue;
                     }
-                    self.wake_at = wake_at.into_iter().chain(state.machines.wake_at()).min();
-                    state.has_unpolled_broadcast = false;
-                    if state.may_broadcast() {
-                        self.driver.shared.polled.notify_waiters();
-                    }
-                    let version = state.node.members_version();
-                    if mem::replace(&mut self.members_version, version) != version {
-                        self.driver.shared.changed.notify_waiters();
-                    }
+                    self.on_drained(state, wake_at);
                     return MemberStatus::Running;
                 }
             }
         }
         MemberStatus::Running
+    }
+
+    /// Sets the next wake-up, and wakes the tasks that wait for what the drain has changed.
+    fn on_drained(&mut self, state: &mut State, node_wakes_at: Option<Instant>) {
+        let shared = &self.driver.shared;
+        let recheck_at = self.are_messages_paused.then(|| shared.now() + PAUSE_INTERVAL);
+        self.wake_at =
+            [node_wakes_at, state.machines.wake_at(), recheck_at].into_iter().flatten().min();
+        state.has_unpolled_broadcast = false;
+        if state.may_broadcast() {
+            shared.polled.notify_waiters();
+        }
+        if state.receipts.settle(&state.node) {
+            shared.dequeued.notify_waiters();
+        }
+        let version = state.node.members_version();
+        if mem::replace(&mut self.members_version, version) != version {
+            shared.changed.notify_waiters();
+        }
     }
 
     fn send(&mut self, to: SocketAddr, len: usize) {

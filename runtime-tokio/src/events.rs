@@ -8,7 +8,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_core::Stream;
-use rumormill::{Event, EventKind};
+use rumormill::{Delivery, Event, EventKind, Sender};
+use tokio::time::Instant as Clock;
 
 use crate::subscription::{Subscription, Subscriptions};
 use crate::sync::lock;
@@ -17,6 +18,9 @@ use crate::sync::lock;
 const RESUME_WITHIN: Duration = Duration::from_secs(1);
 
 /// Maximum number of unread events per [`Events`]. Beyond the limit the oldest events are dropped.
+///
+/// Reliable messages of other members wait at their senders while half as many are unread, for as long as the
+/// subscription is being read: see [`Cluster::send`](crate::Cluster::send).
 pub const EVENTS_MAX: usize = 4_096;
 
 /// Maximum size in bytes of messages and states in the unread events of an [`Events`]. Beyond the limit the oldest
@@ -34,6 +38,11 @@ pub struct Events(Subscription<Arc<Mutex<Queue>>>);
 struct Queue {
     events: VecDeque<Event>,
     bytes: usize,
+    /// Number and bytes of the events that [the node can pause](is_pausable).
+    pausable: usize,
+    pausable_bytes: usize,
+    /// Time since which the queue is congested and was not read.
+    stalled_since: Option<Clock>,
     /// Number of events dropped since the last read.
     dropped: u64,
     has_ended: bool,
@@ -69,6 +78,10 @@ impl Stream for Events {
 impl Queue {
     fn push(&mut self, event: Event) {
         self.bytes += bytes_of(&event);
+        if is_pausable(&event) {
+            self.pausable += 1;
+            self.pausable_bytes += bytes_of(&event);
+        }
         self.events.push_back(event);
         while self.events.len() > EVENTS_MAX
             || self.bytes > EVENT_BYTES_MAX && self.events.len() > 1
@@ -81,11 +94,24 @@ impl Queue {
     fn take(&mut self) -> Option<Event> {
         let event = self.events.pop_front()?;
         self.bytes -= bytes_of(&event);
+        if is_pausable(&event) {
+            self.pausable -= 1;
+            self.pausable_bytes -= bytes_of(&event);
+        }
         Some(event)
+    }
+
+    /// Returns whether reliable messages should wait for this queue's reader. A reader that has stalled for the timeout
+    /// may never come back, and must not hold up maps and the other subscriptions.
+    fn has_slow_reader(&mut self, stall_timeout: Duration) -> bool {
+        let is_congested =
+            self.pausable >= EVENTS_MAX / 2 || self.pausable_bytes >= EVENT_BYTES_MAX / 2;
+        is_congested && self.stalled_since.get_or_insert_with(Clock::now).elapsed() < stall_timeout
     }
 
     /// Removes the oldest event. If events were dropped, a [`EventKind::Resync`] comes first.
     fn pop(&mut self) -> Option<Event> {
+        self.stalled_since = None;
         if self.dropped > 0
             && let Some(next) = self.events.front()
         {
@@ -96,10 +122,21 @@ impl Queue {
     }
 }
 
-/// Bytes that other members have put into an event.
+/// Returns whether [`Node::set_messages_paused`](rumormill::Node::set_messages_paused) holds such an event back.
+pub(crate) const fn is_pausable(event: &Event) -> bool {
+    matches!(
+        event.fact,
+        EventKind::Message { from: Sender::Member(_), delivery: Delivery::Reliable, .. }
+            | EventKind::MessageFailed { .. }
+    )
+}
+
+/// Length of the payload or the state in an event.
 fn bytes_of(event: &Event) -> usize {
     match &event.fact {
-        EventKind::Rumor { payload, .. } | EventKind::Message { payload, .. } => payload.len(),
+        EventKind::Rumor { payload, .. }
+        | EventKind::Message { payload, .. }
+        | EventKind::MessageFailed { payload, .. } => payload.len(),
         EventKind::PeerState { bytes, .. } => bytes.len(),
         _ => 0,
     }
@@ -142,6 +179,13 @@ impl EventQueues {
     pub(crate) fn push(&self, event: &Event) {
         self.resumable.expire();
         self.update_each(|queue| queue.push(event.clone()));
+    }
+
+    /// Returns whether a subscription has many unread reliable messages, and is still being read.
+    pub(crate) fn has_slow_reader(&self, stall_timeout: Duration) -> bool {
+        // Each queue is asked, so that the timeouts of several stalled readers run side by side.
+        let queues = self.queues.iter().filter_map(Weak::upgrade);
+        queues.filter(|queue| lock(queue).has_slow_reader(stall_timeout)).count() > 0
     }
 
     pub(crate) const fn has_ended(&self) -> bool {

@@ -22,6 +22,7 @@
 //! | share flags or settings | [`Cluster::map`] |
 //! | announce a service, and follow its instances | [`Cluster::set_tags`], [`Cluster::watch`] |
 //! | send a message to all members, and receive it | [`Cluster::broadcast`], [`Cluster::events`] |
+//! | send messages to one member, and learn whether they arrived | [`Cluster::send`] |
 //! | set an encryption key, a label or a timeout | [`NodeOptions::configure`] |
 //! | see warnings | install a subscriber of `tracing`, such as `tracing_subscriber::fmt::init()` |
 //!
@@ -41,7 +42,7 @@
 //! # Everything else
 //!
 //! [`Cluster::call`] gives access to the whole interface of the [`Node`](rumormill::Node): failed members, round-trip
-//! times, messages to a single member, state for members that join later. [`Config`](rumormill::Config) has the
+//! times, datagrams to a single member, state for members that join later. [`Config`](rumormill::Config) has the
 //! parameters and the encryption keys.
 //!
 //! # Limits
@@ -59,6 +60,7 @@
 mod backpressure;
 pub mod blocking;
 mod cluster;
+mod direct;
 mod driver;
 mod election;
 mod environment;
@@ -85,6 +87,7 @@ pub use GroupEvent as Heard;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use cluster::Cluster;
+pub use direct::Receipt;
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use election::Electorate;
 pub use election::{Election, ElectionMethod};

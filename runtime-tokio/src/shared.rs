@@ -14,6 +14,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::Instant as Clock;
 
+use crate::direct::Receipts;
 use crate::environment::start_host_clock;
 use crate::events::EventQueues;
 use crate::sync::lock;
@@ -30,6 +31,8 @@ pub(crate) struct Shared {
     pub(crate) changed: Arc<Notify>,
     /// Notified when the node's output was carried out and the node can take a broadcast, or this member has ended.
     pub(crate) polled: Notify,
+    /// Notified when reliable messages have left the node's queues, or this member has ended.
+    pub(crate) dequeued: Notify,
     /// Held by the task whose turn it is to broadcast. The lock guards no data that a panic could leave half changed, and
     /// the public handles must stay unwind safe.
     pub(crate) broadcast_turn: AssertUnwindSafe<tokio::sync::Mutex<()>>,
@@ -49,6 +52,7 @@ pub(crate) struct State {
     /// Senders of the chunks to be written to each stream. Dropping one closes the stream.
     pub(crate) streams: BTreeMap<StreamId, mpsc::Sender<Vec<u8>>>,
     pub(crate) listeners: EventQueues,
+    pub(crate) receipts: Receipts,
     pub(crate) machines: Machines,
     /// Whether a broadcast was started since the node's output was last carried out. The next broadcast waits for that,
     /// because a node keeps only so many datagrams between two polls.
@@ -79,6 +83,7 @@ impl Shared {
             node,
             streams: BTreeMap::new(),
             listeners: EventQueues::default(),
+            receipts: Receipts::default(),
             machines: Machines::default(),
             has_unpolled_broadcast: false,
             lookups: None,
@@ -90,6 +95,7 @@ impl Shared {
             called,
             changed,
             polled: Notify::new(),
+            dequeued: Notify::new(),
             broadcast_turn: AssertUnwindSafe::default(),
             datagrams_shed: AtomicU64::new(0),
             start,
@@ -151,6 +157,7 @@ impl State {
     /// Ends everything that depends on the member's task, which has ended.
     pub(crate) fn end(&mut self) {
         self.listeners.end();
+        self.receipts.end(&self.node);
         self.machines.end();
         self.streams.clear();
     }

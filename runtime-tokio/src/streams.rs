@@ -11,7 +11,7 @@ use rumormill_mio::{address_by, canonical};
 use tokio::io::{
     AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadHalf, WriteHalf, split,
 };
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -57,7 +57,10 @@ impl Shared {
 pub(crate) async fn accept(shared: &Arc<Shared>, tcp: &TcpListener) {
     loop {
         match tcp.accept().await {
-            Ok((tcp, from)) => accept_stream(shared, canonical(from), tcp),
+            Ok((tcp, from)) => {
+                disable_nagle(&tcp);
+                accept_stream(shared, canonical(from), tcp);
+            }
             Err(error) if is_connection_error(&error) => {}
             Err(error) => {
                 tracing::warn!(%error, "failed to accept a stream");
@@ -65,6 +68,12 @@ pub(crate) async fn accept(shared: &Arc<Shared>, tcp: &TcpListener) {
             }
         }
     }
+}
+
+/// Makes short writes leave at once. The node batches by itself, and Nagle's algorithm would hold a message back until
+/// the previous one is acknowledged. A socket that refuses the option still works.
+pub(crate) fn disable_nagle(tcp: &TcpStream) {
+    let _ = tcp.set_nodelay(true);
 }
 
 /// Serves a stream that another member has opened. Closes the stream at once if the node has the maximum number

@@ -191,6 +191,7 @@ impl Port {
                 let (to, is_addr_guessed) = (for_family(to, *local), *is_addr_guessed);
                 tokio::spawn(async move {
                     let on_open = |tcp: &TcpStream| {
+                        streams::disable_nagle(tcp);
                         if is_addr_guessed && let Ok(source) = tcp.local_addr() {
                             streams::correct_guessed_addr(&shared, source);
                         }

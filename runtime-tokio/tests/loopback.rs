@@ -4,6 +4,8 @@
 
 #[path = "loopback/backpressure.rs"]
 mod backpressure;
+#[path = "loopback/direct.rs"]
+mod direct;
 #[path = "loopback/groups.rs"]
 mod groups;
 #[path = "loopback/keys.rs"]

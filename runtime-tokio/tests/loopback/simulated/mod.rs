@@ -1,6 +1,7 @@
 //! Members in virtual time: tests of the simulation itself, and of the library under its faults.
 
 mod determinism;
+mod direct;
 
 use std::time::Duration;
 

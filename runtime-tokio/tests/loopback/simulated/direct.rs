@@ -1,0 +1,84 @@
+//! Reliable messages to one member, with slow readers and partitions.
+
+use rumormill::{Channel, EventKind, MessageFailure, NodeName};
+use rumormill_tokio::simulation::simulate;
+use rumormill_tokio::{EVENTS_MAX, Events, Receipt};
+use tokio::time::sleep;
+
+use super::*;
+
+/// More messages than a subscription holds.
+const BURST: usize = 3 * EVENTS_MAX;
+
+async fn send_burst(from: Cluster, to: &str) -> Vec<Receipt> {
+    let (to, mut receipts) = (NodeName::new(to).unwrap(), Vec::new());
+    for number in 0..BURST {
+        receipts.push(from.send(&to, Channel(1), &number.to_be_bytes()).await.unwrap());
+    }
+    receipts
+}
+
+/// Reads the whole burst, received or failed, with a rest after every hundred messages.
+async fn read_burst(events: &mut Events, rest: Duration) {
+    let mut number = 0;
+    while number < BURST {
+        match events.next().await.unwrap().fact {
+            EventKind::Message { payload, .. } | EventKind::MessageFailed { payload, .. } => {
+                assert_eq!(payload[..], number.to_be_bytes());
+                number += 1;
+                if number % 100 == 0 {
+                    sleep(rest).await;
+                }
+            }
+            EventKind::Resync { dropped } => panic!("{dropped} events were dropped"),
+            _ => {}
+        }
+    }
+}
+
+#[test]
+fn a_slow_reader_loses_nothing_and_a_subscription_without_a_reader_stops_nothing() {
+    simulate(0..1, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let (mut events, mut unread) = (bob.events(), bob.events());
+        let sending = tokio::spawn(send_burst(ada.clone(), "bob"));
+        // Reading takes longer than the timeout of a message.
+        read_burst(&mut events, SECOND / 8).await;
+        for receipt in sending.await? {
+            receipt.await?;
+        }
+        assert!(matches!(unread.next().await.unwrap().fact, EventKind::Resync { .. }));
+        Ok(())
+    });
+}
+
+#[test]
+fn each_message_into_a_partition_fails_by_its_receipt_and_by_an_event() {
+    simulate(0..2, async |sim| {
+        let [ada, _bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let mut events = ada.events();
+        sim.partition(&["bob"]);
+        let receipts = send_burst(ada.clone(), "bob").await;
+        read_burst(&mut events, SECOND / 100).await;
+        for receipt in receipts {
+            let failure = receipt.await.unwrap_err();
+            assert!(matches!(failure, MessageFailure::RecipientFailed | MessageFailure::TimedOut));
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn a_member_that_leaves_right_after_a_burst_delivers_it() {
+    simulate(0..2, async |sim| {
+        let [ada, bob] = start_joined(&sim, ["ada", "bob"]).await;
+        let mut events = bob.events();
+        let reading = tokio::spawn(async move { read_burst(&mut events, Duration::ZERO).await });
+        let receipts = send_burst(ada.clone(), "bob").await;
+        ada.leave().await;
+        for receipt in receipts {
+            receipt.await?;
+        }
+        Ok(reading.await?)
+    });
+}
