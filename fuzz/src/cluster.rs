@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use rumormill::wire::packet::{Opener, PACKET_SIZES};
 use rumormill::{
-    AskId, BootEpoch, Config, ExtraConfig, Fact, Identity, Incarnation, Instant, Node, NodeName,
-    Output, Params, RumorId, SEEDS_MAX, StreamId, StreamInput,
+    AskId, BootEpoch, Config, Delivery, ExtraConfig, Fact, Identity, Incarnation, Instant, Node,
+    NodeName, Output, Params, RumorId, SEEDS_MAX, Sender, StreamId, StreamInput,
 };
 
 use super::draw::{IPS, NAMES, PORT};
@@ -117,7 +117,12 @@ impl Cluster {
                     peer.ends.remove(open.expect("a stream is closed exactly once"));
                 }
                 Output::Event(event) => {
-                    events += 1;
+                    // The messages of sessions, and failed messages, do not wait in the queue of events.
+                    events += usize::from(!matches!(
+                        event.fact,
+                        Fact::Message { from: Sender::Member(_), delivery: Delivery::Reliable, .. }
+                            | Fact::MessageFailed { .. }
+                    ));
                     assert!(event.number >= peer.next_event, "events are numbered in order");
                     peer.next_event = event.number + 1;
                     peer.remember(&event.fact);

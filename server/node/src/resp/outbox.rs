@@ -1,7 +1,7 @@
 //! Pub/Sub payloads that wait until the gossip node can take them.
 //!
 //! A payload for all nodes is broadcast, or sent to each node by a stream if it is too long for that. Both can fail for
-//! the moment: the cluster takes broadcasts only so fast, and streams share a limited number of buffers. The payloads
+//! the moment: the cluster takes broadcasts only so fast, and the queue for each node is limited. The payloads
 //! then wait here in order, and their producers pause until the outbox is empty.
 
 use std::collections::VecDeque;
@@ -16,12 +16,10 @@ use crate::channels::PUBLISHED;
 
 /// Interval at which waiting payloads are offered again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(20);
-/// Number of open streams from which further payloads wait. A member accepts 32 streams from one address, and closes
-/// further ones without telling the sender.
-const OPEN_STREAMS_MAX: usize = 16;
-/// Bytes in the buffers of streams from which further payloads wait, so that the node's other protocols find room.
-const STREAM_BYTES_MAX: usize = 16 << 20;
-/// Time without progress after which those two limits are ignored: the open streams may all belong to others.
+/// Bytes queued for a node from which further payloads for it wait. All channels share that queue, so the store's
+/// messages would otherwise wait behind megabytes of payloads, or find no room.
+const QUEUED_BYTES_MAX: usize = 2 << 20;
+/// Time without progress after which that limit is ignored: the queued messages may all belong to other protocols.
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without progress after which a payload is given up, so that its producers can go on.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -109,20 +107,17 @@ impl Outbox {
     ) -> bool {
         while let Some(name) = recipients.last() {
             let stalled_for = now.saturating_since(*self.stalled_since.get_or_insert(now));
-            let is_crowded =
-                node.streams_open() >= OPEN_STREAMS_MAX || node.stream_bytes() >= STREAM_BYTES_MAX;
+            let is_crowded = node.message_bytes_queued(name) >= QUEUED_BYTES_MAX;
             if is_crowded && stalled_for < CROWDED_TIMEOUT {
                 return false;
             }
             match node.send(now, name, PUBLISHED, payload, Delivery::Reliable) {
                 // A node that is away misses the payload, like any other message.
                 Ok(()) | Err(SendError::UnknownMember) => {}
-                Err(SendError::TooManyStreams | SendError::BuffersFull { .. })
-                    if stalled_for < STALL_TIMEOUT =>
-                {
+                Err(SendError::BuffersFull { .. }) if stalled_for < STALL_TIMEOUT => {
                     return false;
                 }
-                Err(error @ (SendError::TooManyStreams | SendError::BuffersFull { .. })) => {
+                Err(error @ SendError::BuffersFull { .. }) => {
                     self.warn(&error);
                     recipients.clear();
                 }
