@@ -49,6 +49,11 @@ impl Node {
                 "Pieces sent again for lack of an ack.",
                 stats.pieces_retransmitted,
             ),
+            (
+                "messages_failed",
+                "Reliable messages that were not acknowledged.",
+                stats.messages_failed,
+            ),
             ("streams_failed", "Failed streams.", stats.streams_failed),
             (
                 "differences_pulled",

@@ -4,11 +4,12 @@
 use crate::files::{files, read};
 
 /// Each part's type, with the file that declares it.
-const PARTS: [(&str, &str); 5] = [
+const PARTS: [(&str, &str); 6] = [
     ("Node", "node/mod.rs"),
     ("Membership", "membership/mod.rs"),
     ("Broadcast", "broadcast/mod.rs"),
     ("Serf", "serf/mod.rs"),
+    ("Direct", "direct/mod.rs"),
     ("Streams", "streams/open.rs"),
 ];
 
@@ -52,6 +53,7 @@ fn no_part_names_a_part_above_it() {
         ("membership/", &["Broadcast", "broadcast::", "Serf", "Node"]),
         ("broadcast/", &["Serf", "Node"]),
         ("serf/", &["Broadcast", "Node"]),
+        ("direct/", &["Broadcast", "broadcast::", "Serf", "Node"]),
     ] {
         assert_never_named(folder, above);
     }
@@ -59,7 +61,7 @@ fn no_part_names_a_part_above_it() {
 
 #[test]
 fn only_membership_can_change_the_member_table() {
-    for folder in ["streams/", "broadcast/", "serf/"] {
+    for folder in ["streams/", "broadcast/", "serf/", "direct/"] {
         assert_never_named(folder, &["mut Membership", "mut Table"]);
     }
 }
