@@ -14,6 +14,8 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::Instant as Clock;
 
+use crate::direct::Receipts;
+use crate::environment::start_host_clock;
 use crate::events::EventQueues;
 use crate::sync::lock;
 use machines::Machines;
@@ -29,6 +31,8 @@ pub(crate) struct Shared {
     pub(crate) changed: Arc<Notify>,
     /// Notified when the node's output was carried out and the node can take a broadcast, or this member has ended.
     pub(crate) polled: Notify,
+    /// Notified when reliable messages have left the node's queues, or this member has ended.
+    pub(crate) dequeued: Notify,
     /// Held by the task whose turn it is to broadcast. The lock guards no data that a panic could leave half changed, and
     /// the public handles must stay unwind safe.
     pub(crate) broadcast_turn: AssertUnwindSafe<tokio::sync::Mutex<()>>,
@@ -37,7 +41,7 @@ pub(crate) struct Shared {
     start: Clock,
     /// Measures how long the machine was suspended. Tokio's clock leaves that time out, so a leader would wake up and
     /// rely on a lease that has expired.
-    host_clock: rumormill_mio::Clock,
+    host_clock: Option<rumormill_mio::Clock>,
     /// Longest suspended time that `host_clock` has reported, in milliseconds.
     suspended_ms: AtomicU64,
 }
@@ -48,6 +52,7 @@ pub(crate) struct State {
     /// Senders of the chunks to be written to each stream. Dropping one closes the stream.
     pub(crate) streams: BTreeMap<StreamId, mpsc::Sender<Vec<u8>>>,
     pub(crate) listeners: EventQueues,
+    pub(crate) receipts: Receipts,
     pub(crate) machines: Machines,
     /// Whether a broadcast was started since the node's output was last carried out. The next broadcast waits for that,
     /// because a node keeps only so many datagrams between two polls.
@@ -78,6 +83,7 @@ impl Shared {
             node,
             streams: BTreeMap::new(),
             listeners: EventQueues::default(),
+            receipts: Receipts::default(),
             machines: Machines::default(),
             has_unpolled_broadcast: false,
             lookups: None,
@@ -89,10 +95,11 @@ impl Shared {
             called,
             changed,
             polled: Notify::new(),
+            dequeued: Notify::new(),
             broadcast_turn: AssertUnwindSafe::default(),
             datagrams_shed: AtomicU64::new(0),
             start,
-            host_clock: rumormill_mio::Clock::start(),
+            host_clock: start_host_clock(),
             suspended_ms: AtomicU64::new(0),
         })
     }
@@ -134,7 +141,8 @@ impl Shared {
 
     /// Time for which the machine was suspended since the start. Never decreases.
     fn suspended(&self) -> Duration {
-        let measured = u64::try_from(self.host_clock.suspended().as_millis()).unwrap_or(0);
+        let measured = self.host_clock.map_or(Duration::ZERO, |clock| clock.suspended());
+        let measured = u64::try_from(measured.as_millis()).unwrap_or(0);
         let before = self.suspended_ms.fetch_max(measured, Ordering::Relaxed);
         Duration::from_millis(before.max(measured))
     }
@@ -149,6 +157,7 @@ impl State {
     /// Ends everything that depends on the member's task, which has ended.
     pub(crate) fn end(&mut self) {
         self.listeners.end();
+        self.receipts.end(&self.node);
         self.machines.end();
         self.streams.clear();
     }

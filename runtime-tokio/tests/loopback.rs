@@ -4,6 +4,8 @@
 
 #[path = "loopback/backpressure.rs"]
 mod backpressure;
+#[path = "loopback/direct.rs"]
+mod direct;
 #[path = "loopback/groups.rs"]
 mod groups;
 #[path = "loopback/keys.rs"]
@@ -12,6 +14,8 @@ mod keys;
 mod maps;
 #[path = "loopback/mistakes.rs"]
 mod mistakes;
+#[path = "loopback/simulated/mod.rs"]
+mod simulated;
 
 use std::net::SocketAddr;
 use std::time::Duration;
