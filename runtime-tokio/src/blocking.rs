@@ -11,6 +11,7 @@
 //! Blocking calls panic in a task of tokio. Use [`rumormill_tokio::Cluster`](crate::Cluster) there.
 
 mod direct;
+mod request;
 
 use std::net::SocketAddr;
 use std::{io, thread};
@@ -24,6 +25,7 @@ use tokio::runtime::{Builder, Handle};
 
 use crate::{ElectionMethod, GroupEvent, JoinError, MapError, Member, RotateError};
 pub use direct::Receipt;
+pub use request::Requests;
 
 /// An async handle of this crate, with blocking calls.
 #[derive(Clone, Debug)]

@@ -280,6 +280,7 @@ impl Cluster {
     /// end.
     pub async fn leave(&self) {
         self.maps.hand_off().await;
+        self.shared.flush_answers().await;
         self.call(Node::leave);
         self.ended().await;
     }

@@ -170,7 +170,9 @@ impl DriverLoop<'_> {
                 Output::Event(event) => {
                     let now = self.driver.shared.now();
                     state.receipts.on_event(&event.fact);
-                    if !state.machines.on_event(&mut state.node, now, &event)
+                    if state.requests.on_event(&mut state.node, now, &event) {
+                        self.unyielded_events += 1;
+                    } else if !state.machines.on_event(&mut state.node, now, &event)
                         && !is_internal_failure(&event.fact)
                     {
                         state.listeners.push(&event);
@@ -184,11 +186,10 @@ impl DriverLoop<'_> {
                     }
                 }
                 Output::Timer(wake_at) => {
-                    if state.machines.turn(
-                        &mut state.node,
-                        self.driver.shared.now(),
-                        &self.driver.shared,
-                    ) {
+                    let now = self.driver.shared.now();
+                    if state.machines.turn(&mut state.node, now, &self.driver.shared)
+                        || state.requests.retry_answers(&mut state.node, now)
+                    {
                         continue;
                     }
                     self.on_drained(state, wake_at);

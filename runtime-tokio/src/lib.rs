@@ -23,6 +23,7 @@
 //! | announce a service, and follow its instances | [`Cluster::set_tags`], [`Cluster::watch`] |
 //! | send a message to all members, and receive it | [`Cluster::broadcast`], [`Cluster::events`] |
 //! | send messages to one member, and learn whether they arrived | [`Cluster::send`] |
+//! | ask one member and await its answer | [`Cluster::request`], [`Cluster::serve`] |
 //! | set an encryption key, a label or a timeout | [`NodeOptions::configure`] |
 //! | see warnings | install a subscriber of `tracing`, such as `tracing_subscriber::fmt::init()` |
 //!
@@ -70,6 +71,7 @@ mod keys;
 mod map;
 mod multicast;
 mod participation;
+mod request;
 mod shared;
 #[cfg(feature = "simulation")]
 pub mod simulation;
@@ -97,6 +99,7 @@ pub use keys::{Keys, RotateError};
 pub use map::{MAP_BYTES_MAX, Map, MapError, MapWatch};
 pub use multicast::{Group, GroupEvent};
 pub use participation::ParticipationError;
+pub use request::{AlreadyServed, Request, RequestError, Requests};
 pub use rumormill;
 #[doc(inline)]
 pub use rumormill::OwnedMember as Member;

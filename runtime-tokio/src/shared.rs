@@ -17,6 +17,7 @@ use tokio::time::Instant as Clock;
 use crate::direct::Receipts;
 use crate::environment::start_host_clock;
 use crate::events::EventQueues;
+use crate::request::exchange::Exchange;
 use crate::sync::lock;
 use machines::Machines;
 
@@ -53,6 +54,7 @@ pub(crate) struct State {
     pub(crate) streams: BTreeMap<StreamId, mpsc::Sender<Vec<u8>>>,
     pub(crate) listeners: EventQueues,
     pub(crate) receipts: Receipts,
+    pub(crate) requests: Exchange,
     pub(crate) machines: Machines,
     /// Whether a broadcast was started since the node's output was last carried out. The next broadcast waits for that,
     /// because a node keeps only so many datagrams between two polls.
@@ -80,6 +82,7 @@ impl Drop for CallGuard<'_> {
 impl Shared {
     pub(crate) fn new(start: Clock, node: Node) -> Arc<Self> {
         let state = State {
+            requests: Exchange::new(&node),
             node,
             streams: BTreeMap::new(),
             listeners: EventQueues::default(),
@@ -158,6 +161,7 @@ impl State {
     pub(crate) fn end(&mut self) {
         self.listeners.end();
         self.receipts.end(&self.node);
+        self.requests.end();
         self.machines.end();
         self.streams.clear();
     }

@@ -14,6 +14,8 @@ mod keys;
 mod maps;
 #[path = "loopback/mistakes.rs"]
 mod mistakes;
+#[path = "loopback/requests.rs"]
+mod requests;
 #[path = "loopback/simulated/mod.rs"]
 mod simulated;
 

@@ -2,6 +2,7 @@
 
 mod determinism;
 mod direct;
+mod requests;
 
 use std::time::Duration;
 

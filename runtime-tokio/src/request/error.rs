@@ -1,0 +1,82 @@
+//! Errors of requests and of serving them.
+
+use rumormill::{Channel, MessageFailure, SendError};
+use thiserror::Error;
+
+/// Reason why [`Cluster::request`](crate::Cluster::request) has no answer.
+#[derive(Clone, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum RequestError {
+    /// The request has not left this member. For example, no live member has the name, or the payload is too large.
+    #[error("the request was not sent: {0}")]
+    NotSent(SendError),
+    /// The request was queued, but the member has certainly not received it.
+    #[error("the request was not delivered: {0}")]
+    NotDelivered(MessageFailure),
+    /// The member does not serve the channel, not yet or no longer.
+    #[error(
+        "the member does not serve this channel: it must call `Cluster::serve` and keep the result"
+    )]
+    NotServed,
+    /// The member has refused the request, because 4096 requests or 64 MiB wait for its application.
+    #[error("the member has too many unread requests: try again later")]
+    Overloaded,
+    /// The member's application has taken the request, and dropped it without a reply, perhaps in a panic.
+    #[error("the member has dropped the request without a reply")]
+    Dropped,
+    /// The member's application has replied with more bytes than a reliable message may have.
+    #[error("the member's answer is too large for a message: it must reply with less")]
+    AnswerTooLarge,
+    /// The member was declared dead, has left or has restarted, or the connection to it has failed.
+    #[error("the member has failed, left or restarted before it answered")]
+    MemberLost,
+    /// No answer came within the timeout. That is also the outcome if the member is no [`Cluster`](crate::Cluster) of
+    /// release 0.1.4 or later.
+    #[error("the member has not answered within the timeout")]
+    TimedOut,
+    /// This member has left or stopped while the request was under way.
+    #[error("this member has left or stopped before the answer came")]
+    Stopped,
+}
+
+impl RequestError {
+    /// Returns whether the member's application may have taken the request, or may still take it. If not, any request
+    /// can safely be repeated, also at another member.
+    ///
+    /// ```no_run
+    /// # use rumormill_tokio::rumormill::Channel;
+    /// # async fn submit(cluster: rumormill_tokio::Cluster) -> Result<(), rumormill_tokio::RequestError> {
+    /// # let (jobs, timeout) = (Channel(1), std::time::Duration::from_secs(1));
+    /// // This job must not run twice, so the next worker is asked only if the last one cannot have started it.
+    /// for worker in cluster.members_with("role", "worker") {
+    ///     match cluster.request(&worker.name, jobs, b"send the invoices", timeout).await {
+    ///         Ok(_) => break,
+    ///         Err(error) if error.may_have_run() => return Err(error),
+    ///         Err(error) => eprintln!("{}: {error}", worker.name),
+    ///     }
+    /// }
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub const fn may_have_run(&self) -> bool {
+        match self {
+            Self::NotSent(_) | Self::NotDelivered(_) | Self::NotServed | Self::Overloaded => false,
+            Self::Dropped
+            | Self::AnswerTooLarge
+            | Self::MemberLost
+            | Self::TimedOut
+            | Self::Stopped => true,
+        }
+    }
+}
+
+/// Error of [`Cluster::serve`](crate::Cluster::serve): this member serves the channel already.
+#[derive(Clone, PartialEq, Eq, Error)]
+#[error("this member serves channel {} already: drop the earlier `Requests`, or choose another channel", .channel.0)]
+#[non_exhaustive]
+pub struct AlreadyServed {
+    /// Channel that was asked for.
+    pub channel: Channel,
+}
+
+rumormill::debug_as_message!(RequestError, AlreadyServed);

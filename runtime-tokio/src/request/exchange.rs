@@ -1,0 +1,153 @@
+//! The state of a member's requests and answers, which handles the node's events about them.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use rumormill::{Channel, Event, EventKind, Instant, MessageFailure, Node, NodeName, Sender};
+
+use super::RequestError;
+use super::inbox::{Inbox, ReturnAddress};
+use super::message::{CHANNEL, Message, Refusal};
+use super::outbox::Outbox;
+use super::pending::PendingRequests;
+
+/// Requests and answers of one member.
+#[derive(Debug)]
+pub(crate) struct Exchange {
+    own_name: NodeName,
+    pub(super) pending: PendingRequests,
+    /// The channels that the application serves.
+    pub(super) inboxes: BTreeMap<Channel, Inbox>,
+    pub(super) outbox: Outbox,
+}
+
+impl Exchange {
+    pub(crate) fn new(node: &Node) -> Self {
+        let own = rumormill_group::driver::peer(&node.local());
+        Self {
+            own_name: own.name,
+            pending: PendingRequests::new(own.epoch),
+            inboxes: BTreeMap::new(),
+            outbox: Outbox::default(),
+        }
+    }
+
+    pub(super) const fn own_name(&self) -> &NodeName {
+        &self.own_name
+    }
+
+    /// Handles an event of the node. Returns `true` for an event about a request or an answer, which is hidden from the
+    /// application.
+    pub(crate) fn on_event(&mut self, node: &mut Node, now: Instant, event: &Event) -> bool {
+        match &event.fact {
+            EventKind::Message {
+                from: Sender::Member(from), channel: CHANNEL, payload, ..
+            } => self.on_message(node, now, from, payload),
+            EventKind::MessageFailed {
+                to,
+                channel: CHANNEL,
+                payload,
+                reason,
+                may_have_arrived,
+                ..
+            } => self.on_failure(to, payload, *reason, *may_have_arrived),
+            EventKind::Failed { name, .. } | EventKind::Left { name, .. } => {
+                self.pending.fail_member(name);
+                self.outbox.forget(name);
+                false
+            }
+            EventKind::Restarted { name, .. } => {
+                self.pending.fail_member(name);
+                false
+            }
+            _ => false,
+        }
+    }
+
+    /// Handles a message from another member or from this one. Returns `false` if the message is not ours.
+    pub(super) fn on_message(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        from: &NodeName,
+        bytes: &Bytes,
+    ) -> bool {
+        match Message::decode(bytes) {
+            Some(Message::Request { id, channel, timeout, payload }) => {
+                let address = ReturnAddress { member: from.clone(), id, deadline: now + timeout };
+                let Some(inbox) = self.inboxes.get_mut(&channel) else {
+                    self.refuse(node, now, address, Refusal::NotServed);
+                    return true;
+                };
+                if let Err(address) = inbox.push(now, address, bytes.slice_ref(payload)) {
+                    self.refuse(node, now, address, Refusal::Overloaded);
+                }
+            }
+            Some(Message::Answer { id, payload }) => {
+                self.pending.finish(id, from, Ok(bytes.slice_ref(payload)));
+            }
+            Some(Message::Refusal { id, reason }) => {
+                self.pending.finish(id, from, Err(reason.into()))
+            }
+            None => return false,
+        }
+        true
+    }
+
+    /// Fails the request whose message has failed. A failed answer needs no handling: its caller times out.
+    fn on_failure(
+        &mut self,
+        to: &NodeName,
+        bytes: &[u8],
+        reason: MessageFailure,
+        may_have_arrived: bool,
+    ) -> bool {
+        let message = Message::decode(bytes);
+        if let Some(Message::Request { id, .. }) = message {
+            let error = match (may_have_arrived, reason) {
+                (false, _) => RequestError::NotDelivered(reason),
+                (true, MessageFailure::Left) => RequestError::Stopped,
+                (true, _) => RequestError::MemberLost,
+            };
+            self.pending.finish(id, to, Err(error));
+        }
+        message.is_some()
+    }
+
+    pub(super) fn refuse(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        to: ReturnAddress,
+        reason: Refusal,
+    ) {
+        let message = Message::Refusal { id: to.id, reason }.encode();
+        self.send_back(node, now, to, message);
+    }
+
+    /// Sends an encoded answer or refusal to the caller, which may be this member.
+    pub(super) fn send_back(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        to: ReturnAddress,
+        message: Vec<u8>,
+    ) {
+        if to.member == self.own_name {
+            self.on_message(node, now, &to.member, &message.into());
+        } else {
+            self.outbox.send(node, now, to, message);
+        }
+    }
+
+    /// Offers the waiting answers to the node again. Returns whether the node may have new output.
+    pub(crate) fn retry_answers(&mut self, node: &mut Node, now: Instant) -> bool {
+        self.outbox.retry(node, now)
+    }
+
+    /// Wakes all tasks that wait for an answer or a request, because the member has ended.
+    pub(crate) fn end(&mut self) {
+        self.pending.end();
+        self.inboxes.values_mut().for_each(Inbox::wake);
+    }
+}

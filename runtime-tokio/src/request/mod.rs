@@ -1,0 +1,176 @@
+//! Request and response between two members, on top of reliable messages.
+//!
+//! Member A asks member B:
+//!
+//! 1. A gives the request an id, notes that an answer from B is pending, and sends the request as a reliable message.
+//! 2. B puts the request into the queue of its channel, from which B's application takes it. If nobody serves the
+//!    channel, or the queue is full, B refuses the request at once.
+//! 3. The application replies, and B sends the answer with the id as a reliable message. A wakes the caller.
+//!
+//! A never sends a request twice, because only the application knows whether a repetition is harmless.
+//!
+//! | file | job |
+//! |---|---|
+//! | [`error`] | why a request has no answer |
+//! | [`message`] | the bytes of requests and answers |
+//! | [`pending`] | this member's requests that wait for an answer |
+//! | [`inbox`] | received requests that wait for the application |
+//! | [`outbox`] | answers that the node cannot take yet |
+//! | [`exchange`] | the state of all three, which handles the node's events |
+//! | [`serve`] | the application's handles for serving |
+
+mod error;
+pub(crate) mod exchange;
+mod inbox;
+mod message;
+mod outbox;
+mod pending;
+mod serve;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use rumormill::{Channel, NodeName, SendError};
+use tokio::sync::oneshot;
+
+use crate::Cluster;
+use crate::shared::Shared;
+pub use error::{AlreadyServed, RequestError};
+use message::{CHANNEL, Message, REQUEST_OVERHEAD, RequestId};
+pub use serve::{Request, Requests};
+
+/// Maximum time for which a leaving member waits for the acknowledgements of its answers.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
+
+impl Cluster {
+    /// Sends a request to the member `to`, and returns its answer. That member must [serve](Self::serve) the channel.
+    /// A member may also ask itself.
+    ///
+    /// ```
+    /// use std::time::Duration;
+    ///
+    /// use rumormill_tokio::rumormill::Channel;
+    /// use rumormill_tokio::{Cluster, NodeOptions};
+    ///
+    /// const UPPERCASE: Channel = Channel(1);
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let ada = Cluster::start(NodeOptions::quick("ada", "127.0.0.1:0")?).await?;
+    /// let mut requests = ada.serve(UPPERCASE)?;
+    /// tokio::spawn(async move {
+    ///     while let Some(request) = requests.next().await {
+    ///         let answer = request.payload.to_ascii_uppercase();
+    ///         request.reply(answer);
+    ///     }
+    /// });
+    ///
+    /// let bob = Cluster::start(NodeOptions::quick("bob", "127.0.0.1:0")?).await?;
+    /// bob.join(&[ada.local_addr()]).await?;
+    /// let answer = bob.request(&ada.name(), UPPERCASE, b"hello", Duration::from_secs(10)).await?;
+    /// assert_eq!(answer, "HELLO");
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The member's application gets the request at most once, and gets the requests of one member in the order in
+    /// which they were sent. Any number of requests may be under way together. They share the connection of
+    /// [`send`](Self::send), and wait like its messages while the member's queue is full; `timeout` includes that wait.
+    ///
+    /// A request is never repeated. Before you repeat one that must not take effect twice, ask
+    /// [`RequestError::may_have_run`]. Dropping the future gives up the answer, but does not recall the request.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`]. A member that is declared dead, leaves or restarts ends the wait before the timeout.
+    pub async fn request(
+        &self,
+        to: &NodeName,
+        channel: Channel,
+        payload: &[u8],
+        timeout: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let answered = self.shared().request(to, channel, payload, timeout);
+        tokio::time::timeout(timeout, answered).await.unwrap_or(Err(RequestError::TimedOut))
+    }
+
+    /// This member's name, by which others address [requests](Self::request) and [messages](Self::send) to it.
+    #[must_use]
+    pub fn name(&self) -> NodeName {
+        self.shared().lock().requests.own_name().clone()
+    }
+}
+
+impl Shared {
+    /// Waits until the callers have acknowledged all answers, for [`FLUSH_TIMEOUT`] at most. A member must do this before
+    /// it leaves, because a caller stops waiting when the leave message arrives, and that message may overtake answers.
+    pub(crate) async fn flush_answers(&self) {
+        let flushed = async {
+            loop {
+                let dequeued = self.dequeued.notified();
+                {
+                    let state = self.lock();
+                    if state.listeners.has_ended() || !state.requests.outbox.is_busy(&state.node) {
+                        return;
+                    }
+                }
+                dequeued.await;
+            }
+        };
+        // After the timeout, the callers learn that this member has left.
+        let _ = tokio::time::timeout(FLUSH_TIMEOUT, flushed).await;
+    }
+
+    async fn request(
+        &self,
+        to: &NodeName,
+        channel: Channel,
+        payload: &[u8],
+        timeout: Duration,
+    ) -> Result<Bytes, RequestError> {
+        let (caller, mut answer) = oneshot::channel();
+        let (id, is_local) = {
+            let mut state = self.lock();
+            let id = state.requests.pending.add(to.clone(), caller);
+            if state.listeners.has_ended() {
+                state.requests.pending.finish(id, to, Err(RequestError::NotSent(SendError::Left)));
+            }
+            (id, to == state.requests.own_name())
+        };
+        let _pending = PendingGuard { shared: self, id };
+        let message = Message::Request { id, channel, timeout, payload }.encode();
+        if is_local {
+            let state = &mut *self.lock();
+            state.requests.on_message(&mut state.node, self.now(), to, &message.into());
+        } else {
+            let queued = self.send_when_room(to, CHANNEL, &message, |_, _| ());
+            tokio::select! {
+                biased;
+                // The member may fail, or this one may end, while the request waits for room.
+                outcome = &mut answer => return outcome.unwrap_or(Err(RequestError::Stopped)),
+                queued = queued => queued.map_err(not_sent)?,
+            }
+        }
+        answer.await.unwrap_or(Err(RequestError::Stopped))
+    }
+}
+
+/// Converts the node's refusal, whose lengths count our header, to an error about the application's payload.
+fn not_sent(error: SendError) -> RequestError {
+    RequestError::NotSent(match error {
+        SendError::TooLarge { len, max } => SendError::TooLarge {
+            len: len - REQUEST_OVERHEAD,
+            max: max.saturating_sub(REQUEST_OVERHEAD),
+        },
+        other => other,
+    })
+}
+
+/// Forgets a pending request when its caller stops waiting.
+struct PendingGuard<'a> {
+    shared: &'a Shared,
+    id: RequestId,
+}
+
+impl Drop for PendingGuard<'_> {
+    fn drop(&mut self) {
+        self.shared.lock().requests.pending.remove(self.id);
+    }
+}

@@ -1,0 +1,101 @@
+//! Answers on their way into the node's queues.
+//!
+//! The node refuses an answer while the caller's queue is full, or while it does not list the caller yet: a member that
+//! has just joined may ask before gossip has announced it. Such an answer waits here until its caller has given up.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use rumormill::{Instant, MessageId, Node, NodeName, SendError};
+
+use super::inbox::ReturnAddress;
+use super::message::{CHANNEL, Message, Refusal};
+
+/// Maximum size in bytes of all waiting answers.
+const BYTES_MAX: usize = 64 << 20;
+/// Bytes that a waiting answer counts beside its message, so that the limit also holds for many small answers.
+const OVERHEAD: usize = 128;
+
+#[derive(Debug, Default)]
+pub(super) struct Outbox {
+    waiting: BTreeMap<NodeName, VecDeque<(ReturnAddress, Vec<u8>)>>,
+    bytes: usize,
+    last_sent: LastAnswers,
+}
+
+impl Outbox {
+    /// Sends an encoded answer or refusal, or keeps it for [`retry`](Self::retry).
+    pub(super) fn send(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        to: ReturnAddress,
+        message: Vec<u8>,
+    ) {
+        if !self.waiting.contains_key(&to.member)
+            && self.last_sent.try_send(node, now, &to, &message)
+        {
+            return;
+        }
+        if self.bytes + message.len() + OVERHEAD > BYTES_MAX {
+            tracing::warn!(member = %to.member, "dropped an answer, because too many wait to be sent; the request will time out");
+            return;
+        }
+        self.bytes += message.len() + OVERHEAD;
+        self.waiting.entry(to.member.clone()).or_default().push_back((to, message));
+    }
+
+    /// Offers the waiting answers to the node again, and returns whether any has left the outbox.
+    pub(super) fn retry(&mut self, node: &mut Node, now: Instant) -> bool {
+        let before = self.bytes;
+        self.waiting.retain(|_, answers| {
+            while let Some((to, message)) = answers.front()
+                && (to.deadline < now || self.last_sent.try_send(node, now, to, message))
+            {
+                self.bytes -= message.len() + OVERHEAD;
+                answers.pop_front();
+            }
+            !answers.is_empty()
+        });
+        self.bytes != before
+    }
+
+    /// Returns whether an answer waits here, or has not been acknowledged yet.
+    pub(super) fn is_busy(&self, node: &Node) -> bool {
+        !self.waiting.is_empty()
+            || self.last_sent.0.iter().any(|(to, id)| node.is_message_pending(to, *id))
+    }
+
+    /// Forgets the last answer to a member that is gone.
+    pub(super) fn forget(&mut self, member: &NodeName) {
+        self.last_sent.0.remove(member);
+    }
+}
+
+/// The last answer that the node has taken for each live member. Earlier answers are acknowledged before that one.
+#[derive(Debug, Default)]
+struct LastAnswers(BTreeMap<NodeName, MessageId>);
+
+impl LastAnswers {
+    /// Returns `false` if the message must wait.
+    fn try_send(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        to: &ReturnAddress,
+        message: &[u8],
+    ) -> bool {
+        let mut sent = node.send_reliable(now, &to.member, CHANNEL, message);
+        if let Err(error @ SendError::TooLarge { .. }) = sent {
+            tracing::warn!(member = %to.member, %error, "an answer is too large");
+            let refusal = Message::Refusal { id: to.id, reason: Refusal::AnswerTooLarge }.encode();
+            sent = node.send_reliable(now, &to.member, CHANNEL, &refusal);
+        }
+        match sent {
+            Ok(id) => _ = self.0.insert(to.member.clone(), id),
+            Err(SendError::UnknownMember | SendError::BuffersFull { .. }) => return false,
+            // The other errors are final, and the caller's timeout reports the loss.
+            Err(_) => {}
+        }
+        true
+    }
+}

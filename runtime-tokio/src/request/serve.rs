@@ -1,0 +1,167 @@
+//! The application's handles for serving requests.
+
+use std::collections::btree_map::Entry;
+use std::fmt;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures_core::Stream;
+use rumormill::{Channel, NodeName};
+
+use super::AlreadyServed;
+use super::inbox::{Inbox, ReturnAddress};
+use super::message::{Message, Refusal};
+use crate::Cluster;
+use crate::shared::Shared;
+
+impl Cluster {
+    /// Serves the [requests](Self::request) that members send to this one on a channel. Call it before
+    /// [`join`](Self::join), because until then callers get [`NotServed`](crate::RequestError::NotServed).
+    ///
+    /// A [`Request`] can move to a task of its own, so that a slow answer delays no other:
+    ///
+    /// ```no_run
+    /// use rumormill_tokio::rumormill::Channel;
+    /// # async fn look_up(key: &[u8]) -> Vec<u8> { Vec::new() }
+    /// # async fn serve(cluster: rumormill_tokio::Cluster) -> Result<(), rumormill_tokio::AlreadyServed> {
+    /// let mut requests = cluster.serve(Channel(1))?;
+    /// while let Some(request) = requests.next().await {
+    ///     tokio::spawn(async move {
+    ///         let value = look_up(&request.payload).await;
+    ///         request.reply(value);
+    ///     });
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// To drain a member, drop the [`Requests`], reply to the requests that you have taken, and then
+    /// [`leave`](Self::leave), which waits up to 5 s for the answers to arrive. Callers whose requests were unread
+    /// learn that these have not run, and can ask another member.
+    ///
+    /// Requests have channels of their own, so broadcasts and messages may use the same number. Requests are not
+    /// [events](Self::events).
+    ///
+    /// # Errors
+    ///
+    /// [`AlreadyServed`] if an earlier [`Requests`] of this channel still exists.
+    pub fn serve(&self, channel: Channel) -> Result<Requests, AlreadyServed> {
+        match self.shared().lock().requests.inboxes.entry(channel) {
+            Entry::Occupied(_) => return Err(AlreadyServed { channel }),
+            Entry::Vacant(entry) => entry.insert(Inbox::default()),
+        };
+        Ok(Requests { shared: Arc::clone(self.shared()), channel })
+    }
+}
+
+/// The requests on one channel; see [`Cluster::serve`]. Also a [`futures_core::Stream`].
+///
+/// At most 4096 requests, or 64 MiB, wait to be read. Further callers get
+/// [`Overloaded`](crate::RequestError::Overloaded). A request that has waited here for longer than its timeout is
+/// skipped. Dropping the `Requests` refuses the unread and all later requests with
+/// [`NotServed`](crate::RequestError::NotServed).
+pub struct Requests {
+    shared: Arc<Shared>,
+    channel: Channel,
+}
+
+impl Requests {
+    /// Waits for the next request; `None` if the member has left or stopped. Cancel safe, as in `select!`.
+    pub async fn next(&mut self) -> Option<Request> {
+        poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
+    }
+}
+
+impl Stream for Requests {
+    type Item = Request;
+
+    fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Request>> {
+        let mut state = self.shared.lock();
+        let has_ended = state.listeners.has_ended();
+        let Some(inbox) = state.requests.inboxes.get_mut(&self.channel).filter(|_| !has_ended)
+        else {
+            return Poll::Ready(None);
+        };
+        let Some((address, payload)) = inbox.pop(self.shared.now()) else {
+            inbox.reader = Some(cx.waker().clone());
+            return Poll::Pending;
+        };
+        let from = address.member.clone();
+        let responder = Responder { shared: Arc::clone(&self.shared), address: Some(address) };
+        Poll::Ready(Some(Request { from, payload, responder }))
+    }
+}
+
+impl Drop for Requests {
+    fn drop(&mut self) {
+        let (state, now) = (&mut *self.shared.lock(), self.shared.now());
+        let mut inbox = state.requests.inboxes.remove(&self.channel).unwrap_or_default();
+        while let Some((address, _)) = inbox.pop(now) {
+            state.requests.refuse(&mut state.node, now, address, Refusal::NotServed);
+        }
+        self.shared.called.notify_one();
+    }
+}
+
+impl fmt::Debug for Requests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Requests").field("channel", &self.channel).finish_non_exhaustive()
+    }
+}
+
+/// A request that waits for its [`reply`](Self::reply). If it is dropped instead, the caller gets
+/// [`Dropped`](crate::RequestError::Dropped).
+#[non_exhaustive]
+#[must_use = "the caller waits for a reply"]
+pub struct Request {
+    /// Member that has sent the request.
+    pub from: NodeName,
+    /// The caller's bytes.
+    pub payload: Bytes,
+    responder: Responder,
+}
+
+impl Request {
+    /// Sends the answer, and returns at once.
+    ///
+    /// Only the caller learns of a failure: its request ends with an error if the answer is too large for a reliable
+    /// message, or does not arrive in time.
+    pub fn reply(mut self, answer: impl AsRef<[u8]>) {
+        if let Some(to) = self.responder.address.take() {
+            let message = Message::Answer { id: to.id, payload: answer.as_ref() }.encode();
+            self.responder.send(to, message);
+        }
+    }
+}
+
+impl fmt::Debug for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Request");
+        fields.field("from", &self.from).field("payload", &self.payload).finish_non_exhaustive()
+    }
+}
+
+/// Sends a refusal when it is dropped, unless its address was taken for an answer.
+struct Responder {
+    shared: Arc<Shared>,
+    address: Option<ReturnAddress>,
+}
+
+impl Responder {
+    fn send(&self, to: ReturnAddress, message: Vec<u8>) {
+        let (state, now) = (&mut *self.shared.lock(), self.shared.now());
+        state.requests.send_back(&mut state.node, now, to, message);
+        self.shared.called.notify_one();
+    }
+}
+
+impl Drop for Responder {
+    fn drop(&mut self) {
+        if let Some(to) = self.address.take() {
+            let message = Message::Refusal { id: to.id, reason: Refusal::Dropped }.encode();
+            self.send(to, message);
+        }
+    }
+}
