@@ -120,6 +120,10 @@ pub struct Replica {
     /// Number of batches requested so far.
     exchanges: u64,
     full_until: u64,
+    /// Whether a fetch continues after a write for which there is no room.
+    fetches_when_full: bool,
+    /// Size of the store in bytes below which the pause after such a fetch ends early.
+    resume_below: usize,
     /// Members that have left, with the last state and the time on the steady clock.
     departed: BTreeMap<Box<[u8]>, (Peer, u64)>,
     next_status_at: u64,
@@ -155,6 +159,8 @@ impl Replica {
             early_requests: VecDeque::new(),
             exchanges: 0,
             full_until: 0,
+            fetches_when_full: false,
+            resume_below: 0,
             departed: BTreeMap::new(),
             next_status_at: 0,
             earliest_status_at: 0,
@@ -206,6 +212,15 @@ impl Replica {
         self.answer_early_requests(now);
     }
 
+    /// Hides the ephemeral keys of absent writers at once if a writer is new, or after
+    /// [`set_generations`](Store::set_generations). Otherwise such keys are visible until the next [`tick`](Self::tick).
+    #[doc(hidden)]
+    pub fn check_new_writers(&mut self) {
+        if self.store.has_unchecked_writers() {
+            self.store.note_writers(|name| self.peers.contains_key(name));
+        }
+    }
+
     /// The next message to send.
     pub fn poll(&mut self) -> Option<OutgoingMessage> {
         self.out.pop_front()
@@ -247,6 +262,7 @@ impl Replica {
         let awaited = departed.keys().filter(|_| !is_crowded);
         self.is_busy =
             self.store.collect(peers.keys().chain(awaited).map(AsRef::as_ref), earliest_ms);
+        self.resume_fetching_if_room();
         self.continue_fetch(now);
         if self.fetch.as_ref().is_some_and(|fetch| fetch.retry_at <= now.steady_ms) {
             self.retry_request(now);

@@ -18,6 +18,7 @@
 //! | `batch`, `wire` | batches of missing writes, and the encoding of messages |
 //! | `cells` | sets of cells of the table |
 //! | `store::limits` | limits, and the errors of writes |
+//! | `store::overflow` | whether writes of other nodes are missing for lack of room |
 //! | `store::bookkeeping` | updates of all that is derived from items |
 //! | `store::collect`, `store::ephemeral` | garbage collection of tombstones; keys that are deleted when their writer leaves |
 //! | `store::elements`, `store::bulk` | writes to single elements, and to all elements of a key |
@@ -27,6 +28,7 @@
 //! | `store::events`, `store::latest` | events of keys, and the last writes |
 //! | `listing` | sorted keys, page by page |
 //! | [`saved`] | conversion to records for a disk |
+//! | `snapshot` | conversion of a whole store to bytes |
 //! | [`plain`] | entries of programs that do not number their writes |
 //! | `former_names` | deprecated names of methods |
 
@@ -54,6 +56,9 @@ mod recency;
 pub mod saved;
 mod schedule;
 mod segments;
+// For our own runtimes.
+#[doc(hidden)]
+pub mod snapshot;
 pub mod store;
 mod table;
 pub mod vector;

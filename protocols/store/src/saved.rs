@@ -91,7 +91,7 @@ impl Store {
         Some(Changes { keys, known: self.known() })
     }
 
-    fn known(&self) -> Bytes {
+    pub(crate) fn known(&self) -> Bytes {
         let known = self.origins.iter().map(|(writer, known)| (writer, known.received.frontier()));
         let known: Vec<(OriginIndex, u64)> = known.collect();
         let clock = self.clock.last().bits();

@@ -65,6 +65,11 @@ impl Schedule {
         self.reached = end;
     }
 
+    /// Earliest expiry that the totals do not count as expired yet.
+    pub(crate) fn next_expiry_ms(&self) -> Option<u64> {
+        self.ends.range(self.reached..).next().map(|&(ms, _)| ms)
+    }
+
     /// Items that expire after a time, in that order.
     pub(crate) fn after(&self, clock_ms: u64) -> impl Iterator<Item = CellId> + '_ {
         self.ends.range((clock_ms.saturating_add(1), CellId(0))..).map(|&(_, cell)| cell)

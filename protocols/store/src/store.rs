@@ -11,6 +11,7 @@ mod evict;
 mod latest;
 mod limits;
 mod out_of_order;
+mod overflow;
 mod requested_expiry;
 
 use bytes::Bytes;
@@ -20,6 +21,7 @@ use collect::Collector;
 use collections::Collections;
 use ephemeral::EphemeralKeys;
 use latest::Latest;
+use overflow::RefusedWrite;
 use requested_expiry::RequestedExpiries;
 
 pub use collections::Collection;
@@ -89,6 +91,8 @@ pub struct Store {
     live_bytes: usize,
     /// True while clients' values are refused because no key could be evicted for them.
     has_eviction_failed: bool,
+    /// Last write of another node for which there was no room.
+    refused: Option<RefusedWrite>,
     collections: Collections,
     bulk: BulkWrites,
     /// Items that changed since the last call of [`take_changes`](Store::take_changes), for the disk.
@@ -130,6 +134,7 @@ impl Store {
             live: 0,
             live_bytes: 0,
             has_eviction_failed: false,
+            refused: None,
             collections: Collections::default(),
             bulk: BulkWrites::default(),
             changed: Vec::new(),
@@ -412,6 +417,7 @@ impl Store {
         let more = KEY_OVERHEAD + key.len() + len;
         let more = more.saturating_sub(held.map_or(0, |id| self.table.cost(id)));
         if more > 0 && !self.has_room_for_others(more) {
+            self.note_refused(&dots);
             return false;
         }
         let held = held.and_then(|id| self.table.item(id));
@@ -486,6 +492,13 @@ impl Store {
     #[must_use]
     pub const fn clock_ms(&self) -> u64 {
         self.now.wall_ms
+    }
+
+    /// Time of the next expiry of a key on the [store's clock](Self::clock_ms), or `None` if no key will expire.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_expiry_ms(&self) -> Option<u64> {
+        self.schedule.next_expiry_ms()
     }
 
     /// Version vector: for each origin the number up to which all writes have arrived.

@@ -4,7 +4,7 @@ use super::{BATCH_LEN, Replica, STREAM_REPLY_TIMEOUT_MS, reply_timeout_ms};
 use crate::log::CellId;
 use crate::origin::{Dot, OriginId, OriginIndex};
 use crate::recency::OVERDUE_AFTER_MS;
-use crate::store::Now;
+use crate::store::{Now, VALUE_LEN_MAX};
 use crate::vector::VersionVector;
 use crate::wire::{self, Batch, BatchRequest, CurrentWrites, Record, WireError};
 
@@ -38,6 +38,8 @@ pub(super) struct Fetch {
     end: Option<(Vec<(OriginIndex, u64)>, VersionVector)>,
     /// True if a stream carried the last request.
     is_by_stream: bool,
+    /// Greatest size of the store in bytes at which a record was skipped for lack of room. `None` if all have fitted.
+    full_at: Option<usize>,
     pub(super) retry_at: u64,
 }
 
@@ -72,6 +74,30 @@ enum Stage {
 }
 
 impl Replica {
+    /// Makes fetches skip the writes for which there is no room, where they would otherwise end at the first such write.
+    ///
+    /// Writes are fetched oldest first, so the deletes that make room may come after the writes that need the room. The
+    /// price is that a full store fetches all that it lacks again after each pause, which suits only small stores.
+    #[doc(hidden)]
+    pub const fn keep_fetching_when_full(&mut self) {
+        self.fetches_when_full = true;
+    }
+
+    /// Ends the pause of a full store as soon as the longest value fits again.
+    pub(super) const fn resume_fetching_if_room(&mut self) {
+        if self.store.bytes() < self.resume_below {
+            (self.full_until, self.resume_below) = (0, 0);
+        }
+    }
+
+    /// Ends a fetch that has skipped writes. The store must not adopt the member's vector, or it would never ask for
+    /// those writes again.
+    fn pause_fetching(&mut self, now: Now, full_at: usize) {
+        self.full_until = now.steady_ms + FULL_PAUSE_MS;
+        self.resume_below = full_at.saturating_sub(VALUE_LEN_MAX);
+        self.finish_initial_sync();
+    }
+
     /// Starts to fetch all that a member has and this node lacks. Returns `false` if that is not possible now.
     pub(super) fn start_fetch(&mut self, now: Now, from: &[u8]) -> bool {
         // No message can be sent to a node that is no member here yet, as after a partition. Once it is, its status is
@@ -92,6 +118,7 @@ impl Replica {
             records: Vec::new(),
             end: None,
             is_by_stream: false,
+            full_at: None,
             retry_at: 0,
         });
         self.request_next_batch(now);
@@ -190,7 +217,14 @@ impl Replica {
     /// Merges some records of a batch, and continues with the next step when none are left.
     fn merge_records(&mut self, now: Now, mut fetch: Fetch) {
         let rest = fetch.records.len().saturating_sub(MERGED_MAX);
-        if !self.store.merge_records(fetch.records.split_off(rest)) {
+        let records = fetch.records.split_off(rest);
+        if self.fetches_when_full {
+            for (key, item) in records {
+                if !self.store.merge(&key, item) {
+                    fetch.full_at = fetch.full_at.max(Some(self.store.bytes()));
+                }
+            }
+        } else if !self.store.merge_records(records) {
             self.full_until = now.steady_ms + FULL_PAUSE_MS;
             return;
         }
@@ -260,6 +294,10 @@ impl Replica {
         } else {
             let rest = fetch.missing.len().saturating_sub(DROPPED_MAX);
             self.store.drop_missing(&fetch.missing.split_off(rest));
+            if let Some(full_at) = fetch.full_at.filter(|_| rest == 0) {
+                self.pause_fetching(now, full_at);
+                return;
+            }
             if rest == 0
                 && let Some((cover, floor)) = fetch.end
             {

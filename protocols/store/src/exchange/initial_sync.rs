@@ -41,6 +41,15 @@ impl Replica {
         self.initial_sync.reported.clear();
     }
 
+    /// Starts the synchronization again for the members that are met from now on, with a new timeout.
+    #[doc(hidden)]
+    pub fn restart_initial_sync(&mut self) {
+        if core::mem::take(&mut self.initial_sync.is_over) {
+            self.initial_sync.reported = self.peers.keys().cloned().collect();
+        }
+        self.initial_sync.deadline = None;
+    }
+
     /// Whether the first synchronization is over.
     #[must_use]
     pub const fn has_synced(&self) -> bool {

@@ -1,16 +1,16 @@
 //! Ephemeral keys: the store deletes them when the writer leaves the cluster. Most are registrations.
 //!
-//! While the writer is no live member, readers do not see its ephemeral keys. After a minute, the member with the
-//! lowest name deletes them on all nodes.
+//! While the writer is no live member, readers do not see its ephemeral keys. After a timeout, by default a minute, the
+//! member with the lowest name deletes them on all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Store;
 use super::events::KeyEvent;
 use crate::log::CellId;
-use crate::origin::{OriginIndex, Origins};
+use crate::origin::{Origin, OriginIndex, Origins};
 
-/// Time after which the keys of an absent writer are deleted.
+/// Default time after which the keys of an absent writer are deleted.
 const AWAY_MAX_MS: u64 = 60_000;
 
 /// Ephemeral keys, and absent writers.
@@ -19,11 +19,20 @@ pub(crate) struct EphemeralKeys {
     keys: BTreeSet<(OriginIndex, CellId)>,
     /// Absent writers, and the time since which each is absent, on the steady clock.
     away: BTreeMap<OriginIndex, u64>,
+    /// Time after which the keys of an absent writer are deleted, in milliseconds. `None`: [`AWAY_MAX_MS`].
+    timeout_ms: Option<u64>,
+    /// Present generation of those members that have stated it.
+    generations: BTreeMap<Box<[u8]>, u64>,
+    /// Writers whose presence was checked last time.
+    checked: BTreeSet<OriginIndex>,
+    /// True if the keys of a writer may be visible although the writer is absent, or the reverse.
+    is_check_due: bool,
 }
 
 impl EphemeralKeys {
     pub(crate) fn add(&mut self, writer: OriginIndex, cell: CellId) {
         self.keys.insert((writer, cell));
+        self.is_check_due |= !self.checked.contains(&writer);
     }
 
     pub(crate) fn remove(&mut self, writer: OriginIndex, cell: CellId) {
@@ -40,11 +49,41 @@ impl EphemeralKeys {
     }
 
     fn writers(&self) -> BTreeSet<OriginIndex> {
-        self.keys.iter().map(|&(writer, _)| writer).collect()
+        let first_from = |writer| Some(self.keys.range((writer, CellId(0))..).next()?.0);
+        let next = |writer: &OriginIndex| first_from(OriginIndex(writer.0 + 1));
+        core::iter::successors(first_from(Origins::OWN), next).collect()
     }
 }
 
 impl Store {
+    /// Writer of a visible ephemeral key. `None` if the key has no value, or a value that outlives its writer.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn ephemeral_writer(&self, key: &[u8]) -> Option<&Origin> {
+        let id = self.table.find(key).filter(|&id| self.is_live(id))?;
+        Some(&self.origins.get(self.table.ephemeral_writer(id)?).origin)
+    }
+
+    /// Sets the time after which this node deletes the keys of an absent writer, in milliseconds.
+    #[doc(hidden)]
+    pub const fn set_ephemeral_timeout(&mut self, timeout_ms: u64) {
+        self.ephemeral.timeout_ms = Some(timeout_ms);
+    }
+
+    /// States the present generation of members. Without that, a member that has restarted passes for its earlier
+    /// incarnation until its first write arrives.
+    #[doc(hidden)]
+    pub fn set_generations(&mut self, generations: BTreeMap<Box<[u8]>, u64>) {
+        self.ephemeral.generations = generations;
+        self.ephemeral.is_check_due = true;
+    }
+
+    /// Returns whether there is a new writer of ephemeral keys, or new generations, since the last call of
+    /// [`note_writers`](Self::note_writers).
+    pub(crate) const fn has_unchecked_writers(&self) -> bool {
+        self.ephemeral.is_check_due
+    }
+
     /// Hides the keys of writers that have left, and shows those of writers that have returned.
     pub(crate) fn note_writers(&mut self, is_member: impl Fn(&[u8]) -> bool) {
         for writer in self.ephemeral.writers() {
@@ -61,6 +100,8 @@ impl Store {
                 }
             });
         }
+        self.ephemeral.checked = self.ephemeral.writers();
+        self.ephemeral.is_check_due = false;
     }
 
     /// Returns whether the incarnation that wrote is still a member.
@@ -69,16 +110,20 @@ impl Store {
             return true;
         }
         let origin = &self.origins.get(writer).origin;
+        if let Some(&generation) = self.ephemeral.generations.get(&origin.name) {
+            return generation == origin.generation && is_member(&origin.name);
+        }
         let is_later = |(_, known): (OriginIndex, &crate::origin::OriginState)| {
             known.origin.name == origin.name && known.origin.generation > origin.generation
         };
         is_member(&origin.name) && !self.origins.iter().any(is_later)
     }
 
-    /// Deletes the keys of writers that have been absent for [`AWAY_MAX_MS`].
+    /// Deletes the keys of writers that have been absent for the timeout.
     pub(crate) fn delete_ephemeral(&mut self) {
-        let now = self.now.steady_ms;
-        let away = self.ephemeral.away.iter().filter(|&(_, &since)| now >= since + AWAY_MAX_MS);
+        let (now, timeout_ms) =
+            (self.now.steady_ms, self.ephemeral.timeout_ms.unwrap_or(AWAY_MAX_MS));
+        let away = self.ephemeral.away.iter().filter(|&(_, &since)| now >= since + timeout_ms);
         let keys: Vec<CellId> = away.flat_map(|(&writer, _)| self.ephemeral.of(writer)).collect();
         for id in keys {
             self.delete_item(id);

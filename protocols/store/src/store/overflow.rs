@@ -1,0 +1,37 @@
+//! Detects that a store is too full to converge.
+//!
+//! A and B are cut off from each other, and each fills two thirds of its store. Afterwards neither has room for all the
+//! writes of the other. Each fetch then refuses some writes, until keys are deleted.
+
+use super::Store;
+use crate::origin::Dot;
+
+/// Time for which a refused write counts, in milliseconds. Fetches refuse the write again every ten seconds for as long
+/// as a member has it, so a write that is not offered for this long is lost with its holders.
+const REFUSAL_COUNTS_MS: u64 = 30_000;
+
+/// Write of another node for which there was no room.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RefusedWrite {
+    dot: Dot,
+    /// Time of the refusal, on the steady clock.
+    at: u64,
+}
+
+impl Store {
+    /// Returns whether the store lacks writes of other nodes because it had no room for them.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_overfull(&self) -> bool {
+        self.refused.is_some_and(|RefusedWrite { dot, at }| {
+            !self.origins.covers(dot) && self.now.steady_ms < at + REFUSAL_COUNTS_MS
+        })
+    }
+
+    /// Records that there was no room for an item that consists of these writes.
+    pub(super) fn note_refused(&mut self, dots: &[Dot]) {
+        if let Some(&dot) = dots.iter().find(|&&dot| !self.origins.covers(dot)) {
+            self.refused = Some(RefusedWrite { dot, at: self.now.steady_ms });
+        }
+    }
+}
