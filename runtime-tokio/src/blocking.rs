@@ -11,6 +11,7 @@
 //! Blocking calls panic in a task of tokio. Use [`rumormill_tokio::Cluster`](crate::Cluster) there.
 
 use std::net::SocketAddr;
+use std::time::Duration;
 use std::{io, thread};
 
 use bytes::Bytes;
@@ -102,6 +103,43 @@ impl Map {
         self.inner.set(key, value)
     }
 
+    /// Like [`set`](Self::set), for an entry that expires; see [`rumormill_tokio::Map`](crate::Map::set_with_ttl).
+    ///
+    /// # Errors
+    ///
+    /// [`MapError`]; nothing changed.
+    pub fn set_with_ttl(
+        &self,
+        key: &str,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<(), MapError> {
+        self.inner.set_with_ttl(key, value, ttl)
+    }
+
+    /// Like [`set`](Self::set), for an entry that is hidden while this member is dead; see
+    /// [`rumormill_tokio::Map`](crate::Map::set_owned).
+    ///
+    /// # Errors
+    ///
+    /// [`MapError`]; nothing changed.
+    pub fn set_owned(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), MapError> {
+        self.inner.set_owned(key, value)
+    }
+
+    /// Encodes this member's copy with its versions, for [`Cluster::restore_map`].
+    #[must_use]
+    pub fn snapshot(&self) -> Vec<u8> {
+        self.inner.snapshot()
+    }
+
+    /// Returns whether this copy lacks writes of other members because it has no room for them; see
+    /// [`rumormill_tokio::Map`](crate::Map::is_overfull).
+    #[must_use]
+    pub fn is_overfull(&self) -> bool {
+        self.inner.is_overfull()
+    }
+
     /// Removes a key for all members. A key without a value is no error.
     ///
     /// # Errors
@@ -111,13 +149,13 @@ impl Map {
         self.inner.remove(key)
     }
 
-    /// Snapshot of all keys with their values, sorted by key.
+    /// Copy of all keys with their values, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (String, Bytes)> + use<> {
         self.inner.iter()
     }
 
     /// Watches the map: yields each present key with its value, then each key that any member changes, with `None` if
-    /// it was removed.
+    /// it was removed, has expired, or is hidden because its owner is dead.
     #[must_use]
     #[track_caller]
     pub fn watch(&self) -> MapWatch {
@@ -238,10 +276,28 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If the name is longer than 59 bytes or does not fit into the member's tags.
+    /// If the name is longer than 59 bytes, or the member has left.
     pub fn map(&self, name: &str) -> io::Result<Map> {
         let inner = self.runtime.block_on(self.inner.map(name))?;
         Ok(Map { inner, runtime: self.runtime.clone() })
+    }
+
+    /// Like [`map`](Self::map), for a copy that starts from a [`Map::snapshot`]; see
+    /// [`rumormill_tokio::Cluster`](crate::Cluster::restore_map).
+    ///
+    /// # Errors
+    ///
+    /// If the snapshot is damaged or of another map, or if the member has already opened the map or has left.
+    pub fn restore_map(&self, name: &str, snapshot: &[u8]) -> io::Result<Map> {
+        let inner = self.runtime.block_on(self.inner.restore_map(name, snapshot))?;
+        Ok(Map { inner, runtime: self.runtime.clone() })
+    }
+
+    /// Metrics of the member, its maps and its elections in the text format of Prometheus; see
+    /// [`rumormill_tokio::Cluster`](crate::Cluster::figures).
+    #[must_use]
+    pub fn figures(&self) -> String {
+        self.inner.figures()
     }
 
     /// Members that are alive or suspect, this one included, sorted by name.
@@ -289,7 +345,7 @@ impl Cluster {
     }
 
     /// Replaces all tags that this member shows to the cluster. The limit is 512 bytes in total, including a tag for
-    /// each election, group and map; see [`Node::set_tags`]. The last of several tags with the same key counts.
+    /// each election and group; see [`Node::set_tags`]. The last of several tags with the same key counts.
     ///
     /// # Errors
     ///

@@ -27,7 +27,7 @@ use crate::watch::{Watch, Watches, new_watch_registry};
 pub struct Cluster {
     shared: Arc<Shared>,
     local: SocketAddr,
-    maps: Arc<Maps>,
+    maps: Maps,
     watches: Watches,
     /// Keeps the member's task running: it stops when the last clone is dropped.
     _interest: mpsc::Sender<()>,
@@ -111,16 +111,10 @@ impl Cluster {
         discard_start_events(&mut node);
         let shared = Shared::new(Clock::now(), node);
         let ((interest, clusters), (ended, running)) = (mpsc::channel(1), watch::channel(()));
+        let maps = Maps::new(&shared);
         let driver = Driver { shared: Arc::clone(&shared), port };
         tokio::spawn(driver.run(input(Arc::clone(&shared)), clusters, ended));
-        Self {
-            shared,
-            local,
-            maps: Arc::default(),
-            watches: new_watch_registry(),
-            _interest: interest,
-            running,
-        }
+        Self { shared, local, maps, watches: new_watch_registry(), _interest: interest, running }
     }
 
     /// Live and suspect members, including this member, sorted by name. [`call`](Self::call) avoids the copy: use that
@@ -199,9 +193,9 @@ impl Cluster {
         self.shared.lock().listeners.subscribe()
     }
 
-    /// Returns the replicated [`Map`] with this name, which all members share that do the same. Waits until the map has
-    /// the values of the present members; so does a later [`join`](Self::join). Both give up on members that do not
-    /// answer for 10 s.
+    /// Returns the replicated [`Map`] with this name, which all members share that do the same. The first call waits
+    /// until the map has the values of the present members; so does a later [`join`](Self::join). Both give up, with a
+    /// warning in the log, on members that do not answer for 10 s. Members that know no maps cost one second, once.
     ///
     /// ```
     /// use rumormill_tokio::{Cluster, NodeOptions};
@@ -216,21 +210,89 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     ///
-    /// The member keeps the map for as long as it runs, and each call with the name returns the same map. A tag marks
-    /// the members that have it.
+    /// The member keeps the map for as long as it runs, and each call with the name returns the same map. The number of
+    /// maps has no limit, but each one exchanges two small datagrams a second when idle.
+    ///
+    /// Members of release 0.1.3 find a map only by a tag, so the member publishes such tags where its own tags leave
+    /// room, first for the maps that those members have. It logs a warning if one of those does not fit.
     ///
     /// # Errors
     ///
-    /// If the name is longer than 59 bytes or does not fit into the member's tags: see
+    /// If the name is longer than 59 bytes, or the member has left: see
     /// [`ParticipationError`](crate::ParticipationError).
     pub async fn map(&self, name: &str) -> io::Result<Map> {
-        let map = self.maps.open(&self.shared, name)?;
-        map.wait_until_loaded().await;
-        Ok(map)
+        Ok(Map::new(Arc::clone(&self.shared), self.maps.open(name, None).await?))
+    }
+
+    /// Like [`map`](Self::map), for a copy that starts from a [`Map::snapshot`] of this member or another one.
+    ///
+    /// ```no_run
+    /// # async fn run(cluster: rumormill_tokio::Cluster) -> Result<(), Box<dyn std::error::Error>> {
+    /// let flags = match std::fs::read("flags.snapshot") {
+    ///     Ok(snapshot) => cluster.restore_map("flags", &snapshot).await?,
+    ///     Err(error) if error.kind() == std::io::ErrorKind::NotFound => cluster.map("flags").await?,
+    ///     Err(error) => return Err(error.into()),
+    /// };
+    /// cluster.join_hosts(["seeds.example:7946"]).await?;
+    /// // Serve, and at the end:
+    /// cluster.leave().await;
+    /// std::fs::write("flags.new", flags.snapshot())?;
+    /// std::fs::rename("flags.new", "flags.snapshot")?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// The member is then in the position of one that was cut off since the snapshot. Its entries keep their versions, so
+    /// they overwrite no later write. They keep their expiry, too. Owned entries show only while their owner still runs.
+    ///
+    /// No snapshot is too old. Members forget a removed key after a minute or more, but they remember for good which
+    /// writes they have had. So they never accept such a write again, and the restored copy drops it as soon as it meets
+    /// one of them: before this call or `join` returns. Until then the copy shows the state of the snapshot.
+    ///
+    /// A removed key returns in only two cases:
+    ///
+    /// - No member remembers the removal, because all that knew of it have ended without a later snapshot.
+    /// - No member but this one has had the removed write, and the key was removed more than a minute ago. That is so if
+    ///   the write never left its writer, or if the cluster has started empty since the snapshot.
+    ///
+    /// # Errors
+    ///
+    /// [`InvalidData`](io::ErrorKind::InvalidData) if the snapshot is damaged, of another map or of a later format.
+    /// [`AlreadyExists`](io::ErrorKind::AlreadyExists) if the member has already opened the map. Otherwise the same as
+    /// [`map`](Self::map).
+    pub async fn restore_map(&self, name: &str, snapshot: &[u8]) -> io::Result<Map> {
+        Ok(Map::new(Arc::clone(&self.shared), self.maps.open(name, Some(snapshot)).await?))
+    }
+
+    /// Metrics in the text format of Prometheus, to be served as `text/plain; version=0.0.4`: those of
+    /// [`Node::figures`], those of each [election](Self::elect), and the following ones with the label `map`.
+    ///
+    /// | `rumormill_map_…` | meaning |
+    /// |---|---|
+    /// | `keys` | keys that readers see |
+    /// | `tombstones` | removed, expired and hidden keys that still take memory |
+    /// | `bytes` | memory of this copy. Writes are refused beyond [`MAP_BYTES_MAX`](crate::MAP_BYTES_MAX) |
+    /// | `members` | live members that have the map, this one included |
+    /// | `overfull` | 1 while the copy [cannot converge](Map::is_overfull). Alert on this one |
+    /// | `writes_total` | writes of this member |
+    /// | `writes_refused_total` | writes that failed because the map was full |
+    /// | `messages_malformed_total` | messages that were dropped as invalid |
+    ///
+    /// ```
+    /// # #[tokio::main] async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let cluster = rumormill_tokio::Cluster::start(rumormill_tokio::NodeOptions::quick("ada", "127.0.0.1:0")?).await?;
+    /// cluster.map("flags").await?.set("dark-mode", "on")?;
+    /// assert!(cluster.figures().contains("rumormill_map_keys{map=\"flags\"} 1\n"));
+    /// # Ok(()) }
+    /// ```
+    #[must_use]
+    pub fn figures(&self) -> String {
+        let state = self.shared.lock();
+        format!("{}{}", state.node.figures(), state.machines.figures(self.shared.now()))
     }
 
     /// Replaces all tags that this member shows to the cluster. The limit is 512 bytes in total, including a tag for
-    /// each election, group and map; see [`Node::set_tags`]. The last of several tags with the same key counts.
+    /// each election and group; see [`Node::set_tags`]. The last of several tags with the same key counts. Keys that
+    /// begin with `in:` are reserved.
     ///
     /// # Errors
     ///
@@ -289,6 +351,10 @@ impl Cluster {
     /// Runs a closure on the member's [`Node`], which offers the whole protocol. Another task carries out the resulting
     /// output at once. The closure blocks the member, so keep it short.
     ///
+    /// Elections, groups and key rotation need tags, so they do not go together with a meta of another form from
+    /// [`Node::set_meta`]. They refuse to start while the member has such a meta. If one of them runs already, the meta
+    /// is discarded with an error in the log. Maps leave such a meta alone.
+    ///
     /// # Panics
     ///
     /// If the closure calls a method of this `Cluster` or of a clone, which would never return.
@@ -312,7 +378,7 @@ impl Cluster {
         &self.shared
     }
 
-    pub(crate) fn maps(&self) -> &Maps {
+    pub(crate) const fn maps(&self) -> &Maps {
         &self.maps
     }
 

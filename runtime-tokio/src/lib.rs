@@ -20,6 +20,9 @@
 //! |---|---|
 //! | join by addresses, or by names in DNS | [`Cluster::join`], [`Cluster::join_hosts`] |
 //! | share flags or settings | [`Cluster::map`] |
+//! | keep a map across a restart of all members | [`Map::snapshot`], [`Cluster::restore_map`] |
+//! | share state that goes away with its member, or after a time | [`Map::set_owned`], [`Map::set_with_ttl`] |
+//! | export metrics | [`Cluster::figures`] |
 //! | announce a service, and follow its instances | [`Cluster::set_tags`], [`Cluster::watch`] |
 //! | send a message to all members, and receive it | [`Cluster::broadcast`], [`Cluster::events`] |
 //! | set an encryption key, a label or a timeout | [`NodeOptions::configure`] |
@@ -62,6 +65,7 @@ mod cluster;
 mod driver;
 mod election;
 mod events;
+mod figures;
 mod join;
 mod keys;
 mod map;

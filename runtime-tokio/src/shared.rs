@@ -1,6 +1,7 @@
 //! State that the tasks of a member share: the node, behind a lock that is never held across an `await`.
 
 pub(crate) mod machines;
+pub(crate) mod tags;
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;

@@ -1,82 +1,69 @@
-//! Replicated maps: the application's handles of a [`Replication`].
+//! Replicated maps.
+//!
+//! | module | holds |
+//! |---|---|
+//! | this one | the application's handles of a map |
+//! | `registry` | all maps of a member: opening, loading, and the handoff |
+//! | `service`, `changes` | the state that handles and the member's task share; the queue of a watch |
+//! | `discovery` | which members have which maps |
+//! | `replication`, `owned` | one copy and its messages; the entries that this member owns |
+//! | `error` | limits and errors |
 
 mod changes;
+mod discovery;
+mod error;
+mod owned;
+mod registry;
 mod replication;
+mod service;
 #[cfg(test)]
 mod tests;
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::future::poll_fn;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
 use std::time::Duration;
-use std::{fmt, io};
 
 use bytes::Bytes;
 use futures_core::Stream;
-use kv_store::{KEY_LEN_MAX, VALUE_LEN_MAX, WriteError};
-use rumormill::{Event, Instant, Node};
-use rumormill_mio::{entropy, wall_clock};
-use thiserror::Error;
-use tokio::sync::Notify;
-use tokio::time::timeout;
 
 use crate::shared::Shared;
-use crate::shared::machines::{MachineKind, MachineTask};
-use crate::subscription::{Subscription, Subscriptions};
+use crate::subscription::Subscription;
 use crate::sync::lock;
 use changes::ChangedKeys;
-pub use replication::MAP_BYTES_MAX;
-use replication::{Replication, Time};
-
-/// Maximum time for which a member that leaves waits until another member has its maps.
-const HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
-/// Time for which a dropped watch can be resumed.
-const RESUME_WITHIN: Duration = Duration::from_secs(1);
+pub use error::{MAP_BYTES_MAX, MapError};
+pub(crate) use registry::Maps;
+use replication::Lifetime;
+use service::{MapService, time};
 
 /// A map from text to bytes, of which each member has a copy in memory; see [`Cluster::map`](crate::Cluster::map).
 /// Clones are handles of the same map.
 ///
-/// Reads and writes are local and never wait. Other members see a write within milliseconds, or after a partition has
-/// healed. **The last write wins**: of two writes to a key that did not know of each other, all members keep the later
-/// one by the writers' clocks. So a map suits flags, settings and routes, but no counters or locks.
+/// Reads and writes are local and never wait for another member. Other members see a write about as soon as a
+/// broadcast, or after a partition has healed. **The last write wins**: of two writes to a key that did not know of each
+/// other, all members keep the later one by the writers' clocks. So a map suits flags, settings and routes, but no
+/// counters or locks.
 ///
-/// Writes that come faster than the network takes them stay in this member's copy, from which the others fetch them. Of
-/// several writes to one key they may get only the last.
+/// Values of more than about 1 KiB, and writes that come faster than the network takes them, stay in this member's copy,
+/// from which the others fetch them. Of several writes to one key they may get only the last, and writes to different
+/// keys may arrive in another order.
 ///
-/// Values outlive their writer, and are gone when the last member with the map ends.
+/// | an entry from | lasts until it is overwritten or removed, or |
+/// |---|---|
+/// | [`set`](Self::set) | the last member with the map ends. A [`snapshot`](Self::snapshot) outlasts that |
+/// | [`set_with_ttl`](Self::set_with_ttl) | its time to live is over |
+/// | [`set_owned`](Self::set_owned) | its owner leaves, fails or restarts |
+///
+/// A write is lost if its writer crashes before another member has received it.
+/// [`Cluster::leave`](crate::Cluster::leave) waits for that.
 #[derive(Clone)]
 pub struct Map {
     shared: Arc<Shared>,
     service: Arc<MapService>,
 }
-
-/// Reason why a write to a [`Map`] was refused; nothing changed.
-#[derive(Clone, Copy, PartialEq, Eq, Error)]
-#[non_exhaustive]
-pub enum MapError {
-    /// The key is empty, or longer than 512 bytes.
-    #[error("the key has {len} bytes: use 1 to {KEY_LEN_MAX}")]
-    KeyLength {
-        /// Length of the key in bytes.
-        len: usize,
-    },
-    /// The value is longer than 1 MiB.
-    #[error("the value has {len} bytes: use at most {VALUE_LEN_MAX}")]
-    ValueTooLong {
-        /// Length of the value in bytes.
-        len: usize,
-    },
-    /// The map has reached [`MAP_BYTES_MAX`].
-    #[error("the map has reached its limit of {MAP_BYTES_MAX} bytes: remove keys")]
-    Full,
-    /// The member is leaving or has stopped, so no other member would get the write.
-    #[error("this member has left the cluster: start a new one to write again")]
-    Left,
-}
-
-rumormill::debug_as_message!(MapError);
 
 /// Changes of a map; see [`Map::watch`]. Also a [`futures_core::Stream`].
 pub struct MapWatch {
@@ -84,84 +71,78 @@ pub struct MapWatch {
     subscription: Subscription<Arc<Mutex<ChangedKeys>>>,
 }
 
-/// Part of a map that the member's task drives. The order of locks is: node, `state`, keys of a watch.
-struct MapService {
-    state: Mutex<MapState>,
-    watches: Arc<Subscriptions<Arc<Mutex<ChangedKeys>>>>,
-    /// Notified after each turn, and at the end.
-    progress: Notify,
-}
-
-struct MapState {
-    replication: Replication,
-    watches: Vec<Weak<Mutex<ChangedKeys>>>,
-    is_leaving: bool,
-    has_ended: bool,
-}
-
-fn time(now: Instant) -> Time {
-    Time { now, wall: wall_clock() }
-}
-
-impl MapState {
-    /// Passes the changes since the last call to all watches. Must follow each change under the same lock, so that a
-    /// watch never reads a value whose change it gets later.
-    fn notify_watches(&mut self) {
-        let changes: Vec<_> = self.replication.take_changes().collect();
-        if changes.is_empty() && !self.has_ended {
-            return;
-        }
-        self.watches.retain(|watch| watch.strong_count() > 0);
-        for watch in self.watches.iter().filter_map(Weak::upgrade) {
-            let mut keys = lock(&watch);
-            changes.iter().for_each(|(key, has_value)| keys.push(key, *has_value));
-            keys.reader.take().into_iter().for_each(std::task::Waker::wake);
-        }
-    }
-}
-
-impl MachineTask for MapService {
-    fn on_event(&self, _: &mut Node, now: Instant, event: &Event) -> bool {
-        let mut state = lock(&self.state);
-        let is_taken = state.replication.on_event(time(now), event);
-        state.notify_watches();
-        is_taken
-    }
-
-    fn turn(self: Arc<Self>, node: &mut Node, now: Instant, _: &Arc<Shared>) {
-        let mut state = lock(&self.state);
-        state.replication.turn(node, time(now));
-        state.notify_watches();
-        self.watches.expire();
-        self.progress.notify_waiters();
-    }
-
-    fn wake_at(&self) -> Option<Instant> {
-        Some(lock(&self.state).replication.wake_at())
-    }
-
-    fn end(&self) {
-        let mut state = lock(&self.state);
-        state.has_ended = true;
-        state.notify_watches();
-        self.progress.notify_waiters();
-    }
-}
-
 impl Map {
+    pub(crate) const fn new(shared: Arc<Shared>, service: Arc<MapService>) -> Self {
+        Self { shared, service }
+    }
+
     /// Value of a key in this member's copy. [`Bytes`] compares with text: `value == "on"`.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<Bytes> {
-        lock(&self.service.state).replication.get(key)
+        self.service.read().replication.get(key)
     }
 
-    /// Sets the value of a key for all members. A key has 1 to 512 bytes, a value at most 1 MiB.
+    /// Sets the value of a key for all members. A key has 1 to 512 bytes, a value at most 1 MiB. The new entry has no
+    /// time to live and no owner, whatever the key had before.
     ///
     /// # Errors
     ///
     /// [`MapError`]; nothing changed.
     pub fn set(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), MapError> {
-        self.write(key, Some(value.as_ref()))
+        self.write(key, Some((value.as_ref(), Lifetime::Unlimited)))
+    }
+
+    /// Like [`set`](Self::set), for an entry that expires at all members after a time to live. Write the key again to
+    /// extend it. Watches report the expiry like a removal.
+    ///
+    /// ```
+    /// # fn ban(banned: rumormill_tokio::Map) -> Result<(), rumormill_tokio::MapError> {
+    /// banned.set_with_ttl("192.0.2.7", "too many logins", std::time::Duration::from_secs(600))?;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// Each member goes by its wall clock, so the entry also expires at members that are cut off, and in a snapshot. A
+    /// clock that is more than half a second from the median of three or more members is corrected. An expired entry
+    /// counts towards [`MAP_BYTES_MAX`] for another minute, or for ten after a member has left or failed.
+    ///
+    /// # Errors
+    ///
+    /// [`MapError`]; nothing changed.
+    pub fn set_with_ttl(
+        &self,
+        key: &str,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<(), MapError> {
+        self.write(key, Some((value.as_ref(), Lifetime::Ttl(ttl))))
+    }
+
+    /// Like [`set`](Self::set), for an entry that this member owns, such as its load or its shards. A member hides the
+    /// entry while it takes the owner for dead or gone, and shows it again when the owner is back, as after a partition.
+    /// Watches report both.
+    ///
+    /// ```
+    /// # fn report(loads: rumormill_tokio::Map, name: &str) -> Result<(), rumormill_tokio::MapError> {
+    /// loads.set_owned(name, "0.7")?;
+    /// for (member, load) in loads.iter() {
+    ///     println!("{member} is alive, and has a load of {}", load.escape_ascii());
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// Put the member's name into the key: a later write by another member replaces the entry, and ends the ownership.
+    /// Only the owner can [`remove`](Self::remove) it. A restarted member owns nothing until it writes again, so stale
+    /// entries do not return with it.
+    ///
+    /// Members delete the entries of an owner that has been dead for an hour, or for a minute if the map is three quarters
+    /// full. An owner that was only cut off writes them again as soon as the delete reaches it, so they are missing for a
+    /// moment after such a long partition. Members of release 0.1.3 always delete after a minute.
+    ///
+    /// # Errors
+    ///
+    /// [`MapError`]; nothing changed.
+    pub fn set_owned(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), MapError> {
+        self.write(key, Some((value.as_ref(), Lifetime::Owner)))
     }
 
     /// Removes a key for all members. A key without a value is no error.
@@ -173,16 +154,45 @@ impl Map {
         self.write(key, None)
     }
 
-    /// Snapshot of all keys with their values, sorted by key.
+    /// Copy of all keys with their values, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (String, Bytes)> + use<> {
-        let replication = &lock(&self.service.state).replication;
+        let replication = &self.service.read().replication;
         let entries =
             replication.keys().filter_map(|key| replication.get(&key).map(|value| (key, value)));
         entries.collect::<BTreeMap<_, _>>().into_iter()
     }
 
+    /// Encodes this member's copy for [`Cluster::restore_map`](crate::Cluster::restore_map): all entries with their
+    /// versions, and what has been removed. Later releases can read the bytes. The member pauses while they are copied.
+    ///
+    /// Do not save the result of [`iter`](Self::iter) and `set` it again. Those writes would be new, so they would
+    /// overwrite later values and revive removed keys.
+    #[must_use]
+    pub fn snapshot(&self) -> Vec<u8> {
+        self.service.read().replication.snapshot()
+    }
+
+    /// Returns whether this copy lacks writes of other members because it has no room for them. The log has a warning
+    /// when that begins.
+    ///
+    /// It happens when members together have written more than [`MAP_BYTES_MAX`] and an eighth without knowing of each
+    /// other, as on both sides of a partition. The copies then differ until enough keys are removed, at any member. Then
+    /// they converge by themselves within about ten seconds, and no write is lost.
+    ///
+    /// ```
+    /// # let is_ready = |routes: rumormill_tokio::Map| {
+    /// // In a readiness check: this member may not know all routes.
+    /// !routes.is_overfull()
+    /// # };
+    /// ```
+    #[must_use]
+    pub fn is_overfull(&self) -> bool {
+        self.service.read().replication.is_overfull()
+    }
+
     /// Watches the map: yields each present key with its value, then each key that any member changes, with `None` if
-    /// it was removed. A slow reader gets the latest value of a key and none in between, but misses no key.
+    /// it was removed, has expired, or is hidden because its owner is dead. A slow reader gets the latest value of a key
+    /// and none in between, but misses no key that still has a value. The same value may be reported twice.
     ///
     /// ```no_run
     /// # async fn watch(flags: rumormill_tokio::Map) {
@@ -201,51 +211,20 @@ impl Map {
     #[must_use]
     #[track_caller]
     pub fn watch(&self) -> MapWatch {
-        let subscription = self.service.watches.subscribe(String::new(), || {
-            let (mut state, mut keys) = (lock(&self.service.state), ChangedKeys::default());
-            state.replication.keys().for_each(|key| keys.push(&key, true));
-            let keys = Arc::new(Mutex::new(keys));
-            state.watches.retain(|watch| watch.strong_count() > 0);
-            state.watches.push(Arc::downgrade(&keys));
-            keys
-        });
+        let subscription =
+            self.service.watches.subscribe(String::new(), || self.service.read().add_watch());
         MapWatch { service: Arc::clone(&self.service), subscription }
     }
 
-    fn write(&self, key: &str, value: Option<&[u8]>) -> Result<(), MapError> {
+    fn write(&self, key: &str, value: Option<(&[u8], Lifetime)>) -> Result<(), MapError> {
         self.shared.call(|_, now| {
-            let mut state = lock(&self.service.state);
-            if state.is_leaving || state.has_ended {
-                return Err(MapError::Left);
-            }
-            let written = state.replication.write(time(now), key, value);
-            state.notify_watches();
-            written.map_err(|error| match error {
-                WriteError::Full { .. } => MapError::Full,
-                WriteError::ValueTooLong { len } => MapError::ValueTooLong { len },
-                // The store's reserved keys are not UTF-8, and its other errors belong to other commands.
-                _ => MapError::KeyLength { len: key.len() },
+            self.service.update(|state| {
+                if state.is_leaving || state.has_ended {
+                    return Err(MapError::Left);
+                }
+                state.replication.write(time(now), key, value)
             })
         })
-    }
-
-    /// Waits until the map has the values of the other members.
-    pub(crate) async fn wait_until_loaded(&self) {
-        self.wait_until(Replication::is_loaded).await;
-    }
-
-    /// Waits until a condition holds or the member has ended.
-    async fn wait_until(&self, holds: impl Fn(&Replication, &Node) -> bool) {
-        loop {
-            let progress = self.service.progress.notified();
-            {
-                let (member, state) = (self.shared.lock(), lock(&self.service.state));
-                if state.has_ended || holds(&state.replication, &member.node) {
-                    return;
-                }
-            }
-            progress.await;
-        }
     }
 }
 
@@ -268,7 +247,7 @@ impl Stream for MapWatch {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { service, subscription } = self.get_mut();
-        let state = lock(&service.state);
+        let state = service.read();
         let mut keys = lock(&subscription.state);
         let change = keys.pop(|key| state.replication.get(key));
         if change.is_none() && !state.has_ended {
@@ -284,77 +263,5 @@ impl Stream for MapWatch {
 impl fmt::Debug for MapWatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("MapWatch").finish_non_exhaustive()
-    }
-}
-
-/// All maps of a member by name. They stay when the application drops its handles, which would otherwise lose writes
-/// that no other member has yet.
-#[derive(Default)]
-pub(crate) struct Maps(Mutex<BTreeMap<String, Map>>);
-
-impl Maps {
-    /// Returns the map with this name, and creates it at the first call.
-    pub(crate) fn open(&self, shared: &Arc<Shared>, name: &str) -> io::Result<Map> {
-        let (tag, seed) = (MachineKind::Map.tag(name)?, entropy()?);
-        shared.call(|member, now| {
-            let mut maps = lock(&self.0);
-            if let Some(map) = maps.get(name) {
-                return Ok(map.clone());
-            }
-            let state = MapState {
-                replication: Replication::new(&member.node, time(now), tag.clone(), seed),
-                watches: Vec::new(),
-                is_leaving: false,
-                has_ended: member.listeners.has_ended(),
-            };
-            let (watches, progress) = (Subscriptions::new(RESUME_WITHIN), Notify::new());
-            let service = Arc::new(MapService { state: Mutex::new(state), watches, progress });
-            let task: Weak<MapService> = Arc::downgrade(&service);
-            member.machines.begin(&mut member.node, now, (MachineKind::Map, tag), task)?;
-            let map = Map { shared: Arc::clone(shared), service };
-            maps.insert(name.to_owned(), map.clone());
-            Ok(map)
-        })
-    }
-
-    fn all(&self) -> Vec<Map> {
-        lock(&self.0).values().cloned().collect()
-    }
-
-    /// Waits until all maps have the values of the other members.
-    pub(crate) async fn wait_until_loaded(&self) {
-        for map in self.all() {
-            map.wait_until_loaded().await;
-        }
-    }
-
-    /// Refuses further writes, and waits until each map's values are at another member too, or the timeout has expired.
-    pub(crate) async fn hand_off(&self) {
-        let maps = self.all();
-        for map in &maps {
-            map.shared.call(|_, now| {
-                let mut state = lock(&map.service.state);
-                if !std::mem::replace(&mut state.is_leaving, true) {
-                    state.replication.start_handoff(now);
-                }
-            });
-        }
-        let handed_off = async {
-            for map in &maps {
-                map.wait_until(|replication, _| replication.is_handed_off()).await;
-            }
-        };
-        // Without maps, `leave` needs no timer, and so works on any executor.
-        if !maps.is_empty() && timeout(HANDOFF_TIMEOUT, handed_off).await.is_err() {
-            tracing::warn!(
-                "no other member has confirmed all values of the maps: the last writes may be lost"
-            );
-        }
-    }
-}
-
-impl fmt::Debug for Maps {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(lock(&self.0).keys()).finish()
     }
 }

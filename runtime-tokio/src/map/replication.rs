@@ -3,19 +3,35 @@
 //!
 //! Each message is `version u8 | length u8 | tag of the map | message of the store`.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv_store::driver::ReplicaDriver;
+use kv_store::snapshot::{self, SnapshotError};
 use kv_store::{FullPolicy, KeyEvent, Limits, Now, Origin, Replica, SetOptions, Store, WriteError};
-use rumormill::{Channel, Event, Instant, Node};
+use rumormill::{Channel, Event, EventKind, Instant, Node, NodeName};
+
+use super::error::{MAP_BYTES_MAX, MapError};
+use super::owned::{OWNED, OwnedEntries};
+use crate::figures::Figures;
 
 /// Channel of the messages of all maps.
-const CHANNEL: Channel = Channel(0xfff2);
+pub(super) const CHANNEL: Channel = Channel(0xfff2);
+/// Text before the name of a map in its tag.
+pub(super) const TAG_PREFIX: &str = "in:m/";
 /// Version of the header. Messages with another one belong to no map.
 const VERSION: u8 = 1;
-/// Maximum memory of a map in bytes, with some overhead for each key and for recently removed keys.
-pub const MAP_BYTES_MAX: usize = 64 << 20;
+const LIMITS: Limits = Limits { bytes_max: MAP_BYTES_MAX, when_full: FullPolicy::Refuse };
+/// Time after which the entries of a dead owner are deleted, in milliseconds: normally, and while the map is more than
+/// three quarters full.
+const DEAD_OWNER_TIMEOUT_MS: u64 = 3_600_000;
+const CROWDED_DEAD_OWNER_TIMEOUT_MS: u64 = 60_000;
+/// Maximum time to live: a hundred years. A longer one could overflow the clocks.
+const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
+
+/// The other live members that have a map, each with the generation of its copy if that is known.
+pub(super) type Holders = BTreeMap<NodeName, Option<u64>>;
 
 /// Time of a call by both clocks.
 #[derive(Clone, Copy, Debug)]
@@ -32,31 +48,83 @@ impl From<Time> for Now {
     }
 }
 
+/// What ends an entry, apart from a later write.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Lifetime {
+    Unlimited,
+    Ttl(Duration),
+    Owner,
+}
+
+/// Name of the map to which the message in an event belongs. `None` for any other event.
+pub(super) fn addressed_map(event: &Event) -> Option<&str> {
+    let (EventKind::Rumor { channel: CHANNEL, payload, .. }
+    | EventKind::Message { channel: CHANNEL, payload, .. }) = &event.fact
+    else {
+        return None;
+    };
+    let [VERSION, len, rest @ ..] = &payload[..] else { return None };
+    str::from_utf8(rest.get(..usize::from(*len))?).ok()?.strip_prefix(TAG_PREFIX)
+}
+
 /// This member's replica of a map.
 #[derive(Debug)]
 pub(super) struct Replication {
+    name: String,
     replica: Replica,
     driver: ReplicaDriver,
-    /// Tag of the members that have the map.
-    tag: String,
-    /// Version of the node's member list that the replica knows.
-    members_version: Option<u64>,
+    holders: Holders,
+    owned: OwnedEntries,
+    /// Time of the last call.
+    time: Time,
+    /// Time of the next expiry of a key, as of the last turn.
+    expiry_at: Option<Instant>,
+    /// Whether the copy was overfull at the last turn.
+    was_overfull: bool,
+    writes_refused: u64,
+    messages_malformed: u64,
 }
 
 impl Replication {
-    /// An empty replica. The tag has at most 255 bytes.
-    pub(super) fn new(node: &Node, time: Time, tag: String, seed: [u8; 16]) -> Self {
+    /// Creates the replica of a member, empty or from a snapshot. The name of the map has at most 250 bytes.
+    pub(super) fn new(
+        (member, name): (&NodeName, &str),
+        time: Time,
+        seed: [u8; 16],
+        snapshot: Option<&[u8]>,
+    ) -> Result<Self, SnapshotError> {
         // A restarted member has lost its writes, so it must number new ones under another origin.
         let generation = Now::from(time).wall_ms.max(1);
-        let own = Origin { name: node.local().name.as_bytes().into(), generation };
-        let limits = Limits { bytes_max: MAP_BYTES_MAX, when_full: FullPolicy::Refuse };
-        let mut store = Store::new(own, limits, seed);
+        let own = Origin { name: member.as_bytes().into(), generation };
+        let mut store = match snapshot {
+            Some(bytes) => snapshot::decode(bytes, name, own, LIMITS, seed)?,
+            None => Store::new(own, LIMITS, seed),
+        };
+        store.pass_time(time.into());
         store.keep_events(true);
+        let tag = format!("{TAG_PREFIX}{name}");
         let len = u8::try_from(tag.len()).expect("the length of the name was checked");
         let header = [&[VERSION, len], tag.as_bytes()].concat();
-        let replica = Replica::new(store, seed);
-        let driver = ReplicaDriver::new(&replica, CHANNEL, header.into());
-        Self { replica, driver, tag, members_version: None }
+        let mut replica = Replica::new(store, seed);
+        replica.keep_fetching_when_full();
+        replica.check_new_writers();
+        Ok(Self {
+            name: name.to_owned(),
+            driver: ReplicaDriver::new(&replica, CHANNEL, header.into()),
+            replica,
+            holders: Holders::new(),
+            owned: OwnedEntries::default(),
+            time,
+            expiry_at: None,
+            was_overfull: false,
+            writes_refused: 0,
+            messages_malformed: 0,
+        })
+    }
+
+    /// Number that tells this copy from those of the member's earlier boots.
+    pub(super) fn generation(&self) -> u64 {
+        self.replica.store().own().generation
     }
 
     pub(super) fn get(&self, key: &str) -> Option<Bytes> {
@@ -69,53 +137,107 @@ impl Replication {
         keys.into_iter().filter_map(|key| String::from_utf8(key.into()).ok())
     }
 
+    pub(super) fn snapshot(&self) -> Vec<u8> {
+        snapshot::encode(self.replica.store(), &self.name)
+    }
+
+    pub(super) fn is_overfull(&self) -> bool {
+        self.replica.store().is_overfull()
+    }
+
+    /// Lets keys expire before a read. Returns `false`, without reading the wall clock, if no key has a time to live.
+    pub(super) fn expire_keys(&mut self, wall_clock: impl FnOnce() -> Duration) -> bool {
+        let has_expiries = self.replica.store().next_expiry_ms().is_some();
+        if has_expiries {
+            self.replica.store_mut().pass_time(Time { wall: wall_clock(), ..self.time }.into());
+        }
+        has_expiries
+    }
+
     /// Sets a value, or removes the key.
     pub(super) fn write(
         &mut self,
         time: Time,
         key: &str,
-        value: Option<&[u8]>,
-    ) -> Result<(), WriteError> {
-        let (store, key) = (self.replica.store_mut(), key.as_bytes());
-        match value {
-            Some(value) => store.set(time.into(), key, value, SetOptions::default()).map(drop),
+        value: Option<(&[u8], Lifetime)>,
+    ) -> Result<(), MapError> {
+        self.time = time;
+        let (store, now, bytes) = (self.replica.store_mut(), time.into(), key.as_bytes());
+        store.pass_time(now);
+        let written = match value {
+            Some((value, lifetime)) => store.set(now, bytes, value, options(store, lifetime)),
+            None if store.ephemeral_writer(bytes).is_some_and(|owner| owner != store.own()) => {
+                return Err(MapError::Owned);
+            }
             // Also without a value here: an earlier write may still be under way.
-            None => store.delete_unseen(time.into(), key).map(drop),
-        }
-    }
-
-    /// Keys that have changed since the last call, each with `true` if it got a value.
-    pub(super) fn take_changes(&mut self) -> impl Iterator<Item = (String, bool)> + use<> {
-        let events = self.replica.store_mut().take_events().into_iter();
-        events.filter_map(|(key, event)| {
-            Some((String::from_utf8(key.into()).ok()?, event == KeyEvent::Set))
-        })
-    }
-
-    /// Handles an event of the node. Returns `true` for a message to this map.
-    pub(super) fn on_event(&mut self, time: Time, event: &Event) -> bool {
-        let Some(received) = self.driver.on_event(&mut self.replica, time.into(), event) else {
-            return false;
+            None => store.delete_unseen(now, bytes),
         };
-        if let Err(error) = received {
-            tracing::debug!(map = self.tag, %error, "dropped a message");
+        match written {
+            Ok(_) => {
+                self.owned.release(key);
+                Ok(())
+            }
+            Err(WriteError::Full { .. }) => {
+                self.writes_refused += 1;
+                Err(MapError::Full)
+            }
+            Err(WriteError::ValueTooLong { len }) => Err(MapError::ValueTooLong { len }),
+            // The store's reserved keys are not UTF-8, and its other errors belong to other commands.
+            Err(_) => Err(MapError::KeyLength { len: key.len() }),
         }
-        true
+    }
+
+    /// Completes a change: hides the new entries of dead owners, and restores this member's deleted entries. Call it
+    /// before anybody reads. Returns the keys that have changed since the last call, each with `true` if it got a value.
+    pub(super) fn take_changes(&mut self) -> Vec<(String, bool)> {
+        self.replica.check_new_writers();
+        let store = self.replica.store_mut();
+        let mut changes: Vec<_> = take_events(store).collect();
+        changes.iter().for_each(|(key, _)| self.owned.on_change(store, key));
+        self.owned.restore(store, self.time.into());
+        changes.extend(take_events(store));
+        changes
+    }
+
+    /// Handles an event of the node that [is addressed](addressed_map) to this map.
+    pub(super) fn on_event(&mut self, time: Time, event: &Event) {
+        self.time = time;
+        if let Some(Err(error)) = self.driver.on_event(&mut self.replica, time.into(), event) {
+            self.messages_malformed += 1;
+            tracing::debug!(map = self.name, %error, "dropped a message");
+        }
+    }
+
+    /// Sets the members with which the map is replicated.
+    pub(super) fn set_holders(&mut self, time: Time, holders: Holders) {
+        if holders.keys().any(|name| !self.holders.contains_key(name)) {
+            self.replica.restart_initial_sync();
+        }
+        self.replica.set_members(time.into(), holders.keys().map(NodeName::as_bytes));
+        let generations = holders.iter();
+        let generations =
+            generations.filter_map(|(name, &known)| Some((name.as_bytes().into(), known?)));
+        let store = self.replica.store_mut();
+        store.pass_time(time.into());
+        store.set_generations(generations.collect());
+        self.holders = holders;
     }
 
     /// Does what is due, and hands all messages to the node.
     pub(super) fn turn(&mut self, node: &mut Node, time: Time) {
-        let version = Some(node.members_version());
-        if std::mem::replace(&mut self.members_version, version) != version {
-            let own = node.local().name;
-            let others = node.members().live().filter(|member| member.name != own);
-            let others = others.filter(|member| member.tag(&self.tag).is_some());
-            self.replica.set_members(time.into(), others.map(|member| member.name.as_bytes()));
-        }
+        self.time = time;
         for payload in self.driver.take_broadcasts(&mut self.replica, node, time.now, |_| false) {
             // Members fetch what no broadcast has brought.
             let _ = node.broadcast(time.now, CHANNEL, &payload);
         }
+        let store = self.replica.store_mut();
+        store.pass_time(time.into());
+        let is_crowded = store.bytes() > MAP_BYTES_MAX / 4 * 3;
+        store.set_ephemeral_timeout(if is_crowded {
+            CROWDED_DEAD_OWNER_TIMEOUT_MS
+        } else {
+            DEAD_OWNER_TIMEOUT_MS
+        });
         if Now::from(time).steady_ms >= self.replica.wake_at() {
             self.replica.tick(time.into());
         }
@@ -123,18 +245,38 @@ impl Replication {
         while let Some(message) = self.replica.poll() {
             self.driver.send(node, time.now, &message);
         }
+        let store = self.replica.store();
+        let left_ms = store.next_expiry_ms().map(|at| at.saturating_sub(store.clock_ms()));
+        self.expiry_at = left_ms.map(|ms| time.now + Duration::from_millis(ms).min(TTL_MAX));
+        self.log_overflow();
+    }
+
+    fn log_overflow(&mut self) {
+        let (map, is_overfull) = (&self.name, self.is_overfull());
+        match (std::mem::replace(&mut self.was_overfull, is_overfull), is_overfull) {
+            (false, true) => tracing::warn!(
+                map,
+                bytes = self.replica.store().bytes(),
+                "this copy of the map has no room for the writes of other members, and differs from theirs: remove keys"
+            ),
+            (true, false) => tracing::info!(map, "this copy of the map is no longer overfull"),
+            _ => {}
+        }
     }
 
     /// Latest time of the next [`turn`](Self::turn).
     pub(super) fn wake_at(&self) -> Instant {
-        self.driver.wake_at(&self.replica)
+        self.expiry_at.into_iter().fold(self.driver.wake_at(&self.replica), Instant::min)
     }
 
-    /// Returns whether the replica has the values that the node's members had when they met, or has given up on them.
-    pub(super) fn is_loaded(&self, node: &Node) -> bool {
-        // Members that the node has just met count only after the next turn.
-        let is_current = self.members_version == Some(node.members_version());
-        self.replica.has_synced() || is_current && self.replica.members() == 0
+    /// Returns whether the replica has the values that its holders had when they met, or has given up on them.
+    pub(super) fn is_loaded(&self) -> bool {
+        self.replica.has_synced() || self.holders.is_empty()
+    }
+
+    /// Number of holders that have not reported which writes they have.
+    pub(super) fn count_silent(&self) -> usize {
+        self.replica.silent_members()
     }
 
     /// Starts to ask the members whether they have all values.
@@ -144,6 +286,49 @@ impl Replication {
 
     /// Returns whether another member has all values, or there is no other member.
     pub(super) fn is_handed_off(&self) -> bool {
-        self.replica.is_handed_off() || self.replica.members() == 0
+        self.replica.is_handed_off() || self.holders.is_empty()
     }
+
+    pub(super) fn add_figures(&self, figures: &mut Figures) {
+        let (store, label) = (self.replica.store(), ("map", self.name.as_str()));
+        let gauges = [
+            ("map_keys", "Keys that readers see.", store.len()),
+            ("map_tombstones", "Removed, expired and hidden keys in memory.", store.deleted()),
+            ("map_bytes", "Memory of this copy.", store.bytes()),
+            (
+                "map_members",
+                "Live members with the map, this one included.",
+                self.holders.len() + 1,
+            ),
+            ("map_overfull", "1 while writes of others find no room.", self.is_overfull().into()),
+        ];
+        for (name, help, value) in gauges {
+            figures.gauge(name, help, label, value as u64);
+        }
+        let counters = [
+            ("map_writes", "Writes of this member.", store.last_write()),
+            ("map_writes_refused", "Writes refused because the map was full.", self.writes_refused),
+            ("map_messages_malformed", "Malformed messages.", self.messages_malformed),
+        ];
+        for (name, help, value) in counters {
+            figures.counter(name, help, label, value);
+        }
+    }
+}
+
+fn options(store: &Store, lifetime: Lifetime) -> SetOptions {
+    match lifetime {
+        Lifetime::Unlimited => SetOptions::default(),
+        Lifetime::Ttl(ttl) => {
+            let ttl_ms = u64::try_from(ttl.min(TTL_MAX).as_micros().div_ceil(1_000)).unwrap_or(0);
+            SetOptions { expires: Some(store.clock_ms() + ttl_ms), is_bound: false }
+        }
+        Lifetime::Owner => OWNED,
+    }
+}
+
+fn take_events(store: &mut Store) -> impl Iterator<Item = (String, bool)> + use<> {
+    store.take_events().into_iter().filter_map(|(key, event)| {
+        Some((String::from_utf8(key.into()).ok()?, event == KeyEvent::Set))
+    })
 }

@@ -7,14 +7,17 @@ use bytes::Bytes;
 use rumormill::{Channel, Event, Instant, Params};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
 
-use super::replication::{Replication, Time};
+use super::discovery::Discovery;
+use super::replication::{Holders, Lifetime, Replication, Time};
 
+const MAP: &str = "flags";
 const TAG: &str = "in:m/flags";
 /// Upper limit for convergence, in virtual time.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// A member with a map. Without a discovery, it finds the others by their tags, as release 0.1.3 does.
 #[derive(Default)]
-struct Member(Option<Replication>);
+struct Member(Option<Replication>, Option<Discovery>);
 
 fn time(now: Instant) -> Time {
     Time { now, wall: Duration::from_secs(1_700_000_000) + now.saturating_since(Instant::ZERO) }
@@ -25,19 +28,39 @@ impl App for Member {
         if let Some(map) = &mut self.0 {
             map.on_event(time(ctl.now()), &event);
         }
-    }
-
-    fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
-        if let Some(map) = &mut self.0 {
-            ctl.call(|node, now| map.turn(node, time(now)));
+        if let Some(discovery) = &mut self.1 {
+            ctl.call(|node, now| discovery.on_event(node, now, &event));
         }
     }
 
+    fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
+        let Some(map) = &mut self.0 else { return };
+        ctl.call(|node, now| {
+            let holders: Holders = if let Some(discovery) = &mut self.1 {
+                discovery.turn(node, now);
+                // The member has room only for the first tag, and for those that others need.
+                if let Some(tags) = discovery.take_tags() {
+                    let needed = tags.iter().filter(|tag| tag.is_needed).chain(tags.first());
+                    node.set_tags(now, needed.map(|tag| (&tag.key, ""))).unwrap();
+                }
+                discovery.holders(MAP)
+            } else {
+                let others = node.members().live().filter(|other| other.name != node.local().name);
+                let tagged = others.filter(|other| other.tag(TAG).is_some());
+                tagged.map(|other| (other.name.clone(), None)).collect()
+            };
+            map.set_holders(time(now), holders);
+            map.turn(node, time(now));
+        });
+    }
+
     fn wake_at(&self) -> Option<Instant> {
-        self.0.as_ref().map(Replication::wake_at)
+        let discovery = self.1.as_ref().and_then(Discovery::wake_at);
+        self.0.as_ref().map(Replication::wake_at).into_iter().chain(discovery).min()
     }
 }
 
+/// Adds a member. Every third one behaves like release 0.1.3.
 fn add_member(world: &mut World<Member>, params: Params) -> ProcessId {
     let index = world.size();
     let id = world.spawn(Spawn::numbered(index, params), Member::default());
@@ -45,8 +68,13 @@ fn add_member(world: &mut World<Member>, params: Params) -> ProcessId {
     world.call(id, |ctl, member| {
         ctl.call(|node, now| {
             let random = [u8::try_from(index).unwrap(); 16];
-            member.0 = Some(Replication::new(node, time(now), TAG.to_owned(), random));
-            node.set_tags(now, [(TAG, "")]).unwrap();
+            let map = Replication::new((node.local().name, MAP), time(now), random, None).unwrap();
+            if index % 3 == 2 {
+                node.set_tags(now, [(TAG, "")]).unwrap();
+            } else {
+                member.1.insert(Discovery::default()).add_map(now, MAP, map.generation());
+            }
+            member.0 = Some(map);
             node.join(now, &[seed]);
         });
     });
@@ -55,6 +83,7 @@ fn add_member(world: &mut World<Member>, params: Params) -> ProcessId {
 
 fn write(world: &mut World<Member>, id: ProcessId, key: &str, value: Option<&[u8]>) {
     world.call(id, |ctl, member| {
+        let value = value.map(|value| (value, Lifetime::Unlimited));
         member.0.as_mut().unwrap().write(time(ctl.now()), key, value).unwrap();
     });
 }
@@ -65,7 +94,7 @@ fn entries(world: &World<Member>, id: ProcessId) -> BTreeMap<String, Bytes> {
 }
 
 #[test]
-fn the_last_writes_reach_all_members_and_a_late_one_although_datagrams_are_lost() {
+fn the_last_writes_reach_old_new_and_late_members_although_datagrams_are_lost() {
     for seed in 0..6 {
         let params = if seed % 2 == 0 { Params::quick() } else { Params::lan() };
         let latency = Latency::Uniform(Duration::from_millis(5));

@@ -7,11 +7,14 @@ use std::sync::{Arc, Mutex, Weak};
 use std::task::{Context, Poll, Waker};
 use std::{fmt, io};
 
-use rumormill::{Channel, Event, Instant, Member, MetaError, Node};
+use rumormill::wire::tags::Advert;
+use rumormill::{Channel, Event, Instant, Member, MetaError, Node, Tags};
 use rumormill_group::driver::GROUP_LEN_MAX;
 use rumormill_group::{Machine, MachineDriver, Peer};
 
 use super::Shared;
+use super::tags::{MapTag, compose_meta};
+use crate::figures::Figures;
 use crate::participation::ParticipationError;
 use crate::sync::lock;
 
@@ -64,10 +67,14 @@ pub(crate) type UnreadQueue<T> = VecDeque<T>;
 pub(crate) type EventHandler<M, T> =
     Box<dyn FnMut(&mut M, Instant, <M as Machine>::Event, &mut UnreadQueue<T>) -> NextStep + Send>;
 
+/// Adds the metrics of a machine.
+type FigureReporter<M> = Box<dyn Fn(&M, Instant, &mut Figures) + Send>;
+
 /// A running machine with its unread events.
 struct RunningMachine<M: Machine, T> {
     driver: MachineDriver<M>,
     handle_event: EventHandler<M, T>,
+    report_figures: Option<FigureReporter<M>>,
     unread: UnreadQueue<T>,
     /// Tasks that wait for an event, or until the machine accepts more.
     waiting: Vec<Waker>,
@@ -84,6 +91,12 @@ pub(crate) trait MachineTask: Send + Sync {
     fn turn(self: Arc<Self>, node: &mut Node, now: Instant, shared: &Arc<Shared>);
     fn wake_at(&self) -> Option<Instant>;
     fn end(&self);
+    /// Adds the machine's metrics, if it has any.
+    fn add_figures(&self, _: Instant, _: &mut Figures) {}
+    /// The tags of the member's maps, most important first, if they have changed since the last call.
+    fn take_map_tags(&self) -> Option<Vec<MapTag>> {
+        None
+    }
 }
 
 impl<M: Machine, T> RunningMachine<M, T> {
@@ -145,12 +158,24 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineTask for Mutex<Runni
     fn end(&self) {
         lock(self).end();
     }
+
+    fn add_figures(&self, now: Instant, figures: &mut Figures) {
+        let running = lock(self);
+        if let Some(report) = running.report_figures.as_ref().filter(|_| !running.has_ended) {
+            report(&running.driver.machine, now, figures);
+        }
+    }
 }
 
 /// All machines of a member.
 #[derive(Default)]
 pub(crate) struct Machines {
     all: Vec<(String, Weak<dyn MachineTask>)>,
+    /// The one machine that runs all maps.
+    maps: Option<Arc<dyn MachineTask>>,
+    map_tags: Vec<MapTag>,
+    /// The member's meta when the tags were last checked. `None` if the machines or their tags have changed since.
+    checked_meta: Option<Vec<u8>>,
     /// Groups that this member has joined, including groups left since.
     left: BTreeSet<String>,
     /// Whether the node or a machine was called since the machines were last driven.
@@ -167,13 +192,36 @@ impl fmt::Debug for Machines {
 
 impl Machines {
     fn each(&self) -> impl Iterator<Item = Arc<dyn MachineTask>> {
-        self.all.iter().filter_map(|(_, work)| work.upgrade())
+        self.all.iter().filter_map(|(_, work)| work.upgrade()).chain(self.maps.clone())
+    }
+
+    /// Returns whether the member takes part in no election, group or map.
+    const fn is_idle(&self) -> bool {
+        self.all.is_empty() && self.map_tags.is_empty()
+    }
+
+    pub(crate) fn set_maps(&mut self, maps: Arc<dyn MachineTask>) {
+        self.maps = Some(maps);
+    }
+
+    /// Takes over the tags of the maps, to be published at the end of the present call or turn.
+    pub(crate) fn read_map_tags(&mut self) {
+        if let Some(tags) = self.maps.as_ref().and_then(|maps| maps.take_map_tags()) {
+            (self.map_tags, self.checked_meta) = (tags, None);
+        }
+    }
+
+    /// Metrics of all machines.
+    pub(crate) fn figures(&self, now: Instant) -> Figures {
+        let mut figures = Figures::default();
+        self.each().for_each(|work| work.add_figures(now, &mut figures));
+        figures
     }
 
     /// Called after each call of the node by the application. Restores the machines' tags if the call has replaced all
     /// tags: other members must never see new tags without the tags of the machines.
     pub(crate) fn on_call(&mut self, node: &mut Node, now: Instant) {
-        if !self.all.is_empty() {
+        if !self.is_idle() {
             self.has_input = true;
             self.refresh_tags(node, now);
         }
@@ -182,7 +230,7 @@ impl Machines {
     /// Passes an event to the machines. Returns `true` for a message to a machine, which is hidden from the
     /// application.
     pub(crate) fn on_event(&mut self, node: &mut Node, now: Instant, event: &Event) -> bool {
-        self.has_input |= !self.all.is_empty();
+        self.has_input |= !self.is_idle();
         // Stops at the first machine that takes it.
         self.each().any(|work| work.on_event(node, now, event))
     }
@@ -198,6 +246,8 @@ impl Machines {
         }
         self.refresh_tags(node, now);
         self.each().for_each(|work| work.turn(node, now, shared));
+        self.read_map_tags();
+        self.refresh_tags(node, now);
         self.was_backlogged = node.is_backlogged();
         true
     }
@@ -206,23 +256,56 @@ impl Machines {
         match self.publish_tags(node, now) {
             Ok(()) | Err(MetaError::Left) => {}
             Err(error) => {
-                tracing::warn!(%error, "failed to publish in which elections, groups and maps this member takes part");
+                tracing::warn!(%error, "failed to publish in which elections and groups this member takes part");
             }
         }
     }
 
     /// Publishes a tag for each machine, unless the member's tags are up to date.
     fn publish_tags(&mut self, node: &mut Node, now: Instant) -> Result<(), MetaError> {
+        let (was_idle, count) = (self.is_idle(), self.all.len());
         self.all.retain(|(_, work)| work.strong_count() > 0);
-        let local = node.local();
-        let published = local.tags().iter().filter(|(key, _)| key.starts_with(TAG_PREFIX)).count();
-        let is_published = |(name, _): &(String, _)| local.tag(name).is_some();
-        if published == self.all.len() && self.all.iter().all(is_published) {
+        let meta = node.local().meta;
+        if was_idle || self.all.len() == count && self.checked_meta.as_deref() == Some(meta) {
             return Ok(());
         }
-        let others = local.tags().iter().filter(|(key, _)| !key.starts_with(TAG_PREFIX));
-        let others = others.map(|(key, value)| (key.to_owned(), value.to_owned()));
-        self.set_tags(node, now, &others.collect::<Vec<_>>())
+        let published = self.merge_tags(node, now);
+        let local = node.local();
+        let is_missing = |tag: &&MapTag| tag.is_needed && local.tag(&tag.key).is_none();
+        if let Some(MapTag { key, .. }) = self.map_tags.iter().find(is_missing) {
+            tracing::warn!(
+                tag = key,
+                "the meta has no room for the tag of a map, so members of release 0.1.3 do not replicate the map with this member: use shorter tags, or upgrade those members"
+            );
+        }
+        self.checked_meta = Some(local.meta.to_vec());
+        published
+    }
+
+    /// Replaces the tags of the machines among the member's present tags.
+    fn merge_tags(&self, node: &mut Node, now: Instant) -> Result<(), MetaError> {
+        let local = node.local();
+        if !Advert::is_tag_map(local.meta) {
+            if self.all.is_empty() {
+                // Maps work without tags.
+                return Ok(());
+            }
+            // Without its tag, the member would leave an election unnoticed, and there could be two leaders.
+            tracing::error!(
+                "discarded the meta from `set_meta`, because elections, groups and key rotation need tags: use `set_tags` instead"
+            );
+        }
+        let own = local.tags().iter().filter(|(key, _)| !key.starts_with(TAG_PREFIX));
+        let meta = self.compose_meta(own)?;
+        if Tags::of(&meta).iter().eq(local.tags()) { Ok(()) } else { node.set_meta(now, &meta) }
+    }
+
+    fn compose_meta<'a>(
+        &'a self,
+        own: impl Iterator<Item = (&'a str, &'a str)>,
+    ) -> Result<Vec<u8>, MetaError> {
+        let required: Vec<_> = own.chain(self.all.iter().map(|(name, _)| (&**name, ""))).collect();
+        compose_meta(&required, &self.map_tags)
     }
 
     /// Sets the application's tags, and adds those of the machines.
@@ -233,7 +316,7 @@ impl Machines {
         tags: &[(K, V)],
     ) -> Result<(), MetaError> {
         let tags = tags.iter().map(|(key, value)| (key.as_ref(), value.as_ref()));
-        node.set_tags(now, tags.chain(self.all.iter().map(|(name, _)| (&**name, ""))))
+        node.set_meta(now, &self.compose_meta(tags)?)
     }
 
     /// Registers a machine under a tag, which no other machine may have.
@@ -250,7 +333,11 @@ impl Machines {
         if self.left.contains(&tag) {
             return Err(ParticipationError::LeftGroup.into());
         }
+        if !Advert::is_tag_map(node.local().meta) {
+            return Err(ParticipationError::MetaNotTags.into());
+        }
         self.all.push((tag.clone(), work));
+        self.checked_meta = None;
         if let Err(error) = self.publish_tags(node, now) {
             self.all.pop();
             return Err(io::Error::other(error));
@@ -293,14 +380,30 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
             let driver = MachineDriver::new(&state.node, CHANNEL, &name, belongs, make);
             let has_ended = state.listeners.has_ended();
             let (unread, waiting) = (UnreadQueue::new(), Vec::new());
-            let running =
-                RunningMachine { driver, handle_event, unread, waiting, is_busy: false, has_ended };
+            let running = RunningMachine {
+                driver,
+                handle_event,
+                report_figures: None,
+                unread,
+                waiting,
+                is_busy: false,
+                has_ended,
+            };
             let running = Arc::new(Mutex::new(running));
             let work: Arc<dyn MachineTask> = Arc::<Mutex<RunningMachine<M, T>>>::clone(&running);
             state.machines.begin(&mut state.node, now, (kind, name), Arc::downgrade(&work))?;
             Ok::<_, io::Error>(running)
         })?;
         Ok(Self { shared, running })
+    }
+
+    /// Has [`Cluster::figures`](crate::Cluster::figures) include the metrics that the closure adds, until the machine ends.
+    #[allow(dead_code, reason = "not every kind of machine has metrics")]
+    pub(crate) fn report_figures(
+        &self,
+        report: impl Fn(&M, Instant, &mut Figures) + Send + 'static,
+    ) {
+        lock(&self.running).report_figures = Some(Box::new(report));
     }
 
     /// Runs a closure on the machine, again after each of the machine's turns until it returns `Some`. A closure that

@@ -1,0 +1,325 @@
+//! Finds out which members have which maps.
+//!
+//! Tags cannot tell: they have room for about thirty maps, and they spread by gossip, so a member may not yet know the
+//! tag of a map that was created a moment ago. So a member that opens a map asks the others.
+//!
+//! For example, A opens `flags` and asks B and C: "I have `flags`; do you?" Both say no, and A writes a key. Then B opens
+//! `flags` and asks in turn. A learns from the question that B has the map, and B learns from the answer that A has it.
+//! B now fetches the key before its application sees the map. Maps are never closed, so an answer holds until the member
+//! fails or restarts.
+//!
+//! | member | recognised by | treatment |
+//! |---|---|---|
+//! | has maps, and answers | the tag `in:m` | asked until it answers, and awaited for 10 s |
+//! | has maps of release 0.1.3 | tags `in:m/NAME` without `in:m` | never asked. It finds this member only by such tags |
+//! | any other that reads envelopes | | asked for 10 s and awaited for 1 s, once: it may have just opened its first map |
+
+mod message;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use rumormill::{
+    BootEpoch, Delivery, Event, EventKind, Incarnation, Instant, Member, Node, NodeName,
+};
+
+use super::replication::{CHANNEL, Holders, TAG_PREFIX};
+use crate::shared::tags::MapTag;
+use message::{DiscoveryMessage, NAMES_LEN_MAX};
+
+/// Tag of the members that have maps and answer questions.
+const ANSWERS_TAG: &str = "in:m";
+/// Time for which a new map waits for a member that is known to answer.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for which a new map waits for a member that may not know maps at all.
+const STRANGER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Pause before a question is repeated for the first time. It doubles until the last quick attempt.
+const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// Number of attempts with growing pauses, which take about 10 s. A stranger is not asked again afterwards.
+const QUICK_ATTEMPTS: u32 = 8;
+/// Number of the first attempt that uses a stream, in case that a firewall drops datagrams.
+const FIRST_STREAM_ATTEMPT: u32 = 4;
+/// Maximum number of questions in a millisecond, so that the answers of a large cluster fit the socket's buffer.
+const QUESTIONS_PER_MS: usize = 32;
+
+/// What a member's tags say about its maps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Support {
+    Answers,
+    TagsOnly,
+    Unknown,
+}
+
+/// Support and boot of a member. When they change, the member's earlier answers may be wrong.
+type Fingerprint = (Support, Result<BootEpoch, Incarnation>);
+
+fn fingerprint(member: &Member<'_>) -> Fingerprint {
+    let support = if member.tag(ANSWERS_TAG).is_some() {
+        Support::Answers
+    } else if member.tags().iter().any(|(key, _)| key.starts_with(TAG_PREFIX)) {
+        Support::TagsOnly
+    } else {
+        Support::Unknown
+    };
+    (support, member.advert.map(|advert| advert.epoch).ok_or(member.incarnation))
+}
+
+/// Knowledge about the maps of another live member.
+#[derive(Debug)]
+struct MemberMaps {
+    fingerprint: Fingerprint,
+    /// Time at which the member was met with this fingerprint.
+    met_at: Instant,
+    has_spoken: bool,
+    /// Maps that both members have, each with the generation of the other member's copy if that is known.
+    shared: BTreeMap<String, Option<u64>>,
+    /// Maps about which the member has yet to answer, each with the time until which the map waits for that.
+    unanswered: BTreeMap<String, Instant>,
+    attempts: u32,
+    ask_at: Option<Instant>,
+}
+
+impl MemberMaps {
+    fn is_stranger(&self) -> bool {
+        self.fingerprint.0 == Support::Unknown && !self.has_spoken
+    }
+
+    fn add_question(&mut self, now: Instant, map: &str) {
+        if self.is_stranger() {
+            self.unanswered.insert(map.to_owned(), self.met_at + STRANGER_TIMEOUT);
+        } else if self.fingerprint.0 != Support::TagsOnly {
+            self.unanswered.insert(map.to_owned(), now + ANSWER_TIMEOUT);
+            (self.attempts, self.ask_at) = (0, Some(now));
+        }
+    }
+
+    /// Records whether the member has a map. Returns whether that is news.
+    fn set_shared(&mut self, map: &str, copy: Option<Option<u64>>) -> bool {
+        let before = match copy {
+            Some(generation) => self.shared.insert(map.to_owned(), generation),
+            None => self.shared.remove(map),
+        };
+        before != copy
+    }
+}
+
+/// This member's maps, and the other members that have them.
+#[derive(Debug, Default)]
+pub(super) struct Discovery {
+    /// Generation of this member's copy of each map.
+    own: BTreeMap<String, u64>,
+    members: BTreeMap<NodeName, MemberMaps>,
+    /// Version of the node's member list that `members` reflects.
+    members_version: Option<u64>,
+    /// Maps whose holders have changed since the last call of [`take_changed`](Self::take_changed).
+    changed: BTreeSet<String>,
+    /// Maps that a member of release 0.1.3 has had.
+    tagged: BTreeSet<String>,
+    are_tags_stale: bool,
+    wake_at: Option<Instant>,
+}
+
+impl Discovery {
+    /// Adds a map of this member, and starts to ask the others about it.
+    pub(super) fn add_map(&mut self, now: Instant, map: &str, generation: u64) {
+        self.own.insert(map.to_owned(), generation);
+        self.members.values_mut().for_each(|member| member.add_question(now, map));
+        (self.members_version, self.are_tags_stale, self.wake_at) = (None, true, Some(now));
+    }
+
+    /// Handles an event of the node. Returns `true` for a message of the discovery.
+    pub(super) fn on_event(&mut self, node: &mut Node, now: Instant, event: &Event) -> bool {
+        let EventKind::Message { channel: CHANNEL, payload, delivery, .. } = &event.fact else {
+            return false;
+        };
+        let Some(message) = DiscoveryMessage::decode(payload) else { return false };
+        self.read_members(node, now);
+        self.on_message(now, &message);
+        if message.is_question {
+            let maps = message.maps.iter().map(|&(map, _)| (map, self.own.get(map).copied()));
+            let from = node.local().name.clone();
+            let answer = DiscoveryMessage { is_question: false, from, maps: maps.collect() };
+            // The member asks again, also if it is still unknown here.
+            let _ = node.send(now, &message.from, CHANNEL, &answer.encode(), *delivery);
+        }
+        true
+    }
+
+    fn on_message(&mut self, now: Instant, message: &DiscoveryMessage<'_>) {
+        let Some(member) = self.members.get_mut(&message.from) else { return };
+        let mut has_progress = !std::mem::replace(&mut member.has_spoken, true);
+        if has_progress {
+            member.unanswered.values_mut().for_each(|until| *until = now + ANSWER_TIMEOUT);
+        }
+        for &(map, generation) in &message.maps {
+            let was_unanswered = member.unanswered.remove(map).is_some();
+            has_progress |= was_unanswered;
+            // A late "no" must not undo a question by which the member has announced the map since.
+            let counts = was_unanswered || generation.is_some() && self.own.contains_key(map);
+            if counts && member.set_shared(map, generation.map(Some)) {
+                self.changed.insert(map.to_owned());
+            }
+        }
+        if has_progress && !member.unanswered.is_empty() {
+            (member.attempts, member.ask_at, self.wake_at) = (0, Some(now), Some(now));
+        }
+    }
+
+    /// Follows the node's member list, and sends the questions that are due.
+    pub(super) fn turn(&mut self, node: &mut Node, now: Instant) {
+        self.read_members(node, now);
+        if self.wake_at.is_none_or(|at| at > now) {
+            return;
+        }
+        let is_due = |(_, member): &(_, &mut MemberMaps)| member.ask_at.is_some_and(|at| at <= now);
+        for (name, member) in self.members.iter_mut().filter(is_due).take(QUESTIONS_PER_MS) {
+            ask_member(node, now, &self.own, (name, member));
+        }
+        let times = self.members.values().flat_map(|member| {
+            member.unanswered.values().copied().filter(|&until| until > now).chain(member.ask_at)
+        });
+        self.wake_at = times.min().map(|at| at.max(now + Duration::from_millis(1)));
+    }
+
+    /// Latest time of the next [`turn`](Self::turn).
+    pub(super) const fn wake_at(&self) -> Option<Instant> {
+        self.wake_at
+    }
+
+    fn read_members(&mut self, node: &Node, now: Instant) {
+        let version = Some(node.members_version());
+        if self.own.is_empty() || std::mem::replace(&mut self.members_version, version) == version {
+            return;
+        }
+        let (mut before, own) = (std::mem::take(&mut self.members), node.local().name);
+        let others = node.members().live().filter(|member| member.name != own);
+        for member in others.filter(Member::takes_envelopes) {
+            let fingerprint = fingerprint(&member);
+            let mut known = match before.remove(member.name) {
+                Some(known) if known.fingerprint == fingerprint => known,
+                earlier => self.meet_member(now, fingerprint, earlier),
+            };
+            if fingerprint.0 == Support::TagsOnly {
+                self.read_tags(&member, &mut known);
+            }
+            self.members.insert(member.name.clone(), known);
+        }
+        self.changed.extend(before.into_values().flat_map(|gone| gone.shared.into_keys()));
+    }
+
+    /// Starts to ask a member that is new, or has a new fingerprint, about all maps.
+    fn meet_member(
+        &mut self,
+        now: Instant,
+        fingerprint: Fingerprint,
+        earlier: Option<MemberMaps>,
+    ) -> MemberMaps {
+        // Earlier answers hold until the next one, so that the member's owned entries do not vanish meanwhile. But the
+        // member may never answer if it has restarted as another program, or if only its tags had told of its maps.
+        let is_void =
+            earlier.as_ref().is_some_and(|MemberMaps { fingerprint: (support, boot), .. }| {
+                let has_restarted = boot.is_ok() && fingerprint.1.is_ok() && *boot != fingerprint.1;
+                fingerprint.0 == Support::Unknown
+                    && (has_restarted || *support == Support::TagsOnly)
+            });
+        let mut shared = earlier.map(|earlier| earlier.shared).unwrap_or_default();
+        if is_void {
+            self.changed.extend(std::mem::take(&mut shared).into_keys());
+        }
+        let mut member = MemberMaps {
+            fingerprint,
+            met_at: now,
+            has_spoken: false,
+            shared,
+            unanswered: BTreeMap::new(),
+            attempts: 0,
+            ask_at: Some(now),
+        };
+        self.own.keys().for_each(|map| member.add_question(now, map));
+        self.wake_at = Some(now);
+        member
+    }
+
+    fn read_tags(&mut self, member: &Member<'_>, known: &mut MemberMaps) {
+        let tags = member.tags().iter();
+        let tagged: BTreeSet<_> =
+            tags.filter_map(|(key, _)| key.strip_prefix(TAG_PREFIX)).collect();
+        for map in self.own.keys() {
+            let has_map = tagged.contains(map.as_str());
+            if known.set_shared(map, has_map.then_some(None)) {
+                self.changed.insert(map.clone());
+                self.are_tags_stale |= has_map && self.tagged.insert(map.clone());
+            }
+        }
+    }
+
+    /// Maps whose holders have changed since the last call.
+    pub(super) fn take_changed(&mut self) -> BTreeSet<String> {
+        std::mem::take(&mut self.changed)
+    }
+
+    /// The other live members that have a map.
+    pub(super) fn holders(&self, map: &str) -> Holders {
+        let members = self.members.iter();
+        members
+            .filter_map(|(name, member)| Some((name.clone(), *member.shared.get(map)?)))
+            .collect()
+    }
+
+    /// Returns whether all holders of a map have been reported, apart from members that have not answered in time.
+    pub(super) fn is_complete(&self, node: &Node, now: Instant, map: &str) -> bool {
+        let is_awaited =
+            |member: &MemberMaps| member.unanswered.get(map).is_some_and(|&at| now < at);
+        // Members that the node has just met count only after the next turn.
+        self.members_version == Some(node.members_version())
+            && !self.changed.contains(map)
+            && !self.members.values().any(is_awaited)
+    }
+
+    /// Number of members that have maps but have not said whether they have this one.
+    pub(super) fn count_silent(&self, map: &str) -> usize {
+        let silent = self.members.values().filter(|member| member.unanswered.contains_key(map));
+        silent.filter(|member| !member.is_stranger()).count()
+    }
+
+    /// This member's tags for its maps, most important first. `None` if they have not changed since the last call.
+    pub(super) fn take_tags(&mut self) -> Option<Vec<MapTag>> {
+        std::mem::take(&mut self.are_tags_stale).then(|| {
+            let tag = |key, is_needed| MapTag { key, is_needed };
+            let others = self.own.keys().filter(|map| !self.tagged.contains(*map));
+            let needed = self.tagged.iter().map(|map| tag(format!("{TAG_PREFIX}{map}"), true));
+            let others = others.map(|map| tag(format!("{TAG_PREFIX}{map}"), false));
+            [tag(ANSWERS_TAG.to_owned(), false)].into_iter().chain(needed).chain(others).collect()
+        })
+    }
+}
+
+/// Asks a member about as many of its unanswered maps as fit into a datagram, and schedules the next attempt.
+fn ask_member(
+    node: &mut Node,
+    now: Instant,
+    own: &BTreeMap<String, u64>,
+    (name, member): (&NodeName, &mut MemberMaps),
+) {
+    let is_given_up = member.is_stranger() && member.attempts >= QUICK_ATTEMPTS;
+    if member.unanswered.is_empty() || is_given_up {
+        member.ask_at = None;
+        return;
+    }
+    let mut len = 0;
+    let fitting = member.unanswered.keys().take_while(|map| {
+        len += DiscoveryMessage::entry_len_max(map);
+        len <= NAMES_LEN_MAX
+    });
+    let maps = fitting.map(|map| (map.as_str(), own.get(map).copied())).collect();
+    let from = node.local().name.clone();
+    let question = DiscoveryMessage { is_question: true, from, maps }.encode();
+    let mut send = |delivery| node.send(now, name, CHANNEL, &question, delivery);
+    let needs_stream = member.attempts >= FIRST_STREAM_ATTEMPT && !member.is_stranger();
+    if needs_stream || send(Delivery::BestEffort).is_err() {
+        // The question is repeated until it has an answer.
+        let _ = send(Delivery::Reliable);
+    }
+    member.ask_at = Some(now + FIRST_PAUSE * 2_u32.pow(member.attempts.min(QUICK_ATTEMPTS - 1)));
+    member.attempts = member.attempts.saturating_add(1);
+}

@@ -1,0 +1,37 @@
+//! Limits of a map, and the errors of writes.
+
+use kv_store::{KEY_LEN_MAX, VALUE_LEN_MAX};
+use thiserror::Error;
+
+/// Maximum memory of a map in bytes, with some overhead for each key and for recently removed keys. A copy accepts an
+/// eighth more from other members.
+pub const MAP_BYTES_MAX: usize = 64 << 20;
+
+/// Reason why a write to a [`Map`](crate::Map) was refused; nothing changed.
+#[derive(Clone, Copy, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum MapError {
+    /// The key is empty, or longer than 512 bytes.
+    #[error("the key has {len} bytes: use 1 to {KEY_LEN_MAX}")]
+    KeyLength {
+        /// Length of the key in bytes.
+        len: usize,
+    },
+    /// The value is longer than 1 MiB.
+    #[error("the value has {len} bytes: use at most {VALUE_LEN_MAX}")]
+    ValueTooLong {
+        /// Length of the value in bytes.
+        len: usize,
+    },
+    /// The map has reached [`MAP_BYTES_MAX`].
+    #[error("the map has reached its limit of {MAP_BYTES_MAX} bytes: remove keys")]
+    Full,
+    /// The member is leaving or has stopped, so no other member would get the write.
+    #[error("this member has left the cluster: start a new one to write again")]
+    Left,
+    /// The key cannot be removed here, because another live member [owns](crate::Map::set_owned) it.
+    #[error("another member owns the key: remove it there, or overwrite it first")]
+    Owned,
+}
+
+rumormill::debug_as_message!(MapError);

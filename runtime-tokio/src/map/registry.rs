@@ -1,0 +1,227 @@
+//! All maps of a member. They stay when the application drops its handles, which would otherwise lose writes that no
+//! other member has yet.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use std::{fmt, io};
+
+use rumormill::{Event, Instant, MetaError, Node};
+use rumormill_mio::entropy;
+use tokio::sync::Notify;
+use tokio::time::timeout;
+
+use super::discovery::Discovery;
+use super::replication::{Replication, addressed_map};
+use super::service::{MapService, time};
+use crate::figures::Figures;
+use crate::shared::Shared;
+use crate::shared::machines::{MachineKind, MachineTask};
+use crate::shared::tags::MapTag;
+use crate::sync::lock;
+
+/// Maximum time for which a member that leaves waits until another member has its maps.
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Handle of all maps of a member.
+#[derive(Clone)]
+pub(crate) struct Maps {
+    shared: Arc<Shared>,
+    registry: Arc<Registry>,
+}
+
+/// Part of the maps that the member's task drives. It runs from the start, because a member without maps must answer
+/// the questions of the others, too.
+#[derive(Default)]
+struct Registry {
+    state: Mutex<RegistryState>,
+    /// Notified after each turn, and at the end.
+    progress: Notify,
+}
+
+#[derive(Default)]
+struct RegistryState {
+    discovery: Discovery,
+    services: BTreeMap<String, Arc<MapService>>,
+    is_leaving: bool,
+    has_ended: bool,
+}
+
+impl MachineTask for Registry {
+    fn on_event(&self, node: &mut Node, now: Instant, event: &Event) -> bool {
+        let mut state = lock(&self.state);
+        let Some(name) = addressed_map(event) else {
+            return state.discovery.on_event(node, now, event);
+        };
+        if let Some(service) = state.services.get(name) {
+            service.update(|map| map.replication.on_event(time(now), event));
+        }
+        true
+    }
+
+    fn turn(self: Arc<Self>, node: &mut Node, now: Instant, _: &Arc<Shared>) {
+        let RegistryState { discovery, services, .. } = &mut *lock(&self.state);
+        discovery.turn(node, now);
+        let (changed, time) = (discovery.take_changed(), time(now));
+        for (name, service) in services {
+            service.update(|map| {
+                if changed.contains(name) {
+                    map.replication.set_holders(time, discovery.holders(name));
+                }
+                map.replication.turn(node, time);
+            });
+            service.watches.expire();
+        }
+        self.progress.notify_waiters();
+    }
+
+    fn wake_at(&self) -> Option<Instant> {
+        let state = lock(&self.state);
+        let maps = state.services.values().map(|service| service.lock().replication.wake_at());
+        maps.chain(state.discovery.wake_at()).min()
+    }
+
+    fn end(&self) {
+        let mut state = lock(&self.state);
+        state.has_ended = true;
+        state.services.values().for_each(|service| service.update(|map| map.has_ended = true));
+        self.progress.notify_waiters();
+    }
+
+    fn add_figures(&self, _: Instant, figures: &mut Figures) {
+        let state = lock(&self.state);
+        state.services.values().for_each(|service| service.read().replication.add_figures(figures));
+    }
+
+    fn take_map_tags(&self) -> Option<Vec<MapTag>> {
+        lock(&self.state).discovery.take_tags()
+    }
+}
+
+impl Maps {
+    /// Creates the empty set of a member's maps, and has the member's task drive it.
+    pub(crate) fn new(shared: &Arc<Shared>) -> Self {
+        let registry = Arc::new(Registry::default());
+        shared.lock().machines.set_maps(Arc::<Registry>::clone(&registry));
+        Self { shared: Arc::clone(shared), registry }
+    }
+
+    /// Returns the map with this name once it is loaded. The first call creates the map, from the snapshot if there is
+    /// one.
+    pub(crate) async fn open(
+        &self,
+        name: &str,
+        snapshot: Option<&[u8]>,
+    ) -> io::Result<Arc<MapService>> {
+        let service = self.find_or_create(name, snapshot)?;
+        if !service.lock().was_loaded {
+            self.load(name, &service).await;
+        }
+        Ok(service)
+    }
+
+    fn find_or_create(&self, name: &str, snapshot: Option<&[u8]>) -> io::Result<Arc<MapService>> {
+        MachineKind::Map.tag(name)?;
+        let find = |state: &RegistryState| match (state.services.get(name), snapshot) {
+            (Some(_), Some(_)) => Err(io::Error::new(
+                io::ErrorKind::AlreadyExists,
+                "the map is already open: restore it before the first call of `map`",
+            )),
+            (service, _) => Ok(service.cloned()),
+        };
+        let member = self.shared.lock().node.local().name.clone();
+        if let Some(service) = find(&lock(&self.registry.state))? {
+            return Ok(service);
+        }
+        // A large snapshot takes a while, so it is decoded before the node is locked.
+        let replication =
+            Replication::new((&member, name), time(self.shared.now()), entropy()?, snapshot)
+                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
+        self.shared.call(|member, now| {
+            let mut state = lock(&self.registry.state);
+            if let Some(service) = find(&state)? {
+                return Ok(service);
+            }
+            if state.is_leaving || state.has_ended || !member.node.local().state.is_live() {
+                return Err(io::Error::other(MetaError::Left));
+            }
+            state.discovery.add_map(now, name, replication.generation());
+            let service = MapService::new(replication);
+            state.services.insert(name.to_owned(), Arc::clone(&service));
+            drop(state);
+            member.machines.read_map_tags();
+            Ok(service)
+        })
+    }
+
+    /// Waits until a map has the values of the other members, or has given up on those that do not answer.
+    async fn load(&self, name: &str, service: &MapService) {
+        let is_loaded = |state: &RegistryState, node: &Node| {
+            state.discovery.is_complete(node, self.shared.now(), name)
+                && service.lock().replication.is_loaded()
+        };
+        self.wait_until(is_loaded).await;
+        let unanswered = lock(&self.registry.state).discovery.count_silent(name);
+        let mut map = service.lock();
+        map.was_loaded = true;
+        let members = unanswered + map.replication.count_silent();
+        if members > 0 && !map.has_ended {
+            tracing::warn!(
+                map = name,
+                members,
+                "some members have not answered: the map may lack their values until they do"
+            );
+        }
+    }
+
+    /// Waits until a condition holds or the member has ended.
+    async fn wait_until(&self, holds: impl Fn(&RegistryState, &Node) -> bool) {
+        loop {
+            let progress = self.registry.progress.notified();
+            {
+                let (member, state) = (self.shared.lock(), lock(&self.registry.state));
+                if state.has_ended || holds(&state, &member.node) {
+                    return;
+                }
+            }
+            progress.await;
+        }
+    }
+
+    /// Waits until all maps have the values of the other members.
+    pub(crate) async fn wait_until_loaded(&self) {
+        let services = lock(&self.registry.state).services.clone();
+        for (name, service) in &services {
+            self.load(name, service).await;
+        }
+    }
+
+    /// Refuses further writes, and waits until each map's values are at another member too, or the timeout has expired.
+    pub(crate) async fn hand_off(&self) {
+        let has_maps = self.shared.call(|_, now| {
+            let mut state = lock(&self.registry.state);
+            if !std::mem::replace(&mut state.is_leaving, true) {
+                for mut map in state.services.values().map(|service| service.lock()) {
+                    map.is_leaving = true;
+                    map.replication.start_handoff(now);
+                }
+            }
+            !state.services.is_empty()
+        });
+        let handed_off = self.wait_until(|state, _| {
+            state.services.values().all(|service| service.lock().replication.is_handed_off())
+        });
+        // Without maps, `leave` needs no timer, and so works on any executor.
+        if has_maps && timeout(HANDOFF_TIMEOUT, handed_off).await.is_err() {
+            tracing::warn!(
+                "no other member has confirmed all values of the maps: the last writes may be lost"
+            );
+        }
+    }
+}
+
+impl fmt::Debug for Maps {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(lock(&self.registry.state).services.keys()).finish()
+    }
+}

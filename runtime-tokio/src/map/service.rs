@@ -1,0 +1,97 @@
+//! The state of one map that its handles and the member's task share.
+
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::task::Waker;
+use std::time::Duration;
+
+use rumormill::Instant;
+use rumormill_mio::wall_clock;
+
+use super::changes::ChangedKeys;
+use super::replication::{Replication, Time};
+use crate::subscription::Subscriptions;
+use crate::sync::lock;
+
+/// Time for which a dropped watch can be resumed.
+const RESUME_WITHIN: Duration = Duration::from_secs(1);
+
+/// A map with its watches. The order of locks is: node, registry of maps, `state`, keys of a watch.
+pub(crate) struct MapService {
+    state: Mutex<MapState>,
+    pub(super) watches: Arc<Subscriptions<Arc<Mutex<ChangedKeys>>>>,
+}
+
+pub(super) struct MapState {
+    pub(super) replication: Replication,
+    watches: Vec<Weak<Mutex<ChangedKeys>>>,
+    /// Whether the map has been loaded once. Opening it again never waits.
+    pub(super) was_loaded: bool,
+    pub(super) is_leaving: bool,
+    pub(super) has_ended: bool,
+}
+
+pub(super) fn time(now: Instant) -> Time {
+    Time { now, wall: wall_clock() }
+}
+
+impl MapService {
+    pub(super) fn new(replication: Replication) -> Arc<Self> {
+        let state = MapState {
+            replication,
+            watches: Vec::new(),
+            was_loaded: false,
+            is_leaving: false,
+            has_ended: false,
+        };
+        Arc::new(Self { state: Mutex::new(state), watches: Subscriptions::new(RESUME_WITHIN) })
+    }
+
+    /// Locks the state for a look that does not depend on which keys have expired.
+    pub(super) fn lock(&self) -> MutexGuard<'_, MapState> {
+        lock(&self.state)
+    }
+
+    /// Locks the state for a read of entries. Keys expire first, because the member's task may be late or have ended.
+    pub(super) fn read(&self) -> MutexGuard<'_, MapState> {
+        let mut state = self.lock();
+        if state.replication.expire_keys(wall_clock) {
+            state.notify_watches();
+        }
+        state
+    }
+
+    /// Runs a closure that may change entries, and passes the changes to the watches.
+    pub(super) fn update<R>(&self, update: impl FnOnce(&mut MapState) -> R) -> R {
+        let mut state = self.lock();
+        let result = update(&mut state);
+        state.notify_watches();
+        result
+    }
+}
+
+impl MapState {
+    /// Adds a watch that begins with all present keys.
+    pub(super) fn add_watch(&mut self) -> Arc<Mutex<ChangedKeys>> {
+        let mut keys = ChangedKeys::default();
+        self.replication.keys().for_each(|key| keys.push(&key, true));
+        let keys = Arc::new(Mutex::new(keys));
+        self.watches.retain(|watch| watch.strong_count() > 0);
+        self.watches.push(Arc::downgrade(&keys));
+        keys
+    }
+
+    /// Passes the changes since the last call to all watches. Must follow each change under the same lock, so that a
+    /// watch never reads a value whose change it gets later.
+    fn notify_watches(&mut self) {
+        let changes = self.replication.take_changes();
+        if changes.is_empty() && !self.has_ended {
+            return;
+        }
+        self.watches.retain(|watch| watch.strong_count() > 0);
+        for watch in self.watches.iter().filter_map(Weak::upgrade) {
+            let mut keys = lock(&watch);
+            changes.iter().for_each(|(key, has_value)| keys.push(key, *has_value));
+            keys.reader.take().into_iter().for_each(Waker::wake);
+        }
+    }
+}
