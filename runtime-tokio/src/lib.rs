@@ -64,6 +64,7 @@ pub mod blocking;
 mod cluster;
 mod driver;
 mod election;
+mod environment;
 mod events;
 mod figures;
 mod join;
@@ -72,6 +73,8 @@ mod map;
 mod multicast;
 mod participation;
 mod shared;
+#[cfg(feature = "simulation")]
+pub mod simulation;
 mod streams;
 mod subscription;
 mod sync;

@@ -7,13 +7,13 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use rumormill::{Event, Instant, MetaError, Node};
-use rumormill_mio::entropy;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::discovery::Discovery;
 use super::replication::{Replication, addressed_map};
 use super::service::{MapService, time};
+use crate::environment::entropy;
 use crate::figures::Figures;
 use crate::shared::Shared;
 use crate::shared::machines::{MachineKind, MachineTask};

@@ -5,10 +5,10 @@ use std::task::Waker;
 use std::time::Duration;
 
 use rumormill::Instant;
-use rumormill_mio::wall_clock;
 
 use super::changes::ChangedKeys;
 use super::replication::{Replication, Time};
+use crate::environment::wall_clock;
 use crate::subscription::Subscriptions;
 use crate::sync::lock;
 
