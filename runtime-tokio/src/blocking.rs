@@ -319,7 +319,8 @@ impl Cluster {
     }
 
     /// Watches the members whose tag `key` has this value: yields the present set, then the whole set again whenever a
-    /// member joins, leaves, fails, moves or changes its tags.
+    /// member joins, leaves, fails, moves or changes its tags. A member that restarts with the same address and tags
+    /// before its failure is detected causes no change.
     ///
     /// ```no_run
     /// # fn watch(cluster: rumormill_tokio::blocking::Cluster) {
@@ -430,8 +431,8 @@ impl Cluster {
         Ok(Keys { inner: self.inner.keys(save)?, runtime: self.runtime.clone() })
     }
 
-    /// Leaves the cluster and blocks until the other members know, some seconds at most. The member has then ended for
-    /// all clones, and its port is free.
+    /// Leaves the cluster, and blocks for 10 s at most; see [`rumormill_tokio::Cluster`](crate::Cluster::leave). The
+    /// member has then ended for all clones, and its port is free.
     ///
     /// Any thread can call it on a clone. All subscriptions and watches then end.
     pub fn leave(&self) {

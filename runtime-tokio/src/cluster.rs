@@ -143,7 +143,8 @@ impl Cluster {
     }
 
     /// Watches the members whose tag `key` has this value: yields the present set, then the whole set again whenever a
-    /// member joins, leaves, fails, moves or changes its tags.
+    /// member joins, leaves, fails, moves or changes its tags. A member that restarts with the same address and tags
+    /// before its failure is detected causes no change.
     ///
     /// ```no_run
     /// # async fn watch(cluster: rumormill_tokio::Cluster) {
@@ -334,12 +335,14 @@ impl Cluster {
         self.shared.broadcast(channel, payload).await
     }
 
-    /// Leaves the cluster and waits until the other members know, and until one of them has all values of this member's
-    /// [maps](Self::map): some seconds at most. The member has then ended for all clones, and the port is free.
-    /// Messages broadcast just before are sent with the leave message, as far as there is space.
+    /// Leaves the cluster: waits until another member has all values of this member's [maps](Self::map), and then until
+    /// the leave message has been sent several times. Each step takes 5 s at most. Nobody acknowledges the leave message,
+    /// so members behind a partition see a failure instead, and writes that have reached no other member are lost. The
+    /// member has then ended for all clones, and the port is free. Messages broadcast just before are sent with the
+    /// leave message, as far as there is space.
     ///
     /// Any task can leave through a clone, such as a task that waits for Ctrl-C. All subscriptions and watches then
-    /// end.
+    /// end. A cancelled call may leave the member running with maps that refuse writes: call it again.
     pub async fn leave(&self) {
         self.maps.hand_off().await;
         self.call(Node::leave);

@@ -57,6 +57,9 @@ use service::{MapService, time};
 /// | [`set_with_ttl`](Self::set_with_ttl) | its time to live is over |
 /// | [`set_owned`](Self::set_owned) | its owner leaves, fails or restarts |
 ///
+/// Members forget a removed or expired key after a minute, but wait up to ten minutes for a member that is cut off. After
+/// a longer partition, a write that the other side has never seen may therefore survive a later removal there.
+///
 /// A write is lost if its writer crashes before another member has received it.
 /// [`Cluster::leave`](crate::Cluster::leave) waits for that.
 #[derive(Clone)]

@@ -101,13 +101,13 @@ impl Replication {
             None => Store::new(own, LIMITS, seed),
         };
         store.pass_time(time.into());
-        store.keep_events(true);
         let tag = format!("{TAG_PREFIX}{name}");
         let len = u8::try_from(tag.len()).expect("the length of the name was checked");
         let header = [&[VERSION, len], tag.as_bytes()].concat();
         let mut replica = Replica::new(store, seed);
         replica.keep_fetching_when_full();
         replica.check_new_writers();
+        replica.store_mut().keep_events(true);
         Ok(Self {
             name: name.to_owned(),
             driver: ReplicaDriver::new(&replica, CHANNEL, header.into()),

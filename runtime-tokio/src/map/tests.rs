@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill::{Channel, Event, Instant, Params};
+use rumormill::{Channel, Event, Instant, NodeName, Params};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
 
 use super::discovery::Discovery;
@@ -17,7 +17,10 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A member with a map. Without a discovery, it finds the others by their tags, as release 0.1.3 does.
 #[derive(Default)]
-struct Member(Option<Replication>, Option<Discovery>);
+struct Member {
+    map: Option<Replication>,
+    discovery: Option<Discovery>,
+}
 
 fn time(now: Instant) -> Time {
     Time { now, wall: Duration::from_secs(1_700_000_000) + now.saturating_since(Instant::ZERO) }
@@ -25,23 +28,24 @@ fn time(now: Instant) -> Time {
 
 impl App for Member {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event) {
-        if let Some(map) = &mut self.0 {
+        if let Some(map) = &mut self.map {
             map.on_event(time(ctl.now()), &event);
         }
-        if let Some(discovery) = &mut self.1 {
+        if let Some(discovery) = &mut self.discovery {
             ctl.call(|node, now| discovery.on_event(node, now, &event));
         }
     }
 
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
-        let Some(map) = &mut self.0 else { return };
+        let Some(map) = &mut self.map else { return };
         ctl.call(|node, now| {
-            let holders: Holders = if let Some(discovery) = &mut self.1 {
+            let holders: Holders = if let Some(discovery) = &mut self.discovery {
                 discovery.turn(node, now);
                 // The member has room only for the first tag, and for those that others need.
                 if let Some(tags) = discovery.take_tags() {
                     let needed = tags.iter().filter(|tag| tag.is_needed).chain(tags.first());
                     node.set_tags(now, needed.map(|tag| (&tag.key, ""))).unwrap();
+                    discovery.turn(node, now);
                 }
                 discovery.holders(MAP)
             } else {
@@ -55,8 +59,8 @@ impl App for Member {
     }
 
     fn wake_at(&self) -> Option<Instant> {
-        let discovery = self.1.as_ref().and_then(Discovery::wake_at);
-        self.0.as_ref().map(Replication::wake_at).into_iter().chain(discovery).min()
+        let discovery = self.discovery.as_ref().and_then(Discovery::wake_at);
+        self.map.as_ref().map(Replication::wake_at).into_iter().chain(discovery).min()
     }
 }
 
@@ -72,9 +76,9 @@ fn add_member(world: &mut World<Member>, params: Params) -> ProcessId {
             if index % 3 == 2 {
                 node.set_tags(now, [(TAG, "")]).unwrap();
             } else {
-                member.1.insert(Discovery::default()).add_map(now, MAP, map.generation());
+                member.discovery.insert(Discovery::default()).add_map(now, MAP, map.generation());
             }
-            member.0 = Some(map);
+            member.map = Some(map);
             node.join(now, &[seed]);
         });
     });
@@ -84,12 +88,12 @@ fn add_member(world: &mut World<Member>, params: Params) -> ProcessId {
 fn write(world: &mut World<Member>, id: ProcessId, key: &str, value: Option<&[u8]>) {
     world.call(id, |ctl, member| {
         let value = value.map(|value| (value, Lifetime::Unlimited));
-        member.0.as_mut().unwrap().write(time(ctl.now()), key, value).unwrap();
+        member.map.as_mut().unwrap().write(time(ctl.now()), key, value).unwrap();
     });
 }
 
 fn entries(world: &World<Member>, id: ProcessId) -> BTreeMap<String, Bytes> {
-    let map = world.app(id).unwrap().0.as_ref().unwrap();
+    let map = world.app(id).unwrap().map.as_ref().unwrap();
     map.keys().map(|key| (key.clone(), map.get(&key).unwrap())).collect()
 }
 
@@ -143,4 +147,59 @@ fn messages_of_version_1_are_read_and_all_others_change_nothing() {
     assert_eq!(deliver(b"\x01\x0bin:m/flags2", &news), 0, "another map");
     assert_eq!(deliver(b"\x01\x0ain:m/flags", &news[..news.len() - 1]), 0, "cut off");
     assert_eq!(deliver(b"\x01\x0ain:m/flags", &news), 1);
+}
+
+#[test]
+fn a_member_that_knows_no_maps_delays_only_the_first_map_and_is_then_left_alone() {
+    let mut world = World::new(0, Network::default());
+    let ada = add_member(&mut world, Params::quick());
+    let stranger = world.spawn(Spawn::numbered(1, Params::quick()), Member::default());
+    let seed = world.addr(ada);
+    world.call(stranger, |ctl, _| ctl.call(|node, now| node.join(now, &[seed])));
+    assert!(world.run_until(TIMEOUT, |world| world.node(ada).unwrap().live_members() == 2));
+    let mut is_complete_after = |pause_ms, map| {
+        if map != MAP {
+            world.call(ada, |ctl, member| {
+                member.discovery.as_mut().unwrap().add_map(ctl.now(), map, 1)
+            });
+        }
+        world.run_for(Duration::from_millis(pause_ms));
+        let discovery = world.app(ada).unwrap().discovery.as_ref().unwrap();
+        discovery.is_complete(world.node(ada).unwrap(), world.local_now(ada), map)
+    };
+    assert!(!is_complete_after(900, MAP) && is_complete_after(200, MAP));
+    assert!(is_complete_after(2, "second"));
+    world.run_for(TIMEOUT);
+    assert_eq!(world.app(ada).unwrap().discovery.as_ref().unwrap().wake_at(), None);
+}
+
+/// Snapshot in which `ada` has set `kept`, `brief` for a minute and `owned`, and has removed `removed`.
+const SNAPSHOT_1: &[u8] = b"RMSS\x01\x05flags\
+    !\x02\x04\x03ada\x83\x80\x80\xc0\xd6\xfc\xf3\xc5\x01\x01\x03ada\x80\xd0\x95\xff\xbc1\x00\x00\x00\x01\x01\x00\x04\
+    \"\x02\x01\x01\x03ada\x80\xd0\x95\xff\xbc1\x01\x03\x04kept\x01\x8b\xcf\xe5h\x00\x00\x00\x00\x01\x00\x00\x011\
+    (\x02\x01\x01\x03ada\x80\xd0\x95\xff\xbc1\x01\x03\x05brief\x01\x8b\xcf\xe5h\x00\x00\x01\x00\x02\xe0\xa4\x99\xff\xbc1\x00\x012\
+    #\x02\x01\x01\x03ada\x80\xd0\x95\xff\xbc1\x01\x07\x05owned\x01\x8b\xcf\xe5h\x00\x00\x02\x00\x03\x00\x00\x013\
+    !\x02\x01\x01\x03ada\x80\xd0\x95\xff\xbc1\x01\x08\x07removed\x01\x8b\xcf\xe5h\x00\x00\x03\x00\x04\
+    \x9c\x1bs\xe1E\x81\xf6\x93";
+
+#[test]
+fn a_snapshot_of_format_1_is_restored_and_a_later_format_is_named() {
+    let (ada, start) = (NodeName::new("ada").unwrap(), time(Instant::ZERO));
+    let restore = |bytes| Replication::new((&ada, MAP), start, [1; 16], Some(bytes));
+    let mut map = restore(SNAPSHOT_1).unwrap();
+    let values = |map: &Replication| ["kept", "brief", "owned", "removed"].map(|key| map.get(key));
+    assert_eq!(values(&map), [Some("1".into()), Some("2".into()), None, None]);
+    // The clock shows the same millisecond as in the earlier boot, whose numbers must not be used again.
+    let earlier = 1_700_000_000_000;
+    assert!(map.generation() > earlier);
+
+    let bob = NodeName::new("bob").unwrap();
+    let mut other = Replication::new((&bob, MAP), start, [2; 16], Some(SNAPSHOT_1)).unwrap();
+    other.set_holders(start, [(ada.clone(), Some(earlier))].into());
+    assert_eq!(other.take_changes(), [("owned".to_owned(), true)]);
+
+    assert!(map.expire_keys(|| start.wall + TIMEOUT));
+    assert_eq!(values(&map), [Some("1".into()), None, None, None]);
+    let later = [b"RMSS\x02", &SNAPSHOT_1[5..]].concat();
+    assert_eq!(restore(&later).unwrap_err(), kv_store::snapshot::SnapshotError::Version(2));
 }

@@ -207,7 +207,7 @@ impl Machines {
     /// Takes over the tags of the maps, to be published at the end of the present call or turn.
     pub(crate) fn read_map_tags(&mut self) {
         if let Some(tags) = self.maps.as_ref().and_then(|maps| maps.take_map_tags()) {
-            (self.map_tags, self.checked_meta) = (tags, None);
+            (self.map_tags, self.checked_meta, self.has_input) = (tags, None, true);
         }
     }
 

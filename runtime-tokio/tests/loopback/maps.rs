@@ -138,4 +138,13 @@ fn blocking_members_share_a_map() {
     at_bob.remove("a").unwrap();
     bob.leave();
     assert_eq!((watch.next(), at_ada.iter().count()), (change("a", None), 0));
+
+    at_ada.set_owned("owned", "1").unwrap();
+    at_ada.set_with_ttl("brief", "1", Duration::ZERO).unwrap();
+    at_ada.set_with_ttl("lasting", "1", 100 * TIMEOUT).unwrap();
+    let eve = start("eve");
+    let at_eve = eve.restore_map("flags", &at_ada.snapshot()).unwrap();
+    assert!(at_eve.iter().map(|(key, _)| key).eq(["lasting"]) && !at_eve.is_overfull());
+    eve.join(&[ada.local_addr()]).unwrap();
+    assert!(eve.figures().contains("rumormill_map_keys{map=\"flags\"} 2\n"), "{}", eve.figures());
 }

@@ -1,6 +1,9 @@
 //! Members in virtual time: tests of the simulation itself, and of the library under its faults.
 
 mod determinism;
+mod map_discovery;
+mod map_entries;
+mod map_promises;
 
 use std::time::Duration;
 
