@@ -3,6 +3,9 @@
 mod determinism;
 mod direct;
 mod requests;
+mod map_discovery;
+mod map_entries;
+mod map_promises;
 
 use std::time::Duration;
 
