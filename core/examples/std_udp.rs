@@ -59,6 +59,9 @@ impl Member {
         let tcp = TcpListener::bind(bind).map_err(|error| format!("{bind}: {error}"))?;
         tcp.set_nonblocking(true)?;
         let addr = tcp.local_addr()?;
+        if addr.ip().is_unspecified() {
+            return Err(format!("others cannot send to {addr}: say an address of this host").into());
+        }
         // std's hash tables are keyed by the operating system: randomness without another crate.
         let random = || RandomState::new().hash_one(addr);
         let rng_seed = std::array::from_fn(|_| random().to_le_bytes()[0]);

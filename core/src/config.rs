@@ -15,6 +15,8 @@ use ipnet::IpNet;
 
 use crate::broadcast::epidemic::Epidemic;
 use crate::identity::Zone;
+#[cfg(feature = "serde")]
+use crate::serialization::{duration, settings, text_or_bytes};
 use crate::wire::control::TREES;
 use crate::wire::keyring::Keyring;
 use crate::wire::tags::{
@@ -26,6 +28,8 @@ use mode::ModeRules;
 
 /// Start of a node's periodic actions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Stagger {
     /// After a uniformly random part of the interval: nodes that start together do not act
     /// together.
@@ -64,26 +68,33 @@ pub enum Stagger {
 /// | broadcasts along links | [`neighbors`](Self::neighbors) to [`repair`](Self::repair) |
 /// | limits | [`members_max`](Self::members_max) to [`stream_buffers_max`](Self::stream_buffers_max) |
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct Config {
     // ── Set most often ──────────────────────────────────────────────────────────────────────────────
     /// Encryption keys at the start, the same at all members. Empty: nothing is encrypted.
     /// [`Node::keyring_mut`](crate::Node::keyring_mut) changes the keys of a running node. With a key, the node's seed
-    /// must come from the operating system, as it does in the runtimes: a repeated seed repeats nonces, which gives the
-    /// key away.
+    /// must come from the operating system, as it does in the runtimes: a repeated seed repeats nonces, which lets an
+    /// eavesdropper decrypt messages and forge others. The feature [`serde`](crate#serde) never writes or reads keys.
+    #[cfg_attr(feature = "serde", serde(with = "settings::keyring"))]
     pub keyring: Keyring,
     /// Name of the cluster, at most 255 bytes, on every datagram and stream. Packets with another
     /// label are refused, so that two clusters never merge by mistake. Empty: none.
+    #[cfg_attr(feature = "serde", serde(with = "text_or_bytes"))]
     pub label: Vec<u8>,
     /// Interval between probes, each of a single member (SWIM §3.1). A shorter interval finds failures sooner and costs
     /// two datagrams per probe. `None` disables probes: this node then detects no failure itself.
+    #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub probe_interval: Option<Duration>,
     /// Timeout of a direct ack, after which other members are asked. Set the 99th percentile of the round trip. Must be
     /// below `probe_interval`.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub probe_timeout: Duration,
     /// Shortest suspicion in probe intervals, times log10 of the cluster size, 1 to 64. More gives
     /// a slow member longer to refute and delays the verdict.
     pub suspicion_mult: u32,
     /// Pause between two gossip ticks. `None` sends news only on probes and push/pulls.
+    #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub gossip_interval: Option<Duration>,
     /// Mode in which broadcasts spread: the one difference between [`lan`](Self::lan) and [`quick`](Self::quick).
     pub rumor_mode: Mode,
@@ -93,6 +104,7 @@ pub struct Config {
     /// Networks in which members may be, at most [`NETWORKS_MAX`]; `None` allows all. The limit applies to alive
     /// statements only: to the sender of the datagram and to the address stated. An IPv4 network covers its mapped
     /// addresses too. This node is always a member, also outside the networks: ask [`Params::allows`] first.
+    #[cfg_attr(feature = "serde", serde(with = "settings::networks"))]
     pub allowed_networks: Option<Vec<IpNet>>,
     /// Largest datagram in bytes of UDP payload, all layers included,
     /// 1 200 to 65 507. Stay below the path's MTU less 48.
@@ -128,34 +140,43 @@ pub struct Config {
     pub retransmit_mult: u32,
     /// Dead members hear gossip, and count as part of the cluster, for this long, so that a member that
     /// was declared dead by mistake learns of it.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub gossip_to_dead: Duration,
     /// Time for which dead members and members that left are remembered, if longer than `gossip_to_dead`, so that old
     /// news revives no member. A node remembers as many as the cluster had live members at its largest, at least 32
     /// and at most 1 024. Zero is memberlist's way: forgotten after `gossip_to_dead`.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub remember_dead: Duration,
     /// Start of periodic actions.
     pub stagger: Stagger,
 
     // ── Joins and partitions ────────────────────────────────────────────────────────────────────────
     /// Pause after the first failed attempt to reach a seed; doubled with each further failure.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub join_retry: Duration,
     /// Maximum pause between two attempts to reach a seed.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub join_retry_max: Duration,
     /// Pause between two exchanges of state with a random member; grows with the cluster. Members of ours also exchange
     /// the difference as soon as a probe shows that their lists differ. `None` switches both off.
+    #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub push_pull_interval: Option<Duration>,
     /// Pause between two attempts to reach a peer that was declared dead, or a seed that is no member. In large
     /// clusters a node skips most of its turns, and a node that is alone tries some seeds each time. This heals
     /// partitions. `None` disables the search.
+    #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub heal_interval: Option<Duration>,
     /// Time for which a peer that was declared dead is tried again.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub heal_for: Duration,
     /// Timeout of each step of a stream: connecting, the request, the response.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub stream_timeout: Duration,
     /// Time after a member's death until its name is free for another address. An earlier claim with a newer
     /// incarnation waits until then. For a claim from the same host, the duration of the suspicion counts. `None`:
     /// `gossip_to_dead`, memberlist's default. The name of a member that left is free after the shortest suspicion: the
     /// leave message may be forged, and the owner needs time to contradict.
+    #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub reclaim_after: Option<Duration>,
     /// Asks the application about every newcomer, returning member and takeover of a name, as memberlist's alive
     /// delegate does: see [`EventKind::AskJoin`](crate::EventKind::AskJoin). Up to
@@ -237,6 +258,7 @@ pub struct Config {
     pub prune: bool,
     /// `matching`: parameters of the repair at gossip ticks, with digests of ids to a neighbour and to a random member.
     /// `None` disables the repair.
+    #[cfg_attr(feature = "serde", serde(with = "settings::or_off"))]
     pub repair: Option<Epidemic>,
 
     // ── Limits ──────────────────────────────────────────────────────────────────────────────────────
@@ -248,11 +270,13 @@ pub struct Config {
     /// Number of remembered rumour ids, which reveal duplicates. Up to twice as many are in memory, 16 bytes each.
     pub seen_max: usize,
     /// Minimum time for which a rumour id is remembered, unless `seen_max` is reached earlier.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub seen_for: Duration,
     /// Bytes of recent payloads kept for members that ask for them along trees. A broadcast along trees may have a quarter
     /// of this size. [`ExtraConfig::relay_bytes_max`] is the limit where members find their links.
     pub payload_cache_bytes_max: usize,
     /// Maximum time for which a payload is kept. Default: 30 s.
+    #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub payload_cache_for: Duration,
     /// Maximum number of events that wait to be polled. Beyond that the oldest are dropped, and a `Resync` says so.
     pub events_max: usize,
@@ -406,6 +430,8 @@ impl Default for Config {
 /// the fields that you need, and pass the value to [`Params::with`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct ExtraConfig {
     /// `matching`, where members find their links: memory for broadcasts in bytes, 64 KiB to 1 GiB. Default: 20 MiB. A
     /// higher [`Config::payload_cache_bytes_max`] counts in its place.

@@ -12,7 +12,7 @@ use crate::config::Params;
 use crate::datagram::{Cause, Datagram};
 use crate::event::{EventKind, EventQueue};
 use crate::hash::Keyed;
-use crate::identity::{AskId, SeqNo};
+use crate::identity::{AskId, BootEpoch, SeqNo};
 use crate::log::{log_fact, trace};
 use crate::outbox::{Intent, Outbox};
 use crate::output::Output;
@@ -85,6 +85,14 @@ impl Context {
     pub(crate) fn emit(&mut self, fact: EventKind) {
         log_fact(&fact);
         self.stats.events_dropped += self.events.push(self.now, fact);
+    }
+
+    /// Counts a sign that an earlier boot had this node's epoch, and reports the first sign.
+    pub(crate) fn report_reused_epoch(&mut self, epoch: BootEpoch) {
+        self.stats.boot_epoch_reuses += 1;
+        if self.stats.boot_epoch_reuses == 1 {
+            self.emit(EventKind::BootEpochReused { epoch });
+        }
     }
 
     /// Returns the id for a new question to the application.

@@ -10,7 +10,7 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::broadcast::rumor::RumorId;
-use crate::identity::{AskId, Channel, Incarnation, NodeName};
+use crate::identity::{AskId, BootEpoch, Channel, Incarnation, NodeName};
 use crate::membership::member::{MemberState, Reach};
 use crate::time::Instant;
 use crate::wire::keyring::KeyChange;
@@ -238,7 +238,11 @@ pub enum EventKind {
         /// Available room in bytes.
         max: usize,
     },
-    /// A broadcast of another member, reported once. The channel tells the application's protocols apart:
+    /// A broadcast of another member, reported once in each boot of this node. A node that has just joined or restarted
+    /// also gets broadcasts from before, which [`Node::is_replayed`](crate::Node::is_replayed) tells apart. [Who
+    /// receives a broadcast](crate#who-receives-a-broadcast) has the rules and their limits.
+    ///
+    /// The channel tells the application's protocols apart:
     ///
     /// ```
     /// use rumormill::{Channel, Event, EventKind};
@@ -307,6 +311,17 @@ pub enum EventKind {
     Resync {
         /// Number of dropped events.
         dropped: u64,
+    },
+    /// An earlier boot of this node had the same [`BootEpoch`], which is a bug of the program: choose a new epoch at
+    /// each start. Reported once. Other members may have dropped this boot's broadcasts so far as duplicates. The node
+    /// gives further broadcasts numbers that the earlier boot has not used.
+    ///
+    /// The node notices the reuse only if a member shows it a broadcast of the earlier boot, or an entry in a member
+    /// list that this boot cannot have caused. So the absence of this event proves nothing.
+    #[non_exhaustive]
+    BootEpochReused {
+        /// The epoch of both boots.
+        epoch: BootEpoch,
     },
 }
 
@@ -453,7 +468,6 @@ const IDLE_CAPACITY: usize = 128;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::BootEpoch;
 
     #[test]
     fn a_rumour_says_who_wrote_it_and_who_passed_it_on() {

@@ -122,6 +122,12 @@ impl fmt::Display for Incarnation {
 pub struct SeqNo(pub u32);
 
 /// A value that differs at every start of a process, so that its rumour numbers may begin anew.
+///
+/// **Never use a constant outside tests**, nor the default. Take a random number from the operating system, as the
+/// runtimes do, or a counter that is stored on disk. A broadcast is identified by the origin's name, its epoch and a
+/// number that starts at 0. After a restart with the same epoch, other members therefore drop the new broadcasts as
+/// duplicates of the old ones, and do not report the restart. A node that notices the mistake reports
+/// [`EventKind::BootEpochReused`](crate::EventKind::BootEpochReused), but it cannot always notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct BootEpoch(pub u32);
 
@@ -129,6 +135,19 @@ pub struct BootEpoch(pub u32);
 ///
 /// [`Channel::BARE`] is plain memberlist traffic, sent and understood by Go peers. Every other channel travels in
 /// Rumormill's envelope, and only to peers that advertise support.
+///
+/// Applications may use the channels 1 to `0xffef`. The channels from `0xfff0` on are reserved for Rumormill's own
+/// crates, which may take an application's message there for theirs:
+///
+/// | channel | carries, in `rumormill-tokio` |
+/// |---|---|
+/// | `0xfff0` | elections and groups |
+/// | `0xfff1` | key rotation |
+/// | `0xfff2` | maps |
+/// | `0xfff3` | requests and their answers |
+///
+/// In a cluster with Rumormill's servers, also avoid the channels 1 to 9, which those programs use as any other
+/// application would.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Channel(pub u16);
 
@@ -150,6 +169,12 @@ impl Zone {
         let hash = hash::agreed(&[b"zone", name.as_bytes()]);
         let code = u64::try_from(hash >> u64::BITS).expect("half of the bits remain");
         Self(NonZeroU64::new(code).unwrap_or(NonZeroU64::MIN))
+    }
+
+    /// The zone with this number on the wire; `None` for 0.
+    #[cfg(feature = "serde")]
+    pub(crate) fn from_code(code: u64) -> Option<Self> {
+        NonZeroU64::new(code).map(Self)
     }
 
     /// Number on the wire, where 0 stands for no zone.
@@ -187,11 +212,15 @@ pub struct Identity {
     /// Unique, stable, chosen.
     pub name: NodeName,
     /// Advertised address, at which others reach this node. The bound address may differ.
+    ///
+    /// Never advertise `0.0.0.0` or `[::]`, even if the socket is bound there: every other host would send to itself,
+    /// and declare this node dead. The runtimes check the address, but [`Node::new`](crate::Node::new) cannot fail, and
+    /// only logs a warning with the feature `tracing`.
     pub addr: SocketAddr,
     /// The first incarnation, at least 1. A value above all that the cluster may remember of an
     /// earlier boot under the same name saves a refutation; wall-clock seconds do.
     pub incarnation: Incarnation,
-    /// Different at every start.
+    /// Different at every start, or else broadcasts are lost: see [`BootEpoch`].
     pub boot_epoch: BootEpoch,
 }
 

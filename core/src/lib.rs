@@ -27,6 +27,28 @@
 //! Members say what they do with [`Node::set_tags`]. `node.members().live().with("role", "web")` are those that serve
 //! the web now, and a [`Watch`] tells when that changes.
 //!
+//! # Who receives a broadcast
+//!
+//! A broadcast is a message, not state: nobody stores it for members that are absent. The times below are those of the
+//! default [`Config::payload_cache_for`], 30 s.
+//!
+//! | member | with [`Config::quick`] | with [`Config::lan`] |
+//! |---|---|---|
+//! | is present and reachable | receives the broadcast; losses are repaired | receives the broadcast with high probability; nothing is repaired |
+//! | is cut off for a while | fetches the broadcast if it is back within about 20 s, else misses it; see [`EventKind::RumorsMissed`] | misses the broadcast without notice, unless gossip still repeats it |
+//! | joins later, or restarts | fetches the broadcasts of about the last 20 s as *replays*, and may get older ones that members still keep | gets those as replays that gossip still repeats: usually of the last second or two |
+//! | started the broadcast | never receives it, even after a restart under the same name | the same |
+//!
+//! A restarted member has forgotten what it received, so **it can receive a broadcast a second time**.
+//! [`Node::is_replayed`] tells a replay from a fresh broadcast. Replays are neither complete nor in order, and a
+//! missing replay is not reported. Give new members their state by [`Node::set_channel_state`] instead.
+//!
+//! Within one boot, a member receives each broadcast once, for as long as it remembers the id: see [`Config::seen_for`]
+//! and [`Config::seen_max`]. Broadcasts may overtake each other. `rumormill-group` has ordered, reliable multicast.
+//!
+//! A bare message names no origin and no age, so it can return to its restarted origin and is never known to be a
+//! replay. Broadcasts are bare in the thesis modes, and on channel 0 once a plain memberlist member has passed them on.
+//!
 //! # The contract
 //!
 //! 1. **Drain.** After any `handle_*` or user call, poll until [`Output::Timer`]; only that reveals
@@ -65,6 +87,36 @@
 //! `std::time::Instant` and becomes one. All random numbers follow from one 32-byte seed: from the
 //! operating system for real nodes, fixed for simulations that must replay. Lints of the workspace ban
 //! clocks, other random numbers and iteration over hash tables.
+//!
+//! A real node needs a new seed and a new [`BootEpoch`] at each start. With a repeated seed, encryption is broken. With
+//! a repeated epoch, broadcasts are lost.
+//!
+//! # Serde
+//!
+//! The feature `serde` implements `Serialize` and `Deserialize` for [`NodeName`], [`OwnedMember`], [`Config`] and
+//! [`ExtraConfig`], and `Serialize` for [`Member`]. It needs no `std`. A service can keep its settings in a file:
+//!
+//! ```toml
+//! rumor_mode = "matching"    # with this line, the defaults are those of `Config::quick`
+//! label = "staging"
+//! zone = "rack-1"
+//! probe_timeout = "250ms"
+//! heal_interval = "off"
+//! allowed_networks = ["10.0.0.0/8"]
+//! ```
+//!
+//! | value | form |
+//! |---|---|
+//! | a setting that is left out | takes the value of [`Config::lan`]. An unknown setting is an error. [`Params::try_from`] checks the ranges afterwards |
+//! | durations | whole numbers of `h`, `m`, `s`, `ms`, `us` or `ns`, such as `"1m30s"` |
+//! | an optional duration, and [`Config::repair`] | `"off"` stands for `None` |
+//! | modes and states | names such as `"thesis-classic"` or `"alive"` |
+//! | names and labels | text, or a list of bytes if they are not UTF-8. An invalid name is an error |
+//! | zones | are read from their name, and written as its hash, which can be read again |
+//! | members | `name`, `addr`, `state`, `tags`, and the bytes of the `meta`. One of the last two suffices for reading |
+//! | keys | **are never written or read.** `keyring` is `"none"` or `"redacted"`. Reading `"redacted"` is an error, so that a member cannot lose its encryption unnoticed. Install the keys after loading |
+//!
+//! A later release may add fields, so store settings in a format that names its fields.
 
 #![no_std]
 #![cfg_attr(docsrs, feature(doc_cfg))]
@@ -97,6 +149,8 @@ mod packing;
 mod rng;
 mod scale;
 mod serf;
+#[cfg(feature = "serde")]
+mod serialization;
 mod stats;
 mod streams;
 mod time;

@@ -25,7 +25,17 @@ macro_rules! trace {
 
 pub(crate) use {debug, trace};
 
+use core::net::SocketAddr;
+
 use crate::event::EventKind;
+
+/// Warns of an advertised address to which other hosts cannot send.
+pub(crate) fn warn_if_unspecified(addr: SocketAddr) {
+    if addr.ip().to_canonical().is_unspecified() {
+        #[cfg(feature = "tracing")]
+        ::tracing::warn!(%addr, "other hosts cannot reach this address: advertise an address of this host");
+    }
+}
 
 /// Logs an event that changes the state of a member or of this node.
 #[cfg(feature = "tracing")]
@@ -60,6 +70,10 @@ pub(crate) fn log_fact(fact: &EventKind) {
             debug!(%seed, attempts, ?retry_after, ?reason, "seed not reached");
         }
         EventKind::OverlayDegraded { lost, .. } => debug!(?lost, "neighbors lost"),
+        EventKind::BootEpochReused { epoch } => ::tracing::warn!(
+            epoch = epoch.0,
+            "an earlier boot had the same boot epoch, so broadcasts may be lost: choose a new epoch at each start"
+        ),
         _ => {}
     }
 }

@@ -84,6 +84,15 @@ pub struct Stats {
     pub rumors_received: u64,
     /// Copies of rumours that were known already.
     pub rumor_duplicates: u64,
+    /// Received rumours whose age showed that they were started before this node joined; see
+    /// [`Node::is_replayed`](crate::Node::is_replayed).
+    pub rumors_replayed: u64,
+    /// Rumours of an earlier boot of this node that came back, and were not reported to the application. They count as
+    /// duplicates, too.
+    pub own_rumors_ignored: u64,
+    /// Signs that an earlier boot had this node's boot epoch; see
+    /// [`EventKind::BootEpochReused`](crate::EventKind::BootEpochReused).
+    pub boot_epoch_reuses: u64,
     /// Copies sent by the gossip tick.
     pub rumor_copies_tick: u64,
     /// Copies forwarded at once.

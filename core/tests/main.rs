@@ -27,6 +27,7 @@ mod params;
 mod probe;
 mod relays;
 mod requests;
+mod restarts;
 mod rumors;
 mod serf;
 mod speakers;

@@ -220,3 +220,21 @@ fn a_broadcast_that_is_under_way_survives_a_change_of_parameters() {
         assert_route_works(&mut cluster);
     }
 }
+
+#[test]
+fn a_restarted_member_does_not_miss_its_own_broadcasts() {
+    let mut cluster = relaying();
+    say(&mut cluster, 1, b"news");
+    cluster.run_for(SECOND);
+    let feed = first_feed(&cluster);
+    cluster.start_as(1, 1, Config::quick());
+    cluster.act(1, |node, now| node.join(now, &[addr(0)]));
+    assert!(
+        cluster.run_until(20 * SECOND, |cluster| cluster.node(1).stats().own_rumors_ignored > 0)
+    );
+    // Members 1 and 3 learn of four more broadcasts of the earlier boot, which nobody has.
+    let offer = control(OFFERS, &[&feed[..], &numbers(&[0, 5]), &[0]].concat());
+    [1, 3].into_iter().for_each(|index| cluster.hear(index, 2, &offer));
+    cluster.run_for(30 * SECOND);
+    assert_eq!([1, 3].map(|index| cluster.node(index).stats().rumors_missed), [0, 4]);
+}

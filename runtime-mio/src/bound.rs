@@ -60,9 +60,20 @@ impl NodeOptions {
     ///
     /// # Errors
     ///
-    /// [`StartError::System`] if the system provides no random numbers.
+    /// [`StartError::BadAdvertiseAddress`] if `advertise` is `0.0.0.0` or `[::]`, and [`StartError::System`] if the
+    /// system provides no random numbers. Such an address in `bind` only causes a warning in the log, because members on
+    /// a single host can reach each other there.
     pub fn into_node(self, now: Instant) -> Result<Node, StartError> {
         let addr = self.advertise.unwrap_or(self.bind);
+        if socket::is_unspecified(addr) {
+            if self.advertise.is_some() {
+                return Err(StartError::BadAdvertiseAddress { addr });
+            }
+            tracing::warn!(
+                %addr,
+                "other hosts cannot reach this member: set `NodeOptions::advertise` to an address of this host"
+            );
+        }
         let (identity, params, seed) = self.identify(addr)?;
         Ok(Node::new(now, identity, params, seed))
     }

@@ -120,10 +120,15 @@ pub(crate) fn advertise(
     if is_link_local(addr.ip()) {
         return Err(StartError::LinkLocal { addr });
     }
-    if addr.ip().is_unspecified() || addr.ip().is_multicast() {
+    if is_unspecified(addr) || addr.ip().is_multicast() {
         return Err(StartError::BadAdvertiseAddress { addr });
     }
     Ok(AdvertisedAddr::Given(addr))
+}
+
+/// Returns whether an address is `0.0.0.0` or `[::]`, or the first of them mapped to IPv6.
+pub(crate) const fn is_unspecified(addr: SocketAddr) -> bool {
+    addr.ip().to_canonical().is_unspecified()
 }
 
 /// The unspecified address to bind for all interfaces: `0.0.0.0`, or `[::]`, which also accepts IPv4, if this host has

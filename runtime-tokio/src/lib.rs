@@ -67,6 +67,7 @@ mod keys;
 mod map;
 mod multicast;
 mod participation;
+mod replays;
 mod shared;
 mod streams;
 mod subscription;

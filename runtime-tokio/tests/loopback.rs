@@ -12,6 +12,8 @@ mod keys;
 mod maps;
 #[path = "loopback/mistakes.rs"]
 mod mistakes;
+#[path = "loopback/serialization.rs"]
+mod serialization;
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -5,6 +5,8 @@
 
 /// Parameters of rumour mongering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct Epidemic {
     /// Direction of an exchange.
     pub exchange: Exchange,
@@ -16,6 +18,8 @@ pub struct Epidemic {
 
 /// Direction in which a contact spreads rumours.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Exchange {
     /// The initiator of the contact sends its rumours. In [`Config::repair`](crate::Config::repair) there is no answer
     /// then, and so no feedback: interest ends when the payload leaves the cache.
@@ -28,6 +32,8 @@ pub enum Exchange {
 
 /// Condition that ends the interest in a rumour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Stop {
     /// Stop at the k-th counted contact, 1 to 255. With feedback, a useful contact resets the count.
     Counter(u8),

@@ -9,6 +9,7 @@ use super::Broadcast;
 use super::overlay::ArrivalPath;
 use super::relay::OtherMembers;
 use super::rumor::{Arrival, Rumor, RumorId, RumorKey, Topic, content_key};
+use super::rumors::SEQUENCE_BLOCK_BITS;
 use super::strategy::Strategy;
 use crate::context::Context;
 use crate::errors::BroadcastError;
@@ -66,7 +67,6 @@ impl Broadcast {
         };
         if first {
             let rumor = self.copy_rumor(cx, membership, arrival)?;
-            cx.stats.rumors_received += 1;
             self.rumors.cache_payload(cx.now, &rumor);
             return Some(NewRumor { rumor, from: arrival.from, route: Route::Whole(path) });
         }
@@ -82,6 +82,9 @@ impl Broadcast {
     }
 
     /// Hands a new rumour to the application, and sends it on.
+    ///
+    /// A rumour under this node's own name is only sent on. It comes from an earlier boot, and other members may still
+    /// depend on this node to forward it.
     pub(crate) fn deliver_and_forward(
         &mut self,
         cx: &mut Context,
@@ -92,22 +95,33 @@ impl Broadcast {
         let NewRumor { rumor, from: addr, route } = new;
         // A forged source must not make this node act as the origin.
         let from = membership.table().find_addr(addr).filter(|&id| id != membership.me().id);
+        let is_own = rumor.id.origin() == Some(&membership.me().name);
+        if is_own {
+            self.on_own_rumor(cx, membership, &rumor.id);
+        } else {
+            self.replays.on_arrival(cx, &rumor);
+        }
         let mut path = match route {
             Route::Whole(path) => path,
             Route::Relays(position) => {
-                if let Some(route) = &mut self.relay {
-                    route.accept(cx, position, Some((Arc::clone(&rumor), addr)));
+                match &mut self.relay {
+                    Some(route) if is_own => route.accept_own(cx, position, &rumor),
+                    Some(route) => route.accept(cx, position, Some((Arc::clone(&rumor), addr))),
+                    None => {}
                 }
                 return self.forward(cx, membership, streams, (Strategy::Relay, rumor), from);
             }
         };
-        cx.emit(EventKind::Rumor {
-            id: rumor.id.clone(),
-            channel: rumor.channel,
-            hop: matches!(rumor.id, RumorId::Numbered { .. }).then_some(rumor.hop),
-            from: addr,
-            payload: rumor.payload.clone(),
-        });
+        if !is_own {
+            cx.stats.rumors_received += 1;
+            cx.emit(EventKind::Rumor {
+                id: rumor.id.clone(),
+                channel: rumor.channel,
+                hop: matches!(rumor.id, RumorId::Numbered { .. }).then_some(rumor.hop),
+                from: addr,
+                payload: rumor.payload.clone(),
+            });
+        }
         if cx.params.has_overlay() {
             self.overlay.check_partition(cx, membership.table(), addr, path, &rumor.id);
             // A copy from random gossip says nothing about trees.
@@ -119,6 +133,18 @@ impl Broadcast {
             self.overlay.missing.remove(rumor.key.short());
         }
         self.forward(cx, membership, streams, (Strategy::of_node(&cx.params), rumor), from);
+    }
+
+    /// Counts a rumour of an earlier boot of this node, and recovers if that boot had the same epoch.
+    fn on_own_rumor(&mut self, cx: &mut Context, membership: &Membership, id: &RumorId) {
+        cx.stats.own_rumors_ignored += 1;
+        cx.stats.rumor_duplicates += 1;
+        if let RumorId::Numbered { epoch, sequence, .. } = *id
+            && epoch == membership.me().epoch
+            && self.rumors.skip_block_of(sequence)
+        {
+            cx.report_reused_epoch(epoch);
+        }
     }
 
     /// Reconciles the links with the member table before a rumour is forwarded, unless the next tick suffices: a member
@@ -176,6 +202,11 @@ impl Broadcast {
             return Err(BroadcastError::TooLarge { len, max });
         }
         self.reconcile_if_stale(cx, membership, streams);
+        if let Some(earlier) = membership.me().earlier_incarnation {
+            // Each boot that notices the reuse has refuted a higher incarnation than the boot before it, so the
+            // incarnation selects a block that none of them has used.
+            self.rumors.skip_block_of(u64::from(earlier.0) << SEQUENCE_BLOCK_BITS);
+        }
         let id = match has_envelopes {
             true => self.rumors.next_id(&membership.me().name, membership.me().epoch),
             false => RumorId::of_content(payload),

@@ -11,6 +11,7 @@
 //! | `rumor`, `rumors` | a rumour and its id; all rumours of a node |
 //! | `seen`, `payload_cache` | known ids; recent payloads |
 //! | `gossip` | the start and the arrival of rumours |
+//! | `replays` | the broadcasts that were started before this node joined |
 //! | `strategy` | the recipients of a payload |
 //! | `piggyback` | queued rumours in the datagrams of ticks and probes |
 //! | `epidemic` | stopping rules of rumour mongering |
@@ -22,6 +23,7 @@ pub(crate) mod overlay;
 mod payload_cache;
 pub(crate) mod piggyback;
 mod relay;
+mod replays;
 pub(crate) mod rumor;
 mod rumors;
 mod seen;
@@ -42,12 +44,15 @@ use crate::time::Instant;
 pub(crate) use gossip::NewRumor;
 use overlay::Overlay;
 use relay::RelayRoute;
+use replays::Replays;
+use rumor::RumorId;
 use rumors::Rumors;
 
 /// The rumours of a node, and the links along which they travel.
 #[derive(Debug)]
 pub(crate) struct Broadcast {
     rumors: Rumors,
+    replays: Replays,
     overlay: Overlay,
     /// Present once the node has been in a mode that has the relay route.
     relay: Option<Box<RelayRoute>>,
@@ -83,6 +88,7 @@ impl Broadcast {
         let relay_seed = core::array::from_fn(|index| rng_seed[index] ^ boot[index % boot.len()]);
         Self {
             rumors: Rumors::new(rng_seed, params),
+            replays: Replays::default(),
             overlay: Overlay::new(params),
             relay: params.relays().then(|| Box::new(RelayRoute::new(relay_seed, params))),
             relay_seed,
@@ -113,6 +119,20 @@ impl Broadcast {
         self.repeat_to_clients(cx, membership);
         self.maintain_relays(cx, membership);
         self.overlay.repair(cx, membership.table(), membership.me().id);
+    }
+
+    /// Records that the application has asked to join. Broadcasts from before the first join are replays.
+    pub(crate) fn on_join(&mut self, cx: &Context) {
+        self.replays.on_join(cx.now);
+    }
+
+    /// Treats the discovery of the first other member as a join, because a seed never asks to join. Call this before
+    /// the time advances, so that the time is still that of the discovery.
+    #[inline]
+    pub(crate) fn note_first_member(&mut self, cx: &Context, membership: &Membership) {
+        if !self.replays.has_joined() && membership.table().live() > 1 {
+            self.on_join(cx);
+        }
     }
 
     /// Records that a valid datagram has arrived, from any sender.
@@ -149,6 +169,11 @@ impl Broadcast {
     /// Number of rumours that wait to be sent again.
     pub(crate) fn rumors_waiting(&self) -> usize {
         self.rumors.waiting() + self.relay.as_ref().map_or(0, |route| route.waiting())
+    }
+
+    /// Returns whether a received rumour is known to have been started before this node joined.
+    pub(crate) fn is_replayed(&self, id: &RumorId) -> bool {
+        self.replays.contains(id)
     }
 
     /// Returns whether writers should wait.

@@ -17,6 +17,9 @@ use crate::transmit_queue::TransmitQueue;
 /// Maximum delay of a forwarded rumour's retransmission; applies if gossip ticks are disabled.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(10);
 
+/// A node that has reused a boot epoch continues in another block of sequence numbers. A block has 2^32 numbers.
+pub(super) const SEQUENCE_BLOCK_BITS: u32 = 32;
+
 /// A rumour that was forwarded at once, and whose retransmission by a tick is delayed.
 #[derive(Debug)]
 struct DelayedRumor {
@@ -66,6 +69,18 @@ impl Rumors {
         let sequence = self.next_sequence;
         self.next_sequence += 1;
         RumorId::Numbered { origin: origin.clone(), epoch, sequence }
+    }
+
+    /// Continues after the block of a sequence number that an earlier boot with the same epoch may have used. Returns
+    /// `false` if this boot is past that number already.
+    pub(super) fn skip_block_of(&mut self, sequence: u64) -> bool {
+        // Leaves headroom, so that a forged number cannot make the counter overflow.
+        let block = (sequence >> SEQUENCE_BLOCK_BITS).min(u64::from(u32::MAX) - 2);
+        let is_ahead = sequence >= self.next_sequence;
+        if is_ahead {
+            self.next_sequence = self.next_sequence.max((block + 1) << SEQUENCE_BLOCK_BITS);
+        }
+        is_ahead
     }
 
     /// Notes an id; `true` the first time.
@@ -247,6 +262,15 @@ mod tests {
             sequence
         };
         assert_eq!([None, Some(1), Some(5), None, None].map(&mut next), [0, 2, 3, 4, 6]);
+    }
+
+    #[test]
+    fn a_forged_sequence_number_leaves_room_for_further_broadcasts() {
+        let mut rumors = Rumors::new([1; 32], &Params::lan());
+        assert!(rumors.skip_block_of(7) && !rumors.skip_block_of(8));
+        assert_eq!(rumors.next_sequence, 1 << 32);
+        assert!(rumors.skip_block_of(u64::MAX));
+        assert!(u64::MAX - rumors.next_sequence > 1 << 32);
     }
 
     #[test]

@@ -3,6 +3,8 @@
 /// Mode in which user broadcasts (rumours) spread. In the thesis modes, membership spreads exactly as memberlist's
 /// does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Mode {
     /// The thesis' baseline: `fanout` random members at each tick, every received copy queued again with a fresh
     /// budget, even of a known rumour. Kept so that the thesis' tables can be rerun; not for use.

@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::errors::MetaError;
 use crate::identity::{BootEpoch, Identity, Incarnation, NodeName, SeqNo, Zone};
 use crate::time::Instant;
-use crate::wire::message::{NodeAddr, Ping, Source, Versions};
+use crate::wire::message::{NodeAddr, NodeState, Ping, Source, Versions, WireState};
 use crate::wire::tags::{Advert, Place};
 use crate::wire::{META_LEN_MAX, PORTS_SINCE};
 
@@ -24,12 +24,14 @@ pub(crate) struct LocalNode {
     pub(crate) name: NodeName,
     pub(crate) addr: NodeAddr,
     pub(crate) epoch: BootEpoch,
+    /// The highest known incarnation of an earlier boot that had the same epoch by mistake.
+    pub(crate) earlier_incarnation: Option<Incarnation>,
 }
 
 impl LocalNode {
     pub(crate) fn new(id: MemberId, identity: Identity) -> Self {
         let Identity { name, addr, boot_epoch: epoch, .. } = identity;
-        Self { id, name, addr: addr.into(), epoch }
+        Self { id, name, addr: addr.into(), epoch, earlier_incarnation: None }
     }
 
     /// Returns whether a ping is for this node. A ping without a name is for any recipient.
@@ -102,6 +104,32 @@ impl Membership {
         }
         self.table.note_change();
         self.bump_incarnation(cx);
+    }
+
+    /// Checks a statement about this node that this boot cannot have made. If the statement has this boot's epoch, an
+    /// earlier boot had the same epoch, and the ids of their broadcasts collide.
+    pub(super) fn check_epoch_of_earlier_boot(
+        &mut self,
+        cx: &mut Context,
+        incarnation: Incarnation,
+        meta: &[u8],
+    ) {
+        if Advert::find(meta).is_some_and(|advert| advert.epoch == self.me.epoch) {
+            self.me.earlier_incarnation = self.me.earlier_incarnation.max(Some(incarnation));
+            cx.report_reused_epoch(self.me.epoch);
+        }
+    }
+
+    /// Checks an entry of a peer's list that is not alive. This boot has not caused an entry under its name that says
+    /// that it has left, or that has a higher incarnation than its own.
+    pub(super) fn check_epoch_of_gone_entry(&mut self, cx: &mut Context, node: &NodeState<'_>) {
+        if *node.alive.node != *self.me.name.as_bytes() || self.leaving.has_begun() {
+            return;
+        }
+        let (stated, own) = (node.alive.incarnation, self.my_record().incarnation);
+        if stated > own || stated == own && node.state == WireState::LEFT {
+            self.check_epoch_of_earlier_boot(cx, stated, &node.alive.meta);
+        }
     }
 
     pub(crate) fn my_record(&self) -> &Record {

@@ -26,6 +26,8 @@ impl MemberId {
 
 /// State of a member as seen by this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum MemberState {
     /// Answers probes, as far as is known.
     Alive,

@@ -161,7 +161,10 @@ impl Membership {
             }
             (AliveVerdict::Insert, None) => self.insert_member(cx, claim),
             (AliveVerdict::Update, Some(id)) => self.update_member(cx, streams, id, claim),
-            (AliveVerdict::Refute, Some(_)) => self.refute(cx, claim.incarnation, None),
+            (AliveVerdict::Refute, Some(_)) => {
+                self.check_epoch_of_earlier_boot(cx, claim.incarnation, claim.meta);
+                self.refute(cx, claim.incarnation, None);
+            }
             (AliveVerdict::Delayed { until }, _) => {
                 self.approvals.hold_takeover(cx, claim, until);
             }
@@ -247,6 +250,9 @@ impl Membership {
         provenance: Provenance,
     ) {
         let incarnation = node.alive.incarnation;
+        if node.state != WireState::ALIVE {
+            self.check_epoch_of_gone_entry(cx, node);
+        }
         match node.state {
             WireState::ALIVE if self.is_known(cx, &(&node.alive).into()) => {}
             WireState::ALIVE => self.on_alive(cx, streams, None, &node.alive, provenance),

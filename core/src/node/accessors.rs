@@ -4,6 +4,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::Node;
+use crate::broadcast::rumor::RumorId;
 use crate::config::Params;
 use crate::datagram::Datagram;
 use crate::identity::NodeName;
@@ -95,6 +96,41 @@ impl Node {
     #[must_use]
     pub fn params(&self) -> &Params {
         &self.cx.params
+    }
+
+    /// Returns whether a received broadcast is a replay: it was started before this node joined. An earlier boot of
+    /// this node may have received the same broadcast, so skip a replay if its command must not run twice.
+    ///
+    /// ```
+    /// use rumormill::{Event, EventKind, Node};
+    ///
+    /// fn on_event(node: &Node, event: &Event) {
+    ///     if let EventKind::Rumor { id, payload, .. } = &event.fact
+    ///         && !node.is_replayed(id)
+    ///     {
+    ///         println!("running {}", payload.escape_ascii());
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// A node joins with its first call of [`join`](Self::join), or when it first learns of another member, whichever
+    /// comes first. A broadcast that arrives late because of a partition is no replay. Ask at any time after the event.
+    ///
+    /// The answer rests on the age that each copy states, so the clocks of the hosts need not agree. `true` is certain,
+    /// unless a member lies. These replays get `false`:
+    ///
+    /// - A broadcast that was started just before the join. The age leaves out the time on links, in socket buffers and
+    ///   in the origin's [backlog](Self::is_backlogged), and up to a millisecond for each hop.
+    /// - A bare message, which states no age: see [`RumorId::Content`].
+    /// - A broadcast that arrives more than 65 s after the join, because ages end there. By default, no payload is kept
+    ///   for that long.
+    /// - Broadcasts of further origins, once [`members_max`](crate::Config::members_max) boots of origins have had a
+    ///   replay.
+    ///
+    /// So this is no exactly-once delivery. For that, store the [`RumorId`] together with the effect of the command.
+    #[must_use]
+    pub fn is_replayed(&self, id: &RumorId) -> bool {
+        self.broadcast.is_replayed(id)
     }
 
     /// Number of rumours that wait to be sent again.

@@ -46,6 +46,7 @@ use crate::config::Params;
 use crate::context::Context;
 use crate::errors::{ACK_PAYLOAD_MAX, AckPayloadTooLong, BroadcastError, MetaError, SendError};
 use crate::identity::{AskId, Channel, Identity, NodeName, StreamId};
+use crate::log::warn_if_unspecified;
 use crate::membership::Membership;
 use crate::membership::approvals::Verdict;
 use crate::membership::local_node::{LocalNode, own_record};
@@ -84,9 +85,12 @@ struct InitialMembers {
 }
 
 impl Node {
-    /// A node that knows nobody yet. It cannot fail: [`Params`] and [`Identity`] are checked.
+    /// Creates a node that knows nobody yet. The [`Params`] have been checked, but the [`Identity`] is taken as it is:
+    /// give each start a new [`BootEpoch`](crate::BootEpoch), and an [address](Identity::addr) that others can reach.
     ///
-    /// `rng_seed` must come from the operating system for a real node; a fixed seed makes simulated worlds repeatable.
+    /// **`rng_seed` must come from the operating system, anew for each node and each start.** The nonces of encryption
+    /// follow from the seed. Two nodes or two starts with the same seed and key repeat nonces, so that an eavesdropper
+    /// can decrypt messages and forge others. A fixed seed is for simulations only, which it makes repeatable.
     #[must_use]
     pub fn new(now: Instant, identity: Identity, params: Params, rng_seed: [u8; 32]) -> Self {
         let table = Table::new(rng_seed, params.members_max);
@@ -121,6 +125,7 @@ impl Node {
         rng_seed: [u8; 32],
         InitialMembers { table, me, rng }: InitialMembers,
     ) -> Self {
+        warn_if_unspecified(identity.addr);
         let mut rngs = Rngs::new(rng_seed, rng);
         let broadcast = Broadcast::new(rng_seed, &identity, &params);
         Self {
@@ -194,6 +199,7 @@ impl Node {
     /// told of such calls.
     pub fn join(&mut self, now: Instant, seeds: &[SocketAddr]) {
         self.enter(now);
+        self.broadcast.on_join(&self.cx);
         self.membership.join(&mut self.cx, &mut self.streams, seeds);
     }
 
@@ -243,6 +249,7 @@ impl Node {
     /// there.
     pub fn set_addr(&mut self, now: Instant, addr: SocketAddr) {
         self.enter(now);
+        warn_if_unspecified(addr);
         self.membership.set_addr(&mut self.cx, addr);
     }
 
@@ -305,10 +312,11 @@ impl Node {
         Ok(())
     }
 
-    /// Starts a rumour: every member that is there now gets the payload, and this node's application does not. Before
-    /// [`EventKind::SeedReached`](crate::EventKind::SeedReached) nobody is there. In
-    /// [`Mode::Matching`](crate::Mode::Matching) members that come within
-    /// [`Config::payload_cache_for`](crate::Config::payload_cache_for) get it, too.
+    /// Starts a rumour for all other members. This node's application does not receive the payload, not even after a
+    /// restart. Before [`EventKind::SeedReached`](crate::EventKind::SeedReached) the node knows no other member.
+    ///
+    /// `Ok` means that the rumour is queued, not that a member has it. [Who receives a
+    /// broadcast](crate#who-receives-a-broadcast) says what holds for members that join later, restart or are cut off.
     ///
     /// A program that may write faster than the network carries must wait while [`is_backlogged`](Self::is_backlogged)
     /// is true. This call never refuses a payload for that reason.
@@ -460,6 +468,7 @@ impl Node {
 
     /// Advances the time and detects pauses. Every entry point calls this first.
     fn enter(&mut self, now: Instant) {
+        self.broadcast.note_first_member(&self.cx, &self.membership);
         if let Some(lost) = self.cx.advance(now) {
             self.recover_from_pause(lost);
         }

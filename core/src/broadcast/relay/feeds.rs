@@ -24,6 +24,8 @@ pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 pub(super) struct Feed {
     /// The name of the origin, once a piece has arrived.
     pub(super) origin: Option<NodeName>,
+    /// Whether the origin is an earlier boot of this node, whose broadcasts the application does not miss.
+    pub(super) is_own: bool,
     /// The serials that are known to exist. Each has arrived, has been given up, or lies in a gap.
     known: Range<u32>,
     /// The origin has nothing below this serial in flight any more. What is missing there is lost, not late.
@@ -92,6 +94,7 @@ impl Feeds {
         }
         let state = self.feeds.entry(feed).or_insert_with(|| Feed {
             origin: None,
+            is_own: false,
             known: serials.end..serials.end,
             settled: 0,
             news_at: now,
@@ -174,7 +177,7 @@ impl Feeds {
     }
 
     fn count_loss(&mut self, start: Position, gap: Gap) {
-        if gap.is_owed {
+        if gap.is_owed && !self.feeds.get(&start.feed).is_some_and(|feed| feed.is_own) {
             *self.losses.entry(start.feed).or_default() += u64::from(gap.end - start.serial);
         }
     }

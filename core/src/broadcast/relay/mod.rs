@@ -369,9 +369,23 @@ impl RelayRoute {
         let Some((rumor, from)) = rumor else {
             return self.sequencer.release(position.feed, awaited);
         };
-        let started_at = cx.now.before(Duration::from_millis(rumor.age_ms.into()));
-        self.archive.insert(position, Arc::clone(&rumor), started_at, self.bytes_max);
+        self.archive_received(cx, position, &rumor);
         self.sequencer.push(cx, position, (rumor, from), awaited, self.bytes_max / 2);
+    }
+
+    /// Like [`accept`](Self::accept), for a broadcast of an earlier boot of this node, which is not delivered. The
+    /// payload is kept all the same, because members that lack a broadcast ask its origin.
+    pub(super) fn accept_own(&mut self, cx: &mut Context, position: Position, rumor: &Arc<Rumor>) {
+        self.archive_received(cx, position, rumor);
+        self.accept(cx, position, None);
+        if let Some(feed) = self.feeds.get_mut(position.feed) {
+            feed.is_own = true;
+        }
+    }
+
+    fn archive_received(&mut self, cx: &Context, position: Position, rumor: &Arc<Rumor>) {
+        let started_at = cx.now.before(Duration::from_millis(rumor.age_ms.into()));
+        self.archive.insert(position, Arc::clone(rumor), started_at, self.bytes_max);
     }
 
     /// Handles a message without a payload.
