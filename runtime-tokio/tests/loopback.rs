@@ -14,6 +14,8 @@ mod maps;
 mod mistakes;
 #[path = "loopback/serialization.rs"]
 mod serialization;
+#[path = "loopback/simulated/mod.rs"]
+mod simulated;
 
 use std::net::SocketAddr;
 use std::time::Duration;
