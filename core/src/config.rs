@@ -169,7 +169,8 @@ pub struct Config {
     /// Time for which a peer that was declared dead is tried again.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub heal_for: Duration,
-    /// Timeout of each step of a stream: connecting, the request, the response.
+    /// Timeout of each step of a stream: connecting, the request, the response. Also the time after which an
+    /// unacknowledged reliable message fails.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub stream_timeout: Duration,
     /// Time after a member's death until its name is free for another address. An earlier claim with a newer
@@ -275,7 +276,8 @@ pub struct Config {
     /// Bytes of recent payloads kept for members that ask for them along trees. A broadcast along trees may have a quarter
     /// of this size. [`ExtraConfig::relay_bytes_max`] is the limit where members find their links.
     pub payload_cache_bytes_max: usize,
-    /// Maximum time for which a payload is kept. Default: 30 s.
+    /// Maximum time for which a payload is kept. Default: 30 s. Members offer a payload to others for three quarters of
+    /// this time, which therefore limits the partitions that are repaired and the replays that a new member gets.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub payload_cache_for: Duration,
     /// Maximum number of events that wait to be polled. Beyond that the oldest are dropped, and a `Resync` says so.
@@ -288,7 +290,7 @@ pub struct Config {
     pub stream_message_max: usize,
     /// Maximum number of bytes in the buffers of all streams, for partly received messages and waiting output; a stream
     /// beyond that is ended and counted. Each exchange in progress holds a copy of all members and of the application's
-    /// state. Peers may fill seven eighths.
+    /// state. Peers may fill seven eighths. The queues of reliable messages may hold as many bytes again.
     pub stream_buffers_max: usize,
 }
 

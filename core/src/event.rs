@@ -382,9 +382,11 @@ pub struct RemoteMember {
 /// Sender of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sender {
-    /// The member at the sender's address.
+    /// The member that a reliable message names as its sender, even if this node does not list it, or the member at a
+    /// datagram's source address.
     Member(NodeName),
-    /// No member is known at that address. Streams come from arbitrary ports.
+    /// No member is known at that address. Reliable messages of memberlist and of release 0.1.3 come from arbitrary
+    /// ports.
     Addr(SocketAddr),
 }
 
@@ -393,7 +395,8 @@ pub enum Sender {
 pub enum Delivery {
     /// A single datagram without acknowledgement.
     BestEffort,
-    /// A stream.
+    /// A stream: in order, at most once, and acknowledged or reported as failed. See
+    /// [`Node::send_reliable`](crate::Node::send_reliable).
     Reliable,
 }
 

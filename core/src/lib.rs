@@ -34,7 +34,7 @@
 //!
 //! | member | with [`Config::quick`] | with [`Config::lan`] |
 //! |---|---|---|
-//! | is present and reachable | receives the broadcast; losses are repaired | receives the broadcast with high probability; nothing is repaired |
+//! | is present and reachable | receives the broadcast; losses are repaired | usually receives the broadcast. Gossip may pass a member over, especially in a burst, and nothing is repaired |
 //! | is cut off for a while | fetches the broadcast if it is back within about 20 s, else misses it; see [`EventKind::RumorsMissed`] | misses the broadcast without notice, unless gossip still repeats it |
 //! | joins later, or restarts | fetches the broadcasts of about the last 20 s as *replays*, and may get older ones that members still keep | gets those as replays that gossip still repeats: usually of the last second or two |
 //! | started the broadcast | never receives it, even after a restart under the same name | the same |

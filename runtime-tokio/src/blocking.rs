@@ -371,6 +371,13 @@ impl Cluster {
         self.runtime.block_on(self.inner.broadcast(channel, payload))
     }
 
+    /// Returns whether a received broadcast was started before this member joined; see
+    /// [`rumormill_tokio::Cluster`](crate::Cluster::is_replayed).
+    #[must_use]
+    pub fn is_replayed(&self, id: &RumorId) -> bool {
+        self.inner.is_replayed(id)
+    }
+
     /// Takes part in the election with this name, among all members that do the same; see
     /// [`rumormill_tokio::Cluster`](crate::Cluster::elect).
     ///

@@ -82,7 +82,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`StartError`] if the system provides no random numbers.
+    /// [`StartError`] if `advertise` is `0.0.0.0` or `[::]`, or if the system provides no random numbers. Such an address
+    /// in `bind` only causes a warning in the log, because members on a single host can reach each other there.
     pub fn with_transport(
         transport: impl Transport,
         options: NodeOptions,
@@ -163,7 +164,9 @@ impl Cluster {
     }
 
     /// Subscribes to the events of the cluster from now on, among them the broadcasts of other members. Each
-    /// subscription gets all events. Subscribe once, before the loop and before [`join`](Self::join):
+    /// subscription gets all events, unless it falls more than [`EVENTS_MAX`](crate::EVENTS_MAX) behind. A member that
+    /// joins also gets [replays](Self::is_replayed) of recent broadcasts. Subscribe once, before the loop and before
+    /// [`join`](Self::join):
     ///
     /// ```no_run
     /// use rumormill_tokio::rumormill::{Channel, EventKind};
@@ -190,7 +193,8 @@ impl Cluster {
     ///
     /// To miss no member, subscribe first, then read [`members`](Self::members), then wait.
     /// [`Tags::of`](rumormill::Tags::of) decodes the tags in events about members. This member's own start and own
-    /// changes of tags are not reported. The last event is the own departure.
+    /// changes of tags are not reported. After [`leave`](Self::leave), the last event is
+    /// [`LeaveDone`](rumormill::EventKind::LeaveDone).
     #[must_use]
     #[track_caller]
     pub fn events(&self) -> Events {
@@ -317,10 +321,19 @@ impl Cluster {
     /// allows. Tasks take turns in the order of their calls. Cancel safe, as in `select!`: a cancelled call has sent
     /// nothing. Call [`leave`](Self::leave) before the program ends, or the last messages may be lost.
     ///
-    /// The message reaches all present members; having none is no error. Members that join later, or were cut off for
-    /// longer than [`payload_cache_for`](rumormill::Config::payload_cache_for), miss the message. A member that
-    /// notices this gets [`EventKind::RumorsMissed`](rumormill::EventKind::RumorsMissed). Use a [`map`](Self::map) for
-    /// information that new and returning members need.
+    /// `Ok` means that the message is on its way; having no other member is no error. With [`NodeOptions::quick`]:
+    ///
+    /// | member | receives the message |
+    /// |---|---|
+    /// | is present | once, although packets are lost |
+    /// | is cut off | if it is back within about 20 s. Otherwise it gets [`EventKind::RumorsMissed`](rumormill::EventKind::RumorsMissed), provided that it had an earlier broadcast of this member |
+    /// | joins or restarts within about 20 s | as a replay, **even if it had the message before its restart**: see [`is_replayed`](Self::is_replayed) |
+    /// | joins more than 30 s later | never |
+    /// | is this member | never, not even after a restart |
+    ///
+    /// With [`NodeOptions::lan`], gossip may pass a present member over, especially in a burst, and no loss is repaired
+    /// or reported. [The core's documentation](rumormill#who-receives-a-broadcast) has the details. Use a
+    /// [`map`](Self::map) for information that new and returning members need.
     ///
     /// # Errors
     ///

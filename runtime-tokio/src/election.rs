@@ -4,13 +4,15 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use rumormill::NodeName;
-use rumormill_group::election::{self, Algorithm, Event, Leadership, Terms};
+use rumormill::{Instant, NodeName};
+use rumormill_group::election::{self, Algorithm, Basis, Event, Leadership, Terms};
 use rumormill_group::votes::Ballot;
 
 use crate::Cluster;
 use crate::environment::{Disk, entropy};
+use crate::figures::Figures;
 use crate::participation::ParticipationError;
 use crate::shared::machines::{MachineHandle, MachineKind, NextStep, UnreadQueue};
 
@@ -23,15 +25,18 @@ pub struct ElectionMethod {
 
 impl ElectionMethod {
     /// The live member with the highest name leads, which costs no message. There may be two leaders while a member
-    /// joins or fails, and in a partitioned network: give such a leader only work that can safely be done twice.
+    /// joins or fails, and in a partitioned network, and a member that has not joined yet leads alone. So give such a
+    /// leader only work that can safely be done twice.
     #[must_use]
     pub const fn highest_name() -> Self {
         Self { majority: None }
     }
 
     /// A majority of `members` elects the leader, so that there are never two. Without a live majority there is none.
-    /// `ballot` is the file for this member's vote: each member needs an own file, and needs the same file again after
-    /// a restart. [`Cluster::elect`] refuses 0 members.
+    ///
+    /// `members` must be at least the number of all names that take part, or else each side of a partition may find a
+    /// majority. [`Cluster::elect`] refuses 0. `ballot` is the file for this member's vote: each member needs its own
+    /// file for each election, and needs the same file again after a restart.
     #[must_use]
     pub fn majority_of(members: usize, ballot: impl Into<PathBuf>) -> Self {
         Self { majority: Some((members, ballot.into())) }
@@ -57,11 +62,21 @@ impl Cluster {
     /// loop {
     ///     hourly.tick().await;
     ///     if cleaner.leads() {
-    ///         // Only one of the three members gets here.
+    ///         // No other member leads at this moment. If the leader changes between the members' ticks, the work
+    ///         // may be done twice in an hour, or not at all.
     ///     }
     /// }
     /// # }
     /// ```
+    ///
+    /// [`figures`](Self::figures) has these metrics with the label `election`, for as long as the member takes part:
+    ///
+    /// | `rumormill_election_…` | meaning |
+    /// |---|---|
+    /// | `leads` | 1 while this member leads |
+    /// | `has_leader` | 1 while this member knows a leader. Alert if it stays 0 |
+    /// | `leader_changes_total` | leaders that this member has seen, including the first one and re-elected ones |
+    /// | `epoch` | the leader's fencing token; only while a majority has elected a leader |
     ///
     /// # Errors
     ///
@@ -80,8 +95,11 @@ impl Cluster {
             disk.write(path, &ballot.to_bytes()).map_err(|error| with_path(path, error))?;
         }
         let terms = Terms { algorithm, expected, ballot, seed: entropy()? };
+        let changes = Arc::new(AtomicU64::new(0));
+        let counted_changes = Arc::clone(&changes);
         let handle_event = move |event, unread: &mut UnreadQueue<_>| match (event, &ballot_file) {
             (Event::Changed(leadership), _) => {
+                counted_changes.fetch_add(u64::from(leadership.is_some()), Ordering::Relaxed);
                 // A slow reader needs only the current leader.
                 unread.clear();
                 unread.push_back(leadership);
@@ -93,12 +111,39 @@ impl Cluster {
             }
             (Event::Save(_), None) => NextStep::Continue,
         };
-        Ok(Election(MachineHandle::begin(
+        let handle = MachineHandle::begin(
             Arc::clone(self.shared()),
             (MachineKind::Election, name),
             |now, own| election::Election::new(now, own, terms),
             Box::new(move |_, _, event, unread| handle_event(event, unread)),
-        )?))
+        )?;
+        let name = name.to_owned();
+        handle.report_figures(move |election, now, figures| {
+            add_figures(figures, &name, election, now, changes.load(Ordering::Relaxed));
+        });
+        Ok(Election(handle))
+    }
+}
+
+fn add_figures(
+    figures: &mut Figures,
+    name: &str,
+    election: &election::Election,
+    now: Instant,
+    changes: u64,
+) {
+    let (label, leadership) = (("election", name), election.leadership(now));
+    let (leads, has_leader) = (election.leads(now).into(), leadership.is_some().into());
+    figures.gauge("election_leads", "1 while this member leads.", label, leads);
+    figures.gauge("election_has_leader", "1 while this member knows a leader.", label, has_leader);
+    figures.counter(
+        "election_leader_changes",
+        "Leaders that this member has seen.",
+        label,
+        changes,
+    );
+    if let Some(Leadership { basis: Basis::Quorum { epoch }, .. }) = leadership {
+        figures.gauge("election_epoch", "Epoch of the leader: its fencing token.", label, *epoch);
     }
 }
 
@@ -123,7 +168,7 @@ impl Election {
     }
 
     /// The current leader, as far as this member knows. For a leader elected by a majority,
-    /// [`Basis::Quorum`](rumormill_group::election::Basis) contains an epoch that grows with each leader. Use it as a
+    /// [`Basis::Quorum`] contains an epoch that grows with each leader. Use it as a
     /// fencing token: a resource that refuses smaller epochs is safe from a leader that was suspended and does not know
     /// that it was replaced.
     #[must_use]
@@ -133,6 +178,9 @@ impl Election {
 
     /// Waits until the leader changes, and returns the new leader, or `Some(None)` if there is none. `None` if the
     /// member has left or stopped, or can no longer store its vote. Cancel safe, as in `select!`.
+    ///
+    /// Of the changes since the last call, only the latest is returned, and at once. It may name the same leader as
+    /// before. Each change wakes one caller, so call this from a single task.
     pub async fn changed(&self) -> Option<Option<Leadership>> {
         self.0.next().await
     }

@@ -29,7 +29,9 @@ pub enum GroupEvent {
         /// Content of the message.
         message: Bytes,
     },
-    /// Earlier messages are missing, because this member joined late, was cut off for long or did not read for long.
+    /// Earlier messages are missing, because this member joined late or left 64 MiB unread, or because a partition has
+    /// separated it from their sender. Members keep messages for 30 s after they have declared a recipient dead. So
+    /// both sides of a longer partition may get this event.
     Missed,
     /// Whether this member can reach a majority. Without one, totally ordered messages are not delivered.
     Serves(bool),
@@ -48,7 +50,8 @@ pub struct Group(MachineHandle<Multicast, GroupEvent>);
 
 impl Cluster {
     /// Takes part in the group with this name. All members of the group receive each message once, whatever the network
-    /// loses. A tag marks the participants.
+    /// loses. A member that cannot get some messages any more gets [`GroupEvent::Missed`] in their place. A tag marks the
+    /// participants.
     ///
     /// A total order starts when `members` participants are present, and continues while a majority is alive;
     /// `Way::Sequencer` suits nearly all cases. The other orders ignore the number.
@@ -68,8 +71,9 @@ impl Cluster {
     /// # }
     /// ```
     ///
-    /// A member that joins late misses earlier messages. To transfer state to such members, drive a [`Multicast`]
-    /// yourself, with a [`MachineDriver`](rumormill_group::MachineDriver).
+    /// A member that joins late or restarts misses the earlier messages that all members had received. It may get those
+    /// that were still on their way, even if it had them before its restart. To transfer state to such members, drive a
+    /// [`Multicast`] yourself, with a [`MachineDriver`](rumormill_group::MachineDriver).
     ///
     /// The participation lasts as long as a [`Cluster`] of this member exists. A member that has left a group cannot
     /// join it again.
@@ -123,7 +127,8 @@ fn handle_event(
 
 impl Group {
     /// Sends a message to all members of the group, this one included. Waits while too many earlier messages are
-    /// undelivered, or the network has yet to take this member's broadcasts.
+    /// undelivered, or the network has yet to take this member's broadcasts. `Ok` means that the message is queued: it
+    /// may be lost if this member crashes or leaves before it has [`settled`](Self::settled), or is cut off for long.
     ///
     /// # Errors
     ///
@@ -147,7 +152,10 @@ impl Group {
         self.0.next().await
     }
 
-    /// Waits until all members have received everything that this member has sent, such as before leaving.
+    /// Waits until all live members have received everything that this member has sent, such as before leaving.
+    ///
+    /// Members that count as dead are not awaited. So a member that is cut off from all others returns from this call
+    /// once it has declared them dead, although nobody has its messages. The call also returns when this member stops.
     pub async fn settled(&self) {
         self.0.retry(|multicast, _| multicast.is_settled().then_some(())).await;
     }

@@ -8,7 +8,7 @@ use thiserror::Error;
 /// Reason why a member cannot take part in an election, a group, a map or key rotation.
 ///
 /// These calls return an [`io::Error`] with this error inside, or with a [`MetaError`](rumormill::MetaError) if the
-/// member has left or its tags have no space for one more.
+/// member has left, or if its tags have no space for one more election, group or key rotation.
 ///
 /// ```
 /// use rumormill_tokio::{Cluster, ElectionMethod, NodeOptions, ParticipationError};

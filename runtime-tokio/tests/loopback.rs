@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
+#[path = "loopback/addresses.rs"]
+mod addresses;
 #[path = "loopback/backpressure.rs"]
 mod backpressure;
 #[path = "loopback/groups.rs"]

@@ -231,6 +231,8 @@ impl Node {
     /// [`Stats::rumors_dropped`](crate::Stats::rumors_dropped). Leaving cannot be undone. A node whose name [is
     /// taken](crate::EventKind::NameTaken) sends no leave message, because that would make the name's owner leave. With
     /// [`serf_intents`](crate::Config::serf_intents), Serf's leave intent goes first.
+    ///
+    /// The node also waits for its queued reliable messages, and reports the rest as failed before `LeaveDone`.
     pub fn leave(&mut self, now: Instant) {
         self.enter(now);
         self.start_leave();
@@ -381,6 +383,9 @@ impl Node {
     }
 
     /// Sends a message to one member.
+    ///
+    /// A best-effort message is one datagram. A reliable message is queued, and is acknowledged or reported as failed: see
+    /// [`send_reliable`](Self::send_reliable).
     ///
     /// # Errors
     ///

@@ -398,7 +398,6 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
     }
 
     /// Has [`Cluster::figures`](crate::Cluster::figures) include the metrics that the closure adds, until the machine ends.
-    #[allow(dead_code, reason = "not every kind of machine has metrics")]
     pub(crate) fn report_figures(
         &self,
         report: impl Fn(&M, Instant, &mut Figures) + Send + 'static,

@@ -1,6 +1,9 @@
 //! Members in virtual time: tests of the simulation itself, and of the library under its faults.
 
+mod broadcasts;
 mod determinism;
+mod elections;
+mod groups;
 
 use std::time::Duration;
 
