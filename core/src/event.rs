@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::broadcast::rumor::RumorId;
 use crate::delivery::{MessageFailure, MessageId};
-use crate::identity::{AskId, Channel, Incarnation, NodeName};
+use crate::identity::{AskId, BootEpoch, Channel, Incarnation, NodeName};
 use crate::membership::member::{MemberState, Reach};
 use crate::time::Instant;
 use crate::wire::keyring::KeyChange;
@@ -239,7 +239,11 @@ pub enum EventKind {
         /// Available room in bytes.
         max: usize,
     },
-    /// A broadcast of another member, reported once. The channel tells the application's protocols apart:
+    /// A broadcast of another member, reported once in each boot of this node. A node that has just joined or restarted
+    /// also gets broadcasts from before, which [`Node::is_replayed`](crate::Node::is_replayed) tells apart. [Who
+    /// receives a broadcast](crate#who-receives-a-broadcast) has the rules and their limits.
+    ///
+    /// The channel tells the application's protocols apart:
     ///
     /// ```
     /// use rumormill::{Channel, Event, EventKind};
@@ -326,6 +330,17 @@ pub enum EventKind {
         /// Whether the message was written to a stream. If not, sending it again cannot deliver it twice.
         may_have_arrived: bool,
     },
+    /// An earlier boot of this node had the same [`BootEpoch`], which is a bug of the program: choose a new epoch at
+    /// each start. Reported once. Other members may have dropped this boot's broadcasts so far as duplicates. The node
+    /// gives further broadcasts numbers that the earlier boot has not used.
+    ///
+    /// The node notices the reuse only if a member shows it a broadcast of the earlier boot, or an entry in a member
+    /// list that this boot cannot have caused. So the absence of this event proves nothing.
+    #[non_exhaustive]
+    BootEpochReused {
+        /// The epoch of both boots.
+        epoch: BootEpoch,
+    },
 }
 
 impl EventKind {
@@ -367,9 +382,11 @@ pub struct RemoteMember {
 /// Sender of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sender {
-    /// The member at the sender's address.
+    /// The member that a reliable message names as its sender, even if this node does not list it, or the member at a
+    /// datagram's source address.
     Member(NodeName),
-    /// No member is known at that address. Streams come from arbitrary ports.
+    /// No member is known at that address. Reliable messages of memberlist and of release 0.1.3 come from arbitrary
+    /// ports.
     Addr(SocketAddr),
 }
 
@@ -378,7 +395,8 @@ pub enum Sender {
 pub enum Delivery {
     /// A single datagram without acknowledgement.
     BestEffort,
-    /// A stream.
+    /// A stream: in order, at most once, and acknowledged or reported as failed. See
+    /// [`Node::send_reliable`](crate::Node::send_reliable).
     Reliable,
 }
 
@@ -471,7 +489,6 @@ const IDLE_CAPACITY: usize = 128;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::identity::BootEpoch;
 
     #[test]
     fn a_rumour_says_who_wrote_it_and_who_passed_it_on() {

@@ -76,6 +76,7 @@ mod map;
 mod multicast;
 mod participation;
 mod request;
+mod replays;
 mod shared;
 #[cfg(feature = "simulation")]
 pub mod simulation;

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
+#[path = "loopback/addresses.rs"]
+mod addresses;
 #[path = "loopback/backpressure.rs"]
 mod backpressure;
 #[path = "loopback/direct.rs"]
@@ -16,6 +18,8 @@ mod maps;
 mod mistakes;
 #[path = "loopback/requests.rs"]
 mod requests;
+#[path = "loopback/serialization.rs"]
+mod serialization;
 #[path = "loopback/simulated/mod.rs"]
 mod simulated;
 

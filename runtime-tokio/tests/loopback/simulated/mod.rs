@@ -1,11 +1,14 @@
 //! Members in virtual time: tests of the simulation itself, and of the library under its faults.
 
+mod broadcasts;
 mod determinism;
 mod direct;
 mod requests;
 mod map_discovery;
 mod map_entries;
 mod map_promises;
+mod elections;
+mod groups;
 
 use std::time::Duration;
 
