@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use crate::Cluster;
 use crate::environment::{resolve, spawn_blocking};
-use crate::shared::Shared;
+use crate::shared::{Shared, State};
 
 /// Reason why [`Cluster::join`] or [`Cluster::join_hosts`] reached no seed.
 #[derive(Clone, PartialEq, Eq, Error)]
@@ -89,7 +89,8 @@ const fn remedy(reason: &StreamFailure) -> &'static str {
 impl Cluster {
     /// Joins the cluster through any of these seeds. Waits until a seed has answered, and until this member's
     /// [maps](Self::map) have the values of the other members. Each seed is retried until it answers, also after an
-    /// error and if the caller no longer waits.
+    /// error and if the caller no longer waits. Only the first 64 seeds of a list count, and they replace the oldest
+    /// seeds of earlier calls if there are more than 64 in all.
     ///
     /// All members can use the same list, as this member's own address is ignored. A list without other addresses
     /// succeeds at once, and the log says that the member is alone. For host names, use
@@ -99,7 +100,7 @@ impl Cluster {
     ///
     /// [`JoinError::Unanswered`] when each seed has failed once. Where all members start at the same time, that is no
     /// reason to give up: continue, or call it again to wait until each has failed once more. [`JoinError::NameTaken`]
-    /// if another member has the same name.
+    /// if another member has the same name, and [`JoinError::Left`] if this member has left or stopped.
     pub async fn join(&self, seeds: &[SocketAddr]) -> Result<(), JoinError> {
         let seeds = &seeds[..seeds.len().min(SEEDS_MAX)];
         self.reach_seed(seeds).await?;
@@ -118,7 +119,8 @@ impl Cluster {
     ///
     /// The names of the last call are looked up again for as long as the member runs, with pauses that grow from
     /// [`join_retry`](rumormill::Config::join_retry) to [`join_retry_max`](rumormill::Config::join_retry_max), and new
-    /// addresses are joined. So a name may appear late or move, as in Kubernetes.
+    /// addresses are joined. So a name may appear late or move, as in Kubernetes. The result of the call concerns only
+    /// the addresses of the first lookup.
     ///
     /// ```no_run
     /// # async fn join(cluster: rumormill_tokio::Cluster) -> Result<(), rumormill_tokio::JoinError> {
@@ -138,7 +140,7 @@ impl Cluster {
         hosts: impl IntoIterator<Item = impl Into<String>>,
     ) -> Result<(), JoinError> {
         let hosts = hosts.into_iter().map(Into::into).collect();
-        let own = self.call(|node, _| node.local().addr);
+        let own = self.check_running()?;
         self.join_resolved(Hosts { hosts, resolve: Arc::new(move |host| resolve(own, host)) }).await
     }
 
@@ -163,18 +165,30 @@ impl Cluster {
         self.join(&Vec::from_iter(seeds)).await
     }
 
+    /// Returns the address of this member, unless the member has left or stopped.
+    fn check_running(&self) -> Result<SocketAddr, JoinError> {
+        let state = self.shared().lock();
+        let local = state.node.local();
+        let is_running = local.state.is_live() && !state.listeners.has_ended();
+        is_running.then_some(local.addr).ok_or(JoinError::Left)
+    }
+
     /// Contacts the seeds, and waits until one has answered or each has failed.
     async fn reach_seed(&self, seeds: &[SocketAddr]) -> Result<(), JoinError> {
         // Never a resumed subscription, whose events would be answers to an earlier call.
         let mut events = self.shared().lock().listeners.add();
-        let own = self.call(|node, now| {
-            node.join(now, seeds);
-            let local = node.local();
-            local.state.is_live().then_some(local.addr).ok_or(JoinError::Left)
-        })?;
-        let mut untried: BTreeSet<_> = seeds.iter().copied().filter(|seed| *seed != own).collect();
+        let own = self.check_running()?;
+        let mut others = seeds.iter().copied().filter(|seed| *seed != own);
+        let leases: Vec<_> = self.shared().call(|state, now| {
+            others.clone().filter_map(|seed| state.seeds.add(&mut state.node, now, seed)).collect()
+        });
+        let mut untried: BTreeSet<_> = leases.iter().map(|lease| **lease).collect();
         if untried.is_empty() {
-            return Ok(());
+            // Any other seed has found the node's list full of seeds for which other calls still wait.
+            let reason = StreamFailure::TooManyStreams;
+            return others
+                .next_back()
+                .map_or(Ok(()), |seed| Err(JoinError::Unanswered { seed, reason }));
         }
         while let Some(event) = events.next().await {
             match event.fact {
@@ -243,10 +257,18 @@ async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts, mut known: BTreeSet<Soc
             found.extend(known.iter().take(SEEDS_MAX));
         }
         shared.call(|state, now| {
-            let node = &mut state.node;
-            node.forget_seeds(&Vec::from_iter(&known - &found));
+            let State { node, seeds, .. } = state;
             let members = node.members().live().map(|member| member.addr).collect();
-            node.join(now, &Vec::from_iter(&(&found - &known) - &members));
+            let new = &(&found - &known) - &members;
+            for lost in &known - &found {
+                if !seeds.forget(node, lost) {
+                    // The next round tries again.
+                    found.insert(lost);
+                }
+            }
+            for seed in new.into_iter().take(SEEDS_MAX) {
+                seeds.add(node, now, seed);
+            }
         });
         known = found;
     }

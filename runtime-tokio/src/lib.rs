@@ -68,6 +68,7 @@ mod keys;
 mod map;
 mod multicast;
 mod participation;
+mod seeds;
 mod shared;
 #[cfg(feature = "simulation")]
 pub mod simulation;

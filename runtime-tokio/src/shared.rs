@@ -16,6 +16,7 @@ use tokio::time::Instant as Clock;
 
 use crate::environment::start_host_clock;
 use crate::events::EventQueues;
+use crate::seeds::Seeds;
 use crate::sync::lock;
 use machines::Machines;
 
@@ -55,6 +56,7 @@ pub(crate) struct State {
     pub(crate) has_unpolled_broadcast: bool,
     /// Task that looks up the host names of the seeds again.
     pub(crate) lookups: Option<AbortHandle>,
+    pub(crate) seeds: Seeds,
 }
 
 /// Marks the thread as calling the node until it is dropped.
@@ -82,6 +84,7 @@ impl Shared {
             machines: Machines::default(),
             has_unpolled_broadcast: false,
             lookups: None,
+            seeds: Seeds::default(),
         };
         let (state, called, changed) = (Mutex::new(state), Notify::new(), Arc::default());
         Arc::new(Self {

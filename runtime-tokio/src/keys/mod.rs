@@ -100,8 +100,9 @@ impl MachineTask for KeyService {
 }
 
 impl Cluster {
-    /// Takes part in key rotation: this member gets the new key whenever a member calls [`Keys::rotate`]. Call it at
-    /// all members, before [`join`](Self::join).
+    /// Takes part in key rotation: this member gets the new key whenever a member that lists it as live calls
+    /// [`Keys::rotate`]. Call it at all members, before [`join`](Self::join), and keep the result: dropping it ends the
+    /// participation.
     ///
     /// `save` stores the keys, the encrypting one first, where the program reads its
     /// [`Config::keyring`](rumormill::Config::keyring) at the next start: without them it could not rejoin. The member
@@ -163,7 +164,8 @@ impl Keys {
     /// it, removes all other keys. Each step starts when all members have confirmed the previous one. Messages are
     /// delivered meanwhile. It takes some seconds, and continues if the caller no longer waits.
     ///
-    /// Members that were down do not get the key, and can rejoin only with it: copy the stored keys of another member.
+    /// Members that count as failed at the start do not get the key, whether they are down or behind a partition. They
+    /// can rejoin only with the key: copy the stored keys of another member. So check [`Cluster::members`] first.
     ///
     /// # Errors
     ///

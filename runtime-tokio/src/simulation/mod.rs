@@ -94,6 +94,8 @@
 mod network;
 mod run;
 mod stream;
+#[cfg(test)]
+mod tests;
 mod world;
 
 use std::panic::Location;

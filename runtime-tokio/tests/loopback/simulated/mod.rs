@@ -1,6 +1,10 @@
 //! Members in virtual time: tests of the simulation itself, and of the library under its faults.
 
 mod determinism;
+mod harness;
+mod joining;
+mod membership;
+mod rotation;
 
 use std::time::Duration;
 
@@ -21,4 +25,9 @@ async fn start_joined<const N: usize>(sim: &Simulation, hosts: [&str; N]) -> [Cl
     }
     sim.wait_until(MINUTE, || members.iter().all(|member| member.members().len() == N)).await;
     members.try_into().unwrap()
+}
+
+/// Names of the members that this member lists.
+fn list_names(member: &Cluster) -> Vec<String> {
+    member.members().iter().map(|member| member.name.to_string()).collect()
 }

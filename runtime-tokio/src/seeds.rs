@@ -1,0 +1,50 @@
+//! The seeds that a member has passed to its node.
+//!
+//! A node retries at most [`SEEDS_MAX`] unanswered seeds, and reports nothing about a seed that it has refused or was
+//! told to forget. A call of `join` that waited for such a seed would never return. So the oldest seeds make room for
+//! new ones, and no seed is forgotten while a call waits for it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use rumormill::{Instant, Node, SEEDS_MAX};
+
+/// A seed, which is not forgotten while a caller holds a clone.
+pub(crate) type SeedLease = Arc<SocketAddr>;
+
+/// The latest seeds, oldest first. Some may have answered since.
+#[derive(Debug, Default)]
+pub(crate) struct Seeds(Vec<SeedLease>);
+
+impl Seeds {
+    /// Makes the node join through a seed. Returns `None` if the node has no room for the seed.
+    pub(crate) fn add(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        seed: SocketAddr,
+    ) -> Option<SeedLease> {
+        let known = self.0.iter().position(|lease| **lease == seed);
+        let lease = known.map_or_else(|| Arc::new(seed), |index| self.0.remove(index));
+        if self.0.len() >= SEEDS_MAX {
+            let oldest = self.0.iter().position(|lease| Arc::strong_count(lease) == 1);
+            node.forget_seeds(oldest.map(|index| *self.0.remove(index)).as_slice());
+        }
+        let refused_before = node.stats().seeds_refused;
+        node.join(now, &[seed]);
+        (node.stats().seeds_refused == refused_before).then(|| {
+            self.0.push(Arc::clone(&lease));
+            lease
+        })
+    }
+
+    /// Makes the node give up on a seed. Returns `false`, and does nothing, while a call waits for the seed.
+    pub(crate) fn forget(&mut self, node: &mut Node, seed: SocketAddr) -> bool {
+        if self.0.iter().any(|lease| **lease == seed && Arc::strong_count(lease) > 1) {
+            return false;
+        }
+        self.0.retain(|lease| **lease != seed);
+        node.forget_seeds(&[seed]);
+        true
+    }
+}
