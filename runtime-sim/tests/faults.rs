@@ -80,6 +80,37 @@ fn a_cut_link_loses_datagrams_one_way_and_lets_streams_wait() {
 }
 
 #[test]
+fn opening_all_links_ends_a_partition() {
+    let mut world = pair(Network::default());
+    world.set_partition(&[id(A)]);
+    tell(&mut world, A, b"lost", Delivery::BestEffort);
+    tell(&mut world, A, b"late", Delivery::Reliable);
+    world.run_for(2 * SECOND);
+    assert!(texts(&world, B).is_empty());
+    world.open_links();
+    tell(&mut world, B, b"back", Delivery::BestEffort);
+    world.run_for(SECOND);
+    assert_eq!((texts(&world, A), texts(&world, B)), (vec![&b"back"[..]], vec![&b"late"[..]]));
+}
+
+#[test]
+fn a_link_that_is_set_during_a_partition_has_that_state_until_the_next_partition() {
+    let mut world = pair(Network::default());
+    world.set_partition(&[id(A)]);
+    world.set_link(id(A), id(B), Link::Clogged);
+    tell(&mut world, A, b"waits", Delivery::BestEffort);
+    world.run_for(SECOND);
+    world.set_link(id(A), id(B), Link::Open);
+    tell(&mut world, A, b"passes", Delivery::BestEffort);
+    tell(&mut world, B, b"lost", Delivery::BestEffort);
+    world.run_for(SECOND);
+    world.set_partition(&[id(A)]);
+    tell(&mut world, A, b"lost", Delivery::BestEffort);
+    world.run_for(SECOND);
+    assert_eq!((texts(&world, A), texts(&world, B)), (vec![], vec![&b"waits"[..], b"passes"]));
+}
+
+#[test]
 fn an_interface_that_drops_inbound_packets_still_sends_datagrams_but_opens_no_stream() {
     let mut world = pair(Network::default());
     world.set_interface_loss(id(B), Ratio::ONE, Ratio::ZERO);

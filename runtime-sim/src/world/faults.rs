@@ -96,8 +96,11 @@ impl<A: App, W: Watch> World<A, W> {
     // ── Links ───────────────────────────────────────────────────────────────────────────────────
 
     /// Sets the state of the link from one process to another; the way back is another link. Messages that waited for
-    /// the link to open travel now.
+    /// the link to open travel now. For this link, the state replaces the cut of a [partition](Self::set_partition).
     pub fn set_link(&mut self, from: ProcessId, to: ProcessId, link: Link) {
+        if self.crosses_partition(from, to) {
+            self.bridges.insert((from, to));
+        }
         if link != Link::Open {
             self.closed.entry((from, to)).or_default().link = link;
             return;
@@ -114,25 +117,31 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// Opens all links, in their order.
+    /// Opens all links, in their order, and ends a [partition](Self::set_partition). Lag, loss and limits of bandwidth
+    /// stay.
     pub fn open_links(&mut self) {
+        self.processes.iter_mut().for_each(|process| process.faults.is_cut_off = false);
+        self.bridges.clear();
         let closed: Vec<_> = self.closed.keys().copied().collect();
         for (from, to) in closed {
             self.set_link(from, to, Link::Open);
         }
     }
 
-    /// Cuts all links between these processes and the others, without state for each pair. First ends the previous
-    /// partition and [opens all links](Self::open_links).
+    /// Cuts all links between these processes and the others, without state for each pair. First [opens all
+    /// links](Self::open_links), which ends the previous partition.
     pub fn set_partition(&mut self, cut_off: &[ProcessId]) {
-        self.processes.iter_mut().for_each(|process| process.faults.is_cut_off = false);
         self.open_links();
         cut_off.iter().for_each(|id| self.processes[id.index()].faults.is_cut_off = true);
     }
 
-    pub(super) fn link(&self, from: ProcessId, to: ProcessId) -> Link {
+    fn crosses_partition(&self, from: ProcessId, to: ProcessId) -> bool {
         let side = |id: ProcessId| self.processes[id.index()].faults.is_cut_off;
-        if side(from) != side(to) {
+        side(from) != side(to)
+    }
+
+    pub(super) fn link(&self, from: ProcessId, to: ProcessId) -> Link {
+        if self.crosses_partition(from, to) && !self.bridges.contains(&(from, to)) {
             return Link::Cut;
         }
         if self.closed.is_empty() {

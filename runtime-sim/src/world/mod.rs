@@ -170,6 +170,8 @@ pub struct World<A, W = Unwatched> {
     fault_rng: Chance,
     /// Links that are not open.
     closed: BTreeMap<Ends, ClosedLink>,
+    /// Links across the partition that `set_link` has set since, so that the partition no longer cuts them.
+    bridges: BTreeSet<Ends>,
     /// Delay of a path beside the network's latency, from row to column; empty: none.
     distances: Vec<Vec<Duration>>,
     /// Maximum random delay on top of a distance, as a share of it.
@@ -206,6 +208,7 @@ impl<A: App, W: Watch> World<A, W> {
             network_rng: Chance::child(seed, Part::Network),
             fault_rng: Chance::child(seed, Part::LinkFaults),
             closed: BTreeMap::new(),
+            bridges: BTreeSet::new(),
             distances: Vec::new(),
             distance_jitter: Ratio::ZERO,
             tracer: Tracer::default(),
