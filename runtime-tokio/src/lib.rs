@@ -38,6 +38,11 @@
 //! Members with a key in [`Config::keyring`](rumormill::Config::keyring) encrypt all traffic. [`Cluster::keys`] changes
 //! the key of all running members with a single call.
 //!
+//! # Testing your service
+//!
+//! With the feature `simulation`, the module of that name runs your unchanged service in a test with virtual time, under
+//! partitions, delay, packet loss and crashes. A seed repeats each run exactly.
+//!
 //! # Everything else
 //!
 //! [`Cluster::call`] gives access to the whole interface of the [`Node`](rumormill::Node): failed members, round-trip

@@ -45,6 +45,10 @@
 //!
 //! # 4. Test under packet loss
 //!
+//! A service that is written against [`Cluster`](crate::Cluster) is tested with this crate's feature `simulation`, whose
+//! module begins with an example. The board needs only a node, so it can use the simulator of the core, which also has
+//! clock skew, narrow links and thousands of members.
+//!
 //! `rumormill-sim` runs the same board on the same nodes in virtual time. Here a fifth of all datagrams is lost, and a
 //! sixth member joins late. A failure prints a seed that reproduces the run exactly.
 //!

@@ -63,7 +63,7 @@
 //!
 //! | | in a simulation |
 //! |---|---|
-//! | address | The one in the [`NodeOptions`]. For `0.0.0.0` and `[::]`, each host has an own address in `10.0.0.0/8`. |
+//! | address | The one in the [`NodeOptions`], which all hosts can reach even if it is `127.0.0.1`. For `0.0.0.0` and `[::]`, each host has an own address in `10.0.0.0/8`. |
 //! | DNS | [`Cluster::join_hosts`] finds a host by its name once a member has started there; see also [`Simulation::set_dns`]. |
 //! | datagrams | They take 1 to 3 ms, so they may overtake each other. |
 //! | streams | As with TCP, bytes keep their order and are retransmitted with growing pauses. A writer waits when 256 KiB are unread. |
@@ -85,6 +85,8 @@
 //! | `std::time::Instant`, `SystemTime` | they show real time | `tokio::time::Instant`, [`Cluster::now`] |
 //! | random numbers of the system | | a generator that the test seeds with [`Simulation::seed`] |
 //! | threads, `spawn_blocking`, `tokio::fs`, the [`blocking`](crate::blocking) module | they run in real time | tasks |
+//! | [`resolve`](crate::resolve()), host names in [`NodeOptions`] | they ask the real DNS | [`Cluster::join_hosts`]; binding `0.0.0.0` |
+//! | [`Cluster::with_transport`] | faults do not reach your transport | [`Cluster::start`] |
 //! | tokio's sockets and signals | the simulated runtime has none, and panics | arguments, such as a future that stands for Ctrl-C |
 //! | a loop that never waits for a timer or a message | virtual time stands still, and the test hangs | `sleep` in place of `yield_now` |
 //!

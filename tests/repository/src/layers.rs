@@ -124,6 +124,19 @@ fn no_package_compiles_the_test_tools_of_the_simulator() {
     }
 }
 
+/// A program whose clock can be paused must not be released. Cargo keeps the features of tests out of other builds.
+#[test]
+fn only_tests_turn_on_the_paused_clock_of_tokio() {
+    let simulation = &find_package("rumormill-tokio")["features"];
+    assert_eq!(simulation["simulation"][0], "tokio/test-util");
+    assert!(simulation["default"].is_null(), "check that no default feature needs the simulation");
+    for package in PACKAGES.iter() {
+        let features = dependencies(package).flat_map(|it| it["features"].as_array().unwrap());
+        let is_paused = features.map(text).any(|name| ["simulation", "test-util"].contains(&name));
+        assert!(!is_paused, "{} turns on the paused clock outside of its tests", package["name"]);
+    }
+}
+
 #[test]
 fn the_fuzz_targets_of_the_core_need_only_the_core() {
     let fuzz = find_package("rumormill-fuzz");

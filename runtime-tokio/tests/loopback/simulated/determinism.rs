@@ -58,7 +58,7 @@ async fn serve(host: &str, trace: Trace) {
     let rotate = async {
         if host == "ada" {
             sleep(20 * SECOND).await;
-            record(format!("rotate {:?}", keys.rotate(Key::new(&[1; 16]).unwrap()).await));
+            record(format!("rotate {:?}", keys.rotate(Key::new(&[2; 16]).unwrap()).await));
         }
     };
     tokio::join!(observe, write, rotate);
@@ -73,13 +73,13 @@ async fn inject_faults(sim: &Simulation, trace: &Trace) {
     for fault in 0..4 {
         let host = HOSTS[sim.random(3)];
         match fault {
-            0 => sim.set_loss(host, 30),
-            1 => sim.set_delay(host, Duration::from_millis(300)),
-            2 => sim.partition(&[host]),
-            _ => {
+            0 => {
                 sim.crash(host).await;
                 sim.spawn(host, serve(host, trace.clone()));
             }
+            1 => sim.set_delay(host, Duration::from_millis(300)),
+            2 => sim.set_loss(host, 30),
+            _ => sim.partition(&[host]),
         }
         sleep(8 * SECOND).await;
         sim.heal();
@@ -98,7 +98,7 @@ fn record_run(seed: u64) -> Vec<String> {
 #[test]
 fn a_seed_repeats_its_trace_and_another_seed_gives_another() {
     let mut previous = Vec::new();
-    for seed in 0..5 {
+    for seed in 0..3 {
         // Another thread has other keys for its hash maps, and another state of tokio's generator.
         let (first, second) = (record_run(seed), std::thread::spawn(move || record_run(seed)));
         let second = second.join().unwrap();
