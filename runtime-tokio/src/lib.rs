@@ -22,6 +22,7 @@
 //! | share flags or settings | [`Cluster::map`] |
 //! | announce a service, and follow its instances | [`Cluster::set_tags`], [`Cluster::watch`] |
 //! | send a message to all members, and receive it | [`Cluster::broadcast`], [`Cluster::events`] |
+//! | send messages to one member, and learn whether they arrived | [`Cluster::send`] |
 //! | set an encryption key, a label or a timeout | [`NodeOptions::configure`] |
 //! | see warnings | install a subscriber of `tracing`, such as `tracing_subscriber::fmt::init()` |
 //!
@@ -46,7 +47,7 @@
 //! # Everything else
 //!
 //! [`Cluster::call`] gives access to the whole interface of the [`Node`](rumormill::Node): failed members, round-trip
-//! times, messages to a single member, state for members that join later. [`Config`](rumormill::Config) has the
+//! times, datagrams to a single member, state for members that join later. [`Config`](rumormill::Config) has the
 //! parameters and the encryption keys.
 //!
 //! # Limits
@@ -64,6 +65,7 @@
 mod backpressure;
 pub mod blocking;
 mod cluster;
+mod direct;
 mod driver;
 mod election;
 mod environment;
@@ -91,6 +93,7 @@ pub use GroupEvent as Heard;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use cluster::Cluster;
+pub use direct::Receipt;
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use election::Electorate;
 pub use election::{Election, ElectionMethod};

@@ -5,6 +5,7 @@ mod harness;
 mod joining;
 mod membership;
 mod rotation;
+mod direct;
 
 use std::time::Duration;
 
