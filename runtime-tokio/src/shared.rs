@@ -19,6 +19,7 @@ use crate::direct::Receipts;
 use crate::environment::start_host_clock;
 use crate::events::EventQueues;
 use crate::request::exchange::Exchange;
+use crate::seeds::Seeds;
 use crate::sync::lock;
 use machines::Machines;
 
@@ -62,6 +63,7 @@ pub(crate) struct State {
     pub(crate) has_unpolled_broadcast: bool,
     /// Task that looks up the host names of the seeds again.
     pub(crate) lookups: Option<AbortHandle>,
+    pub(crate) seeds: Seeds,
 }
 
 /// Marks the thread as calling the node until it is dropped.
@@ -91,6 +93,7 @@ impl Shared {
             machines: Machines::default(),
             has_unpolled_broadcast: false,
             lookups: None,
+            seeds: Seeds::default(),
         };
         let (state, called, changed) = (Mutex::new(state), Notify::new(), Arc::default());
         Arc::new(Self {

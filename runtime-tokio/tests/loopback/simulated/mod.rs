@@ -2,6 +2,10 @@
 
 mod broadcasts;
 mod determinism;
+mod harness;
+mod joining;
+mod membership;
+mod rotation;
 mod direct;
 mod requests;
 mod map_discovery;
@@ -29,4 +33,9 @@ async fn start_joined<const N: usize>(sim: &Simulation, hosts: [&str; N]) -> [Cl
     }
     sim.wait_until(MINUTE, || members.iter().all(|member| member.members().len() == N)).await;
     members.try_into().unwrap()
+}
+
+/// Names of the members that this member lists.
+fn list_names(member: &Cluster) -> Vec<String> {
+    member.members().iter().map(|member| member.name.to_string()).collect()
 }
