@@ -92,9 +92,18 @@ impl Settings {
         config.rumor_mode = core_mode(self.mode);
         config.neighbors.clone_from(&self.neighbors);
         config.zone = self.own.zone.as_deref().map(Zone::named);
+        if self.finds_links() {
+            spread_membership_reliably(self.preset, &mut config);
+        }
         apply(&self.overrides, &mut config);
         self.wire.apply(&mut config);
         config
+    }
+
+    /// Returns whether the node finds its links itself.
+    fn finds_links(&self) -> bool {
+        let is_wanted = self.overrides.find_links.unwrap_or(self.neighbors.is_empty());
+        is_wanted && core_mode(self.mode).has_overlay()
     }
 
     /// Builds the configuration of a member that may be a guest in the cluster of another memberlist program.
@@ -150,6 +159,21 @@ pub fn preset_config(preset: Preset) -> Config {
             ..Config::local()
         },
     }
+}
+
+/// Restores memberlist's retransmissions of membership updates and its push/pulls, in the presets that lack them.
+///
+/// The thesis' members never change after they have joined, so its presets let updates get lost for good. Members that find
+/// their links state their regions in such updates. If they disagree on the regions, relays leave members out, and each
+/// of those waits seconds for a repair.
+fn spread_membership_reliably(preset: Preset, config: &mut Config) {
+    let base = match preset {
+        Preset::Thesis => Config::wan(),
+        Preset::Seed => Config::local(),
+        Preset::Lan | Preset::Wan | Preset::Local | Preset::Serf => return,
+    };
+    config.retransmit_mult = base.retransmit_mult;
+    config.push_pull_interval = base.push_pull_interval;
 }
 
 fn apply(overrides: &Overrides, config: &mut Config) {
@@ -235,13 +259,29 @@ mod tests {
 
     #[test]
     fn the_thesis_preset_has_the_thesis_numbers() {
-        let config = settings(Preset::Thesis).config();
+        let config = Settings { mode: Mode::ThesisMatching, ..settings(Preset::Thesis) }.config();
         assert_eq!(config.gossip_interval, Some(Duration::from_millis(500)));
         assert_eq!((config.gossip_fanout, config.rumor_retransmit_mult), (3, 10));
         assert_eq!((config.retransmit_mult, config.packet_size_max), (1, 3_500));
         assert_eq!(config.probe_interval, Some(Duration::from_secs(10)));
         assert_eq!(config.push_pull_interval, None);
         assert_eq!(config.stagger, Stagger::Start);
+    }
+
+    #[test]
+    fn the_thesis_preset_repairs_membership_only_for_nodes_that_find_their_links() {
+        let membership = |settings: Settings| {
+            let config = settings.config();
+            (config.retransmit_mult, config.push_pull_interval.is_some())
+        };
+        let finding = settings(Preset::Thesis);
+        let listed =
+            Settings { neighbors: vec!["192.0.2.1:7946".parse().unwrap()], ..finding.clone() };
+        let overrides = Overrides { find_links: Some(true), ..Overrides::default() };
+        assert_eq!(membership(Settings { mode: Mode::Classic, ..finding.clone() }), (1, false));
+        assert_eq!(membership(Settings { overrides, ..listed.clone() }), (4, true));
+        assert_eq!(membership(listed), (1, false));
+        assert_eq!(membership(finding), (4, true));
     }
 
     #[test]

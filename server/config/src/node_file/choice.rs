@@ -100,7 +100,8 @@ pub enum Preset {
     Serf,
     /// Settings of the original experiment.
     Thesis,
-    /// Ticks of 100 ms to two members, few retransmissions, and no exchanges of state.
+    /// Ticks of 100 ms to two members, few retransmissions, and no exchanges of state unless nodes find their
+    /// links.
     Seed,
 }
 
