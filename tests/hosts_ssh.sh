@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
 # Experiments over two hosts, which are network namespaces that this script makes and removes, with
 # a real OpenSSH server in each: keys and configuration are the script's own. Then the same by
-# `ip netns exec`, and at last with the wire between the hosts cut in mid-run.
+# `ip netns exec`, with a firewall that drops UDP, and at last with the wire between the hosts cut
+# in mid-run.
 #
-# Needs root, iproute2 and OpenSSH. Without them it says so and exits with 77, unless
-# RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
+# Needs root, iproute2, nftables and OpenSSH. Without them it says so and exits with 77,
+# unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 #
 # usage: hosts_ssh.sh PATH-TO-KV-DEMO
 set -euo pipefail
@@ -26,8 +27,8 @@ skip() {
 }
 PATH=$PATH:/usr/sbin:/sbin
 sshd=$(command -v sshd) || skip "no OpenSSH server: apt-get install openssh-server"
-for tool in ssh ssh-keygen ip; do
-    command -v "$tool" >/dev/null || skip "no $tool: apt-get install openssh-client iproute2"
+for tool in ssh ssh-keygen ip nft; do
+    command -v "$tool" >/dev/null || skip "no $tool: apt-get install openssh-client iproute2 nftables"
 done
 [ "$(id -u)" = 0 ] || skip "network namespaces need root"
 ip netns add "$tag-a" 2>"$work/netns.err" || skip "no network namespaces ($(cat "$work/netns.err"))"
@@ -143,11 +144,36 @@ all_reached() {
         fail "not all nodes were reached: $(cat "$work/$1.out")"
     test "$(grep -o '"nodes":8,"offset_ns":' "$results" | wc -l)" = 2 || fail "no eight nodes a host"
     grep "^Clock of $tag-b ($b): " "$work/$1.out" || fail "the clock of $tag-b is not told"
+    has_text "$1" "$tag-a ($a) ran Node1..Node8; $tag-b ($b) ran Node9..Node16." ||
+        fail "the placement is not told: $(cat "$work/$1.out")"
+}
+# Whether the output of an experiment has this text, however its lines are wrapped.
+has_text() { [[ $(tr '\n' ' ' <"$work/$1.out") == *"$2"* ]]; }
+
+# The copies of mode $2 that the result has between the hosts are those that the traces have. The
+# mode must send all its copies within the window.
+crossings_agree() {
+    python3 - "$work/$1" "$2" <<'END' || fail "the crossings are wrong: $(cat "$work/$1.out")"
+import json, pathlib, sys
+out, mode = pathlib.Path(sys.argv[1]), sys.argv[2]
+crossed = 0
+for trace in out.glob(f"runs/*-4-{mode}-0/Node*.log"):
+    first, *events = map(json.loads, trace.read_text().splitlines())
+    host = first["addr"].split(":")[0]
+    sent = [it for it in events if it["ev"] == "send" and it["to"].split(":")[0] != host]
+    crossed += sum(copies for it in sent for _, copies in it["rumors"])
+(placement,) = json.loads((out / "results.json").read_text())["placements"]
+(told,) = [it for it in placement["crossings"] if it["mode"] == mode]
+print(f"{mode}: {crossed} copies crossed by the traces, and the result has {told}")
+sys.exit(not 0 < crossed == told["copies_between_hosts"] < told["copies"])
+END
+    has_text "$1" "crossed between the hosts: " || fail "the crossings are not told"
 }
 
 say "sixteen nodes, eight per host, by OpenSSH"
 experiment "$by_ssh" ssh --repeat 1 >"$work/ssh.out"
 all_reached ssh 4
+crossings_agree ssh matching
 until_true none_left
 
 say "the same by ip netns exec"
@@ -165,14 +191,58 @@ grep "host $tag-b: could not be reached: ssh: connect to host 192.0.2.3 port 22"
     fail "the unreachable host is not named: $(cat "$work/wrong.out")"
 until_true none_left
 
-say "the wire is cut in mid-run"
-experiment "$by_ssh" cut --repeat 100 --calibrate-rounds 0 >"$work/cut-table.out" 2>"$work/cut.out" &
-experiment=$!
-pids+=("$experiment")
+# Drops the UDP datagrams that arrive at a host from the other one.
+block_udp() {
+    ip netns exec "$tag-$1" nft -f - <<RULES
+table inet blocked {
+    chain input {
+        type filter hook input priority 0;
+        iifname "$tag$1" meta l4proto udp drop
+    }
+}
+RULES
+}
+unblock_udp() { ip netns exec "$tag-$1" nft delete table inet blocked; }
+# The experiment with this name has ended with this status, names the directions, and has no result.
+failed_for_udp() {
+    test "$2" = 1 || fail "blocked UDP must end the experiment with 1, not $2"
+    has_text "$1" "UDP datagrams pass between the hosts (none arrived $3: let the firewalls" ||
+        fail "blocked UDP is not named: $(cat "$work/$1.out")"
+    test ! -e "$work/$1/results.json" || fail "a result was written despite blocked UDP"
+    until_true none_left
+}
 eight_nodes_per_host() {
     test "$(ours a | grep -c ' child --bind ')" = 8 &&
         test "$(ours b | grep -c ' child --bind ')" = 8
 }
+a_to_b="from $tag-a at $a to $tag-b at $b"
+b_to_a="from $tag-b at $b to $tag-a at $a"
+
+say "a firewall that drops UDP in one direction is named before the first run"
+block_udp a
+status=0
+experiment "$by_ssh" one-way --calibrate-rounds 0 >"$work/one-way.out" 2>&1 || status=$?
+failed_for_udp one-way "$status" "$b_to_a"
+unblock_udp a
+
+say "so is a firewall that closes in mid-run"
+experiment "$by_ssh" closing --modes matching --repeat 100 --horizon 2s --calibrate-rounds 0 \
+    >"$work/closing.out" 2>&1 &
+experiment=$!
+pids+=("$experiment")
+until_true eight_nodes_per_host
+block_udp a
+block_udp b
+status=0
+wait "$experiment" || status=$?
+failed_for_udp closing "$status" "$a_to_b, or $b_to_a"
+unblock_udp a
+unblock_udp b
+
+say "the wire is cut in mid-run"
+experiment "$by_ssh" cut --repeat 100 --calibrate-rounds 0 >"$work/cut-table.out" 2>"$work/cut.out" &
+experiment=$!
+pids+=("$experiment")
 until_true eight_nodes_per_host
 ip -n "$tag-b" link set "$tag"b down
 status=0

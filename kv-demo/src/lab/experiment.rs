@@ -7,12 +7,14 @@ use std::sync::Arc;
 use clap::{Args, Subcommand, ValueEnum};
 use kv_demo::config::{Mode, Overrides, Preset};
 use kv_demo::experiment::{
-    self, Churn, Conditions, Continue, Delay, Keep, Kill, MESSAGES_MAX, Options, Place, RATE_MAX,
-    Start, WorldPlan,
+    self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, Keep,
+    Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan,
 };
 use kv_demo::metrics::Runtime;
 use kv_demo::settings::{self, IneffectiveSetting};
-use kv_demo::topology::{Graph, Source, SourceError, Topology, delay_names, node_count};
+use kv_demo::topology::{
+    Graph, RoundTrips, RoundTripsError, Source, SourceError, Topology, delay_names, node_count,
+};
 use kv_demo::trace::TraceFormat;
 use rumormill_sim::Ratio;
 
@@ -96,6 +98,19 @@ pub(crate) struct ExperimentArgs {
     /// each link). Processes delay their datagrams accordingly
     #[arg(long, value_name = "DELAY", default_value = "none")]
     delay: Delay,
+    /// Take the latencies from a square matrix of round trips in milliseconds: a line for each host, without
+    /// names, with blanks, commas or semicolons between the numbers. The first node is on the first host, and
+    /// so on in turn. Where a value is missing (- or negative), that of the opposite direction counts
+    #[arg(long, value_name = "FILE", conflicts_with = "delay")]
+    round_trips: Option<PathBuf>,
+    /// Virtual time only: bandwidth at which each node sends, and at which it receives, such as 10Mbit. A
+    /// link queues 100 ms, but at least 32 KiB, and drops further datagrams [default: unlimited]
+    #[arg(long, value_name = "RATE")]
+    bandwidth: Option<Bandwidth>,
+    /// Bytes of the value that each message writes, such as 100 or 1kB. A message must fit a datagram: at
+    /// most 3300 with the preset thesis, and 1200 with lan [default: 6]
+    #[arg(long, value_name = "BYTES")]
+    payload: Option<Payload>,
     /// Virtual time only: share of datagrams that are lost, beginning with the first measured message, such
     /// as 5%
     #[arg(long, value_name = "P", default_value = "0")]
@@ -205,6 +220,10 @@ pub(crate) enum ExperimentArgsError {
     Graph(#[from] SourceError),
     #[error(transparent)]
     Unheeded(#[from] IneffectiveSetting),
+    #[error(transparent)]
+    Extra(#[from] ExtraOptionError),
+    #[error(transparent)]
+    RoundTrips(#[from] RoundTripsError),
     /// The mode needs a list of links, which this topology does not have.
     #[error(
         "mode thesis-matching sends along listed links, and --topology auto lists none: choose \
@@ -228,7 +247,7 @@ pub(crate) enum ExperimentArgsError {
 impl ExperimentArgsError {
     /// Whether only the command line is wrong, not a file that it names.
     pub(crate) const fn is_usage(&self) -> bool {
-        !matches!(self, Self::Graph(SourceError::File(_)))
+        !matches!(self, Self::Graph(SourceError::File(_)) | Self::RoundTrips(_))
     }
 }
 
@@ -277,7 +296,7 @@ impl ExperimentArgs {
             None => {}
         }
         let options = self.options()?;
-        let results = experiment::run_all(&program, &options)?;
+        let results = experiment::run_all_with(&program, &options, &self.extra_options(&options)?)?;
         let page = Page { file: options.out.join(PAGE_NAME), then: self.open.into() };
         finish(&results, self.format, &options.out, &page)
     }
@@ -335,6 +354,16 @@ impl ExperimentArgs {
             out: self.out.clone().unwrap_or_else(out),
             hosts: self.hosts.plan(),
         })
+    }
+
+    /// Builds the further options, and checks that an experiment with `options` can honour them.
+    fn extra_options(&self, options: &Options) -> Result<ExtraOptions, ExperimentArgsError> {
+        let mut extra = ExtraOptions::default();
+        (extra.payload, extra.bandwidth) = (self.payload, self.bandwidth);
+        extra.check(options)?;
+        let matrix = self.round_trips.as_deref().map(RoundTrips::read).transpose()?;
+        extra.round_trips = matrix.map(Arc::new);
+        Ok(extra)
     }
 
     /// Modes to compare. With `--topology auto`, those that need a list of links are left out.

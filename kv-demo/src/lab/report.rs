@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kv_demo::experiment;
-use kv_demo::report::{Results, original};
+use kv_demo::report::{ExtraResults, Results, original};
 use kv_demo::table;
 use kv_demo::terminal::tell;
 
@@ -96,11 +96,12 @@ fn print_original(runs: &[original::OriginalRun], format: OutputFormat) -> Outco
 }
 
 fn print_results(results: &Results, format: OutputFormat, dir: &Path) -> Outcome {
+    let extra = ExtraResults::read(&dir.join("results.json"))?;
     let mut out = io::stdout().lock();
     match format {
-        OutputFormat::Json => writeln!(out, "{}", results.to_json().trim_end())?,
+        OutputFormat::Json => writeln!(out, "{}", results.to_json_with(&extra).trim_end())?,
         OutputFormat::Table => {
-            writeln!(out, "{}", results.to_table_within(table::width()).trim_end())?;
+            writeln!(out, "{}", results.to_table_with(&extra, table::width()).trim_end())?;
             writeln!(out, "\nresults, plots and traces are in {}", dir.display())?;
         }
     }

@@ -122,6 +122,37 @@ fn two_hosts_reach_everybody_and_a_report_from_their_traces_says_the_same() {
 }
 
 #[test]
+fn the_result_names_the_hosts_of_the_nodes_and_the_copies_that_crossed_between_them() {
+    let dir = Dir::new("crossings");
+    let out = dir.path().join("out");
+    let mut command = binary();
+    command.args(["experiment", "--topology", "bus", "--nodes", "5", "--repeat", "1", "--out"]);
+    command.arg(&out).args(["--hosts", "a=127.0.0.1,b=127.0.0.1", "--launcher", &launcher()]);
+    // Without rings and repairs, each link of the bus carries exactly one copy, and one link joins the hosts.
+    command.args(["--modes", "matching", "--floor", "off", "--repair", "off", "--window", "3s"]);
+    let output = command.args(["--keep", "figures", "--format", "json"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let object: Value = serde_json::from_slice(&output.stdout).unwrap();
+    let expected = serde_json::json!([{
+        "topology": "bus",
+        "nodes": 5,
+        "hosts": [
+            {"host": "a", "addr": "127.0.0.1", "first_node": 1, "last_node": 3},
+            {"host": "b", "addr": "127.0.0.1", "first_node": 4, "last_node": 5},
+        ],
+        "crossings": [{"mode": "matching", "copies_between_hosts": 1.0, "copies": 4.0}],
+    }]);
+    assert_eq!(object["placements"], expected);
+
+    let table = binary().arg("report").arg(&out).output().unwrap().stdout;
+    let page = std::fs::read_to_string(out.join("report.html")).unwrap();
+    let sentences = "a (127.0.0.1) ran Node1..Node3; b (127.0.0.1) ran Node4..Node5. Copies of a message that \
+                     crossed between the hosts: matching 1 of 4.";
+    assert!(String::from_utf8(table).unwrap().replace('\n', " ").contains(sentences));
+    assert!(page.contains(sentences));
+}
+
+#[test]
 fn times_of_a_host_are_corrected_by_its_clocks_offset() {
     let dir = Dir::new("offset");
     let arguments = ["--dim", "1", "--repeat", "1", "--modes", "matching"];

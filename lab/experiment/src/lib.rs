@@ -6,6 +6,7 @@
 //! | [`topology`] | links between nodes, and their placement on hosts |
 //! | `conditions`, `world` | load and faults; the runtime of a cluster |
 //! | [`replica`], [`peer`] | a measured member: its store, and its trace |
+//! | `node_params` | parameters of a measured member in each phase of a run |
 //! | [`trace`] | events recorded by members |
 //! | [`child`], [`subject`], [`control`] | a member as a process, and its protocol with the coordinator |
 //! | [`sim_node`], [`trace_file`] | a member in the simulator, and its trace file |
@@ -28,6 +29,7 @@ pub mod experiment;
 mod markup;
 pub mod metrics;
 pub mod multicast;
+mod node_params;
 pub mod page;
 pub mod peer;
 pub mod plot;

@@ -8,11 +8,12 @@ use std::time::Duration;
 
 use kv_config::settings::Settings;
 use kv_node::node::{Arrival, CHANNEL, Observer as _, Wall, wall, wall_before};
-use rumormill::{Config, ConfigError, Datagram, Event, Fact, Instant, Node, Params};
+use rumormill::{ConfigError, Datagram, Event, Fact, Instant, Node, Params};
 use rumormill_mio::{App, Ctl, Handle, HandleError, NodeKey, NodeOptions, Runtime, StartError};
 use thiserror::Error;
 
 use crate::control::{self, NodeCommand, NodeReport};
+use crate::node_params::Phase;
 use crate::peer::Peer;
 use crate::trace::{RumorTag, TraceWriter, tag};
 
@@ -50,13 +51,7 @@ pub fn run(
     settings: Settings,
     trace: TraceWriter<File>,
 ) -> Result<(), SubjectError> {
-    let silent = Config {
-        gossip_interval: None,
-        probe_interval: None,
-        push_pull_interval: None,
-        ..settings.config()
-    };
-    let (params, peer) = (settings.params_with(silent)?, Peer::new(settings.mode, Some(trace)));
+    let (params, peer) = (Phase::Silent.params(&settings)?, Peer::new(settings.mode, Some(trace)));
     let (mut runtime, handle) = Runtime::new(Subject::new(settings, peer))?;
     let bind = SocketAddr::new(bind, 0);
     let (name, advertise, incarnation) = (None, None, None);
@@ -120,15 +115,19 @@ impl Subject {
             }
             NodeCommand::Start { neighbors, seed, push_pull_ms, retransmit_mult } => {
                 self.settings.neighbors = neighbors;
-                let mut config = self.settings.config();
-                config.push_pull_interval = Some(Duration::from_millis(push_pull_ms));
-                config.retransmit_mult = retransmit_mult;
-                set_params(ctl, key, self.settings.params_with(config));
+                set_params(ctl, key, Phase::Advertising.params(&self.settings));
+                // The capabilities depend on the neighbours, which were unknown when the node was created. Setting the
+                // meta writes the node's record again, and nobody has seen the first one.
+                let advertised = ctl.act(key, |node, now| node.set_meta(now, &[]));
+                advertised.expect("an empty meta fits, and the node has not left");
+                set_params(ctl, key, Phase::Silent.params(&self.settings));
+                let joining = Phase::Joining { push_pull_ms, retransmit_mult };
+                set_params(ctl, key, joining.params(&self.settings));
                 let seeds: Vec<SocketAddr> = seed.into_iter().collect();
                 ctl.act(key, |node, now| node.join(now, &seeds));
             }
             NodeCommand::Settle => {
-                set_params(ctl, key, self.settings.params());
+                set_params(ctl, key, Phase::Running.params(&self.settings));
                 self.barrier = BarrierState::Settling;
             }
             NodeCommand::Write { key: name, value } => self.write(ctl, key, &name, value),

@@ -49,7 +49,8 @@ pub enum Delay {
     Uniform(u32),
     /// Network of the thesis: 25 ms within each of four contiguous groups, 250 ms between them.
     Thesis,
-    /// Delays of the links from the topology file.
+    /// Delays from a file: those of a matrix of round trips if the experiment has one, or else those of the links in the
+    /// topology file.
     File,
     /// Delays between cities on all continents, see [`rumormill_sim::regions`], with up to 1 ms of jitter.
     Regions,
@@ -66,7 +67,12 @@ impl Delay {
     /// Minimum delay of direct datagrams from a node to each node.
     pub(crate) fn ways_from(self, from: usize, graph: &Graph) -> Vec<Duration> {
         if self == Self::File {
-            return graph.delays_from(from).into_iter().map(Option::unwrap_or_default).collect();
+            return match graph.round_trips() {
+                Some(matrix) => (0..graph.nodes()).map(|to| matrix.one_way(from, to)).collect(),
+                None => {
+                    graph.delays_from(from).into_iter().map(Option::unwrap_or_default).collect()
+                }
+            };
         }
         let latency = self.latency(graph.nodes());
         let to = |node| if node == from { Duration::ZERO } else { latency.between(from, node) };
@@ -141,7 +147,11 @@ kv_config::written_as_text!(Delay);
 #[must_use]
 pub(crate) fn flood_time(graph: &Graph, delay: Delay) -> Duration {
     let latency = delay.latency(graph.nodes());
-    let own = |from, to| graph.delay(from, to).filter(|_| delay == Delay::File).unwrap_or_default();
+    let own = |from, to| match (delay, graph.round_trips()) {
+        (Delay::File, Some(matrix)) => matrix.one_way(from, to),
+        (Delay::File, None) => graph.delay(from, to).unwrap_or_default(),
+        _ => Duration::ZERO,
+    };
     graph.flood_time(0, |from, to| latency.between(from, to) + own(from, to))
 }
 

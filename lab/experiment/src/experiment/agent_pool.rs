@@ -105,6 +105,11 @@ impl AgentPool {
         self.outputs.clear();
     }
 
+    /// Number of hosts.
+    pub(super) const fn hosts(&self) -> usize {
+        self.links.len()
+    }
+
     /// Sends a message to the host of a child.
     pub(super) fn send(&self, index: usize, message: CoordinatorMessage) {
         self.links[self.host_of(index)].send(message);

@@ -10,11 +10,13 @@ use indicatif::{ProgressBar, ProgressStyle};
 use kv_config::terminal::tell;
 
 use super::cluster::ProcessHosts;
+use super::cluster_error::ClusterError;
 use super::plans::label;
 use super::processes::Processes;
 use super::run::{self, Keep, RunError, RunPlan, Stage};
 use super::simulated_nodes::SimulatedNodes;
-use super::{Continue, ExperimentError, run_driver};
+use super::udp_check::check_udp;
+use super::{Continue, ExperimentError, ExtraOptions, run_driver};
 use crate::metrics::{Run, RunFigures};
 use crate::report::Flood;
 use crate::summary::Statistics;
@@ -26,6 +28,7 @@ const NODES_AT_ONCE_MAX: usize = 8_192;
 /// Settings shared by all runs of an experiment.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Batch<'a> {
+    pub(super) extra: &'a ExtraOptions,
     pub(super) keep: Keep,
     pub(super) go_on: Continue,
     pub(super) floods: &'a [Flood],
@@ -58,7 +61,14 @@ impl Batch<'_> {
     ) -> Result<Vec<RunFigures>, ExperimentError> {
         let progress = Progress::default();
         self.work(plans, &progress, &mut |plan, stage| {
-            run_driver::run(plan, stage, || Processes::open(&mut *hosts, plan))
+            let payload = self.extra.payload;
+            let ran = run_driver::run(plan, stage, || Processes::open(&mut *hosts, plan, payload));
+            // The hosts were checked when they were opened, but a firewall may have closed since. That would spoil a
+            // finished run, and it would be the true cause of a timeout.
+            if matches!(ran, Ok(()) | Err(RunError::Cluster(ClusterError::TimedOut { .. }))) {
+                check_udp(hosts, &plan.dir)?;
+            }
+            ran
         });
         self.end(plans, progress)
     }
@@ -76,7 +86,7 @@ impl Batch<'_> {
         let (progress, clock) = (Progress::default(), rumormill_mio::Clock::start());
         let work = || {
             self.work(plans, &progress, &mut |plan, stage| {
-                run_driver::run(plan, stage, || SimulatedNodes::new(plan, world))
+                run_driver::run(plan, stage, || SimulatedNodes::new(plan, world, self.extra))
             });
         };
         std::thread::scope(|scope| {

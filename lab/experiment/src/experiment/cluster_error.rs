@@ -6,6 +6,7 @@ use thiserror::Error;
 
 use super::agent_link::HostError;
 use super::hosts::HostsError;
+use crate::topology::RoundTripsError;
 
 /// A file or folder that could not be written or read.
 #[derive(Debug, Error)]
@@ -20,6 +21,13 @@ impl FileError {
     pub(super) fn at<E: ToString>(path: impl Into<PathBuf>) -> impl FnOnce(E) -> Self {
         let path = path.into();
         move |error| Self { path, reason: error.to_string() }
+    }
+}
+
+impl From<RoundTripsError> for FileError {
+    fn from(error: RoundTripsError) -> Self {
+        let (path, reason) = error.into_place_and_reason();
+        Self { path, reason }
     }
 }
 

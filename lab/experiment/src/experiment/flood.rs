@@ -55,18 +55,10 @@ pub fn calibrate(
     graph: &Graph,
     rounds: u32,
 ) -> Result<Calibration, ClusterError> {
-    let nodes = graph.nodes();
-    let numbers = 1..=u32::try_from(nodes).unwrap_or(u32::MAX);
-    let jobs = numbers.map(|number| Job { number, task: Task::Flood }).collect();
-    let mut cluster = Cluster::spawn(hosts, dir, jobs)?;
-    let addrs = cluster.bound()?;
-    for index in 0..nodes {
-        let neighbors = graph.neighbors(index).iter().map(|&end| addrs[end]).collect();
-        let start =
-            NodeCommand::Start { neighbors, seed: None, push_pull_ms: 0, retransmit_mult: 0 };
-        cluster.order(index, &start);
-    }
-    await_links(&mut cluster)?;
+    let links = |index, addrs: &[SocketAddr]| {
+        graph.neighbors(index).iter().map(|&end| addrs[end]).collect()
+    };
+    let mut cluster = start_flooders(hosts, dir, graph.nodes(), &links)?;
     let mut calibration = Calibration { rounds_ms: Vec::new(), incomplete: 0 };
     for round in 0..rounds {
         match flood_once(&mut cluster, round)? {
@@ -75,6 +67,30 @@ pub fn calibrate(
         }
     }
     Ok(calibration)
+}
+
+/// Function that selects the neighbours of a process, given its index and the addresses of all processes.
+type SelectLinks<'a> = &'a dyn Fn(usize, &[SocketAddr]) -> Vec<SocketAddr>;
+
+/// Starts flooding processes, and waits until they know their links.
+pub(super) fn start_flooders<'a>(
+    hosts: &'a mut ProcessHosts,
+    dir: &Path,
+    nodes: usize,
+    links: SelectLinks<'_>,
+) -> Result<Cluster<'a>, ClusterError> {
+    let numbers = 1..=u32::try_from(nodes).unwrap_or(u32::MAX);
+    let jobs = numbers.map(|number| Job { number, task: Task::Flood }).collect();
+    let mut cluster = Cluster::spawn(hosts, dir, jobs)?;
+    let addrs = cluster.bound()?;
+    for index in 0..nodes {
+        let neighbors = links(index, &addrs);
+        let start =
+            NodeCommand::Start { neighbors, seed: None, push_pull_ms: 0, retransmit_mult: 0 };
+        cluster.order(index, &start);
+    }
+    await_links(&mut cluster)?;
+    Ok(cluster)
 }
 
 /// Waits until all nodes know their links. Otherwise a node would drop the flood.

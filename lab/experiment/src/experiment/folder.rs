@@ -15,8 +15,10 @@ use super::run;
 use crate::conditions::Conditions;
 use crate::metrics::{Run, RunFigures};
 use crate::plot::{self, TimeAxis};
-use crate::report::{self, Barrier, Flood, HostClock, Results};
-use crate::topology::{self, Graph, SourceError, Topology};
+use crate::report::{
+    self, Barrier, ExtraResults, Flood, HostClock, HostedRun, Placement, Results, Setup,
+};
+use crate::topology::{self, Graph, RoundTrips, SourceError, Topology};
 use crate::world::{Delay, WorldPlan};
 
 /// Maximum length of the list of floods, in bytes.
@@ -132,7 +134,9 @@ pub(super) fn write_results<'a>(
     floods: Vec<Flood>,
     figures: Vec<RunFigures>,
 ) -> Result<Results, ExperimentError> {
-    let common_settings = common_settings(run_dirs)?;
+    let run_dirs: Vec<&Path> = run_dirs.collect();
+    let common_settings = common_settings(run_dirs.iter().copied())?;
+    let extra = ExtraResults { setup: read_setup(out)?, placements: placements(&run_dirs)? };
     let version = env!("CARGO_PKG_VERSION").to_owned();
     let versions = BTreeMap::from([("kv-demo".to_owned(), version)]);
     let mut results = Results::new(versions, floods, figures);
@@ -142,7 +146,7 @@ pub(super) fn write_results<'a>(
     results.header.world = common_settings.world;
     results.header.delay = common_settings.delay;
     results.header.hosts = common_settings.hosts;
-    report::write_file(&out.join("results.json"), &results.to_json())?;
+    report::write_file(&out.join("results.json"), &results.to_json_with(&extra))?;
     report::write_file(&out.join("results.csv"), &results.to_csv())?;
     for drawing in plot::draw(&results, TimeAxis::Auto)? {
         report::write_file(&out.join(drawing.file_name), &drawing.svg)?;
@@ -150,24 +154,70 @@ pub(super) fn write_results<'a>(
     Ok(results)
 }
 
+/// Summarises where the nodes of runs on several hosts ran.
+fn placements(run_dirs: &[&Path]) -> Result<Vec<Placement>, ExperimentError> {
+    let mut hosted = Vec::new();
+    for dir in run_dirs {
+        let failed = |error| ExperimentError::Run { label: dir.display().to_string(), error };
+        let file = run::read_run_file(dir).map_err(failed)?;
+        if !file.hosts.is_empty() {
+            let messages = run::host_copies(dir, &file).map_err(failed)?;
+            hosted.push(HostedRun { run: file.run, hosts: file.hosts, messages });
+        }
+    }
+    Ok(Placement::of_runs(hosted))
+}
+
+/// Path of the record of the extra options. An experiment without any has no such file.
+fn setup_path(out: &Path) -> PathBuf {
+    out.join("setup.json")
+}
+
+fn read_setup(out: &Path) -> Result<Setup, FileError> {
+    let path = setup_path(out);
+    if path.exists() { run::read_json(&path) } else { Ok(Setup::default()) }
+}
+
+/// Records the extra options. Refuses a folder whose runs had others, because the results would mix them.
+pub(super) fn write_setup(out: &Path, setup: &Setup) -> Result<(), FileError> {
+    if read_setup(out)? == *setup {
+        return Ok(());
+    }
+    if run_dirs(out).is_ok() {
+        return Err(FileError::at(out)(
+            "contains runs with another --payload, --bandwidth or --round-trips: name another --out",
+        ));
+    }
+    run::write_json(&setup_path(out), setup)
+}
+
+/// Path of the round trips between the nodes of a graph.
+fn round_trips_path(out: &Path, topology: Topology, nodes: usize) -> PathBuf {
+    out.join("graphs").join(format!("{}.round-trips.txt", topology::stem(topology, nodes)))
+}
+
 /// Path of the edge list of a graph that cannot be derived from its name.
 fn graph_path(out: &Path, topology: Topology, nodes: usize) -> PathBuf {
     out.join("graphs").join(format!("{}.txt", topology::stem(topology, nodes)))
 }
 
-/// Writes the edge lists of graphs that cannot be derived from their names.
+/// Writes what the names of the graphs do not tell: the edge lists of some, and their round trips.
 pub(super) fn write_graphs(out: &Path, graphs: &[Arc<Graph>]) -> Result<(), ExperimentError> {
-    let singular = graphs.iter().filter(|graph| graph.topology().is_singular());
-    for graph in singular {
-        let path = graph_path(out, graph.topology(), graph.nodes());
-        let text = topology::to_edge_list(graph);
-        match fs::read_to_string(&path) {
-            Ok(former) if former != text => return Err(ExperimentError::OtherGraph { path }),
-            Ok(_) => {}
-            Err(_) => {
-                create(&out.join("graphs"))?;
-                report::write_file(&path, &text)?;
-            }
+    let write = |path: PathBuf, text: String| match fs::read_to_string(&path) {
+        Ok(former) if former != text => Err(ExperimentError::OtherGraph { path }),
+        Ok(_) => Ok(()),
+        Err(_) => {
+            create(&out.join("graphs"))?;
+            Ok(report::write_file(&path, &text)?)
+        }
+    };
+    for graph in graphs {
+        let (topology, nodes) = (graph.topology(), graph.nodes());
+        if topology.is_singular() {
+            write(graph_path(out, topology, nodes), topology::to_edge_list(graph))?;
+        }
+        if let Some(matrix) = graph.round_trips() {
+            write(round_trips_path(out, topology, nodes), matrix.to_text())?;
         }
     }
     Ok(())
@@ -176,11 +226,16 @@ pub(super) fn write_graphs(out: &Path, graphs: &[Arc<Graph>]) -> Result<(), Expe
 /// Restores the graph of a run.
 pub(super) fn read_graph(out: &Path, run: &Run) -> Result<Graph, ExperimentError> {
     let (topology, nodes) = (run.topology, run.nodes as usize);
-    if topology.is_singular() {
-        let graph = Graph::read(&graph_path(out, topology, nodes)).map_err(SourceError::from)?;
-        return Ok(graph.called(topology));
+    let graph = if topology.is_singular() {
+        Graph::read(&graph_path(out, topology, nodes)).map_err(SourceError::from)?.called(topology)
+    } else {
+        Graph::of(topology, nodes, 0).map_err(SourceError::from)?
+    };
+    if !read_setup(out)?.has_round_trips() {
+        return Ok(graph);
     }
-    Ok(Graph::of(topology, nodes, 0).map_err(SourceError::from)?)
+    let matrix = RoundTrips::read(&round_trips_path(out, topology, nodes));
+    Ok(graph.with_round_trips(matrix.map_err(FileError::from)?))
 }
 
 /// Creates the folder of an experiment or a study, with its parents.
@@ -214,12 +269,15 @@ impl CreatedFolders {
         Ok(created)
     }
 
-    /// Removes empty folders, and graphs without a run.
+    /// Removes empty folders, and graphs and options without a run.
     pub(super) fn remove(self) {
         for dir in self.0 {
             // A folder with contents remains, and so do its parents.
             if dir.join("graphs").exists() && !dir.join("runs").exists() {
                 let _ = fs::remove_dir_all(dir.join("graphs"));
+            }
+            if !dir.join("runs").exists() {
+                let _ = fs::remove_file(setup_path(&dir));
             }
             if fs::remove_dir(dir).is_err() {
                 return;

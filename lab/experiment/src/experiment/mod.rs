@@ -8,6 +8,7 @@ mod cluster;
 mod cluster_error;
 pub mod epidemic;
 mod error;
+mod extra_options;
 pub mod flood;
 mod folder;
 mod hosts;
@@ -18,6 +19,7 @@ mod processes;
 pub mod run;
 mod run_driver;
 mod simulated_nodes;
+mod udp_check;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -36,6 +38,7 @@ pub use agent_pool::AgentPool;
 pub use cluster::{Cluster, ProcessHosts};
 pub use cluster_error::{ClusterError, FileError};
 pub use error::ExperimentError;
+pub use extra_options::{Bandwidth, ExtraOptionError, ExtraOptions, Payload};
 pub use folder::{create, report_again};
 pub use hosts::{HostSpec, HostsError, HostsPlan, LAUNCHER_DEFAULT};
 pub use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
@@ -48,8 +51,8 @@ pub use cluster::ProcessHosts as Site;
 
 use crate::agent::temp_dir::TempDir;
 use crate::metrics::Runtime;
-use crate::report::{Flood, Results};
-use crate::topology::{self, Graph};
+use crate::report::{Flood, Results, Setup};
+use crate::topology::{self, Graph, RoundTrips};
 use batch::{Batch, progress_bar};
 use flood::Calibration;
 use folder::CreatedFolders;
@@ -150,23 +153,57 @@ pub enum Continue {
 ///
 /// [`ExperimentError`]. Finished runs are kept, and no process remains.
 pub fn run_all(program: &Path, options: &Options) -> Result<Results, ExperimentError> {
+    run_all_with(program, options, &ExtraOptions::default())
+}
+
+/// Runs the experiment with further options, and writes its results. [`ExtraResults`](crate::report::ExtraResults) reads
+/// the part of `results.json` that the returned value lacks.
+///
+/// # Errors
+///
+/// As [`run_all`]. If [`ExtraOptions::check`] fails, [`ExperimentError::File`] has its message.
+pub fn run_all_with(
+    program: &Path,
+    options: &Options,
+    extra: &ExtraOptions,
+) -> Result<Results, ExperimentError> {
+    extra.check(options).map_err(FileError::at(&options.out))?;
+    let options = &match &extra.round_trips {
+        Some(matrix) => with_round_trips(options, matrix)?,
+        None => options.clone(),
+    };
     let plans = plans::of(options)?;
     if options.go_on == Continue::Never && folder::run_dirs(&options.out).is_ok() {
         return Err(ExperimentError::Occupied { out: options.out.clone() });
     }
     let created = CreatedFolders::create(&options.out)?;
-    let results = run_plans(program, options, &plans);
+    let results = run_plans(program, options, extra, &plans);
     if results.is_err() {
         created.remove();
     }
     results
 }
 
+/// Returns the options with the delays of a matrix in place of their own.
+fn with_round_trips(options: &Options, matrix: &RoundTrips) -> Result<Options, FileError> {
+    let mut options = options.clone();
+    for graph in &mut options.graphs {
+        *graph = Arc::new(Graph::clone(graph).with_round_trips(matrix.for_nodes(graph.nodes())?));
+    }
+    options.place = match options.place {
+        Place::Processes | Place::Delayed(_) => Place::Delayed(Delay::File),
+        Place::World(world) => Place::World(WorldPlan { delay: Delay::File, ..world }),
+    };
+    Ok(options)
+}
+
 fn run_plans(
     program: &Path,
     options: &Options,
+    extra: &ExtraOptions,
     plans: &[RunPlan],
 ) -> Result<Results, ExperimentError> {
+    folder::write_setup(&options.out, &Setup::of(extra))?;
     folder::write_graphs(&options.out, &options.graphs)?;
     let bar = progress_bar(plans.len());
     let figures;
@@ -179,12 +216,12 @@ fn run_plans(
                 Some(delay) => delays_floods(options, delay),
                 None => calibrate_all(&mut process_hosts, options, &bar)?,
             };
-            let batch = Batch { keep, go_on, floods: &floods, bar: &bar };
+            let batch = Batch { extra, keep, go_on, floods: &floods, bar: &bar };
             figures = batch.run_in_turn(&mut process_hosts, plans)?;
         }
         Place::World(world) => {
             floods = delays_floods(options, world.delay);
-            let batch = Batch { keep, go_on, floods: &floods, bar: &bar };
+            let batch = Batch { extra, keep, go_on, floods: &floods, bar: &bar };
             figures = batch.run_side_by_side(world, plans)?;
         }
     }

@@ -7,7 +7,7 @@ use super::folder::{read_graph, runs};
 use super::run::{self, RunError, RunFile};
 use crate::metrics::{RunFigures, history_of};
 use crate::page::{self, Shown};
-use crate::report::{self, Results};
+use crate::report::{self, ExtraResults, Results};
 use crate::topology::Graph;
 
 /// Writes the page for `results` of the experiment in `out` to `file`.
@@ -28,7 +28,10 @@ pub fn write_page(out: &Path, results: &Results, file: &Path) -> Result<(), Expe
             shown.extend(show(figures, file, dir, graph)?);
         }
     }
-    report::write_file(file, &page::render(results, &shown))?;
+    // A caller may have computed the results without writing them.
+    let stored = Some(out.join("results.json")).filter(|path| path.exists());
+    let extra = stored.map(|path| ExtraResults::read(&path)).transpose()?.unwrap_or_default();
+    report::write_file(file, &page::render_with(results, &extra, &shown))?;
     Ok(())
 }
 

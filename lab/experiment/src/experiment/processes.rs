@@ -9,6 +9,7 @@ use rumormill_mio::Clock;
 
 use super::cluster::{Cluster, ProcessHosts};
 use super::cluster_error::ClusterError;
+use super::extra_options::Payload;
 use super::run::{KEY_AND_VALUE, RunError, RunPlan};
 use super::run_driver::{Coverage, Nodes, RunEnd};
 use crate::agent::job::{Job, Task};
@@ -26,6 +27,8 @@ const FINISH_MAX: Duration = Duration::from_secs(20);
 pub(super) struct Processes<'a> {
     cluster: Cluster<'a>,
     plan: &'a RunPlan,
+    /// Value that each message writes.
+    value: String,
     /// Started when all processes have bound their ports.
     clock: Clock,
     /// Addresses of the nodes.
@@ -84,7 +87,11 @@ impl ReportSummary {
 
 impl<'a> Processes<'a> {
     /// Starts the processes, and waits until all have bound their ports. They end when the value is dropped.
-    pub(super) fn open(hosts: &'a mut ProcessHosts, plan: &'a RunPlan) -> Result<Self, RunError> {
+    pub(super) fn open(
+        hosts: &'a mut ProcessHosts,
+        plan: &'a RunPlan,
+        payload: Option<Payload>,
+    ) -> Result<Self, RunError> {
         let mut cluster = Cluster::spawn(hosts, &plan.dir, jobs(plan))?;
         let nodes = cluster.bound()?;
         // At first, each node sees only itself.
@@ -92,7 +99,18 @@ impl<'a> Processes<'a> {
         let (written, has) = (Vec::new(), BTreeMap::new());
         let reports = ReportSummary { members, settled: 0, marked: 0, writes: 0, written, has };
         let (clock, outages) = (Clock::start(), Vec::new());
-        Ok(Self { cluster, plan, clock, nodes, reports, writes: 0, first_missing: 0, outages })
+        let value = Payload::value(payload);
+        Ok(Self {
+            cluster,
+            plan,
+            value,
+            clock,
+            nodes,
+            reports,
+            writes: 0,
+            first_missing: 0,
+            outages,
+        })
     }
 
     /// Sends the simulated delays to a node, for its datagrams to each other node.
@@ -198,8 +216,8 @@ impl Nodes for Processes<'_> {
     }
 
     fn write(&mut self) -> Result<(), RunError> {
-        let (key, value) = KEY_AND_VALUE;
-        let order = NodeCommand::Write { key: key.to_owned(), value: value.to_owned() };
+        let order =
+            NodeCommand::Write { key: KEY_AND_VALUE.0.to_owned(), value: self.value.clone() };
         self.cluster.order(ORIGIN, &order);
         self.writes += 1;
         if self.wait(NEWS_MAX, |nodes| nodes.reports.writes == nodes.writes)? {

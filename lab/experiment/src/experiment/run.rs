@@ -14,8 +14,10 @@ use super::cluster_error::{ClusterError, FileError};
 use super::hosts::HostSpec;
 use crate::agent::job::trace_path;
 use crate::conditions::Conditions;
-use crate::metrics::{MetricsError, Outage, Run, RunFigures, Scene, measure_all};
-use crate::report::{Barrier, HostClock, offset_of};
+use crate::metrics::{
+    MetricsError, Outage, Run, RunFigures, Scene, copies_between_hosts, measure_all,
+};
+use crate::report::{Barrier, HostClock, HostCopies, offset_of};
 use crate::topology::Graph;
 use crate::trace::{self, Event, Trace, TraceError, TraceFormat};
 use crate::world::{Delay, WorldPlan};
@@ -170,9 +172,21 @@ pub fn measure_again(dir: &Path, graph: &Graph) -> Result<Vec<RunFigures>, RunEr
     let figures = figures_path(dir);
     // If the removal of traces was interrupted, a part of them remains, but the stored results are complete.
     if traces.len() < file.run.nodes as usize && figures.exists() {
-        return read_json(&figures);
+        return Ok(read_json(&figures)?);
     }
     measure_all(&file.run, &scene(&file, Some(graph)), &traces)
+        .map_err(|error| RunError::Metrics { dir: dir.to_owned(), error })
+}
+
+/// Counts the copies that crossed between the hosts of a run, for each measured message. If the traces were not kept,
+/// returns the stored counts; runs of earlier releases have none.
+pub(super) fn host_copies(dir: &Path, file: &RunFile) -> Result<Vec<HostCopies>, RunError> {
+    let traces = read_traces(dir, file, |event| !matches!(event, Event::Tell { .. }))?;
+    if traces.len() < file.run.nodes as usize && is_finished(dir) {
+        let stored = host_copies_path(dir);
+        return if stored.exists() { Ok(read_json(&stored)?) } else { Ok(Vec::new()) };
+    }
+    copies_between_hosts(&file.run, &scene(file, None), &traces, &file.hosts)
         .map_err(|error| RunError::Metrics { dir: dir.to_owned(), error })
 }
 
@@ -219,7 +233,7 @@ pub fn read_traces(
 ///
 /// [`RunError::File`] if the file is missing or invalid.
 pub fn read_run_file(dir: &Path) -> Result<RunFile, RunError> {
-    read_json(&run_file_path(dir))
+    Ok(read_json(&run_file_path(dir))?)
 }
 
 /// Returns whether a run was completed.
@@ -242,16 +256,18 @@ pub(super) fn finished(plan: &RunPlan) -> Result<Option<Vec<RunFigures>>, RunErr
     if file != plan.file {
         return Err(RunError::Other { dir: plan.dir.clone() });
     }
-    read_json(&figures_path(&plan.dir)).map(Some)
+    Ok(Some(read_json(&figures_path(&plan.dir))?))
 }
 
 /// Evaluates a run that has just ended, and removes the files that should not be kept.
 pub(super) fn conclude(plan: &RunPlan, keep: Keep) -> Result<Vec<RunFigures>, RunError> {
     let figures = measure_again(&plan.dir, &plan.graph)?;
-    let path = figures_path(&plan.dir);
-    let text = serde_json::to_string(&figures).map_err(FileError::at(&path))?;
-    // The existence of this file marks the run as completed, so it must be written atomically.
-    crate::report::write_file(&path, &text).map_err(FileError::at(path))?;
+    let file = read_run_file(&plan.dir)?;
+    if !file.hosts.is_empty() {
+        write_json(&host_copies_path(&plan.dir), &host_copies(&plan.dir, &file)?)?;
+    }
+    // The existence of this file marks the run as completed, so it is written last.
+    write_json(&figures_path(&plan.dir), &figures)?;
     if keep == Keep::Figures {
         for path in trace_paths(&plan.dir, &plan.file.run) {
             fs::remove_file(&path).map_err(FileError::at(path))?;
@@ -260,9 +276,15 @@ pub(super) fn conclude(plan: &RunPlan, keep: Keep) -> Result<Vec<RunFigures>, Ru
     Ok(figures)
 }
 
-fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, RunError> {
+/// Writes a value as JSON, atomically.
+pub(super) fn write_json(path: &Path, value: &impl Serialize) -> Result<(), FileError> {
+    let text = serde_json::to_string(value).map_err(FileError::at(path))?;
+    crate::report::write_file(path, &text).map_err(FileError::at(path))
+}
+
+pub(super) fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, FileError> {
     let text = text_file::read(path, JSON_LEN_MAX).map_err(FileError::at(path))?;
-    Ok(serde_json::from_str(&text).map_err(FileError::at(path))?)
+    serde_json::from_str(&text).map_err(FileError::at(path))
 }
 
 pub(super) fn write_run_file(dir: &Path, file: &RunFile) -> Result<(), RunError> {
@@ -277,6 +299,10 @@ pub(super) fn trace_paths(dir: &Path, run: &Run) -> impl Iterator<Item = PathBuf
 
 fn run_file_path(dir: &Path) -> PathBuf {
     dir.join("run.json")
+}
+
+fn host_copies_path(dir: &Path) -> PathBuf {
+    dir.join("host-copies.json")
 }
 
 fn figures_path(dir: &Path) -> PathBuf {

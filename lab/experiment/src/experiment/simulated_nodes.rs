@@ -7,11 +7,12 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv_config::settings::Settings;
-use rumormill::{Config, Instant, Params};
+use rumormill::{Instant, Params};
 use rumormill_sim::chance::{Chance, Part, named_seed};
 use rumormill_sim::{ProcessId, Spawn, Tracer, World};
 
 use super::cluster_error::{ClusterError, FileError};
+use super::extra_options::{Bandwidth, ExtraOptions, Payload};
 use super::interrupt::is_interrupted;
 use super::plans::label;
 use super::run::{KEY_AND_VALUE, RunError, RunFile, RunPlan, Start, trace_paths};
@@ -19,7 +20,9 @@ use super::run_driver::{Coverage, Nodes, RunEnd};
 use crate::agent::job::node_name;
 use crate::conditions::ORIGIN;
 use crate::metrics::Outage;
+use crate::node_params::Phase;
 use crate::peer::Peer;
+use crate::report::Barrier;
 use crate::sim_node::{SimNode, wall};
 use crate::trace::{RumorTag, TraceWriter};
 use crate::trace_file::TraceFile;
@@ -33,7 +36,12 @@ const LOOK_EVERY: Duration = Duration::from_millis(5);
 pub(super) struct SimulatedNodes<'a> {
     plan: &'a RunPlan,
     conditions: WorldPlan,
-    settings: Settings,
+    /// Settings of each node, with its neighbours.
+    settings: Vec<Settings>,
+    /// Value that each message writes.
+    value: Bytes,
+    /// Bandwidth of each node, until the first message puts it into force.
+    pending_bandwidth: Option<Bandwidth>,
     world: World<SimNode>,
     rng: Chance,
     receipts: Receipts,
@@ -59,9 +67,13 @@ impl<'a> SimulatedNodes<'a> {
     /// # Errors
     ///
     /// [`RunError::File`] if a trace cannot be created.
-    pub(super) fn new(plan: &'a RunPlan, conditions: WorldPlan) -> Result<Self, RunError> {
+    pub(super) fn new(
+        plan: &'a RunPlan,
+        conditions: WorldPlan,
+        extra: &ExtraOptions,
+    ) -> Result<Self, RunError> {
         let run = plan.file.run;
-        let settings = Settings::new(run.preset, run.mode, plan.overrides);
+        let settings = settings_of_nodes(plan);
         let nodes = plan.graph.nodes();
         let seed = named_seed(conditions.seed, &label(&run));
         let network = conditions.delay.network(nodes);
@@ -70,21 +82,13 @@ impl<'a> SimulatedNodes<'a> {
             world.set_distances(distances);
         }
         let (mut spawns, mut labels) = (Vec::new(), Vec::new());
-        let silent = Config {
-            gossip_interval: None,
-            probe_interval: None,
-            push_pull_interval: None,
-            ..settings.config()
-        };
         let paths = trace_paths(&plan.dir, &run);
         for ((index, number), path) in (0..nodes).zip(1..=run.nodes).zip(paths) {
             let file = TraceFile::create(path.clone()).map_err(FileError::at(&path))?;
             let trace = TraceWriter::new(file, plan.trace_format);
             let peer = Peer::new(run.mode, Some(trace));
-            spawns.push((
-                Spawn::numbered(index, params(&settings, silent.clone())),
-                SimNode::new(peer),
-            ));
+            let spawn = Spawn::numbered(index, params(Phase::Advertising, &settings[index]));
+            spawns.push((spawn, SimNode::new(peer)));
             labels.push(node_name(number));
         }
         let ids = match plan.file.start {
@@ -92,12 +96,18 @@ impl<'a> SimulatedNodes<'a> {
             Start::Known => world.spawn_known(spawns),
         };
         for (id, label) in ids.into_iter().zip(labels) {
-            world.act(id, |ctl, app| app.peer.adopt(wall(ctl.now()), ctl.node(), &label));
+            let silent = params(Phase::Silent, &settings[id.index()]);
+            world.act(id, |ctl, app| {
+                ctl.act(|node, now| node.set_params(now, silent));
+                app.peer.adopt(wall(ctl.now()), ctl.node(), &label);
+            });
         }
         Ok(Self {
             plan,
             conditions,
             settings,
+            value: Payload::value(extra.payload).into(),
+            pending_bandwidth: extra.bandwidth,
             world,
             rng: Chance::child(seed, Part::Workload),
             receipts: Receipts::default(),
@@ -107,13 +117,27 @@ impl<'a> SimulatedNodes<'a> {
         })
     }
 
-    /// Configuration of a node with the links from the plan. With `--topology auto` there are none, and the node finds
-    /// its own links.
-    fn config_of(&self, id: ProcessId) -> Config {
-        let ends = self.plan.graph.neighbors(id.index()).iter();
-        let neighbors = ends.map(|&end| self.world.addr(ProcessId::new(end))).collect();
-        Settings { neighbors, ..self.settings.clone() }.config()
+    /// Limits the bandwidth of all nodes. Joining is left unlimited, since it is more eager than in a real cluster, and
+    /// its queues would delay the first message.
+    fn limit_bandwidth(&mut self, bandwidth: Bandwidth) {
+        for id in self.world.ids() {
+            self.world.set_bandwidth(id, Some(bandwidth.link()));
+            self.world.set_downlink(id, Some(bandwidth.link()));
+        }
     }
+}
+
+/// Builds the settings of each node, with its links from the plan. With `--topology auto` there are none, and the node
+/// finds its own links.
+fn settings_of_nodes(plan: &RunPlan) -> Vec<Settings> {
+    let run = plan.file.run;
+    let common = Settings::new(run.preset, run.mode, plan.overrides.obeyed_by(run.mode));
+    let nodes = 0..plan.graph.nodes();
+    let silent = params(Phase::Silent, &common);
+    let addr = |index| Spawn::numbered(index, silent.clone()).addr;
+    let addrs: Vec<_> = nodes.clone().map(addr).collect();
+    let neighbors = |index| plan.graph.neighbors(index).iter().map(|&end| addrs[end]).collect();
+    nodes.map(|index| Settings { neighbors: neighbors(index), ..common.clone() }).collect()
 }
 
 impl Nodes for SimulatedNodes<'_> {
@@ -155,14 +179,13 @@ impl Nodes for SimulatedNodes<'_> {
     fn start(&mut self, index: usize) {
         let RunFile { start, barrier, .. } = &self.plan.file;
         let id = ProcessId::new(index);
-        let mut config = self.config_of(id);
-        let mut seeds = vec![];
+        let (mut phase, mut seeds) = (Phase::Running, vec![]);
         if *start == Start::Join {
-            config.push_pull_interval = Some(Duration::from_millis(barrier.push_pull_ms));
-            config.retransmit_mult = barrier.retransmit_mult;
+            let Barrier { push_pull_ms, retransmit_mult, .. } = *barrier;
+            phase = Phase::Joining { push_pull_ms, retransmit_mult };
             seeds.extend((index != ORIGIN).then(|| self.world.addr(ProcessId::new(ORIGIN))));
         }
-        let params = params(&self.settings, config);
+        let params = params(phase, &self.settings[index]);
         self.world.act(id, |ctl, _| {
             ctl.act(|node, now| {
                 node.set_params(now, params);
@@ -178,7 +201,7 @@ impl Nodes for SimulatedNodes<'_> {
 
     fn settle(&mut self) {
         for id in self.world.ids() {
-            let params = params(&self.settings, self.config_of(id));
+            let params = params(Phase::Running, &self.settings[id.index()]);
             self.world.act(id, |ctl, _| ctl.act(|node, now| node.set_params(now, params)));
         }
     }
@@ -188,9 +211,11 @@ impl Nodes for SimulatedNodes<'_> {
     }
 
     fn write(&mut self) -> Result<(), RunError> {
-        let (key, value) = KEY_AND_VALUE;
+        if let Some(bandwidth) = self.pending_bandwidth.take() {
+            self.limit_bandwidth(bandwidth);
+        }
+        let (key, value) = (KEY_AND_VALUE.0, self.value.clone());
         let (written, created) = self.world.act(ProcessId::new(ORIGIN), |ctl, app| {
-            let value = Bytes::from_static(value.as_bytes());
             (app.write(ctl, key.as_bytes(), Some(value)), app.peer.created())
         });
         written.map_err(|error| RunError::Write(error.to_string()))?;
@@ -258,10 +283,8 @@ fn count(world: &World<SimNode>, is_so: impl Fn(&rumormill::Node) -> bool) -> us
     world.ids().filter(|&id| world.node(id).is_some_and(&is_so)).count()
 }
 
-fn params(settings: &Settings, config: Config) -> Params {
-    settings
-        .params_with(config)
-        .expect("the experiment checked its parameters before the first run")
+fn params(phase: Phase, settings: &Settings) -> Params {
+    phase.params(settings).expect("the experiment checked its parameters before the first run")
 }
 
 fn check_interrupt() -> Result<(), RunError> {

@@ -37,8 +37,6 @@ impl Map {
 
     /// Number of copies sent between regions in the window. `None` without regions, or if sender or receiver of a copy
     /// is unknown.
-    ///
-    /// `names` contains the node numbers of the traces, `nodes` the traces by address.
     pub(super) fn copies_between_regions(
         &self,
         run: &Run,
@@ -46,16 +44,29 @@ impl Map {
         names: &[Option<u32>],
         nodes: &BTreeMap<SocketAddr, usize>,
     ) -> Option<u64> {
-        let regions = self.regions.as_ref()?;
-        let region = |trace: usize| regions.get(names[trace]? as usize - 1);
-        let created = rumor.creation.t;
-        let window = created..after(created, run.window_ms);
-        let mut copies = 0_u64;
-        for (from, sent) in rumor.sent.iter().filter(|(_, sent)| window.contains(&sent.t)) {
-            if region(*from)? != region(*nodes.get(&sent.to)?)? {
-                copies = copies.saturating_add(sent.copies);
-            }
-        }
-        Some(copies)
+        copies_between(self.regions.as_ref()?, run, rumor, names, nodes)
     }
+}
+
+/// Number of copies in the window that were sent from one group of nodes to another. `None` if sender or receiver of a
+/// copy is unknown.
+///
+/// `groups` contains the group of each node, `names` the node numbers of the traces, `nodes` the traces by address.
+pub(super) fn copies_between(
+    groups: &[usize],
+    run: &Run,
+    rumor: &RumorEvents,
+    names: &[Option<u32>],
+    nodes: &BTreeMap<SocketAddr, usize>,
+) -> Option<u64> {
+    let group = |trace: usize| groups.get(names[trace]? as usize - 1);
+    let created = rumor.creation.t;
+    let window = created..after(created, run.window_ms);
+    let mut copies = 0_u64;
+    for (from, sent) in rumor.sent.iter().filter(|(_, sent)| window.contains(&sent.t)) {
+        if group(*from)? != group(*nodes.get(&sent.to)?)? {
+            copies = copies.saturating_add(sent.copies);
+        }
+    }
+    Some(copies)
 }

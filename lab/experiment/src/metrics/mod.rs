@@ -22,6 +22,7 @@
 mod copies;
 mod delivery;
 mod history;
+mod hosts;
 mod infection;
 mod links;
 mod map;
@@ -42,6 +43,7 @@ use crate::trace::{RumorTag, Trace, TraceFormat};
 
 pub use delivery::Delivery;
 pub use history::{ControlMessage, History, NodeOutage, SentDatagram, history_of};
+pub(crate) use hosts::copies_between_hosts;
 pub use infection::Receipt;
 pub use scene::{Outage, Scene};
 pub use window::window_ms;

@@ -3,21 +3,21 @@
 use kv_config::table::{Column, Sheet};
 
 use crate::markup::escaped;
-use crate::report::table::{notes, sheets};
-use crate::report::{Results, Section, sections, sentences};
+use crate::report::table::{lead, notes, sheets};
+use crate::report::{ExtraResults, Results, Section, sections};
 
 /// Formats the tables and notes of `report` as HTML.
-pub(super) fn tables(results: &Results) -> String {
+pub(super) fn tables(results: &Results, extra: &ExtraResults) -> String {
     let sections = sections(results);
     let tables: String = sheets(&sections).iter().map(|sheet| table(sheet, &sections)).collect();
     let paragraph = |note: &String| format!("<p>{}</p>\n", escaped(note.trim_end()));
-    let notes: String = notes(results).iter().map(paragraph).collect();
+    let notes: String = notes(results, extra).iter().map(paragraph).collect();
     format!("{tables}<div class=\"notes\">\n{notes}</div>\n")
 }
 
-/// Summarises the results in one sentence per topology.
-pub(super) fn outcome(results: &Results) -> String {
-    let sentences = sentences(results);
+/// Summarises the results in the paragraphs that also precede the printed tables.
+pub(super) fn outcome(results: &Results, extra: &ExtraResults) -> String {
+    let sentences = lead(results, extra);
     let paragraph = |sentence: &String| format!("<p class=\"outcome\">{}</p>\n", escaped(sentence));
     sentences.iter().map(paragraph).collect()
 }
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn the_tables_have_the_columns_and_the_rows_of_the_printed_ones() {
-        let html = tables(&results());
+        let html = tables(&results(), &ExtraResults::default());
         assert_eq!(html.matches("scope=\"col\"").count(), 12 + 13);
         assert_eq!(html.matches("scope=\"rowgroup\"").count(), 2 * 2);
         assert_eq!(html.matches("scope=\"row\"").count(), 2 * 8);

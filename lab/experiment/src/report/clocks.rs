@@ -4,6 +4,10 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
+use super::Results;
+use super::short::short;
+use crate::topology;
+
 /// A host of an experiment with its clock offset.
 ///
 /// Traces keep the times of the host. `offset_ns` is subtracted during the evaluation.
@@ -58,6 +62,39 @@ pub(super) fn line(clock: &HostClock) -> String {
     )
 }
 
+/// Warns of times that are smaller than the uncertainty of the clocks. `None` if there is no such time.
+///
+/// A time is the difference between the clocks of the writer's host and of another host, so both errors add up.
+pub(super) fn warning(results: &Results) -> Option<String> {
+    let (writer, others) = results.header.hosts.split_first()?;
+    let error_ns = writer.error_ns.saturating_add(others.iter().map(|host| host.error_ns).max()?);
+    let uncertainty_ms = error_ns as f64 / 1e6;
+    let is_uncertain = |ms: &f64| *ms < uncertainty_ms;
+    let name = |topology, nodes: u32| topology::short_title(topology, nodes as usize);
+    let groups = results.summary.iter().filter_map(|group| {
+        let times = [group.median, group.mean, group.delivery.t_full_ms, group.delivery.t50_ms];
+        let ms = times.into_iter().flatten().find(is_uncertain)?;
+        Some(format!("{} ms of {} {}", short(ms), name(group.topology, group.nodes), group.mode))
+    });
+    // With injected delays, the time of a flood is computed and needs no clock.
+    let floods = results.header.calibrate.iter().filter(|_| results.header.delay.is_none());
+    let floods = floods.filter(|flood| is_uncertain(&flood.median_ms)).map(|flood| {
+        format!(
+            "{} ms of a bare flood of {}",
+            short(flood.median_ms),
+            name(flood.topology, flood.nodes)
+        )
+    });
+    let times: Vec<String> = groups.chain(floods).collect();
+    (!times.is_empty()).then(|| {
+        format!(
+            "Warning: the clocks of the hosts are uncertain by ± {uncertainty_ms:.3} ms, which is more \
+             than the {}. Do not rely on these times; add --delay, or run on one host.",
+            times.join(", the ")
+        )
+    })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -80,6 +117,23 @@ mod tests {
         let readings =
             [clock("b", 1, 1, 5), clock("a", 1, 2, 7), clock("b", 1, 3, 6), clock("a", 1, 4, 6)];
         assert_eq!(worst(readings), [clock("b", 1, 3, 6), clock("a", 1, 2, 7)]);
+    }
+
+    #[test]
+    fn times_below_the_errors_of_two_clocks_together_get_a_warning() {
+        let mut results = super::super::tests::results();
+        results.summary.retain(|group| group.nodes == 16);
+        let mut warn = |errors_ns: &[u64]| {
+            results.header.hosts = errors_ns.iter().map(|&ns| clock("a", 8, 0, ns)).collect();
+            warning(&results)
+        };
+        assert_eq!(warn(&[200_000, 200_000]), None, "even the flood takes 0.42 ms");
+        assert_eq!(warn(&[9_000_000]), None, "one host has one clock");
+        let start = "Warning: the clocks of the hosts are uncertain by ± 1.600 ms, which is more than the \
+                     1.52 ms of hypercube 4 matching, the 0.42 ms of a bare flood of hypercube 4. ";
+        let text = warn(&[700_000, 100_000, 900_000]).unwrap();
+        assert!(text.starts_with(start), "{text}");
+        assert!(results.to_table().contains("\nWarning: the clocks"));
     }
 
     #[test]

@@ -110,6 +110,13 @@ pub(super) fn conditions(results: &Results) -> Option<String> {
     (!words.is_empty()).then(|| format!("Load and faults: {}.", words.join(" ")))
 }
 
+/// Explains why the times of the two tables differ under churn. `None` without churn.
+pub(super) fn restarted(results: &Results) -> Option<String> {
+    let text = "Convergence and median include nodes that were down, and got the message after their restart. \
+                Full includes only the nodes that lived throughout.";
+    results.header.conditions?.churn.map(|_| text.to_owned())
+}
+
 /// Explains how a message can be faster than a flood along the links. `None` if none is.
 pub(super) fn faster_than_flood(results: &Results) -> Option<String> {
     let mut stretches = results.summary.iter().filter_map(|group| group.delivery.stretch);

@@ -3,11 +3,14 @@
 //! `results.json` contains everything, `results.csv` one row per message for spreadsheets, and the table a summary for
 //! the terminal. Files are written atomically.
 
+mod caveats;
 mod clocks;
 mod csv;
 mod delivery;
+mod extra;
 mod grid;
 pub mod original;
+mod placement;
 mod sentences;
 mod short;
 pub(crate) mod table;
@@ -28,12 +31,14 @@ use crate::summary::GroupSummary;
 use crate::topology::Topology;
 use crate::world::{Delay, WorldPlan};
 
+pub(crate) use extra::Setup;
 pub(crate) use grid::{Section, sections};
-pub(crate) use sentences::of as sentences;
+pub(crate) use placement::{HostCopies, HostedRun, Placement};
 pub(crate) use short::{range, short};
 
 pub use crate::summary::summarise;
 pub use clocks::{HostClock, offset_of, worst};
+pub use extra::ExtraResults;
 
 /// Maximum length of a results file, in bytes.
 const RESULTS_LEN_MAX: u64 = 1 << 30;
@@ -192,7 +197,20 @@ impl Results {
     /// compared line by line.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let mut out = format!("{{\n\"header\": {},\n\"summary\": [", json(&self.header));
+        self.to_json_with(&ExtraResults::default())
+    }
+
+    /// Encodes the results as [`to_json`](Self::to_json) does, with a line for each further result that there is.
+    #[must_use]
+    pub fn to_json_with(&self, extra: &ExtraResults) -> String {
+        let mut out = format!("{{\n\"header\": {},\n", json(&self.header));
+        if extra.setup != Setup::default() {
+            out.push_str(&format!("\"setup\": {},\n", json(&extra.setup)));
+        }
+        if !extra.placements.is_empty() {
+            out.push_str(&format!("\"placements\": [{}],\n", json_lines(&extra.placements)));
+        }
+        out.push_str("\"summary\": [");
         out.push_str(&json_lines(&self.summary));
         out.push_str("],\n\"runs\": [");
         out.push_str(&json_lines(&self.runs));
@@ -206,18 +224,23 @@ impl Results {
     ///
     /// [`ReportError::Unreadable`] or [`ReportError::NotResults`].
     pub fn read(path: &Path) -> Result<Self, ReportError> {
-        let text = text_file::read(path, RESULTS_LEN_MAX).map_err(|bad| {
-            let reason = match bad {
-                BadText::Unreadable(reason) => reason,
-                bad => io::Error::other(bad),
-            };
-            ReportError::Unreadable { path: path.to_owned(), reason }
-        })?;
-        serde_json::from_str(&text).map_err(|error| ReportError::NotResults {
-            path: path.to_owned(),
-            reason: error.to_string(),
-        })
+        read_json(path)
     }
+}
+
+/// Reads a results file, and decodes the fields that `T` has.
+fn read_json<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ReportError> {
+    let text = text_file::read(path, RESULTS_LEN_MAX).map_err(|bad| {
+        let reason = match bad {
+            BadText::Unreadable(reason) => reason,
+            bad => io::Error::other(bad),
+        };
+        ReportError::Unreadable { path: path.to_owned(), reason }
+    })?;
+    serde_json::from_str(&text).map_err(|error| ReportError::NotResults {
+        path: path.to_owned(),
+        reason: error.to_string(),
+    })
 }
 
 /// Writes a file atomically: first to a temporary file in the same folder, which is then renamed. Readers find either

@@ -5,7 +5,10 @@ use kv_config::terminal::escape;
 
 use super::grid::{self, Section, cell, groups, sections};
 use super::short::short;
-use super::{Barrier, Flood, Header, Results, delivery, sentences, world};
+use super::{
+    Barrier, ExtraResults, Flood, Header, Placement, Results, caveats, clocks, delivery, sentences,
+    world,
+};
 use crate::columns::{Field, sheet};
 use crate::summary::GroupSummary;
 use crate::topology;
@@ -26,7 +29,7 @@ const COLUMNS: [Field<GroupSummary>; 12] = [
 ];
 
 const LEGEND: &str = "\
-Convergence: creation to latest first receipt, mean over repeats ± 95 % confidence. Copies of the
+Convergence: creation to latest first receipt, mean over messages ± 95 % confidence. Copies of the
 rumour: sent by gossip ticks, until convergence and in the window; forwarded at once; riding on
 probes. Datagrams and bytes carried them. RMR = copies in the window / (nodes reached − 1) − 1.
 ";
@@ -39,13 +42,26 @@ pub(crate) fn sheets(sections: &[Section<'_>]) -> Vec<Sheet> {
     sheets
 }
 
+/// Returns the paragraphs above the tables: the outcome, the hosts, and what a reader must not conclude.
+pub(crate) fn lead(results: &Results, extra: &ExtraResults) -> Vec<String> {
+    let mut paragraphs = sentences::of(results);
+    paragraphs.extend(caveats::varied(results));
+    paragraphs.extend(caveats::unproven(results));
+    paragraphs.extend(caveats::unsettled(results));
+    paragraphs.extend(extra.placements.iter().map(Placement::describe));
+    paragraphs.extend(clocks::warning(results));
+    paragraphs
+}
+
 /// Returns the notes below the tables, one paragraph each: explanation of the columns, start phase, time of a bare
 /// flood, and incomplete results.
-pub(crate) fn notes(results: &Results) -> Vec<String> {
+pub(crate) fn notes(results: &Results, extra: &ExtraResults) -> Vec<String> {
     let mut notes = vec![LEGEND.to_owned(), delivery::LEGEND.to_owned()];
     notes.extend(world::legend(results));
     notes.extend(delivery::faster_than_flood(results));
     notes.extend(delivery::conditions(results));
+    notes.extend(delivery::restarted(results));
+    notes.extend(extra.setup.notes());
     if !results.header.overrides.is_empty() {
         notes.push(format!("With {}.", results.header.overrides.join(" ")));
     }
@@ -54,7 +70,7 @@ pub(crate) fn notes(results: &Results) -> Vec<String> {
     notes.extend(header.world.iter().map(|world| format!("Virtual time: {world}.")));
     notes.extend(header.delay.iter().map(|delay| format!("Nodes held datagrams back: {delay}.")));
     notes.extend(header.calibrate.iter().map(|flood| flood_line(flood, header)));
-    notes.extend(header.hosts.iter().map(super::clocks::line));
+    notes.extend(header.hosts.iter().map(clocks::line));
     let groups = sections(results).into_iter().flat_map(|section| section.groups);
     notes.extend(delivery::unreached(results));
     notes.extend(groups.filter_map(|group| incomplete_line(group, results)));
@@ -66,15 +82,21 @@ impl Results {
     /// are split. Ends with a line feed.
     #[must_use]
     pub fn to_table_within(&self, width: usize) -> String {
+        self.to_table_with(&ExtraResults::default(), width)
+    }
+
+    /// Formats the summary as [`to_table_within`](Self::to_table_within) does, with the further results.
+    #[must_use]
+    pub fn to_table_with(&self, extra: &ExtraResults, width: usize) -> String {
         let sections = sections(self);
-        let mut text: String =
-            sentences::of(self).iter().map(|sentence| wrapped(sentence, width)).collect();
+        // A paragraph may contain text of a user, so it is escaped and wrapped again.
+        let paragraph =
+            |text: &String| wrapped(&escape(&text.trim_end().replace('\n', " ")), width);
+        let mut text: String = lead(self, extra).iter().map(paragraph).collect();
         text.push('\n');
         text.push_str(&grid::render(sheets(&sections), &sections, width));
         text.push('\n');
-        // A note may contain text of a user, so it is escaped and wrapped again.
-        let one_line = |note: &String| note.trim_end().replace('\n', " ");
-        text.extend(notes(self).iter().map(|note| wrapped(&escape(&one_line(note)), width)));
+        text.extend(notes(self, extra).iter().map(paragraph));
         text
     }
 }
@@ -132,10 +154,6 @@ mod tests {
     fn the_table_looks_like_this() {
         let table = results().to_table();
         let start = "
-bus of 4: matching reached all 4 in 0.33 ms with 8 copies; classic took 260 ms and 292;
-thesis-matching took 292 ms and 321; thesis-classic took 228 ms and 11.4k.
-hypercube 4: matching reached all 16 in 1.52 ms with 20 copies; classic took 1220 ms and 292;
-thesis-matching took 1372 ms and 321; thesis-classic took 1068 ms and 11.4k.
 
                           convergence median  ticks  ticks   at piggy-  data-             last
   mode              rate    ms ± 95 %     ms  until window once   back  grams bytes   RMR  hop
@@ -148,7 +166,7 @@ bus: 4 nodes, 3 repeats, udp, preset lan
 hypercube of dimension 4: 16 nodes, 3 repeats, udp, preset lan
   thesis-classic   1.000  1068 ± 43.5   1068   2848  11.4k    0      1   5696  684k   758    4
 ";
-        assert!(table.starts_with(&start[1..]), "{table}");
+        assert!(table.starts_with("bus of 4: matching ") && table.contains(start), "{table}");
     }
 
     #[test]

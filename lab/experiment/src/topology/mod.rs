@@ -11,6 +11,7 @@
 //! | `file` | reading graphs from files |
 //! | `name` | names of graphs from files |
 //! | `graph::labels` | names of nodes and delays of links from files |
+//! | `round_trips` | matrices of round trips between all pairs of nodes |
 //! | `source` | topologies on the command line |
 //! | `plan`, `write` | names, hosts and ports; configuration files |
 
@@ -19,6 +20,7 @@ mod graph;
 mod name;
 mod plan;
 mod random;
+mod round_trips;
 mod source;
 mod write;
 
@@ -33,6 +35,7 @@ pub use file::{
 pub use graph::{Cut, Graph, GraphError};
 pub use name::{GraphName, tell_apart};
 pub use plan::{NodePlan, Plan, PlanError, Ports, host_of};
+pub use round_trips::{RoundTrips, RoundTripsError};
 pub use source::{Source, SourceError};
 pub use write::{to_ini, to_toml};
 

@@ -154,6 +154,7 @@ fn counters(node: &Node) -> BTreeMap<String, u64> {
         ("rumor_copies_piggybacked", stats.rumor_copies_piggybacked),
         ("rumor_copies_grafted", stats.rumor_copies_grafted),
         ("rumor_copies_pulled", stats.rumor_copies_pulled),
+        ("pieces_sent", stats.pieces_sent),
         ("rumors_dropped", stats.rumors_dropped),
         ("control_sent", stats.control_sent),
         ("control_bytes_sent", stats.control_bytes_sent),

@@ -9,6 +9,7 @@ use rumormill_sim::ProcessId;
 use super::{SimulatedNodes, params};
 use crate::conditions::ORIGIN;
 use crate::metrics::Outage;
+use crate::node_params::Phase;
 use crate::peer::Peer;
 use crate::sim_node::{SimNode, wall};
 use crate::trace::TraceWriter;
@@ -65,9 +66,8 @@ impl SimulatedNodes<'_> {
             .into_trace()
             .map(|file| TraceWriter::new(file, self.plan.trace_format));
         let app = SimNode::new(Peer::new(self.plan.file.run.mode, trace));
-        let config = self.config_of(id);
         let seed = self.world.addr(ProcessId::new(ORIGIN));
-        self.world.restart(id, params(&self.settings, config), app);
+        self.world.restart(id, params(Phase::Running, &self.settings[id.index()]), app);
         self.world.act(id, |ctl, app| {
             app.peer.adopt_again(wall(ctl.now()), ctl.node());
             ctl.act(|node, now| node.join(now, &[seed]));

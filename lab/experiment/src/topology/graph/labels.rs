@@ -4,17 +4,20 @@ use core::time::Duration;
 use std::borrow::Cow;
 
 use super::Graph;
+use crate::topology::RoundTrips;
 
 /// Longer than any path. Many of these can be added without an overflow.
 const NEVER: Duration = Duration::from_secs(1 << 40);
 
-/// Names and delays. Both are empty if the file has none.
+/// Names and delays. All are empty if the file has none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(in crate::topology) struct Labels {
     /// Names by node, without duplicates.
     pub(in crate::topology) names: Vec<String>,
     /// Delays by node, in the order of its neighbours.
     pub(in crate::topology) delays: Vec<Vec<Option<Duration>>>,
+    /// Round trips between all pairs of nodes. They take precedence over `delays`.
+    round_trips: Option<RoundTrips>,
 }
 
 impl Labels {
@@ -29,6 +32,7 @@ impl Labels {
         Self {
             names: if are_plain { Vec::new() } else { names },
             delays: if is_any_known { delays } else { Vec::new() },
+            round_trips: None,
         }
     }
 }
@@ -78,6 +82,17 @@ impl Graph {
     pub fn delay(&self, from: usize, to: usize) -> Option<Duration> {
         let position = self.neighbors(from).iter().position(|&end| end == to)?;
         *self.labels.delays.get(from)?.get(position)?
+    }
+
+    /// Returns the graph with round trips between all pairs of its nodes, which `Delay::File` then uses.
+    pub(crate) fn with_round_trips(mut self, round_trips: RoundTrips) -> Self {
+        self.labels.round_trips = Some(round_trips);
+        self
+    }
+
+    /// Round trips between all pairs of nodes. `None` unless the experiment was given a matrix.
+    pub(crate) const fn round_trips(&self) -> Option<&RoundTrips> {
+        self.labels.round_trips.as_ref()
     }
 
     /// Returns a link without a known delay. `None` if all links have one.

@@ -1,0 +1,48 @@
+//! Parameters of a measured node in each phase of a run. Processes and simulated nodes both take them from here.
+//!
+//! A node is silent until the coordinator starts it, then joins eagerly, and then runs with the parameters of its preset.
+//! Its capabilities need care, because the core derives them from the parameters only when it writes the node's own
+//! record. Suppose that A and B find their links themselves, and write their records while they are silent. The relay
+//! route needs gossip ticks, so both state that they do not relay. They would then use trees for the whole run, while the
+//! members of a real cluster use relays. So each runtime has the record written under [`Phase::Advertising`].
+
+use core::time::Duration;
+
+use kv_config::settings::Settings;
+use rumormill::{Config, ConfigError, Params, Stagger};
+
+/// Phase of a node within a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Phase {
+    /// The node writes its own record, with the capabilities of [`Running`](Self::Running). No time may pass in this
+    /// phase, or the node would begin to gossip before its start.
+    Advertising,
+    /// The node has an address, and sends nothing by itself.
+    Silent,
+    /// The node sends membership updates more eagerly than the preset permits, until all nodes see all nodes.
+    Joining { push_pull_ms: u64, retransmit_mult: u32 },
+    /// The node runs as its settings say.
+    Running,
+}
+
+impl Phase {
+    /// Builds the parameters of this phase. `settings` must contain the node's neighbours, except while it is silent.
+    pub(crate) fn params(self, settings: &Settings) -> Result<Params, ConfigError> {
+        let config = settings.config();
+        settings.params_with(match self {
+            // Scheduling these timers draws no random number, so this phase leaves the run of a seed as it is.
+            Self::Advertising => Config { stagger: Stagger::Start, heal_interval: None, ..config },
+            Self::Silent => Config {
+                gossip_interval: None,
+                probe_interval: None,
+                push_pull_interval: None,
+                ..config
+            },
+            Self::Joining { push_pull_ms, retransmit_mult } => {
+                let push_pull_interval = Some(Duration::from_millis(push_pull_ms));
+                Config { push_pull_interval, retransmit_mult, ..config }
+            }
+            Self::Running => config,
+        })
+    }
+}

@@ -1,0 +1,79 @@
+//! Results that [`Results`](super::Results) cannot hold, because programs write that struct as a literal.
+
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+
+use super::ReportError;
+use super::placement::Placement;
+use crate::experiment::{Bandwidth, ExtraOptions, Payload};
+
+/// Further results of an experiment: its [`ExtraOptions`], and the placement of its nodes on several hosts. They are
+/// stored in `results.json` beside the [`Results`](super::Results).
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct ExtraResults {
+    #[serde(default)]
+    pub(crate) setup: Setup,
+    /// One entry per network. Empty if all nodes ran on the coordinator's host.
+    #[serde(default)]
+    pub(crate) placements: Vec<Placement>,
+}
+
+/// Record of the [`ExtraOptions`] of an experiment.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Setup {
+    payload_bytes: Option<Payload>,
+    bandwidth_bits_per_second: Option<Bandwidth>,
+    round_trips: Option<MatrixSource>,
+}
+
+/// Origin of a matrix of round trips.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct MatrixSource {
+    /// Name of the file, without its folder.
+    file: String,
+    /// Number of hosts in the file.
+    hosts: usize,
+}
+
+impl ExtraResults {
+    /// Reads the further results from a `results.json`. Files of earlier releases have none, which is no error.
+    ///
+    /// # Errors
+    ///
+    /// [`ReportError::Unreadable`] or [`ReportError::NotResults`].
+    pub fn read(path: &Path) -> Result<Self, ReportError> {
+        super::read_json(path)
+    }
+}
+
+impl Setup {
+    pub(crate) fn of(extra: &ExtraOptions) -> Self {
+        let matrix = extra.round_trips.as_deref();
+        Self {
+            payload_bytes: extra.payload,
+            bandwidth_bits_per_second: extra.bandwidth,
+            round_trips: matrix.map(|it| MatrixSource { file: it.file_name(), hosts: it.hosts() }),
+        }
+    }
+
+    pub(crate) const fn has_round_trips(&self) -> bool {
+        self.round_trips.is_some()
+    }
+
+    /// Describes each option in a note below the tables.
+    pub(super) fn notes(&self) -> impl Iterator<Item = String> {
+        let payload =
+            self.payload_bytes.map(|len| format!("Each message wrote a value of {len} bytes."));
+        let bandwidth = self.bandwidth_bits_per_second.map(|bandwidth| {
+            format!("From the first message on, each node sent and received at {bandwidth}/s.")
+        });
+        let round_trips = self.round_trips.as_ref().map(|MatrixSource { file, hosts }| {
+            format!(
+                "Delays are half of the round trips in {file}. Nodes took its {hosts} hosts in turn, \
+                 from the first line on."
+            )
+        });
+        [payload, bandwidth, round_trips].into_iter().flatten()
+    }
+}
