@@ -66,7 +66,9 @@ impl Batch<'_> {
             // The hosts were checked when they were opened, but a firewall may have closed since. That would spoil a
             // finished run, and it would be the true cause of a timeout.
             if matches!(ran, Ok(()) | Err(RunError::Cluster(ClusterError::TimedOut { .. }))) {
-                check_udp(hosts, &plan.dir)?;
+                // The traces of such a run measure the firewall, so no later report may use them.
+                let discard = |_: &ClusterError| drop(fs::remove_dir_all(&plan.dir));
+                check_udp(hosts, &plan.dir).inspect_err(discard)?;
             }
             ran
         });
