@@ -13,6 +13,7 @@
 //! | [`report`], [`plot`], [`page`], `columns`, `markup`, `csv` | presentation of results |
 //! | [`agent`] | processes of an experiment on another host |
 //! | [`experiment`] | sequences of runs with clusters of processes |
+//! | [`compare`] | gains of matching, immediate forwarding and pruning on a physical network |
 //! | [`election`] | comparison of leader elections in virtual time |
 //! | [`multicast`] | comparison of delivery orders in virtual time |
 //! | [`plumtree`] | reproduction of published curves of broadcast trees in virtual time |
@@ -20,6 +21,7 @@
 pub mod agent;
 pub mod child;
 mod columns;
+pub mod compare;
 mod conditions;
 pub mod control;
 mod csv;

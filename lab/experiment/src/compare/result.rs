@@ -1,0 +1,193 @@
+//! The result of a comparison, as `comparison.json` stores it.
+
+use serde::{Deserialize, Serialize};
+
+use super::row::Row;
+use crate::metrics::Runtime;
+use crate::summary::Statistics;
+use crate::topology::Topology;
+
+/// Version of the format of [`Comparison`]. Added fields do not change the version.
+pub const FORMAT_VERSION: u32 = 1;
+
+/// Name of the file that stores a [`Comparison`] in its folder.
+pub const FILE_NAME: &str = "comparison.json";
+
+/// All that a comparison has measured, and the conditions under which it did.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Comparison {
+    /// Version of the format, [`FORMAT_VERSION`] when written.
+    pub format: u32,
+    /// Conditions that all rows share.
+    pub setup: Setup,
+    /// The physical network.
+    pub network: NetworkMap,
+    /// Figures of the measured rows, in the order of [`Row::ALL`].
+    pub rows: Vec<RowFigures>,
+    /// Differences between pairs of rows, grouped by their [`Effect`].
+    pub gains: Vec<Gain>,
+}
+
+impl Comparison {
+    /// Returns the figures of a row. `None` if the row was not measured.
+    #[must_use]
+    pub fn figures(&self, row: Row) -> Option<&RowFigures> {
+        self.rows.iter().find(|figures| figures.row == row)
+    }
+}
+
+/// Conditions that all rows of a comparison share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Setup {
+    /// Whether the nodes are processes or run in virtual time.
+    pub runtime: Runtime,
+    /// Seed of the random overlays and the origins, and in virtual time of everything else.
+    pub seed: u64,
+    /// Number of runs per row, at least 2. Each run has new nodes, another random overlay and other origins.
+    pub repeats: u32,
+    /// Number of measured broadcasts per run, one after another and from different origins.
+    pub broadcasts: u32,
+    /// Time between two gossip ticks, in milliseconds.
+    pub interval_ms: u32,
+    /// Length of the value that a broadcast writes, in bytes.
+    pub payload_bytes: u32,
+    /// Capacity of each direction of each link, in bits per second. `None`: unlimited.
+    pub link_bits_per_second: Option<u64>,
+    /// The node or link that fails before the first measured broadcast.
+    pub failure: Option<Failure>,
+}
+
+/// A part of the network that fails. Nodes are given by their index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Failure {
+    /// The node crashes. The network still forwards the datagrams of other nodes past it.
+    Node(usize),
+    /// The link between two nodes breaks. Datagrams take the shortest remaining path, and are lost if there is none.
+    Link(usize, usize),
+}
+
+/// The nodes and links of a physical network.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct NetworkMap {
+    /// The rule or file that the links come from.
+    pub topology: Topology,
+    /// Names of the nodes, by index. Names from a file are the user's text, and need escaping.
+    pub nodes: Vec<String>,
+    /// All links, ascending by their ends.
+    pub links: Vec<Link>,
+}
+
+/// A physical link.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Link {
+    /// Indices of the two nodes, the lower one first.
+    pub ends: (usize, usize),
+    /// Delay in each direction, in milliseconds.
+    pub delay_ms: f64,
+}
+
+/// A mean over runs, with its uncertainty.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Estimate {
+    /// Mean of the runs' values.
+    pub mean: f64,
+    /// Half the width of the 95 % confidence interval of the mean, by Student's t.
+    pub ci95: f64,
+}
+
+impl FromIterator<f64> for Estimate {
+    /// Estimates the mean from one value per run. The caller must supply at least two values.
+    fn from_iter<I: IntoIterator<Item = f64>>(values: I) -> Self {
+        let sample: Statistics = values.into_iter().collect();
+        Self { mean: sample.mean().unwrap_or_default(), ci95: sample.ci95().unwrap_or_default() }
+    }
+}
+
+/// Figures of one row. All figures are per broadcast.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RowFigures {
+    /// The way of forwarding that was measured.
+    pub row: Row,
+    /// Percentage of the live nodes, other than the origin, that received the broadcast.
+    pub reached_percent: Estimate,
+    /// Time until the last node that was reached had its first copy, in milliseconds.
+    pub time_ms: Estimate,
+    /// Copies of the payload that the nodes sent.
+    pub copies: Estimate,
+    /// Link crossings: each copy counts once for every physical link on its path.
+    pub crossings: Estimate,
+    /// Copies on the link that carried most copies of the broadcast, in both directions together.
+    ///
+    /// The busiest link differs between broadcasts, so this figure is at least the maximum of
+    /// [`link_copies`](Self::link_copies).
+    pub busiest_link: Estimate,
+    /// Bytes of the datagrams with copies, including UDP and IP headers, summed over the links that they crossed.
+    pub bytes: Estimate,
+    /// Bytes of control messages that the nodes sent, such as the ids on pruned links, without headers.
+    pub control_bytes: Estimate,
+    /// Mean number of copies on each link, in the order of [`NetworkMap::links`].
+    pub link_copies: Vec<f64>,
+    /// Mean share of [`bytes`](Self::bytes) on each link, in bytes and in the same order.
+    pub link_bytes: Vec<f64>,
+}
+
+/// The one thing in which two compared rows differ.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Effect {
+    /// Sending to the physical neighbours instead of random members or a random overlay.
+    Matching,
+    /// Forwarding at once instead of at the next tick.
+    AtOnce,
+    /// Pruning the links to trees.
+    Pruning,
+    /// Adding ring links and repair to the trees.
+    Repair,
+}
+
+/// What one [`Effect`] gained: the differences between the row without the effect and the row with it.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Gain {
+    /// The thing in which the rows differ.
+    pub effect: Effect,
+    /// The row without the effect.
+    pub before: Row,
+    /// The row with the effect.
+    pub after: Row,
+    /// Difference in [`RowFigures::reached_percent`].
+    pub reached_percent: Difference,
+    /// Difference in [`RowFigures::time_ms`].
+    pub time_ms: Difference,
+    /// Difference in [`RowFigures::crossings`].
+    pub crossings: Difference,
+}
+
+/// The difference between two rows in one figure.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Difference {
+    /// The figure without the effect.
+    pub before: Estimate,
+    /// The figure with the effect.
+    pub after: Estimate,
+    /// `after` minus `before`, estimated from pairs of runs with the same origins.
+    pub change: Estimate,
+    /// The conclusion that the two intervals allow.
+    pub verdict: Verdict,
+}
+
+/// The conclusion from a [`Difference`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Verdict {
+    /// The intervals are apart, and the row with the effect is better.
+    Gain,
+    /// The intervals are apart, and the row with the effect is worse.
+    Loss,
+    /// The intervals overlap, so the runs do not show a difference.
+    NotShown,
+    /// Both rows had the same value in every run.
+    Equal,
+    /// The rows reached different shares of the nodes. Reaching fewer nodes is faster and cheaper, but no gain.
+    NotComparable,
+}
