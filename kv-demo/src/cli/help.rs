@@ -15,7 +15,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Run", &["node", "cell", "run", "lock", "chat"]),
     ("Ask", &["kv", "members", "services", "leader", "rtt", "watch", "top", "doctor"]),
     ("Operate", &["service", "join", "leave", "forget", "keys", "keygen", "import", "completion"]),
-    ("Measure", &["play", "experiment", "report", "topology", "agent"]),
+    ("Measure", &["compare", "play", "experiment", "report", "topology", "agent"]),
 ];
 
 /// Returns the command line with its help, under the name by which the program was started.

@@ -417,7 +417,7 @@ fn check_delays(graph: &Graph) -> Result<(), ExperimentArgsError> {
 }
 
 /// Returns the first directory `out/N` that does not exist, so that no experiment is overwritten.
-fn next_free_dir() -> PathBuf {
+pub(super) fn next_free_dir() -> PathBuf {
     let dirs = (1_u32..).map(|number| PathBuf::from("out").join(number.to_string()));
     dirs.into_iter().find(|dir| !dir.exists()).unwrap_or_else(|| PathBuf::from("out"))
 }

@@ -2,6 +2,7 @@
 
 mod calibrate;
 mod child;
+mod compare;
 mod election;
 mod epidemic;
 mod experiment;
@@ -23,9 +24,11 @@ use clap::{Subcommand, ValueEnum};
 use kv_demo::agent;
 use kv_demo::experiment::{EXIT_INTERRUPTED, ExperimentError};
 use kv_demo::topology::DIM_MAX;
+use kv_lab::compare::CompareError;
 
 use crate::{EXIT_USAGE, Outcome};
 use child::ChildArgs;
+use compare::{CompareArgs, CompareArgsError};
 use experiment::{ExperimentArgs, ExperimentArgsError};
 use play::PlayArgs;
 use report::ReportArgs;
@@ -38,6 +41,20 @@ pub(crate) enum LabCommand {
     ///
     /// Nodes are numbered from 1 and laid out in contiguous blocks, one block per host.
     Topology(TopologyArgs),
+    /// Show what gossip gains by matching the physical network, by forwarding at once, and by pruning.
+    ///
+    /// Datagrams follow the shortest path through a network whose links have delays. The rows of the table
+    /// cross whom a node sends to (random members, a random overlay, its physical neighbours) with when it
+    /// sends (at ticks, at once), and add pruning last. Each row has the time until the last node is reached,
+    /// and the number of links that the copies cross. Without flags, 16 processes form a hypercube with links
+    /// of 10 ms, and this takes about a minute.
+    ///
+    /// Matching can lose, too: try `--runtime sim --topology bus` with `--link-delay 0`, or with
+    /// `--fail-node 8`.
+    ///
+    /// Exit codes: 0 all runs ended, even if some nodes were not reached, which the table shows; 1 a run
+    /// failed; 2 bad arguments; 130 interrupted.
+    Compare(Box<CompareArgs>),
     /// Measure how a key spreads through clusters of processes on one or several hosts.
     ///
     /// Each run starts one process per node (or, with --runtime sim, one state machine in virtual time),
@@ -80,6 +97,7 @@ impl LabCommand {
     pub(crate) fn run(&self) -> Outcome {
         match self {
             Self::Topology(args) => args.run(),
+            Self::Compare(args) => args.run(),
             Self::Experiment(args) => args.run(),
             Self::Report(args) => args.run(),
             Self::Play(args) => args.run(),
@@ -98,7 +116,11 @@ pub(crate) fn exit_code(error: &(dyn Error + 'static)) -> Option<ExitCode> {
         Some(ExperimentError::Kill(_)) => return Some(ExitCode::from(EXIT_USAGE)),
         _ => {}
     }
-    let is_usage = error.downcast_ref().is_some_and(ExperimentArgsError::is_usage);
+    if matches!(error.downcast_ref(), Some(CompareError::Interrupted)) {
+        return Some(ExitCode::from(EXIT_INTERRUPTED));
+    }
+    let is_usage = error.downcast_ref().is_some_and(ExperimentArgsError::is_usage)
+        || error.downcast_ref().is_some_and(CompareArgsError::is_usage);
     is_usage.then_some(ExitCode::from(EXIT_USAGE))
 }
 

@@ -7,6 +7,7 @@ mod cells;
 mod chat;
 mod commands;
 mod common;
+mod comparisons;
 mod disk_full;
 mod edges;
 mod exchange;

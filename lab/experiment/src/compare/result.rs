@@ -76,6 +76,8 @@ pub struct NetworkMap {
     pub nodes: Vec<String>,
     /// All links, ascending by their ends.
     pub links: Vec<Link>,
+    /// Delay of the longest of all shortest paths before any failure, in milliseconds.
+    pub longest_path_ms: f64,
 }
 
 /// A physical link.

@@ -1,0 +1,87 @@
+//! `kv-demo compare`: processes beside virtual time, networks from files, and bad flags.
+
+use std::process::Command;
+
+use kv_lab::compare::{Comparison, FILE_NAME, Row, Targets};
+
+use crate::common::{Dir, binary, misuse};
+
+fn command(dir: &Dir, flags: &str) -> Command {
+    let mut command = binary();
+    command.current_dir(dir.path()).arg("compare").args(flags.split_whitespace());
+    command
+}
+
+fn compare(dir: &Dir, flags: &str) -> Comparison {
+    let output = command(dir, flags).args(["--format", "json", "--out", "out"]).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let stored = Comparison::read(&dir.path().join("out").join(FILE_NAME)).unwrap();
+    assert_eq!(serde_json::from_slice::<Comparison>(&output.stdout).unwrap(), stored);
+    stored
+}
+
+/// At ticks, each node of a ring sends two copies to each neighbour of its overlay, whatever the timing is. So processes
+/// must load every link exactly as simulated nodes do, also on the detour around a failed link.
+#[test]
+fn processes_load_the_same_links_as_simulated_nodes() {
+    let dir = Dir::new("compare-runtimes");
+    let flags = "--topology ring --nodes 6 --repeat 2 --broadcasts 2 --fail-link 1,2 \
+                 --rows overlay-ticks,neighbours-ticks";
+    let (real, simulated) =
+        (compare(&dir, flags), compare(&dir, &format!("{flags} --runtime sim")));
+    assert_eq!(real.rows.len(), 2);
+    for (real, simulated) in real.rows.iter().zip(&simulated.rows) {
+        assert_eq!(real.link_copies, simulated.link_copies, "{}", real.row);
+        assert_eq!(real.reached_percent, simulated.reached_percent, "{}", real.row);
+        // No node is nearer than three links of 10 ms to all others.
+        assert!(real.time_ms.mean >= 30.0, "{real:?}");
+    }
+}
+
+#[test]
+fn a_file_gives_the_delays_and_the_names_of_nodes() {
+    let dir = Dir::new("compare-file");
+    dir.file("cities.txt", "Graz Wien 5ms\nWien Linz 7ms\nLinz Graz 30ms\n");
+    let flags = "--runtime sim --topology file:cities.txt";
+    let comparison = compare(&dir, flags);
+    assert!(
+        comparison.conditions().contains("3 links of 5 to 30 ms"),
+        "{}",
+        comparison.conditions()
+    );
+    assert_eq!(comparison.rows.len(), 7);
+    // The slow link is on no shortest path, until another link fails.
+    let slow = comparison.network.links.iter().position(|link| link.delay_ms > 20.0).unwrap();
+    assert!(comparison.rows.iter().all(|figures| figures.link_copies[slow] < 1e-9));
+    let comparison = compare(&dir, &format!("{flags} --fail-link Graz,Wien"));
+    assert!(comparison.figures(Row::Repaired).is_some());
+    let mut neighbours =
+        comparison.rows.iter().filter(|it| it.row.targets() == Targets::Neighbours);
+    assert!(neighbours.all(|figures| figures.link_copies[slow] >= 1.0));
+}
+
+#[test]
+fn bad_flags_are_refused_with_their_fix_and_leave_no_folder() {
+    let dir = Dir::new("compare-flags");
+    dir.file("partly.txt", "a b 5ms\nb c\n");
+    for (flags, fix) in [
+        ("--topology auto", "choose another topology"),
+        ("--nodes 12", "use a power of two"),
+        ("--nodes 256", "add --runtime sim"),
+        ("--nodes 4096 --runtime sim", "at most 2048 nodes"),
+        ("--link-capacity 1Mbit", "add --runtime sim"),
+        ("--link-delay 1s", "add --runtime sim"),
+        ("--payload 20000", "at most 16384 bytes"),
+        ("--fail-node 17", "a number from 1 to 16"),
+        ("--fail-node 0", "a number from 1 to 16"),
+        ("--fail-node 1 --nodes 2", "at least 3 nodes"),
+        ("--fail-link 1,5 --topology ring", "name a link, such as Node1,Node"),
+        ("--topology file:partly.txt --nodes 3", "leave --nodes out"),
+    ] {
+        let message = misuse(&mut command(&dir, flags));
+        assert!(message.contains(fix), "{flags}: {message}");
+    }
+    let output = command(&dir, "--topology file:partly.txt").output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stderr).contains("no delay for the link from b to c"));
+    assert!(!dir.path().join("out").exists());
+}

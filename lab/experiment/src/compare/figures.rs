@@ -1,0 +1,178 @@
+//! Evaluation of runs: the load of the links, the figures of each row, and the differences between rows.
+//!
+//! A run is one sample. Its broadcasts share an overlay and the phases of the nodes' ticks, so an interval over
+//! broadcasts would be too narrow.
+
+use super::log::{RunLog, Traffic};
+use super::network::Flow;
+use super::plan::RunSpec;
+use super::result::{Difference, Effect, Estimate, Gain, RowFigures, Verdict};
+use super::row::Row;
+
+/// Largest difference between two values that only rounding can have caused.
+pub(super) const ROUNDING: f64 = 1e-6;
+
+/// Largest difference in the percentage of reached nodes at which times and loads can still be compared.
+const REACH_TOLERANCE: f64 = 1.0;
+
+/// The pairs of rows that differ in one effect, the row without the effect first.
+const CONTRASTS: [(Effect, Row, Row); 8] = [
+    (Effect::Matching, Row::MembersTicks, Row::NeighboursTicks),
+    (Effect::Matching, Row::MembersAtOnce, Row::NeighboursAtOnce),
+    (Effect::Matching, Row::OverlayTicks, Row::NeighboursTicks),
+    (Effect::Matching, Row::OverlayAtOnce, Row::NeighboursAtOnce),
+    (Effect::AtOnce, Row::MembersTicks, Row::MembersAtOnce),
+    (Effect::AtOnce, Row::NeighboursTicks, Row::NeighboursAtOnce),
+    (Effect::Pruning, Row::NeighboursAtOnce, Row::Pruned),
+    (Effect::Repair, Row::Pruned, Row::Repaired),
+];
+
+/// The means over the measured broadcasts of one run. [`RowFigures`] describes the fields.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RunMeans {
+    reached_percent: f64,
+    time_ms: f64,
+    copies: f64,
+    crossings: f64,
+    busiest_link: f64,
+    bytes: f64,
+    control_bytes: f64,
+    link_copies: Vec<f64>,
+    link_bytes: Vec<f64>,
+}
+
+impl RunMeans {
+    /// Sends all copies of a run along their paths, and averages over its broadcasts.
+    pub(super) fn measure(spec: &RunSpec<'_>, log: &RunLog) -> Self {
+        let (testbed, count) = (spec.testbed, spec.origins.len() as f64);
+        let links = testbed.network.links.len();
+        let mut sums = vec![Traffic::default(); links];
+        let (mut receivers, mut copies, mut busiest) = (0, 0, 0);
+        let mut times_ms = Vec::new();
+        let measured = log.broadcasts.iter().enumerate().skip(spec.warm_up_origins().len());
+        for (number, broadcast) in measured {
+            let mut load = vec![0; links];
+            for (&(from, to), traffic) in &broadcast.traffic {
+                copies += traffic.copies;
+                testbed.routes().walk(Flow { from, to, label: spec.flow_label(number) }, |link| {
+                    load[link] += traffic.copies;
+                    sums[link].bytes += traffic.bytes;
+                });
+            }
+            sums.iter_mut().zip(&load).for_each(|(sum, copies)| sum.copies += copies);
+            busiest += load.into_iter().max().unwrap_or_default();
+            receivers += broadcast.receivers;
+            if broadcast.receivers > 0 {
+                times_ms.push((broadcast.last_receipt_ns - broadcast.started_ns) as f64 / 1e6);
+            }
+        }
+        let mean = |sum: u64| sum as f64 / count;
+        Self {
+            reached_percent: (100 * receivers) as f64 / (count * testbed.receivers() as f64),
+            time_ms: times_ms.into_iter().collect::<Estimate>().mean,
+            copies: mean(copies),
+            crossings: mean(sums.iter().map(|sum| sum.copies).sum()),
+            busiest_link: mean(busiest),
+            bytes: mean(sums.iter().map(|sum| sum.bytes).sum()),
+            control_bytes: mean(log.control_bytes),
+            link_copies: sums.iter().map(|sum| mean(sum.copies)).collect(),
+            link_bytes: sums.iter().map(|sum| mean(sum.bytes)).collect(),
+        }
+    }
+}
+
+/// The runs of one row, in the order of the repeats.
+#[derive(Debug)]
+pub(super) struct RowRuns {
+    pub(super) row: Row,
+    pub(super) runs: Vec<RunMeans>,
+}
+
+impl RowRuns {
+    pub(super) fn figures(&self) -> RowFigures {
+        let estimate = |figure: fn(&RunMeans) -> f64| self.runs.iter().map(figure).collect();
+        let per_link = |load: fn(&RunMeans) -> &Vec<f64>| {
+            let sum = |link: usize| self.runs.iter().map(|run| load(run)[link]).sum::<f64>();
+            let links = self.runs.first().map_or(0, |run| load(run).len());
+            (0..links).map(|link| sum(link) / self.runs.len() as f64).collect()
+        };
+        RowFigures {
+            row: self.row,
+            reached_percent: estimate(|run| run.reached_percent),
+            time_ms: estimate(|run| run.time_ms),
+            copies: estimate(|run| run.copies),
+            crossings: estimate(|run| run.crossings),
+            busiest_link: estimate(|run| run.busiest_link),
+            bytes: estimate(|run| run.bytes),
+            control_bytes: estimate(|run| run.control_bytes),
+            link_copies: per_link(|run| &run.link_copies),
+            link_bytes: per_link(|run| &run.link_bytes),
+        }
+    }
+}
+
+/// Compares all pairs of measured rows that differ in one effect.
+pub(super) fn gains(rows: &[RowRuns]) -> Vec<Gain> {
+    let runs_of = |row| rows.iter().find(|runs| runs.row == row).map(|runs| &runs.runs);
+    let gain = |(effect, before, after)| {
+        let pairs = runs_of(before)?.iter().zip(runs_of(after)?);
+        let compare = |figure: fn(&RunMeans) -> f64, better| {
+            let values: Vec<_> = pairs.clone().map(|(a, b)| (figure(a), figure(b))).collect();
+            difference(&values, better)
+        };
+        let reached_percent = compare(|run| run.reached_percent, Better::Higher);
+        let mut time_ms = compare(|run| run.time_ms, Better::Lower);
+        let mut crossings = compare(|run| run.crossings, Better::Lower);
+        if reached_percent.change.mean.abs() > REACH_TOLERANCE {
+            (time_ms.verdict, crossings.verdict) = (Verdict::NotComparable, Verdict::NotComparable);
+        }
+        Some(Gain { effect, before, after, reached_percent, time_ms, crossings })
+    };
+    CONTRASTS.into_iter().filter_map(gain).collect()
+}
+
+/// The direction in which a figure improves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Better {
+    Higher,
+    Lower,
+}
+
+/// Judges the values of one figure without and with an effect, one pair per repeat.
+fn difference(pairs: &[(f64, f64)], better: Better) -> Difference {
+    let before: Estimate = pairs.iter().map(|pair| pair.0).collect();
+    let after: Estimate = pairs.iter().map(|pair| pair.1).collect();
+    let change: Estimate = pairs.iter().map(|(before, after)| after - before).collect();
+    let verdict = if pairs.iter().all(|(before, after)| (after - before).abs() < ROUNDING) {
+        Verdict::Equal
+    } else if change.mean.abs() <= before.ci95 + after.ci95 {
+        Verdict::NotShown
+    } else if (change.mean > 0.0) == (better == Better::Higher) {
+        Verdict::Gain
+    } else {
+        Verdict::Loss
+    };
+    Difference { before, after, change, verdict }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_difference_is_shown_only_if_the_intervals_are_apart() {
+        // Each row has an interval of ± 2.48.
+        let shifted = |by: f64| [9.0, 10.0, 11.0].map(|value| (value, value + by));
+        let verdict = |by, better| difference(&shifted(by), better).verdict;
+        assert_eq!(verdict(-5.0, Better::Lower), Verdict::Gain);
+        assert_eq!(verdict(-4.9, Better::Lower), Verdict::NotShown);
+        assert_eq!(verdict(0.0, Better::Lower), Verdict::Equal);
+        assert_eq!(verdict(5.0, Better::Lower), Verdict::Loss);
+        assert_eq!(verdict(5.0, Better::Higher), Verdict::Gain);
+    }
+
+    #[test]
+    fn equal_means_of_different_runs_are_not_called_equal() {
+        assert_eq!(difference(&[(1.0, 2.0), (2.0, 1.0)], Better::Lower).verdict, Verdict::NotShown);
+    }
+}

@@ -1,0 +1,281 @@
+//! The result of a comparison in words: its conditions, its table and its findings. The terminal and the page both show
+//! these texts, so that they cannot disagree.
+
+use core::fmt;
+
+use kv_config::table::{Column, Sheet, wrapped};
+
+use super::figures::ROUNDING;
+use super::plan::WARM_UP_BROADCASTS;
+use super::result::{
+    Comparison, Difference, Effect, Estimate, Failure, Gain, RowFigures, Setup, Verdict,
+};
+use super::row::Row;
+use crate::columns::{Field, sheet};
+use crate::metrics::Runtime;
+
+/// Factor by which a flood among processes may exceed the longest path without a remark.
+const MACHINE_FACTOR_MAX: f64 = 1.25;
+
+/// The column of a table in which some node was missed.
+const REACHED: Field<RowFigures> =
+    (Column::new("reached", 1), |figures| percent(figures.reached_percent.mean));
+
+/// The columns of a table in which all nodes were reached.
+const FIELDS: [Field<RowFigures>; 7] = [
+    (Column::words("sends to"), |figures| figures.row.targets().to_string()),
+    (Column::words("when"), |figures| figures.row.timing().to_owned()),
+    (Column::new("time\nms", 2), |figures| figures.time_ms.to_string()),
+    (Column::new("copies", 2), |figures| format!("{:.0}", figures.copies.mean)),
+    (Column::new("link\ncrossings", 2), |figures| figures.crossings.to_string()),
+    (Column::new("busiest\nlink", 2), |figures| figures.busiest_link.to_string()),
+    (Column::new("kB", 2), |figures| kilobytes(figures.bytes.mean)),
+];
+
+/// What one effect gained, in words.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    /// The effect that the finding is about.
+    pub effect: Effect,
+    /// The name of the effect, and what the effect replaces.
+    pub heading: String,
+    /// One sentence for each condition under which the effect was measured.
+    pub sentences: Vec<String>,
+}
+
+impl Comparison {
+    /// Returns a paragraph that describes the network, the nodes and the runs.
+    #[must_use]
+    pub fn conditions(&self) -> String {
+        let Setup { runtime, seed, repeats, broadcasts, interval_ms, payload_bytes, .. } =
+            self.setup;
+        let (nodes, topology) = (self.network.nodes.len(), self.network.topology);
+        let kind = match runtime {
+            Runtime::Udp => "processes",
+            Runtime::Sim => "nodes in virtual time",
+        };
+        let capacity =
+            self.setup.link_bits_per_second.map(|bits| format!(" and {}", bit_rate(bits)));
+        let name = |node: usize| self.network.nodes.get(node).map_or("?", String::as_str);
+        let failure = match self.setup.failure {
+            None => String::new(),
+            Some(Failure::Node(node)) => {
+                format!(" {} has crashed unnoticed, but datagrams still pass it.", name(node))
+            }
+            Some(Failure::Link(a, b)) => format!(
+                " The link between {} and {} has failed; datagrams take a detour if there is one.",
+                name(a),
+                name(b)
+            ),
+        };
+        format!(
+            "{nodes} {kind} on the physical network {topology}, which has {} of {}{}.{failure} Each row is the \
+             mean of {repeats} runs of {} with a value of {payload_bytes} bytes, from varied origins (seed {seed}). \
+             Ticks come every {interval_ms} ms.",
+            counted(self.network.links.len(), "link"),
+            self.link_delays(),
+            capacity.unwrap_or_default(),
+            counted(broadcasts as usize, "broadcast"),
+        )
+    }
+
+    fn link_delays(&self) -> String {
+        let delays = self.network.links.iter().map(|link| link.delay_ms);
+        let (least, most) = (delays.clone().fold(f64::MAX, f64::min), delays.fold(0.0, f64::max));
+        if most - least < ROUNDING { format!("{most} ms") } else { format!("{least} to {most} ms") }
+    }
+
+    /// Returns whether every broadcast of every row reached all live nodes.
+    fn has_reached_all(&self) -> bool {
+        self.rows.iter().all(|figures| figures.reached_percent.mean > 100.0 - ROUNDING)
+    }
+
+    /// Returns the table, whose first two columns name the row. If some node was missed, the share of the reached nodes
+    /// takes the place of the bytes, so that the table still fits a terminal of 80 columns.
+    #[must_use]
+    pub fn sheet(&self) -> Sheet {
+        let mut fields = FIELDS.to_vec();
+        if !self.has_reached_all() {
+            fields.pop();
+            fields.insert(2, REACHED);
+        }
+        Sheet { keys: 2, ..sheet(&fields, &self.rows) }
+    }
+
+    /// Returns a paragraph that explains the columns and the uncertainties.
+    #[must_use]
+    pub fn legend(&self) -> String {
+        let (time, bytes) = match self.has_reached_all() {
+            true => ("all live nodes have it", ", and kB are the copies' bytes on all links"),
+            false => ("the last of the reached nodes has it", ""),
+        };
+        format!(
+            "Figures are per broadcast, and the time ends when {time}. A copy crosses each link on its path. The \
+             busiest link is the one that most copies cross{bytes}. The random overlay is the physical graph with its \
+             nodes shuffled. ± is the 95 % confidence interval over the {} runs; times and crossings without ± were \
+             the same in all runs.{}",
+            self.setup.repeats,
+            self.machine_remark().unwrap_or_default()
+        )
+    }
+
+    /// Returns a remark if the machine, and not the network, caused much of the time of processes.
+    ///
+    /// In an intact network a flood along the links takes no longer than the longest path, so the rest is the machine's.
+    fn machine_remark(&self) -> Option<String> {
+        let is_intact = self.setup.runtime == Runtime::Udp && self.setup.failure.is_none();
+        let flood_ms = self.figures(Row::NeighboursAtOnce).filter(|_| is_intact)?.time_ms.mean;
+        let path_ms = self.network.longest_path_ms;
+        (flood_ms > path_ms * MACHINE_FACTOR_MAX).then(|| {
+            format!(
+                " The times include this machine's own delays: forwarding to the neighbours at once took \
+                 {flood_ms:.0} ms, and the longest path takes only {path_ms} ms. Virtual time (--runtime sim) has no \
+                 such delays."
+            )
+        })
+    }
+
+    /// Returns what each effect gained, for the effects whose rows were measured.
+    #[must_use]
+    pub fn findings(&self) -> Vec<Finding> {
+        let finding = |gains: &[Gain]| Finding {
+            effect: gains[0].effect,
+            heading: heading(gains[0].effect),
+            sentences: gains.iter().map(|gain| self.sentence(gain)).collect(),
+        };
+        self.gains.chunk_by(|a, b| a.effect == b.effect).map(finding).collect()
+    }
+
+    /// Returns the sentence that states one gain and the condition under which it was measured.
+    #[must_use]
+    pub fn sentence(&self, gain: &Gain) -> String {
+        let condition = match gain.effect {
+            Effect::Matching => {
+                format!("Instead of {}, {}", gain.before.targets(), gain.after.timing())
+            }
+            Effect::AtOnce | Effect::Pruning | Effect::Repair => {
+                format!("With {}", gain.after.targets())
+            }
+        };
+        let condition = condition.replace("random overlay", "a random overlay");
+        let mut clauses = Vec::new();
+        let Difference { before, after, verdict, .. } = gain.reached_percent;
+        if verdict != Verdict::Equal {
+            clauses.push(reach_clause(before, after, verdict));
+        }
+        if gain.time_ms.verdict == Verdict::NotComparable {
+            clauses.push("time and link crossings are therefore not comparable".to_owned());
+        } else {
+            clauses.push(clause(&gain.time_ms, "time", " ms"));
+            clauses.push(clause(&gain.crossings, "link crossings", ""));
+        }
+        let control = self.figures(gain.after).filter(|figures| figures.row.has_trees());
+        let control = control.map(|figures| {
+            format!(
+                " Ids and other control messages add {} kB.",
+                kilobytes(figures.control_bytes.mean)
+            )
+        });
+        format!("{condition}: {}.{}", clauses.join("; "), control.unwrap_or_default())
+    }
+
+    /// Returns the whole result as text for a terminal of this many columns.
+    #[must_use]
+    pub fn to_text(&self, width: usize) -> String {
+        let table = self.sheet().to_text(width);
+        let mut text = format!(
+            "{}\n{}\n\n{}",
+            wrapped(&self.conditions(), width),
+            table.trim_end(),
+            wrapped(&self.legend(), width)
+        );
+        for finding in self.findings() {
+            text += &format!("\n{}", wrapped(&finding.heading, width));
+            for sentence in &finding.sentences {
+                let lines = wrapped(sentence, width.saturating_sub(2));
+                text += &format!("- {}\n", lines.trim_end().replace('\n', "\n  "));
+            }
+        }
+        text
+    }
+}
+
+fn heading(effect: Effect) -> String {
+    match effect {
+        Effect::Matching => "Matching: sending to the physical neighbours".to_owned(),
+        Effect::AtOnce => "Forwarding at once instead of at ticks".to_owned(),
+        Effect::Pruning => format!(
+            "Pruning, after forwarding at once, on trees warmed by {WARM_UP_BROADCASTS} broadcasts per origin"
+        ),
+        Effect::Repair => "Ring links and repair, added to the pruned trees".to_owned(),
+    }
+}
+
+/// Describes the difference in a figure for which less is better.
+fn clause(difference: &Difference, figure: &str, unit: &str) -> String {
+    let Difference { before, after, change, verdict } = *difference;
+    let verb = match verdict {
+        Verdict::Gain => "saves",
+        Verdict::Loss => "loses",
+        Verdict::Equal => return format!("equal {figure} ({after}{unit})"),
+        Verdict::NotShown | Verdict::NotComparable => {
+            return format!(
+                "a difference in {figure} is not shown ({before} and {after}{unit} overlap)"
+            );
+        }
+    };
+    let size = Estimate { mean: change.mean.abs(), ..change };
+    let share = match before.mean > ROUNDING {
+        true => format!("{:.0} %, ", (100.0 * size.mean / before.mean).floor()),
+        false => String::new(),
+    };
+    let unit = if unit.is_empty() { format!(" {figure}") } else { unit.to_owned() };
+    let plain = |estimate: Estimate| format!("{:.*}", estimate.decimals(), estimate.mean);
+    format!("{verb} {size}{unit} ({share}from {} to {})", plain(before), plain(after))
+}
+
+fn reach_clause(before: Estimate, after: Estimate, verdict: Verdict) -> String {
+    let remark = if verdict == Verdict::NotShown { ", a difference that is not shown" } else { "" };
+    format!("reaches {after} % of the nodes instead of {before} %{remark}")
+}
+
+/// Formats a percentage, rounded down so that 100 % means all.
+fn percent(value: f64) -> String {
+    format!("{} %", ((value + ROUNDING) * 10.0).floor() / 10.0)
+}
+
+fn kilobytes(bytes: f64) -> String {
+    format!("{:.*}", usize::from(bytes < 10_000.0), bytes / 1_000.0)
+}
+
+fn bit_rate(bits_per_second: u64) -> String {
+    let units = [(1e9, "Gbit/s"), (1e6, "Mbit/s"), (1e3, "kbit/s")];
+    let bits = bits_per_second as f64;
+    let (size, unit) = units.into_iter().find(|&(size, _)| bits >= size).unwrap_or((1.0, "bit/s"));
+    format!("{} {unit}", bits / size)
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+impl Estimate {
+    /// Returns the number of decimals that the uncertainty justifies.
+    fn decimals(self) -> usize {
+        let is_whole = (self.mean - self.mean.round()).abs() < ROUNDING;
+        usize::from(if self.ci95 < ROUNDING { !is_whole } else { self.ci95 < 2.0 })
+    }
+}
+
+impl fmt::Display for Estimate {
+    /// Formats the mean and its interval, such as `412 ± 35`. An interval of zero is left out, and no other interval is
+    /// rounded to zero.
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let decimals = self.decimals();
+        write!(f, "{:.decimals$}", self.mean)?;
+        if self.ci95 >= ROUNDING {
+            write!(f, " ± {:.decimals$}", self.ci95.max(0.1))?;
+        }
+        Ok(())
+    }
+}
