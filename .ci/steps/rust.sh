@@ -62,6 +62,9 @@ step_experiment() {
         test -s "$OUT/quick-$build/results.json"
         "$CARGO_TARGET_DIR/$build/kv-demo" report "$OUT/quick-$build" >/dev/null
     done
+    # All rows of the comparison with processes, but few broadcasts. Their times depend on the machine, and are not judged.
+    check "$CARGO_TARGET_DIR/debug/kv-demo" compare --repeat 2 --broadcasts 2 --out "$OUT/compare"
+    test -s "$OUT/compare/comparison.json"
 }
 
 # In virtual time, a seed gives the same bytes in the debug and the optimised build; 20 new seeds hold.

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use kv_lab::compare::{Comparison, FILE_NAME, Row, Targets};
+use kv_lab::compare::{Comparison, Estimate, FILE_NAME, Row, RowFigures, Targets};
 
 use crate::common::{Dir, binary, misuse};
 
@@ -25,7 +25,7 @@ fn compare(dir: &Dir, flags: &str) -> Comparison {
 #[test]
 fn processes_load_the_same_links_as_simulated_nodes() {
     let dir = Dir::new("compare-runtimes");
-    let flags = "--topology ring --nodes 6 --repeat 2 --broadcasts 2 --fail-link 1,2 \
+    let flags = "--topology ring --nodes 6 --repeat 2 --broadcasts 1 --interval 500ms --fail-link 1,2 \
                  --rows overlay-ticks,neighbours-ticks";
     let (real, simulated) =
         (compare(&dir, flags), compare(&dir, &format!("{flags} --runtime sim")));
@@ -35,6 +35,29 @@ fn processes_load_the_same_links_as_simulated_nodes() {
         assert_eq!(real.reached_percent, simulated.reached_percent, "{}", real.row);
         // No node is nearer than three links of 10 ms to all others.
         assert!(real.time_ms.mean >= 30.0, "{real:?}");
+    }
+}
+
+#[test]
+#[ignore = "takes a minute on a quiet machine, and random targets can differ by chance"]
+fn the_command_without_flags_agrees_with_virtual_time() {
+    let dir = Dir::new("compare-default");
+    let (real, simulated) = (compare(&dir, ""), compare(&dir, "--runtime sim"));
+    println!("{}\n{}", real.to_text(80), simulated.to_text(80));
+    let counts = |row: &RowFigures| [row.copies, row.crossings, row.busiest_link, row.bytes];
+    let figures = |row: &RowFigures| counts(row).into_iter().chain([row.time_ms]);
+    let is_below = |(a, b): (Estimate, Estimate)| a.mean + a.ci95 < b.mean - b.ci95;
+    let pairs: Vec<_> = real.rows.iter().zip(&simulated.rows).collect();
+    for &(real, simulated) in &pairs {
+        for (a, b) in counts(real).into_iter().zip(counts(simulated)) {
+            assert!((a.mean - b.mean).abs() <= 0.1 * b.mean, "{}: {a} and {b}", real.row);
+        }
+        for &(other_real, other_simulated) in &pairs {
+            let below = figures(real).zip(figures(other_real)).map(is_below);
+            let above = figures(other_simulated).zip(figures(simulated)).map(is_below);
+            let is_reversed = below.zip(above).any(|(below, above)| below && above);
+            assert!(!is_reversed, "{} and {}", real.row, other_real.row);
+        }
     }
 }
 

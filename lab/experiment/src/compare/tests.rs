@@ -184,7 +184,7 @@ fn a_narrow_link_adds_the_time_of_transmission_to_every_hop() {
 }
 
 #[test]
-fn idle_nodes_of_a_long_bus_keep_the_phase_of_their_ticks() {
+fn idle_nodes_of_a_long_ring_keep_the_phase_of_their_ticks() {
     let mut plan = Plan { rows: vec![Row::NeighboursTicks], ..plan(Topology::Ring, 256) };
     (plan.setup.repeats, plan.setup.broadcasts) = (10, 1);
     // Each of the 128 hops waits half an interval on average. Nodes that ticked on waking would not wait at all.

@@ -185,19 +185,28 @@ impl Comparison {
         let table = self.sheet().to_text(width);
         let mut text = format!(
             "{}\n{}\n\n{}",
-            wrapped(&self.conditions(), width),
+            wrap(&self.conditions(), width),
             table.trim_end(),
-            wrapped(&self.legend(), width)
+            wrap(&self.legend(), width)
         );
         for finding in self.findings() {
-            text += &format!("\n{}", wrapped(&finding.heading, width));
+            text += &format!("\n{}", wrap(&finding.heading, width));
             for sentence in &finding.sentences {
-                let lines = wrapped(sentence, width.saturating_sub(2));
+                let lines = wrap(sentence, width.saturating_sub(2));
                 text += &format!("- {}\n", lines.trim_end().replace('\n', "\n  "));
             }
         }
         text
     }
+}
+
+/// Wraps a paragraph without separating a number from its uncertainty or its unit.
+fn wrap(paragraph: &str, width: usize) -> String {
+    // Stands for a blank at which no line may end. Names from files contain no control characters.
+    const TIE: &str = "\u{1}";
+    let tie = |text: String, gap: &str| text.replace(gap, &gap.replace(' ', TIE));
+    let tied = [" ± ", " %", " ms", " kB"].into_iter().fold(paragraph.to_owned(), tie);
+    wrapped(&tied, width).replace(TIE, " ")
 }
 
 fn heading(effect: Effect) -> String {
