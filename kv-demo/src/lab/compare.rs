@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use clap::{Args, value_parser};
-use kv_demo::experiment;
+use kv_demo::experiment::{self, Bandwidth, Payload};
 use kv_demo::metrics::Runtime;
 use kv_demo::report::write_file;
 use kv_demo::table;
@@ -45,10 +45,10 @@ pub(crate) struct CompareArgs {
     /// Virtual time only: capacity of each link in each direction, such as 10Mbit. Datagrams queue at a busy
     /// link [default: unlimited]
     #[arg(long, value_name = "RATE")]
-    link_capacity: Option<u64>,
+    link_capacity: Option<Bandwidth>,
     /// Size of the value that a broadcast writes, up to 16KiB
     #[arg(long, value_name = "BYTES", default_value = "100")]
-    payload: u32,
+    payload: Payload,
     /// Time between gossip ticks
     #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "200ms")]
     interval: u32,
@@ -156,8 +156,8 @@ impl CompareArgs {
             repeats: self.repeat,
             broadcasts: self.broadcasts.unwrap_or(broadcasts),
             interval_ms: self.interval,
-            payload_bytes: self.payload,
-            link_bits_per_second: self.link_capacity,
+            payload_bytes: self.payload.bytes(),
+            link_bits_per_second: self.link_capacity.map(Bandwidth::bits_per_second),
             failure,
         };
         let link_delay = self.link_delay.map(|ms| Duration::from_millis(ms.into()));
