@@ -39,7 +39,7 @@ pub fn catch_interrupts() -> io::Result<()> {
             thread::spawn(|| {
                 thread::sleep(ORDER_TAKES);
                 tell(
-                    "kv-demo: interrupted; runs that ended are kept, and --resume goes on with them",
+                    "kv-demo: interrupted; an experiment keeps the runs that ended, and its --resume goes on with them",
                 );
                 process::exit(EXIT_INTERRUPTED.into());
             });
