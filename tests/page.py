@@ -383,8 +383,36 @@ def drive(path, checks):
         browser.quit()
 
 
+def drive_comparison(path):
+    """The page of a comparison answers its questions, and fits a desktop and a phone. Only its table may scroll."""
+    browser = start_browser()
+    try:
+        for width, side_by_side in ((1280, True), (390, False)):
+            metrics = {"width": width, "height": 844, "deviceScaleFactor": 1, "mobile": not side_by_side}
+            browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", metrics)
+            browser.get(path.resolve().as_uri())
+            answers = browser.find_element(By.ID, "answers").text
+            for question in ("What does matching gain?", "What does forwarding at once gain?", "How sure is that?"):
+                assert question in answers, answers
+            classic, matching, *_ = (figure.rect for figure in browser.find_elements(By.CSS_SELECTOR, "figure svg"))
+            assert abs(classic["width"] - matching["width"]) < 1 and classic["width"] > 300, (classic, matching)
+            assert (classic["y"] == matching["y"]) == side_by_side, (classic, matching)
+            too_wide = browser.execute_script("""
+                const boxes = document.querySelectorAll("html, .panel, p, li, td, th, .bar span");
+                return [...boxes].filter((box) => box.scrollWidth > box.clientWidth + 1).map((box) => box.outerHTML.slice(0, 200));""")
+            assert not too_wide and browser.execute_script("return innerWidth") == width, f"{width} pixels: {too_wide}"
+        complaints = browser.get_log("browser")
+        assert complaints == [], f"the console says: {complaints}"
+        print(f"{path}: {path.stat().st_size} bytes, ok", flush=True)
+    finally:
+        browser.quit()
+
+
 if __name__ == "__main__":
     play, *reports = map(pathlib.Path, sys.argv[1:])
     drive(play, PLAY)
     for report in reports:
-        drive(report, [check_recorded, check_loads_nothing])
+        if 'id="answers"' in report.read_text():
+            drive_comparison(report)
+        else:
+            drive(report, [check_recorded, check_loads_nothing])

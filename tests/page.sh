@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# The page to play with, driven in headless Chromium, and those of experiments, which begin with recorded runs. Needs
-# Chromium, its driver and Selenium, which it installs by apt where it may; without them it says so and exits with 77, unless
-# RUMORMILL_REQUIRE_BROWSER=1.
+# The page to play with, driven in headless Chromium, those of experiments, which begin with recorded runs, and those
+# of comparisons. Needs Chromium, its driver and Selenium, which it installs by apt where it may; without them it says so
+# and exits with 77, unless RUMORMILL_REQUIRE_BROWSER=1.
 #
 # usage: page.sh PATH-TO-KV-DEMO [EXPERIMENT-DIR...]
 set -euo pipefail
@@ -22,6 +22,17 @@ experiment() {
     pages+=("$out/report.html")
 }
 
+# Runs a comparison, and checks that `report` writes the same page again.
+compare() {
+    local out=$1
+    shift
+    "$kv" compare --runtime sim --repeat 2 --broadcasts 2 --out "$out" "$@" >/dev/null 2>"$work/said"
+    grep -qF "the page to look at is $out/report.html" "$work/said"
+    "$kv" report "$out" --html "$out/again.html" >/dev/null
+    cmp "$out/report.html" "$out/again.html"
+    pages+=("$out/report.html")
+}
+
 "$kv" play --out "$work/play.html"
 pages=()
 for dir in "$@"; do
@@ -35,6 +46,9 @@ if [ "${#pages[@]}" = 0 ]; then
     printf 'Graz Wien\nWien Linz\nLinz Graz\nWien Győr\n' >"$work/cities"
     experiment "$work/death" "${simulated[@]}" --modes thesis-matching,matching --topology "file:$work/cities" \
         --kill 1 --loss 10% --warm 3 --messages 2 --repeat 1
+    compare "$work/compared"
+    printf 'Graz <b>Wien\n<b>Wien Linz\nLinz Graz\nLinz %s\n' "$(printf 'W%.0s' {1..60})" >"$work/names"
+    compare "$work/named" --topology "file:$work/names" --fail-link Graz,Linz
     if [ "${RUMORMILL_WHOLE:-}" ]; then experiment "$work/processes" --dim 6 --repeat 1 --calibrate-rounds 0; fi
 fi
 "$python" "$here/page.py" "$work/play.html" "${pages[@]}"

@@ -17,6 +17,7 @@ use kv_lab::compare::{Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setu
 use super::OutputFormat;
 use super::experiment::next_free_dir;
 use super::network::FileArgs;
+use super::report::{PAGE_NAME, Page};
 use super::study::Progress;
 use crate::Outcome;
 use crate::cli::values;
@@ -79,6 +80,9 @@ pub(crate) struct CompareArgs {
     /// Directory for the results [default: out/N with the first unused number]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
+    /// Open the page in a browser
+    #[arg(long)]
+    open: bool,
     /// Output format
     #[arg(long, default_value = "table")]
     format: OutputFormat,
@@ -169,15 +173,25 @@ impl CompareArgs {
         let json = serde_json::to_string(comparison)? + "\n";
         let file = out.join(FILE_NAME);
         let written = write_file(&file, &json);
-        let text = match self.format {
-            OutputFormat::Json => json,
-            OutputFormat::Table => comparison.to_text(table::width()),
-        };
-        io::stdout().lock().write_all(text.as_bytes())?;
+        let page = Page { file: out.join(PAGE_NAME), then: self.open.into() };
+        let presented = present(comparison, self.format, &page);
         written?;
         tell(format!("all figures, with the load of each link, are in {}", file.display()));
-        Ok(())
+        presented
     }
+}
+
+/// Prints a comparison and writes its page. Each is attempted even if the other fails.
+pub(super) fn present(comparison: &Comparison, format: OutputFormat, page: &Page) -> Outcome {
+    let written = write_file(&page.file, &kv_lab::page::comparison::render(comparison));
+    let text = match format {
+        OutputFormat::Json => serde_json::to_string(comparison)? + "\n",
+        OutputFormat::Table => comparison.to_text(table::width()),
+    };
+    io::stdout().lock().write_all(text.as_bytes())?;
+    written?;
+    page.announce();
+    Ok(())
 }
 
 /// Runs the comparison with a progress bar, or with a few lines if standard error is not a terminal.

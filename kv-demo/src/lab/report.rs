@@ -8,15 +8,16 @@ use kv_demo::experiment;
 use kv_demo::report::{Results, original};
 use kv_demo::table;
 use kv_demo::terminal::tell;
+use kv_lab::compare::{Comparison, FILE_NAME};
 
-use super::{OutputFormat, open};
+use super::{OutputFormat, compare, open};
 use crate::Outcome;
 use crate::cli::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct ReportArgs {
-    /// Directory written by an experiment, or one with logs of the thesis' original program: logs/Node1.log,
-    /// ...
+    /// Directory written by a comparison or an experiment, or one with logs of the thesis' original program:
+    /// logs/Node1.log, ...
     dir: PathBuf,
     /// For logs of the original: time during which packets are counted [default: D seconds among 2^D nodes]
     #[arg(long, value_name = "TIME", value_parser = values::millis)]
@@ -34,16 +35,21 @@ pub(crate) struct ReportArgs {
 
 impl ReportArgs {
     pub(super) fn run(&self) -> Outcome {
+        let file = self.html.clone().unwrap_or_else(|| self.dir.join(PAGE_NAME));
+        let page = Page { file, then: self.open.into() };
         // Experiments store their traces in `runs`.
         if !self.dir.join("runs").exists() {
+            let comparison = self.dir.join(FILE_NAME);
+            if comparison.exists() {
+                return compare::present(&Comparison::read(&comparison)?, self.format, &page);
+            }
             let logs = original::read(&self.dir, self.window.map(Into::into))?;
             if !logs.is_empty() {
                 return print_original(&logs, self.format);
             }
         }
         let results = experiment::report_again(&self.dir)?;
-        let file = self.html.clone().unwrap_or_else(|| self.dir.join(PAGE_NAME));
-        finish(&results, self.format, &self.dir, &Page { file, then: self.open.into() })
+        finish(&results, self.format, &self.dir, &page)
     }
 }
 
@@ -54,6 +60,20 @@ pub(super) const PAGE_NAME: &str = "report.html";
 pub(super) struct Page {
     pub(super) file: PathBuf,
     pub(super) then: AfterWriting,
+}
+
+impl Page {
+    /// Prints the path of the written page, and opens the page if the user asked for that.
+    pub(super) fn announce(&self) {
+        // Printed on standard error, since a program may read the results from standard output.
+        tell(format!("the page to look at is {}", self.file.display()));
+        if self.then == AfterWriting::Open
+            && let Err(error) = open::open(&self.file)
+        {
+            // Not an error, since the page was written.
+            tell(format!("kv-demo: {error}"));
+        }
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -75,14 +95,7 @@ pub(super) fn finish(results: &Results, format: OutputFormat, dir: &Path, page: 
     let written = experiment::write_page(dir, results, &page.file);
     print_results(results, format, dir)?;
     written?;
-    // Printed on standard error, since a program may read the results from standard output.
-    tell(format!("the page to look at is {}", page.file.display()));
-    if page.then == AfterWriting::Open
-        && let Err(error) = open::open(&page.file)
-    {
-        // Not an error, since the page was written.
-        tell(format!("kv-demo: {error}"));
-    }
+    page.announce();
     Ok(())
 }
 

@@ -79,7 +79,7 @@ impl Comparison {
         )
     }
 
-    fn link_delays(&self) -> String {
+    pub(crate) fn link_delays(&self) -> String {
         let delays = self.network.links.iter().map(|link| link.delay_ms);
         let (least, most) = (delays.clone().fold(f64::MAX, f64::min), delays.fold(0.0, f64::max));
         if most - least < ROUNDING { format!("{most} ms") } else { format!("{least} to {most} ms") }

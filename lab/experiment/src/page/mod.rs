@@ -8,6 +8,7 @@
 //! limited, and the page says what was left out.
 
 mod below;
+pub mod comparison;
 mod film;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,0 +1,208 @@
+//! What each effect gained: first in short, over all its pairs of rows, and then pair by pair with bars.
+
+use crate::compare::{Comparison, Difference, Effect, Estimate, Gain, Verdict};
+use crate::markup::escaped;
+use crate::metrics::Runtime;
+use crate::topology::Topology;
+
+/// Renders one card for each measured effect, and one that says how sure the answers are.
+pub(super) fn summary(comparison: &Comparison) -> String {
+    let network = &comparison.network;
+    let kind = match network.topology {
+        Topology::File(_) => "network".to_owned(),
+        Topology::Full => "complete network".to_owned(),
+        Topology::RandomRegular(_) | Topology::Geometric => "random network".to_owned(),
+        topology => topology.to_string(),
+    };
+    let place = format!(
+        "On this {kind} of {} nodes, with links of {}{}",
+        network.nodes.len(),
+        comparison.link_delays(),
+        if comparison.setup.failure.is_some() { " and the failure" } else { "" }
+    );
+    let mut html = String::new();
+    for gains in comparison.gains.chunk_by(|a, b| a.effect == b.effect) {
+        let (name, meaning) = describe(gains[0].effect);
+        let mut body = format!("<p class=\"way\">{meaning} {place}:</p>\n");
+        if gains.iter().any(|gain| gain.reached_percent.verdict != Verdict::Equal) {
+            body += &answer("Nodes reached", gains, |gain| gain.reached_percent);
+        }
+        body += &answer("Time", gains, |gain| gain.time_ms);
+        body += &answer("Link crossings", gains, |gain| gain.crossings);
+        html += &card(&format!("What does {name} gain?"), &body);
+    }
+    html + &card("How sure is that?", &certainty(comparison))
+}
+
+fn card(question: &str, body: &str) -> String {
+    format!("<section class=\"panel\">\n<h2>{question}</h2>\n{body}</section>\n")
+}
+
+/// Returns the name of an effect, and a sentence that explains it.
+const fn describe(effect: Effect) -> (&'static str, &'static str) {
+    match effect {
+        Effect::Matching => (
+            "matching",
+            "Nodes send to their physical neighbours instead of random nodes, with the same timing.",
+        ),
+        Effect::AtOnce => (
+            "forwarding at once",
+            "Nodes forward without waiting for a tick, to the same kind of targets.",
+        ),
+        Effect::Pruning => (
+            "pruning",
+            "After a warm-up, links that brought duplicates carry only the id of a broadcast.",
+        ),
+        Effect::Repair => (
+            "repair",
+            "Nodes add links to the pruned trees, and ask for broadcasts that they have missed.",
+        ),
+    }
+}
+
+/// Sums up one figure over the pairs of rows of an effect, with one clause for each verdict that occurs.
+fn answer(figure: &str, gains: &[Gain], difference: fn(&Gain) -> Difference) -> String {
+    use Verdict::{Equal, Loss, NotComparable, NotShown};
+    let mut clauses = Vec::new();
+    for verdict in [Verdict::Gain, Loss, NotShown, Equal, NotComparable] {
+        let pairs: Vec<&Gain> =
+            gains.iter().filter(|gain| difference(gain).verdict == verdict).collect();
+        if pairs.is_empty() {
+            continue;
+        }
+        let differences: Vec<Difference> = pairs.iter().map(|gain| difference(gain)).collect();
+        let words = match verdict {
+            Verdict::Gain => format!("<b class=\"matching\">{}</b>", change(&differences)),
+            Loss => format!("<b class=\"loss\">{}</b>", change(&differences)),
+            NotShown => "<b>no difference is shown</b>".to_owned(),
+            Equal => "<b>equal</b>".to_owned(),
+            NotComparable => "<b>not comparable</b>".to_owned(),
+        };
+        let conditions: Vec<String> = pairs.iter().map(|gain| condition(gain)).collect();
+        clauses.push(match pairs.len() {
+            count if count > 1 && count == gains.len() => {
+                format!("{words} in all {count} pairs of rows")
+            }
+            _ => format!("{words} {}", conditions.join(" and ")),
+        });
+    }
+    format!("<p>{figure}: {}.</p>\n", clauses.join("; "))
+}
+
+/// Names what distinguishes a pair of rows from the other pairs of its effect.
+fn condition(gain: &Gain) -> String {
+    let targets = gain.before.targets().to_string().replace("random overlay", "a random overlay");
+    match gain.effect {
+        Effect::Matching => format!("against {targets} {}", gain.after.timing()),
+        _ => format!("with {targets}"),
+    }
+}
+
+/// Formats the range of some changes that all have the same direction, such as `25 to 50 % less`.
+fn change(differences: &[Difference]) -> String {
+    let (mut least, mut most) = (f64::INFINITY, 0.0_f64);
+    for Difference { before, change, .. } in differences {
+        // Rounded down like the terminal's percentages, so that no gain is overstated.
+        let percent = (100.0 * change.mean.abs() / before.mean).floor();
+        (least, most) = (least.min(percent), most.max(percent));
+    }
+    let direction = if differences[0].change.mean < 0.0 { "less" } else { "more" };
+    if !most.is_finite() {
+        // No percentage describes a change from zero.
+        direction.to_owned()
+    } else if least < most {
+        format!("{least} to {most}&nbsp;% {direction}")
+    } else {
+        format!("{most}&nbsp;% {direction}")
+    }
+}
+
+fn certainty(comparison: &Comparison) -> String {
+    let differences = || comparison.gains.iter().flat_map(|gain| [gain.time_ms, gain.crossings]);
+    let count = |verdicts: &[Verdict]| {
+        differences().filter(|difference| verdicts.contains(&difference.verdict)).count()
+    };
+    let mut counts = Vec::new();
+    for (verdicts, words) in [
+        (&[Verdict::Gain, Verdict::Loss][..], "shown"),
+        (&[Verdict::NotShown], "not shown"),
+        (&[Verdict::Equal], "zero in every run"),
+        (&[Verdict::NotComparable], "not comparable, because the rows reached different nodes"),
+    ] {
+        match count(verdicts) {
+            0 => {}
+            1 => counts.push(format!("<b>1 is {words}</b>")),
+            count => counts.push(format!("<b>{count} are {words}</b>")),
+        }
+    }
+    let counts = match differences().count() {
+        0 => "No two rows differ in exactly one thing, so nothing is compared".to_owned(),
+        all => {
+            format!("Of the {all} differences in time and link crossings, {}", counts.join(", "))
+        }
+    };
+    let runtime = match comparison.setup.runtime {
+        Runtime::Sim => "Virtual time leaves out the time that nodes need to compute.",
+        Runtime::Udp => "The processes shared one machine, whose load adds to the times.",
+    };
+    format!(
+        "<p class=\"way\">A difference counts as shown if the 95&nbsp;% confidence intervals of its two rows, \
+         over {} runs each, do not overlap.</p>\n<p>{counts}.</p>\n\
+         <p class=\"way\">The intervals hold for this network only. {runtime}</p>\n",
+        comparison.setup.repeats
+    )
+}
+
+/// Renders each pair of rows with the terminal's sentence, and with bars that share one scale per figure.
+pub(super) fn pairs(comparison: &Comparison) -> String {
+    let (mut time_max, mut crossings_max) = (0.0_f64, 0.0_f64);
+    for figures in &comparison.rows {
+        time_max = time_max.max(figures.time_ms.mean + figures.time_ms.ci95);
+        crossings_max = crossings_max.max(figures.crossings.mean + figures.crossings.ci95);
+    }
+    let mut html = String::new();
+    let mut gains = comparison.gains.iter();
+    for finding in comparison.findings() {
+        html += &format!("<h3>{}</h3>\n", escaped(&finding.heading));
+        for (sentence, gain) in finding.sentences.iter().zip(gains.by_ref()) {
+            html += &format!(
+                "<div class=\"pair\">\n<p>{}</p>\n{}{}</div>\n",
+                escaped(sentence),
+                bars("time, ms", &gain.time_ms, time_max),
+                bars("link crossings", &gain.crossings, crossings_max)
+            );
+        }
+    }
+    if html.is_empty() {
+        return html;
+    }
+    format!(
+        "<h2>Each pair of rows</h2>\n<p class=\"notes\">The two rows of a pair differ in one thing. The upper bar is \
+         the row without it, and the lower bar the row with it. A line across the end of a bar, like ±, is the \
+         95&nbsp;% confidence interval.</p>\n{html}"
+    )
+}
+
+fn bars(figure: &str, difference: &Difference, scale_max: f64) -> String {
+    let percent = |value: f64| 100.0 * value.max(0.0) / scale_max.max(f64::MIN_POSITIVE);
+    let bar = |class: &str, estimate: Estimate| {
+        let Estimate { mean, ci95 } = estimate;
+        format!(
+            "<div class=\"bar {class}\"><span>{estimate}</span><svg aria-hidden=\"true\">\
+             <rect width=\"{:.1}%\" height=\"14\"/><line x1=\"{:.1}%\" x2=\"{:.1}%\" y1=\"7\" y2=\"7\"/></svg></div>\n",
+            percent(mean),
+            percent(mean - ci95),
+            percent(mean + ci95)
+        )
+    };
+    let after = match difference.verdict {
+        Verdict::Gain => "gain",
+        Verdict::Loss => "loss",
+        _ => "",
+    };
+    format!(
+        "<div class=\"bars\"><span class=\"notes\">{figure}</span>\n{}{}</div>\n",
+        bar("", difference.before),
+        bar(after, difference.after)
+    )
+}

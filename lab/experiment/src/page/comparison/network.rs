@@ -1,0 +1,257 @@
+//! Drawings of the physical network, in which the width and the colour of a link show its load.
+//!
+//! All drawings of a page have the same positions, the same links and the same scale, so that a reader can compare any
+//! link between them.
+
+use super::layout::{HEIGHT, Layout, Position, WIDTH};
+use crate::compare::{Comparison, Failure, Link, Row, RowFigures, Targets};
+use crate::markup::escaped;
+use crate::topology::Topology;
+
+/// Maximum number of nodes that are drawn with their numbers.
+const NUMBERED_NODES_MAX: usize = 32;
+/// Maximum number of nodes that are drawn at all. More dots would hide the links.
+const DOTTED_NODES_MAX: usize = 64;
+/// Maximum number of drawn links, apart from the busiest ones and a failed one. More would fill the drawing.
+const LINKS_MAX: usize = 400;
+/// Maximum number of drawn links of a bus or a ring, whose links never cross.
+const CHAIN_LINKS_MAX: usize = 2_048;
+/// Width of a link with hardly any load.
+const THINNEST: f64 = 0.7;
+
+/// Renders the drawings with their legend, and a note on what they leave out.
+pub(super) fn section(comparison: &Comparison) -> String {
+    let rows = rows_to_draw(comparison);
+    let drawing = NetworkDrawing::new(comparison, &rows);
+    let panels: String = rows.iter().map(|row| drawing.panel(row)).collect();
+    format!(
+        "<p>Each drawing shows the same physical network on the same scale. The wider and redder a link is, \
+         the more copies of one broadcast crossed it, on average over all broadcasts.</p>\n\
+         {}<div class=\"cards\">\n{panels}</div>\n<div class=\"notes\">\n{}</div>\n",
+        drawing.legend(),
+        drawing.notes()
+    )
+}
+
+/// Selects random targets, the neighbours with the same timing if possible, and the neighbours with trees.
+fn rows_to_draw(comparison: &Comparison) -> Vec<&RowFigures> {
+    let rows = || comparison.rows.iter();
+    let random = rows().find(|figures| figures.row.targets() != Targets::Neighbours);
+    let is_immediate = random.is_some_and(|figures| figures.row.is_immediate());
+    let matching = rows()
+        .filter(|figures| figures.row.targets() == Targets::Neighbours && !figures.row.has_trees())
+        .min_by_key(|figures| figures.row.is_immediate() != is_immediate);
+    let trees = rows().rfind(|figures| figures.row.has_trees());
+    [random, matching, trees].into_iter().flatten().collect()
+}
+
+/// The positions, links and scale that the drawings of a page share.
+struct NetworkDrawing<'a> {
+    comparison: &'a Comparison,
+    layout: Layout,
+    positions: Vec<Position>,
+    /// Indices of the drawn links.
+    links: Vec<usize>,
+    /// Highest load of a link in any drawn row, in copies per broadcast.
+    load_max: f64,
+    /// Width of a link with that load.
+    widest: f64,
+}
+
+impl<'a> NetworkDrawing<'a> {
+    fn new(comparison: &'a Comparison, rows: &[&RowFigures]) -> Self {
+        let network = &comparison.network;
+        let mut neighbors = vec![Vec::new(); network.nodes.len()];
+        for &Link { ends: (a, b), .. } in &network.links {
+            neighbors[a].push(b);
+            neighbors[b].push(a);
+        }
+        let layout = Layout::choose(network.topology, network.nodes.len());
+        let is_chain = matches!(network.topology, Topology::Bus | Topology::Ring);
+        let (all, drawn_max) =
+            (network.links.len(), if is_chain { CHAIN_LINKS_MAX } else { LINKS_MAX });
+        let busiest: Vec<(usize, f64)> = rows.iter().map(|row| busiest_link(row)).collect();
+        let is_drawn = |&link: &usize| {
+            // The remainder is small for exactly `drawn_max` links, at even distances in the list.
+            link * drawn_max % all < drawn_max
+                || busiest.iter().any(|&(busiest, _)| busiest == link)
+                || has_failed(comparison, link)
+        };
+        let links: Vec<usize> = (0..all).filter(is_drawn).collect();
+        Self {
+            comparison,
+            layout,
+            positions: layout.positions(&neighbors),
+            load_max: busiest.iter().map(|&(_, load)| load).fold(0.0, f64::max),
+            widest: if is_chain { 14.0 } else { (50.0 / (links.len() as f64).sqrt()).min(10.0) },
+            links,
+        }
+    }
+
+    /// Renders the drawing of one row, with its title and figures.
+    fn panel(&self, figures: &RowFigures) -> String {
+        let title = match figures.row {
+            Row::MembersTicks => "Classic gossip",
+            Row::Pruned | Row::Repaired => "Matching, with pruning",
+            row if row.targets() == Targets::Neighbours => "Matching",
+            _ => "Not matching",
+        };
+        let (busiest, load) = busiest_link(figures);
+        let reached = match figures.reached_percent.mean {
+            percent if percent < 100.0 => {
+                format!(
+                    " <b>Only {} % of the nodes were reached.</b>",
+                    (percent * 10.0).floor() / 10.0
+                )
+            }
+            _ => String::new(),
+        };
+        let mut links = self.links.clone();
+        // Busy links are drawn last, so that idle ones cannot cover them.
+        links.sort_by(|&a, &b| figures.link_copies[a].total_cmp(&figures.link_copies[b]));
+        let links: String =
+            links.into_iter().map(|link| self.link(link, figures.link_copies[link])).collect();
+        format!(
+            "<figure class=\"panel\">\n<h3 class=\"{}\">{title}</h3>\n<p class=\"way\">{row}</p>\n\
+             <svg class=\"network\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" \
+             aria-label=\"Load of each link: {row}\">\n{links}{}</svg>\n\
+             <figcaption><b>{} link crossings</b> per broadcast. The highest mean load is {}, on the link {}.\
+             {reached}</figcaption>\n</figure>\n",
+            if figures.row.targets() == Targets::Neighbours { "matching" } else { "classic" },
+            self.nodes(),
+            figures.crossings,
+            number(load),
+            self.link_name(busiest),
+            row = figures.row,
+        )
+    }
+
+    fn link(&self, link: usize, load: f64) -> String {
+        let (a, b) = self.comparison.network.links[link].ends;
+        let ((x1, y1), (x2, y2)) = (self.positions[a], self.positions[b]);
+        let mut svg = format!(
+            "<path d=\"M{x1:.1} {y1:.1}L{x2:.1} {y2:.1}\" {}><title>{}: {}</title></path>\n",
+            self.stroke(load),
+            self.link_name(link),
+            number(load)
+        );
+        if has_failed(self.comparison, link) {
+            svg += &cross((f64::midpoint(x1, x2), f64::midpoint(y1, y2)));
+        }
+        svg
+    }
+
+    /// Returns the attributes of a line with this load.
+    fn stroke(&self, load: f64) -> String {
+        if load <= 0.0 {
+            return "class=\"idle\"".to_owned();
+        }
+        let share = load / self.load_max;
+        let width = THINNEST + share * (self.widest - THINNEST);
+        format!("stroke-width=\"{width:.1}\" style=\"--load:{:.0}%\"", 100.0 * share)
+    }
+
+    fn link_name(&self, link: usize) -> String {
+        let (a, b) = self.comparison.network.links[link].ends;
+        format!("{} – {}", self.node_name(a), self.node_name(b))
+    }
+
+    fn node_name(&self, node: usize) -> String {
+        escaped(&self.comparison.network.nodes[node])
+    }
+
+    fn nodes(&self) -> String {
+        let mut svg = String::new();
+        let count = self.positions.len();
+        let radius = if count <= NUMBERED_NODES_MAX { 9 } else { 3 };
+        for (node, &(x, y)) in self.positions.iter().enumerate() {
+            if count <= DOTTED_NODES_MAX {
+                let name = self.node_name(node);
+                svg += &format!(
+                    "<circle cx=\"{x:.1}\" cy=\"{y:.1}\" r=\"{radius}\"><title>{name}</title></circle>\n"
+                );
+            }
+            if self.comparison.setup.failure == Some(Failure::Node(node)) {
+                svg += &cross((x, y));
+            } else if count <= NUMBERED_NODES_MAX {
+                svg += &format!("<text x=\"{x:.1}\" y=\"{y:.1}\">{}</text>\n", node + 1);
+            }
+        }
+        svg
+    }
+
+    fn legend(&self) -> String {
+        let key = |svg: &str, text: &str| {
+            format!(
+                "<li><svg class=\"network\" viewBox=\"0 0 30 18\" aria-hidden=\"true\">{svg}</svg>{text}</li>\n"
+            )
+        };
+        let mut keys = String::new();
+        for share in [0.0, 0.1, 0.25, 0.5, 1.0] {
+            let load = share * self.load_max;
+            keys += &key(&format!("<path d=\"M7 9H23\" {}/>", self.stroke(load)), &number(load));
+        }
+        if self.comparison.setup.failure.is_some() {
+            keys += &key(&cross((15.0, 9.0)), "failed");
+        }
+        format!("<ul class=\"keys\">\n<li>Copies on a link per broadcast:</li>\n{keys}</ul>\n")
+    }
+
+    /// Explains the positions and the numbers of the nodes, and names what is not drawn.
+    fn notes(&self) -> String {
+        let network = &self.comparison.network;
+        let (nodes, links) = (network.nodes.len(), network.links.len());
+        let mut notes =
+            format!("<p>{} Point at a link to see its load.", self.layout.explanation());
+        if nodes > DOTTED_NODES_MAX {
+            notes +=
+                &format!(" The {nodes} nodes are not drawn, because they would hide the links.");
+        }
+        if self.links.len() < links {
+            notes += &format!(
+                " <b>Only {} of the {links} links are drawn</b>: an even sample that is the same in each \
+                 drawing, and each drawing's busiest link. All figures count all links, and \
+                 <code>comparison.json</code> has the load of each.",
+                self.links.len()
+            );
+        }
+        notes += "</p>\n";
+        let has_names = (1..).zip(&network.nodes).any(|(n, name)| *name != format!("Node{n}"));
+        if has_names && nodes <= NUMBERED_NODES_MAX {
+            let key = |node| {
+                format!("<li><b>{}</b> <bdi>{}</bdi></li>\n", node + 1, self.node_name(node))
+            };
+            notes +=
+                &format!("<ul class=\"keys\">\n{}</ul>\n", (0..nodes).map(key).collect::<String>());
+        }
+        notes
+    }
+}
+
+/// Returns the index and the load of the link with the highest mean load.
+fn busiest_link(figures: &RowFigures) -> (usize, f64) {
+    let loads = figures.link_copies.iter().copied().enumerate();
+    loads.max_by(|a, b| a.1.total_cmp(&b.1)).unwrap_or_default()
+}
+
+fn has_failed(comparison: &Comparison, link: usize) -> bool {
+    let (a, b) = comparison.network.links[link].ends;
+    [Some(Failure::Link(a, b)), Some(Failure::Link(b, a))].contains(&comparison.setup.failure)
+}
+
+/// Draws the mark of a failed node or link.
+fn cross((x, y): Position) -> String {
+    format!("<path class=\"failed\" d=\"M{x:.1} {y:.1}m-6-6l12 12m0-12l-12 12\"/>\n")
+}
+
+/// Formats a mean number of copies with three significant digits, or with all digits before the point.
+fn number(value: f64) -> String {
+    let factor = if value < 10.0 {
+        100.0
+    } else if value < 100.0 {
+        10.0
+    } else {
+        1.0
+    };
+    ((value * factor).round() / factor).to_string()
+}
