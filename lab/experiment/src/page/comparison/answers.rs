@@ -1,6 +1,6 @@
 //! What each effect gained: first in short, over all its pairs of rows, and then pair by pair with bars.
 
-use crate::compare::{Comparison, Difference, Effect, Estimate, Gain, Verdict};
+use crate::compare::{Comparison, Difference, Effect, Estimate, Gain, Targets, Verdict};
 use crate::markup::escaped;
 use crate::metrics::Runtime;
 use crate::topology::Topology;
@@ -17,21 +17,25 @@ pub(super) fn summary(comparison: &Comparison) -> String {
     let place = format!(
         "On this {kind} of {} nodes, with links of {}{}",
         network.nodes.len(),
-        comparison.link_delays(),
+        comparison.link_delays().replace(" ms", "&nbsp;ms"),
         if comparison.setup.failure.is_some() { " and the failure" } else { "" }
     );
     let mut html = String::new();
     for gains in comparison.gains.chunk_by(|a, b| a.effect == b.effect) {
         let (name, meaning) = describe(gains[0].effect);
-        let mut body = format!("<p class=\"way\">{meaning} {place}:</p>\n");
+        let mut body = format!("<p class=\"way\">{meaning}</p>\n<p>{place}:</p>\n");
         if gains.iter().any(|gain| gain.reached_percent.verdict != Verdict::Equal) {
-            body += &answer("Nodes reached", gains, |gain| gain.reached_percent);
+            body +=
+                &answer("Nodes reached", "percentage points", gains, |gain| gain.reached_percent);
         }
-        body += &answer("Time", gains, |gain| gain.time_ms);
-        body += &answer("Link crossings", gains, |gain| gain.crossings);
+        body += &answer("Time", "ms", gains, |gain| gain.time_ms);
+        body += &answer("Link crossings", "per broadcast", gains, |gain| gain.crossings);
         html += &card(&format!("What does {name} gain?"), &body);
     }
-    html + &card("How sure is that?", &certainty(comparison))
+    format!(
+        "<div class=\"cards\">\n{html}</div>\n{}",
+        card("How sure is that?", &certainty(comparison))
+    )
 }
 
 fn card(question: &str, body: &str) -> String {
@@ -43,7 +47,8 @@ const fn describe(effect: Effect) -> (&'static str, &'static str) {
     match effect {
         Effect::Matching => (
             "matching",
-            "Nodes send to their physical neighbours instead of random nodes, with the same timing.",
+            "Nodes send to their physical neighbours, instead of random members or their neighbours in a random \
+             overlay. The timing stays the same.",
         ),
         Effect::AtOnce => (
             "forwarding at once",
@@ -61,7 +66,7 @@ const fn describe(effect: Effect) -> (&'static str, &'static str) {
 }
 
 /// Sums up one figure over the pairs of rows of an effect, with one clause for each verdict that occurs.
-fn answer(figure: &str, gains: &[Gain], difference: fn(&Gain) -> Difference) -> String {
+fn answer(figure: &str, unit: &str, gains: &[Gain], difference: fn(&Gain) -> Difference) -> String {
     use Verdict::{Equal, Loss, NotComparable, NotShown};
     let mut clauses = Vec::new();
     for verdict in [Verdict::Gain, Loss, NotShown, Equal, NotComparable] {
@@ -72,49 +77,74 @@ fn answer(figure: &str, gains: &[Gain], difference: fn(&Gain) -> Difference) -> 
         }
         let differences: Vec<Difference> = pairs.iter().map(|gain| difference(gain)).collect();
         let words = match verdict {
-            Verdict::Gain => format!("<b class=\"matching\">{}</b>", change(&differences)),
-            Loss => format!("<b class=\"loss\">{}</b>", change(&differences)),
+            Verdict::Gain => change(&differences, "matching", unit),
+            Loss => change(&differences, "loss", unit),
             NotShown => "<b>no difference is shown</b>".to_owned(),
             Equal => "<b>equal</b>".to_owned(),
             NotComparable => "<b>not comparable</b>".to_owned(),
         };
-        let conditions: Vec<String> = pairs.iter().map(|gain| condition(gain)).collect();
-        clauses.push(match pairs.len() {
-            count if count > 1 && count == gains.len() => {
-                format!("{words} in all {count} pairs of rows")
-            }
-            _ => format!("{words} {}", conditions.join(" and ")),
-        });
+        clauses.push(words + &condition(&pairs, gains));
     }
     format!("<p>{figure}: {}.</p>\n", clauses.join("; "))
 }
 
-/// Names what distinguishes a pair of rows from the other pairs of its effect.
-fn condition(gain: &Gain) -> String {
-    let targets = gain.before.targets().to_string().replace("random overlay", "a random overlay");
-    match gain.effect {
-        Effect::Matching => format!("against {targets} {}", gain.after.timing()),
-        _ => format!("with {targets}"),
+/// Names the condition under which `pairs`, which are some of the `all` pairs of an effect, were measured.
+fn condition(pairs: &[&Gain], all: &[Gain]) -> String {
+    let targets = |gain: &Gain| match gain.before.targets() {
+        Targets::Overlay => "a random overlay".to_owned(),
+        targets => targets.to_string(),
+    };
+    let list = |words: &dyn Fn(&Gain) -> String| {
+        let mut words: Vec<String> = pairs.iter().map(|gain| words(gain)).collect();
+        words.sort_unstable();
+        words.dedup();
+        format!(" {}", words.join(" and "))
+    };
+    let timing = |gain: &Gain| match gain.after.is_immediate() {
+        true => "when nodes forward at once".to_owned(),
+        false => "when nodes wait for ticks".to_owned(),
+    };
+    // The timing alone names the pairs if no other pair has the timing of one of them.
+    let shares_timing = |other: &&Gain| pairs.iter().any(|gain| gain.after == other.after);
+    let is_named_by_timing = all.iter().filter(shares_timing).count() == pairs.len();
+    let has_both_timings = pairs.iter().any(|gain| gain.after != pairs[0].after);
+    let has_same_targets = pairs.iter().all(|gain| targets(gain) == targets(pairs[0]));
+    match all[0].effect {
+        Effect::Matching if has_both_timings && has_same_targets => {
+            format!(" against {}, at ticks and at once", targets(pairs[0]))
+        }
+        Effect::Matching if has_both_timings && pairs.len() == all.len() => {
+            ", at ticks and at once".to_owned()
+        }
+        Effect::Matching if is_named_by_timing => list(&timing),
+        Effect::Matching => list(&|gain| format!("against {} {}", targets(gain), timing(gain))),
+        Effect::AtOnce => list(&|gain| format!("with {}", targets(gain))),
+        Effect::Pruning | Effect::Repair => String::new(),
     }
 }
 
-/// Formats the range of some changes that all have the same direction, such as `25 to 50 % less`.
-fn change(differences: &[Difference]) -> String {
-    let (mut least, mut most) = (f64::INFINITY, 0.0_f64);
-    for Difference { before, change, .. } in differences {
-        // Rounded down like the terminal's percentages, so that no gain is overstated.
-        let percent = (100.0 * change.mean.abs() / before.mean).floor();
-        (least, most) = (least.min(percent), most.max(percent));
-    }
+/// Formats the range of some changes that all have the same direction, such as `25 to 50 % less (by 10 to 30 ms)`.
+fn change(differences: &[Difference], class: &str, unit: &str) -> String {
+    let range = |value: &dyn Fn(&Difference) -> f64| {
+        let values = differences.iter().map(value);
+        let (least, most) =
+            (values.clone().fold(f64::INFINITY, f64::min), values.fold(0.0, f64::max));
+        if least < most { format!("{least} to {most}") } else { most.to_string() }
+    };
+    // Rounded down like the terminal's percentages. No percentage describes a change from zero.
+    let percent = match differences.iter().all(|it| it.before.mean > 0.0) {
+        true => range(&|it| (100.0 * it.change.mean.abs() / it.before.mean).floor()) + "&nbsp;% ",
+        false => String::new(),
+    };
+    let size = match differences {
+        [only] => Estimate { mean: only.change.mean.abs(), ..only.change }.to_string(),
+        _ => range(&|it| match it.change.mean.abs() {
+            size if size < 10.0 => (size * 10.0).round() / 10.0,
+            size => size.round(),
+        }),
+    };
     let direction = if differences[0].change.mean < 0.0 { "less" } else { "more" };
-    if !most.is_finite() {
-        // No percentage describes a change from zero.
-        direction.to_owned()
-    } else if least < most {
-        format!("{least} to {most}&nbsp;% {direction}")
-    } else {
-        format!("{most}&nbsp;% {direction}")
-    }
+    format!("<b class=\"{class}\">{percent}{direction}</b> (by {size} {unit})")
 }
 
 fn certainty(comparison: &Comparison) -> String {
@@ -146,9 +176,10 @@ fn certainty(comparison: &Comparison) -> String {
         Runtime::Udp => "The processes shared one machine, whose load adds to the times.",
     };
     format!(
-        "<p class=\"way\">A difference counts as shown if the 95&nbsp;% confidence intervals of its two rows, \
-         over {} runs each, do not overlap.</p>\n<p>{counts}.</p>\n\
-         <p class=\"way\">The intervals hold for this network only. {runtime}</p>\n",
+        "<p>A difference counts as shown if the 95&nbsp;% confidence intervals of its two rows, over {} runs \
+         each, do not overlap. {counts}. A difference that is not shown may still exist.</p>\n\
+         <p class=\"way\">A range such as “a to b” spans several pairs of rows, and is no confidence interval: \
+         <a href=\"#pairs\">each pair</a> has its own. The intervals hold for this network only. {runtime}</p>\n",
         comparison.setup.repeats
     )
 }
@@ -165,26 +196,29 @@ pub(super) fn pairs(comparison: &Comparison) -> String {
     for finding in comparison.findings() {
         html += &format!("<h3>{}</h3>\n", escaped(&finding.heading));
         for (sentence, gain) in finding.sentences.iter().zip(gains.by_ref()) {
-            html += &format!(
-                "<div class=\"pair\">\n<p>{}</p>\n{}{}</div>\n",
-                escaped(sentence),
-                bars("time, ms", &gain.time_ms, time_max),
-                bars("link crossings", &gain.crossings, crossings_max)
-            );
+            let bars = match gain.time_ms.verdict {
+                Verdict::NotComparable => bars("nodes reached, %", &gain.reached_percent, 100.0),
+                _ => {
+                    bars("time, ms", &gain.time_ms, time_max)
+                        + &bars("link crossings", &gain.crossings, crossings_max)
+                }
+            };
+            html += &format!("<div class=\"pair\">\n<p>{}</p>\n{bars}</div>\n", escaped(sentence));
         }
     }
     if html.is_empty() {
         return html;
     }
     format!(
-        "<h2>Each pair of rows</h2>\n<p class=\"notes\">The two rows of a pair differ in one thing. The upper bar is \
+        "<h2 id=\"pairs\">Each pair of rows</h2>\n<p class=\"notes\">The two rows of a pair differ in one thing. The upper bar is \
          the row without it, and the lower bar the row with it. A line across the end of a bar, like ±, is the \
-         95&nbsp;% confidence interval.</p>\n{html}"
+         95&nbsp;% confidence interval. A blue bar is a gain, and a red bar a loss.</p>\n{html}"
     )
 }
 
 fn bars(figure: &str, difference: &Difference, scale_max: f64) -> String {
-    let percent = |value: f64| 100.0 * value.max(0.0) / scale_max.max(f64::MIN_POSITIVE);
+    let percent =
+        |value: f64| 100.0 * value.min(scale_max).max(0.0) / scale_max.max(f64::MIN_POSITIVE);
     let bar = |class: &str, estimate: Estimate| {
         let Estimate { mean, ci95 } = estimate;
         format!(

@@ -92,11 +92,16 @@ impl<'a> NetworkDrawing<'a> {
     fn panel(&self, figures: &RowFigures) -> String {
         let title = match figures.row {
             Row::MembersTicks => "Classic gossip",
-            Row::Pruned | Row::Repaired => "Matching, with pruning",
+            Row::Pruned => "Matching, with pruning",
+            Row::Repaired => "Matching, with pruning and repair",
             row if row.targets() == Targets::Neighbours => "Matching",
             _ => "Not matching",
         };
         let (busiest, load) = busiest_link(figures);
+        let place = match figures.link_copies.iter().filter(|&&other| other >= load).count() {
+            1 => format!("the link {}", self.link_name(busiest)),
+            links => format!("{links} links"),
+        };
         let reached = match figures.reached_percent.mean {
             percent if percent < 100.0 => {
                 format!(
@@ -115,13 +120,12 @@ impl<'a> NetworkDrawing<'a> {
             "<figure class=\"panel\">\n<h3 class=\"{}\">{title}</h3>\n<p class=\"way\">{row}</p>\n\
              <svg class=\"network\" viewBox=\"0 0 {WIDTH} {HEIGHT}\" role=\"img\" \
              aria-label=\"Load of each link: {row}\">\n{links}{}</svg>\n\
-             <figcaption><b>{} link crossings</b> per broadcast. The highest mean load is {}, on the link {}.\
+             <figcaption><b>{} link crossings</b> per broadcast. The highest mean load is {}, on {place}.\
              {reached}</figcaption>\n</figure>\n",
             if figures.row.targets() == Targets::Neighbours { "matching" } else { "classic" },
             self.nodes(),
             figures.crossings,
             number(load),
-            self.link_name(busiest),
             row = figures.row,
         )
     }
@@ -153,7 +157,7 @@ impl<'a> NetworkDrawing<'a> {
 
     fn link_name(&self, link: usize) -> String {
         let (a, b) = self.comparison.network.links[link].ends;
-        format!("{} – {}", self.node_name(a), self.node_name(b))
+        format!("{}&nbsp;– {}", self.node_name(a), self.node_name(b))
     }
 
     fn node_name(&self, node: usize) -> String {
@@ -187,8 +191,13 @@ impl<'a> NetworkDrawing<'a> {
             )
         };
         let mut keys = String::new();
-        for share in [0.0, 0.1, 0.25, 0.5, 1.0] {
-            let load = share * self.load_max;
+        // Round loads are easier to read than exact shares of the highest one.
+        let rounded = |load: f64| {
+            let step = 10.0_f64.powf(load.max(0.01).log10().floor());
+            (load / step).round() * step
+        };
+        let [low, middle] = [0.15, 0.5].map(|share| rounded(share * self.load_max));
+        for load in [0.0, low, middle, self.load_max] {
             keys += &key(&format!("<path d=\"M7 9H23\" {}/>", self.stroke(load)), &number(load));
         }
         if self.comparison.setup.failure.is_some() {
@@ -215,7 +224,8 @@ impl<'a> NetworkDrawing<'a> {
                 self.links.len()
             );
         }
-        notes += "</p>\n";
+        notes += " The table's busiest link is chosen anew for each broadcast, so its load can exceed every \
+                  mean here.</p>\n";
         let has_names = (1..).zip(&network.nodes).any(|(n, name)| *name != format!("Node{n}"));
         if has_names && nodes <= NUMBERED_NODES_MAX {
             let key = |node| {

@@ -67,7 +67,7 @@ fn classic_and_matching_have_the_same_links_on_one_scale() {
     assert_eq!(paths(classic), paths(matching));
     assert_eq!(classic.matches("--load:100%").count(), 32);
     assert_eq!(matching.matches("--load:25%").count(), 32);
-    assert!(html.contains("--load:25%\"/></svg>2</li>"), "the legend has the same scale");
+    assert!(html.contains("--load:50%\"/></svg>4</li>"), "the legend has the same scale");
     assert!(!html.contains("are drawn</b>"));
 }
 
@@ -121,13 +121,16 @@ fn the_short_answers_keep_gains_losses_and_overlaps_apart() {
     let text = words.collect::<String>().replace("&nbsp;", " ");
     for sentence in [
         "On this ring of 16 nodes, with links of 10 ms:",
-        "Time: 80 % more against random members at ticks; \
-         no difference is shown against a random overlay at once.",
-        "Link crossings: 60 to 75 % less in all 2 pairs of rows.",
+        "Time: 80 % more (by 80 ± 5 ms) when nodes wait for ticks; \
+         no difference is shown when nodes forward at once.",
+        "Link crossings: 60 to 75 % less (by 60 to 75 per broadcast), at ticks and at once.",
         "Of the 4 differences in time and link crossings, 3 are shown, 1 is not shown.",
     ] {
         assert!(text.contains(sentence), "{sentence}\n{text}");
     }
+    // Two pairs with the same timing disagree, so the timing alone no longer names the condition.
+    (mixed.gains[1].before, mixed.gains[1].after) = (Row::OverlayTicks, Row::NeighboursTicks);
+    assert!(render(&mixed).contains("ms) against random members when nodes wait for ticks;"));
 }
 
 #[test]
