@@ -37,7 +37,7 @@ WALKS_AT_ONCE = 4
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (test --workspace|run (--release )?-p kv-demo -- experiment|install cargo-fuzz)|cargo \+nightly fuzz|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (test --workspace|install cargo-fuzz)|cargo \+nightly fuzz|^mkdir -p fuzz/", ".ci/run"),
     ("docs/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
     ("docs/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
     ("docs/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
@@ -255,12 +255,17 @@ def start_seed(m, flags=""):
 BESIDE_SEED = {r"--join seed": "--bind 192.0.2.1:7946 --join seed"}
 
 
+def read_sample(page, command):
+    """Returns the first block of output that follows a command on a page."""
+    return re.search(rf"{command}.*?```text\n(.*?)\n```", (ROOT / page).read_text(), re.S)[1]
+
+
 @walk
 def readme(m):
-    printed = re.search(r"```text\n(.*?)\n```", (ROOT / "README.md").read_text(), re.S)[1]
+    printed = read_sample("README.md", "kv-demo members")
     # Times and incarnations differ from run to run.
     table = re.sub(r"(\\ |─)+", "[ ─]+", re.sub(r"(?<= )\d+(?=\\ s|\\\n|$)", r"\\d+", re.escape(printed)))
-    m.type("README.md#rumormill", shows={"members": table, "/get": "green"})
+    m.type("README.md#a-cluster", shows={"members": table, "/get": "green"})
 
 
 @walk
@@ -448,6 +453,18 @@ def experiments(m):
     commands = [it for it in MEASUREMENTS if not SIMULATED.search(it.text)]
     small = {r" --(dim|repeat|window|calibrate-rounds) \S+": "", r"hypercube,ring,bus": "ring"}
     m.type(commands, replace={**small, "$": " --dim 2 --repeat 1 --window 200ms --calibrate-rounds 1"})
+
+
+@walk
+def comparisons(m):
+    """The README's sample must have the headings and the rows that the program prints. Its figures are not compared."""
+    words = re.findall(r"[a-zB]+", read_sample("README.md", "kv-demo compare"))
+    table = r"[^a-zB]+".join(words)
+    commands = [it for it in COMMANDS if it.text.startswith("kv-demo compare")]
+    small = {r"--nodes \d+": "--nodes 16", "compare$": "compare --nodes 4", "$": " --repeat 2 --broadcasts 1"}
+    for command in commands:
+        m.type([command], shows={"compare": table if command.page == "README.md" else "Matching"}, replace=small)
+    m.run("kv-demo report out/1 --html again.html && cmp out/1/report.html again.html", table)
 
 
 def run_walk(name, folder):
