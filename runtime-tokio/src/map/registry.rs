@@ -64,6 +64,9 @@ impl MachineTask for Registry {
         discovery.turn(node, now);
         let (changed, time) = (discovery.take_changed(), time(now));
         for (name, service) in services {
+            if !changed.contains(name) && !service.lock().replication.is_due(now) {
+                continue;
+            }
             service.update(|map| {
                 if changed.contains(name) {
                     map.replication.set_holders(time, discovery.holders(name));

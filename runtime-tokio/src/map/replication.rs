@@ -77,6 +77,8 @@ pub(super) struct Replication {
     owned: OwnedEntries,
     /// Time of the last call.
     time: Time,
+    /// Whether the next turn has work although [`wake_at`](Self::wake_at) has not come.
+    has_input: bool,
     /// Time of the next expiry of a key, as of the last turn.
     expiry_at: Option<Instant>,
     /// Whether the copy was overfull at the last turn.
@@ -115,6 +117,7 @@ impl Replication {
             holders: Holders::new(),
             owned: OwnedEntries::default(),
             time,
+            has_input: true,
             expiry_at: None,
             was_overfull: false,
             writes_refused: 0,
@@ -161,7 +164,7 @@ impl Replication {
         key: &str,
         value: Option<(&[u8], Lifetime)>,
     ) -> Result<(), MapError> {
-        self.time = time;
+        (self.time, self.has_input) = (time, true);
         let (store, now, bytes) = (self.replica.store_mut(), time.into(), key.as_bytes());
         store.pass_time(now);
         let written = match value {
@@ -201,7 +204,7 @@ impl Replication {
 
     /// Handles an event of the node that [is addressed](addressed_map) to this map.
     pub(super) fn on_event(&mut self, time: Time, event: &Event) {
-        self.time = time;
+        (self.time, self.has_input) = (time, true);
         if let Some(Err(error)) = self.driver.on_event(&mut self.replica, time.into(), event) {
             self.messages_malformed += 1;
             tracing::debug!(map = self.name, %error, "dropped a message");
@@ -220,7 +223,12 @@ impl Replication {
         let store = self.replica.store_mut();
         store.pass_time(time.into());
         store.set_generations(generations.collect());
-        self.holders = holders;
+        (self.holders, self.has_input) = (holders, true);
+    }
+
+    /// Returns whether a [`turn`](Self::turn) has anything to do. A member may have hundreds of idle maps.
+    pub(super) fn is_due(&self, now: Instant) -> bool {
+        self.has_input || self.wake_at() <= now
     }
 
     /// Does what is due, and hands all messages to the node.
@@ -248,6 +256,8 @@ impl Replication {
         let store = self.replica.store();
         let left_ms = store.next_expiry_ms().map(|at| at.saturating_sub(store.clock_ms()));
         self.expiry_at = left_ms.map(|ms| time.now + Duration::from_millis(ms).min(TTL_MAX));
+        // Writes may wait for the end of the backlog.
+        self.has_input = node.is_backlogged();
         self.log_overflow();
     }
 

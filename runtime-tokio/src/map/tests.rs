@@ -160,7 +160,7 @@ fn a_member_that_knows_no_maps_delays_only_the_first_map_and_is_then_left_alone(
     let mut is_complete_after = |pause_ms, map| {
         if map != MAP {
             world.call(ada, |ctl, member| {
-                member.discovery.as_mut().unwrap().add_map(ctl.now(), map, 1)
+                member.discovery.as_mut().unwrap().add_map(ctl.now(), map, 1);
             });
         }
         world.run_for(Duration::from_millis(pause_ms));
