@@ -13,8 +13,8 @@ use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
 use tokio::time::sleep_until;
 
-use crate::direct::is_internal_failure;
 use crate::events::{EVENTS_MAX, is_pausable};
+use crate::receipts::is_internal_failure;
 use crate::shared::{Shared, State};
 use crate::transport::{InputTask, Port};
 

@@ -70,6 +70,7 @@ mod keys;
 mod map;
 mod multicast;
 mod participation;
+mod receipts;
 mod shared;
 #[cfg(feature = "simulation")]
 pub mod simulation;
@@ -87,7 +88,6 @@ pub use GroupEvent as Heard;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use cluster::Cluster;
-pub use direct::Receipt;
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use election::Electorate;
 pub use election::{Election, ElectionMethod};
@@ -97,6 +97,7 @@ pub use keys::{Keys, RotateError};
 pub use map::{MAP_BYTES_MAX, Map, MapError, MapWatch};
 pub use multicast::{Group, GroupEvent};
 pub use participation::ParticipationError;
+pub use receipts::Receipt;
 pub use rumormill;
 #[doc(inline)]
 pub use rumormill::OwnedMember as Member;

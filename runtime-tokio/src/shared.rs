@@ -14,9 +14,9 @@ use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::Instant as Clock;
 
-use crate::direct::Receipts;
 use crate::environment::start_host_clock;
 use crate::events::EventQueues;
+use crate::receipts::Receipts;
 use crate::sync::lock;
 use machines::Machines;
 

@@ -1,0 +1,91 @@
+//! Receipts, which tell the sender of a reliable message its outcome.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use rumormill::{Channel, EventKind, MessageFailure, MessageId, Node, NodeName};
+use tokio::sync::oneshot;
+
+type Outcome = Result<(), MessageFailure>;
+
+/// Outcome of a message that [`Cluster::send`](crate::Cluster::send) has queued. Await it to learn whether the recipient
+/// has acknowledged the message. Dropping it does not cancel the message.
+#[derive(Debug)]
+pub struct Receipt(oneshot::Receiver<Outcome>);
+
+impl Future for Receipt {
+    type Output = Result<(), MessageFailure>;
+
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        Pin::new(&mut self.0).poll(cx).map(|outcome| outcome.unwrap_or(Err(MessageFailure::Left)))
+    }
+}
+
+/// Returns whether an event reports a failed message of a map, a group or an election. Those protocols repair their
+/// losses, and the application did not send the message.
+pub(crate) const fn is_internal_failure(fact: &EventKind) -> bool {
+    matches!(fact, EventKind::MessageFailed { channel: Channel(0xfff0..=0xfff2), .. })
+}
+
+/// Receipts whose messages are pending, oldest first for each recipient.
+#[derive(Debug, Default)]
+pub(crate) struct Receipts {
+    pending: BTreeMap<NodeName, VecDeque<(MessageId, oneshot::Sender<Outcome>)>>,
+    /// Number of acknowledged messages at the last [`settle`](Self::settle).
+    acknowledged: u64,
+    has_new_failure: bool,
+}
+
+impl Receipts {
+    pub(crate) fn add(&mut self, to: &NodeName, id: MessageId) -> Receipt {
+        let (sender, receiver) = oneshot::channel();
+        self.pending.entry(to.clone()).or_default().push_back((id, sender));
+        Receipt(receiver)
+    }
+
+    /// Completes the receipt of a message that has failed.
+    pub(crate) fn on_event(&mut self, fact: &EventKind) {
+        let EventKind::MessageFailed { id: failed, to, reason, .. } = fact else { return };
+        self.has_new_failure = true;
+        let Some(receipts) = self.pending.get_mut(to) else { return };
+        // Failures are reported in order, so the earlier messages were acknowledged.
+        complete_oldest(receipts, &|id| {
+            (id <= *failed).then_some(if id == *failed { Err(*reason) } else { Ok(()) })
+        });
+    }
+
+    /// Completes the receipts of acknowledged messages. Returns whether the node's queues have shrunk since the last
+    /// call.
+    pub(crate) fn settle(&mut self, node: &Node) -> bool {
+        let acknowledged = node.stats().messages_acknowledged;
+        let has_new_ack = std::mem::replace(&mut self.acknowledged, acknowledged) != acknowledged;
+        if !std::mem::take(&mut self.has_new_failure) && !has_new_ack {
+            return false;
+        }
+        self.pending.retain(|to, receipts| {
+            complete_oldest(receipts, &|id| (!node.is_message_pending(to, id)).then_some(Ok(())));
+            !receipts.is_empty()
+        });
+        true
+    }
+
+    /// Completes all receipts, because the member has ended.
+    pub(crate) fn end(&mut self, node: &Node) {
+        self.settle(node);
+        self.pending.clear();
+    }
+}
+
+/// Completes the oldest receipt for as long as `outcome_of` knows its outcome.
+fn complete_oldest(
+    receipts: &mut VecDeque<(MessageId, oneshot::Sender<Outcome>)>,
+    outcome_of: &dyn Fn(MessageId) -> Option<Outcome>,
+) {
+    while let Some(outcome) = receipts.front().and_then(|&(id, _)| outcome_of(id))
+        && let Some((_, receipt)) = receipts.pop_front()
+    {
+        // The application may have dropped the receipt.
+        let _ = receipt.send(outcome);
+    }
+}
