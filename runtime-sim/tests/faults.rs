@@ -95,11 +95,15 @@ fn an_interface_that_drops_inbound_packets_still_sends_datagrams_but_opens_no_st
 fn a_stream_retransmits_what_an_interface_drops() {
     let mut world = pair(Network::default());
     world.set_interface_loss(id(A), Ratio::ZERO, Ratio::percent(20));
-    for _ in 0..20 {
+    // One at a time, because the messages share a stream, where one late segment delays all.
+    let mut prompt = 0;
+    for sent in 1..=20 {
         tell(&mut world, A, b"stream", Delivery::Reliable);
+        world.run_for(100 * MS);
+        prompt += usize::from(texts(&world, B).len() == sent);
+        world.run_for(3 * SECOND);
     }
-    world.run_for(100 * MS);
-    assert!((1..20).contains(&texts(&world, B).len()), "some segments are late");
+    assert!((1..20).contains(&prompt), "some segments are late");
     world.run_for(20 * SECOND);
     assert_eq!(texts(&world, B).len(), 20);
 }
