@@ -177,6 +177,9 @@ impl Direct {
         id: StreamId,
         mut bytes: &[u8],
     ) -> Result<Option<SocketAddr>, StreamError> {
+        if streams.is_between_frames(id) {
+            self.sessions.on_frame_begun(cx, id);
+        }
         let mut answered = None;
         while let Some(inbox) = streams.read_frame(cx, id, &mut bytes)? {
             let message = inbox.message().ok_or(StreamError::Unfinished)?;

@@ -173,6 +173,13 @@ impl Sessions {
         sessions.filter_map(|session| Some((session, session.attachment?)))
     }
 
+    /// Gives a new frame the whole timeout, however long the stream was idle before.
+    pub(super) fn on_frame_begun(&mut self, cx: &Context, stream: StreamId) {
+        if let Some(session) = self.by_stream.get(&stream).and_then(|id| self.by_id.get_mut(id)) {
+            session.active_at = cx.now;
+        }
+    }
+
     /// Keeps a batch for the application. On an error the caller must end the stream.
     pub(super) fn on_frame(
         &mut self,
@@ -279,7 +286,7 @@ impl Sessions {
         self.attached().map(|(session, _)| session.active_at + cx.params.stream_timeout).min()
     }
 
-    /// Closes the streams on which no whole batch has arrived, and no message was delivered, for the stream timeout.
+    /// Closes the streams on which no frame has begun or ended, and no message was delivered, for the stream timeout.
     pub(super) fn close_silent_streams(&mut self, cx: &mut Context, streams: &mut Streams) {
         let silent =
             self.attached().filter(|(it, _)| it.active_at + cx.params.stream_timeout <= cx.now);

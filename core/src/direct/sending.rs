@@ -133,7 +133,7 @@ impl Recipients {
     ) {
         let me = &membership.me().name;
         self.update_at(id, &mut |recipient, ledger| {
-            recipient.on_connected(cx, streams, ledger, me)
+            recipient.on_connected(cx, streams, ledger, me);
         });
     }
 

@@ -6,22 +6,11 @@
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 
-use super::open::Phase;
+use super::open::{Framing, Phase};
 use super::{Role, Streams};
 use crate::context::Context;
 use crate::identity::StreamId;
 use crate::wire::stream::{Inbox, Progress, StreamError};
-
-/// Position of the reader in a duplex stream.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Framing {
-    /// In the answer to the first request, which has no length.
-    FirstAnswer,
-    /// In the length of a frame, of which `read` bytes have arrived.
-    Length { value: u32, read: u8 },
-    /// In a frame, of which `left` bytes are missing.
-    Frame { left: usize },
-}
 
 impl Framing {
     const BETWEEN_FRAMES: Self = Self::Length { value: 0, read: 0 };
@@ -57,6 +46,11 @@ impl Streams {
 
     pub(crate) fn is_duplex(&self, id: StreamId) -> bool {
         self.open.get(&id).is_some_and(|stream| stream.framing.is_some())
+    }
+
+    /// Returns whether the next byte that arrives begins a frame.
+    pub(crate) fn is_between_frames(&self, id: StreamId) -> bool {
+        self.open.get(&id).is_some_and(|stream| stream.framing == Some(Framing::BETWEEN_FRAMES))
     }
 
     /// Returns whether a write to the stream is under way. The next frame has to wait for its end.

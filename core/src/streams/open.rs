@@ -5,7 +5,6 @@ use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
-use super::duplex::Framing;
 use crate::context::Context;
 use crate::identity::{SeqNo, StreamId};
 use crate::outbox::Intent;
@@ -89,6 +88,17 @@ pub(super) enum Phase {
     Reading,
     /// The peer's half is here, and our application is asked about it.
     AwaitingVerdict,
+}
+
+/// Position of the reader in a duplex stream.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Framing {
+    /// In the answer to the first request, which has no length.
+    FirstAnswer,
+    /// In the length of a frame, of which `read` bytes have arrived.
+    Length { value: u32, read: u8 },
+    /// In a frame, of which `left` bytes are missing.
+    Frame { left: usize },
 }
 
 /// In which form the application's state goes to a peer.

@@ -200,6 +200,18 @@ fn sessions_are_limited_and_their_streams_time_out() {
 }
 
 #[test]
+fn a_slow_frame_on_an_idle_stream_has_the_whole_timeout() {
+    let mut script = Script::new(plain());
+    let (stream, session, _) = script.greet("ada", 0, 0);
+    let frame = batch(session, 0, b"slow");
+    for piece in [&frame[..10], &frame[10..]] {
+        script.wait(TIMEOUT - SECOND);
+        script.input(stream, StreamInput::Bytes(piece)).unwrap();
+    }
+    assert_eq!(script.messages, 1);
+}
+
+#[test]
 fn an_acknowledgement_counts_only_for_written_messages_of_its_session() {
     for (session, next, acknowledged) in [(5, 2, 2), (5, 3, 0), (5, u64::MAX, 0), (6, 2, 0)] {
         let mut script = Script::sending(0..2);
