@@ -80,8 +80,9 @@ mod keys;
 mod map;
 mod multicast;
 mod participation;
-mod request;
+mod receipts;
 mod replays;
+mod request;
 mod seeds;
 mod shared;
 #[cfg(feature = "simulation")]
@@ -100,7 +101,6 @@ pub use GroupEvent as Heard;
 #[doc(no_inline)]
 pub use bytes::Bytes;
 pub use cluster::Cluster;
-pub use direct::Receipt;
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use election::Electorate;
 pub use election::{Election, ElectionMethod};
@@ -110,6 +110,7 @@ pub use keys::{Keys, RotateError};
 pub use map::{MAP_BYTES_MAX, Map, MapError, MapWatch};
 pub use multicast::{Group, GroupEvent};
 pub use participation::ParticipationError;
+pub use receipts::Receipt;
 pub use request::{AlreadyServed, Request, RequestError, Requests};
 pub use rumormill;
 #[doc(inline)]

@@ -2,17 +2,17 @@
 
 mod broadcasts;
 mod determinism;
+mod direct;
+mod elections;
+mod groups;
 mod harness;
 mod joining;
-mod membership;
-mod rotation;
-mod direct;
-mod requests;
 mod map_discovery;
 mod map_entries;
 mod map_promises;
-mod elections;
-mod groups;
+mod membership;
+mod requests;
+mod rotation;
 
 use std::time::Duration;
 
