@@ -13,7 +13,6 @@ use super::agent_pool::AgentPool;
 use super::cluster_error::ClusterError;
 use super::hosts::HostsPlan;
 use super::interrupt::{SLICE, is_interrupted};
-use super::udp_check::check_udp;
 use crate::agent::children::{ChildEvent, ChildOutput, Children};
 use crate::agent::job::Job;
 use crate::agent::protocol::CoordinatorMessage;
@@ -39,18 +38,16 @@ impl ProcessHosts {
     ///
     /// # Errors
     ///
-    /// [`ClusterError`] if a host is not available, or if UDP datagrams do not pass between two hosts.
+    /// [`ClusterError`] if a host is not available.
     pub fn open(
         program: &Path,
         hosts: Option<&HostsPlan>,
         dir: &Path,
     ) -> Result<Self, ClusterError> {
-        let mut hosts = match hosts {
+        Ok(match hosts {
             None => Self::Here(program.to_owned()),
             Some(plan) => Self::There(Box::new(AgentPool::launch(plan, dir)?)),
-        };
-        check_udp(&mut hosts, dir)?;
-        Ok(hosts)
+        })
     }
 }
 

@@ -245,7 +245,7 @@ fn open_hosts(
     if let Some(plan) = hosts {
         bar.set_message(format!("starting agents on {} hosts", plan.hosts.len()));
     }
-    ProcessHosts::open(program, hosts, &options.out).map_err(|error| {
+    udp_check::open_checked(program, hosts, &options.out).map_err(|error| {
         bar.finish_and_clear();
         interrupted_or(error, &options.out, ExperimentError::Hosts)
     })
@@ -288,7 +288,7 @@ pub fn calibrate(
 ) -> Result<Calibration, ExperimentError> {
     plans::check_hosts(hosts, graph.nodes())?;
     let temporary = temporary()?;
-    let mut process_hosts = ProcessHosts::open(program, hosts, temporary.path())?;
+    let mut process_hosts = udp_check::open_checked(program, hosts, temporary.path())?;
     let result = flood::calibrate(&mut process_hosts, temporary.path(), graph, rounds);
     result.map_err(|error| match error {
         ClusterError::Interrupted => ExperimentError::CalibrationInterrupted,

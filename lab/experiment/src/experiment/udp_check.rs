@@ -14,6 +14,7 @@ use std::time::Duration;
 use super::cluster::{Cluster, ProcessHosts};
 use super::cluster_error::ClusterError;
 use super::flood::start_flooders;
+use super::hosts::HostsPlan;
 use crate::control::{NodeCommand, NodeReport};
 use crate::report::HostClock;
 
@@ -23,6 +24,17 @@ const ATTEMPT_EVERY: Duration = Duration::from_millis(250);
 const ATTEMPTS: u32 = 20;
 /// Maximum number of blocked directions that the error names.
 const NAMED_MAX: usize = 4;
+
+/// Opens the hosts as [`ProcessHosts::open`] does, and checks that UDP passes between them.
+pub(super) fn open_checked(
+    program: &Path,
+    plan: Option<&HostsPlan>,
+    dir: &Path,
+) -> Result<ProcessHosts, ClusterError> {
+    let mut hosts = ProcessHosts::open(program, plan, dir)?;
+    check_udp(&mut hosts, dir)?;
+    Ok(hosts)
+}
 
 /// Checks both directions between each two hosts. Passes at once if all processes run on one host.
 ///
