@@ -69,7 +69,7 @@ impl Testbed {
     pub fn new(plan: Plan) -> Result<Self, PlanError> {
         let Plan { setup, graph, link_delay, rows } = plan;
         check_setup(&setup, &graph)?;
-        let network = with_delays(graph, link_delay)?;
+        let network = with_delays(&graph, link_delay)?;
         let intact_routes = Routes::new(&network, None);
         let detours = match setup.failure {
             Some(Failure::Link(a, b)) => Some(Routes::new(&network, Some((a, b)))),
@@ -172,7 +172,7 @@ fn check_setup(setup: &Setup, graph: &Graph) -> Result<(), PlanError> {
 }
 
 /// Gives the links their delays.
-fn with_delays(graph: Graph, link_delay: Option<Duration>) -> Result<PhysicalNetwork, PlanError> {
+fn with_delays(graph: &Graph, link_delay: Option<Duration>) -> Result<PhysicalNetwork, PlanError> {
     let has_delays = graph.edges().into_iter().any(|(a, b)| graph.delay(a, b).is_some());
     if let (None, true, Some((a, b))) = (link_delay, has_delays, graph.link_without_delay()) {
         let (from, to) = (graph.name(a).into_owned(), graph.name(b).into_owned());
