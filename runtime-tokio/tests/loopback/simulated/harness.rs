@@ -34,7 +34,7 @@ fn a_crash_ends_the_service_with_its_join_set_and_stops_the_member_without_a_lea
             let mut tasks = JoinSet::new();
             tasks.spawn(async move {
                 pending::<()>().await;
-                drop(held)
+                drop(held);
             });
             tasks.join_next().await;
         });
@@ -115,7 +115,10 @@ fn a_planted_bug_is_found_and_the_named_seed_repeats_it() {
 #[test]
 fn the_variable_replaces_the_seeds() {
     if std::env::var_os("RUMORMILL_SEED").is_some() {
-        return simulate(0..3, async |sim| Ok(println!("ran seed {}", sim.seed())));
+        return simulate(0..3, async |sim| {
+            println!("ran seed {}", sim.seed());
+            Ok(())
+        });
     }
     let run = |seed| {
         let mut test = Command::new(std::env::current_exe().unwrap());
@@ -145,9 +148,15 @@ fn errors_panics_of_tasks_endless_waits_and_misspelt_hosts_fail_the_seed() {
         pending().await
     };
     assert_reports(report_failure([5], limited), "after 60s");
-    let in_vain = async |sim: Simulation| Ok(sim.wait_until(SECOND, || false).await);
+    let in_vain = async |sim: Simulation| {
+        sim.wait_until(SECOND, || false).await;
+        Ok(())
+    };
     assert_reports(report_failure([5], in_vain), "harness.rs");
-    let misspelt = async |sim: Simulation| Ok(sim.crash("adda").await);
+    let misspelt = async |sim: Simulation| {
+        sim.crash("adda").await;
+        Ok(())
+    };
     assert_reports(report_failure([5], misspelt), "no host is called \"adda\"");
 }
 
