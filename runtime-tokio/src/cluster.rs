@@ -59,7 +59,7 @@ impl Cluster {
         extra: &ExtraOptions,
     ) -> Result<Self, StartError> {
         #[cfg(feature = "simulation")]
-        if let Some(world) = crate::simulation::World::current() {
+        if let Some(world) = crate::simulation::world::World::current() {
             return world.start_member(options).await;
         }
         let bound = options.bind_with(extra)?;

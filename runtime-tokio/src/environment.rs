@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 macro_rules! return_if_simulated {
     (|$world:pat_param| $simulated:expr) => {
         #[cfg(feature = "simulation")]
-        if let Some($world) = crate::simulation::World::current() {
+        if let Some($world) = crate::simulation::world::World::current() {
             return $simulated;
         }
     };
@@ -29,7 +29,7 @@ macro_rules! return_if_simulated {
 macro_rules! select {
     ($($branches:tt)*) => {{
         #[cfg(feature = "simulation")]
-        let selected = if crate::simulation::World::current().is_some() {
+        let selected = if crate::simulation::world::World::current().is_some() {
             tokio::select! { biased; $($branches)* }
         } else {
             tokio::select! { $($branches)* }

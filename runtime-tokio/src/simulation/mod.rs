@@ -93,12 +93,12 @@
 //! The first two rows do not apply if you build with `RUSTFLAGS="--cfg tokio_unstable"`, which lets the simulation seed
 //! tokio's generator. A seed belongs to one version of your code and of this crate.
 
+mod endpoint;
 mod network;
 mod run;
-mod stream;
 #[cfg(test)]
 mod tests;
-mod world;
+pub(crate) mod world;
 
 use std::panic::Location;
 use std::sync::Arc;
@@ -110,7 +110,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::Cluster;
 pub use run::simulate;
-pub(crate) use world::World;
+use world::World;
 
 /// Pause between two checks of [`Simulation::wait_until`].
 const CHECK_EVERY: Duration = Duration::from_millis(10);

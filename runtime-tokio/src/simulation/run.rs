@@ -1,40 +1,17 @@
 //! Runs a test once for each seed, and reports the first seed that fails.
 
-use std::cell::RefCell;
 use std::env::{self, VarError};
 use std::error::Error;
 use std::panic::{self, AssertUnwindSafe};
 use std::sync::{Arc, Once};
-use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
 
-use super::{Simulation, World};
+use super::Simulation;
+use super::world::{CURRENT, Failure, World};
 
 /// Environment variable that replaces the seeds of all tests by a single seed.
 const SEED_VARIABLE: &str = "RUMORMILL_SEED";
-
-thread_local! {
-    /// The run that this thread carries out. All tasks of a run stay on that thread.
-    static CURRENT: RefCell<Option<Arc<World>>> = const { RefCell::new(None) };
-}
-
-impl World {
-    /// The world that this thread simulates, if any.
-    pub(crate) fn current() -> Option<Arc<Self>> {
-        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
-    }
-}
-
-/// How a run has failed. Two runs of a deterministic test fail in the same way.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Failure {
-    pub(super) message: String,
-    /// Virtual time since the start of the run.
-    pub(super) at: Duration,
-    /// Hash of all traffic until the failure.
-    pub(super) traffic: u64,
-}
 
 /// Runs a test once for each seed, each time in a new simulated world; see [the module](super) for an example.
 ///

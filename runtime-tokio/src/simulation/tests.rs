@@ -9,8 +9,9 @@ use rumormill_mio::NodeOptions;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::network::{Binding, SimulatedTransport};
-use super::stream::SimulatedStream;
+use super::endpoint::Binding;
+use super::endpoint::stream::SimulatedStream;
+use super::network::SimulatedTransport;
 use super::{Simulation, simulate};
 use crate::Transport as _;
 

@@ -1,5 +1,6 @@
 //! The state of one simulated run: hosts with their faults, tasks and files, DNS, and the random number generators.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -13,8 +14,7 @@ use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout};
 
-use super::network::Endpoint;
-use super::run::Failure;
+use super::endpoint::Endpoint;
 use crate::sync::lock;
 
 /// Wall clock at the start of each run, as time since the Unix epoch.
@@ -112,6 +112,28 @@ impl WorldState {
         let (host, _) = self.addresses.get(&member).ok_or_else(outside)?;
         Ok(&mut self.hosts[*host].files)
     }
+}
+
+thread_local! {
+    /// The run that this thread carries out. All tasks of a run stay on that thread.
+    pub(super) static CURRENT: RefCell<Option<Arc<World>>> = const { RefCell::new(None) };
+}
+
+impl World {
+    /// The world that this thread simulates, if any.
+    pub(crate) fn current() -> Option<Arc<Self>> {
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
+    }
+}
+
+/// How a run has failed. Two runs of a deterministic test fail in the same way.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Failure {
+    pub(super) message: String,
+    /// Virtual time since the start of the run.
+    pub(super) at: Duration,
+    /// Hash of all traffic until the failure.
+    pub(super) traffic: u64,
 }
 
 /// The run as a whole.

@@ -18,8 +18,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::network::Endpoint;
-use super::world::{HostId, World};
+use super::Endpoint;
+use crate::simulation::world::{HostId, World};
 use crate::sync::lock;
 
 /// Maximum number of bytes that are written and not yet read, in each direction.
@@ -59,7 +59,7 @@ struct Pipe {
 }
 
 /// One end of a stream.
-pub(super) struct SimulatedStream {
+pub(in crate::simulation) struct SimulatedStream {
     endpoint: Arc<Endpoint>,
     pipes: Pipes,
     /// Segments for the task that carries them, each with the time at which it was sent.
@@ -112,7 +112,10 @@ async fn travel(
 }
 
 /// Opens a stream, which takes a round trip.
-pub(super) async fn connect(own: &Arc<Endpoint>, to: SocketAddr) -> io::Result<SimulatedStream> {
+pub(in crate::simulation) async fn connect(
+    own: &Arc<Endpoint>,
+    to: SocketAddr,
+) -> io::Result<SimulatedStream> {
     let world = &own.world;
     let handshake = async {
         let target = loop {
