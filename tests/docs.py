@@ -37,7 +37,7 @@ WALKS_AT_ONCE = 4
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (test --workspace|install cargo-fuzz)|cargo \+nightly fuzz|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (test --workspace|run (--release )?-p kv-demo -- experiment|install cargo-fuzz)|cargo \+nightly fuzz|^mkdir -p fuzz/", ".ci/run"),
     ("docs/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
     ("docs/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
     ("docs/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),

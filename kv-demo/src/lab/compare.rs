@@ -1,6 +1,6 @@
 //! `kv-demo compare`.
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,7 +9,6 @@ use clap::{Args, value_parser};
 use kv_demo::experiment::{self, Bandwidth, Payload};
 use kv_demo::metrics::Runtime;
 use kv_demo::report::write_file;
-use kv_demo::table;
 use kv_demo::terminal::tell;
 use kv_demo::topology::{Graph, Source, SourceError};
 use kv_lab::compare::{Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setup, Testbed};
@@ -17,7 +16,7 @@ use kv_lab::compare::{Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setu
 use super::OutputFormat;
 use super::experiment::next_free_dir;
 use super::network::FileArgs;
-use super::report::{PAGE_NAME, Page};
+use super::report::{PAGE_NAME, Page, finish_comparison};
 use super::study::Progress;
 use crate::Outcome;
 use crate::cli::values;
@@ -174,24 +173,11 @@ impl CompareArgs {
         let file = out.join(FILE_NAME);
         let written = write_file(&file, &json);
         let page = Page { file: out.join(PAGE_NAME), then: self.open.into() };
-        let presented = present(comparison, self.format, &page);
+        let presented = finish_comparison(comparison, self.format, &page);
         written?;
         tell(format!("all figures, with the load of each link, are in {}", file.display()));
         presented
     }
-}
-
-/// Prints a comparison and writes its page. Each is attempted even if the other fails.
-pub(super) fn present(comparison: &Comparison, format: OutputFormat, page: &Page) -> Outcome {
-    let written = write_file(&page.file, &kv_lab::page::comparison::render(comparison));
-    let text = match format {
-        OutputFormat::Json => serde_json::to_string(comparison)? + "\n",
-        OutputFormat::Table => comparison.to_text(table::width()),
-    };
-    io::stdout().lock().write_all(text.as_bytes())?;
-    written?;
-    page.announce();
-    Ok(())
 }
 
 /// Runs the comparison with a progress bar, or with a few lines if standard error is not a terminal.

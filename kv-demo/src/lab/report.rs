@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kv_demo::experiment;
-use kv_demo::report::{ExtraResults, Results, original};
+use kv_demo::report::{ExtraResults, Results, original, write_file};
 use kv_demo::table;
 use kv_demo::terminal::tell;
 use kv_lab::compare::{Comparison, FILE_NAME};
 
-use super::{OutputFormat, compare, open};
+use super::{OutputFormat, open};
 use crate::Outcome;
 use crate::cli::values;
 
@@ -41,7 +41,7 @@ impl ReportArgs {
         if !self.dir.join("runs").exists() {
             let comparison = self.dir.join(FILE_NAME);
             if comparison.exists() {
-                return compare::present(&Comparison::read(&comparison)?, self.format, &page);
+                return finish_comparison(&Comparison::read(&comparison)?, self.format, &page);
             }
             let logs = original::read(&self.dir, self.window.map(Into::into))?;
             if !logs.is_empty() {
@@ -94,6 +94,23 @@ pub(super) fn finish(results: &Results, format: OutputFormat, dir: &Path, page: 
     // the results closes the pipe.
     let written = experiment::write_page(dir, results, &page.file);
     print_results(results, format, dir)?;
+    written?;
+    page.announce();
+    Ok(())
+}
+
+/// Prints a comparison and writes its page. Each is attempted even if the other fails.
+pub(super) fn finish_comparison(
+    comparison: &Comparison,
+    format: OutputFormat,
+    page: &Page,
+) -> Outcome {
+    let written = write_file(&page.file, &kv_lab::page::comparison::render(comparison));
+    let text = match format {
+        OutputFormat::Json => serde_json::to_string(comparison)? + "\n",
+        OutputFormat::Table => comparison.to_text(table::width()),
+    };
+    io::stdout().lock().write_all(text.as_bytes())?;
     written?;
     page.announce();
     Ok(())
