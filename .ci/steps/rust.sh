@@ -55,15 +55,15 @@ step_same_page() {
 # The README's experiment runs in its quick form, and also optimised.
 step_experiment() {
     local build
-    needs release
-    cargo run -p kv-demo -- experiment --quick --out "$OUT/quick-debug"
+    needs build release
+    "$DEBUG_DIR/kv-demo" experiment --quick --out "$OUT/quick-debug"
     cargo run --release -p kv-demo -- experiment --quick --out "$OUT/quick-release"
     for build in debug release; do
         test -s "$OUT/quick-$build/results.json"
         "$CARGO_TARGET_DIR/$build/kv-demo" report "$OUT/quick-$build" >/dev/null
     done
     # All rows of the comparison with processes, but few broadcasts. Their times depend on the machine, and are not judged.
-    check "$CARGO_TARGET_DIR/debug/kv-demo" compare --repeat 2 --broadcasts 2 --out "$OUT/compare"
+    check "$DEBUG_DIR/kv-demo" compare --repeat 2 --broadcasts 2 --out "$OUT/compare"
     test -s "$OUT/compare/comparison.json"
 }
 
