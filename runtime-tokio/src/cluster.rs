@@ -348,11 +348,13 @@ impl Cluster {
         self.shared.broadcast(channel, payload).await
     }
 
-    /// Leaves the cluster: waits until another member has all values of this member's [maps](Self::map), and then until
-    /// the leave message has been sent several times. Each step takes 5 s at most. Nobody acknowledges the leave message,
-    /// so members behind a partition see a failure instead, and writes that have reached no other member are lost. The
-    /// member has then ended for all clones, and the port is free. Messages broadcast just before are sent with the
-    /// leave message, as far as there is space.
+    /// Leaves the cluster: waits until another member has all values of this member's [maps](Self::map), then until its
+    /// answers to [requests](Self::serve) have arrived, and then until the leave message has been sent several times.
+    /// Each step takes 5 s at most. The member has then ended for all clones, and the port is free.
+    ///
+    /// Nobody acknowledges the leave message, so members behind a partition see a failure instead, and writes that have
+    /// reached no other member are lost. Messages broadcast just before are sent with the leave message, as far as there
+    /// is space.
     ///
     /// Any task can leave through a clone, such as a task that waits for Ctrl-C. All subscriptions and watches then
     /// end. A cancelled call may leave the member running with maps that refuse writes: call it again.
@@ -373,8 +375,8 @@ impl Cluster {
     /// output at once. The closure blocks the member, so keep it short.
     ///
     /// Elections, groups and key rotation need tags, so they do not go together with a meta of another form from
-    /// [`Node::set_meta`]. They refuse to start while the member has such a meta. If one of them runs already, the meta
-    /// is discarded with an error in the log. Maps leave such a meta alone.
+    /// [`Node::set_meta`]. While one of them runs, such a meta is discarded with an error in the log.
+    /// Maps leave such a meta alone.
     ///
     /// # Panics
     ///

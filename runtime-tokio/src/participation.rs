@@ -55,11 +55,6 @@ pub enum ParticipationError {
         /// Error of the system, or of the file's content.
         source: io::Error,
     },
-    /// The member has a meta from [`Node::set_meta`](rumormill::Node::set_meta) that a tag would overwrite.
-    #[error(
-        "elections, groups and key rotation need a tag, which would overwrite the meta from `set_meta`: use `set_tags` instead"
-    )]
-    MetaNotTags,
 }
 
 rumormill::debug_as_message!(ParticipationError);

@@ -87,7 +87,7 @@ impl Exchange {
                 self.pending.finish(id, from, Ok(bytes.slice_ref(payload)));
             }
             Some(Message::Refusal { id, reason }) => {
-                self.pending.finish(id, from, Err(reason.into()))
+                self.pending.finish(id, from, Err(reason.into()));
             }
             None => return false,
         }

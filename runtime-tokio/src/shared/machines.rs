@@ -333,9 +333,6 @@ impl Machines {
         if self.left.contains(&tag) {
             return Err(ParticipationError::LeftGroup.into());
         }
-        if !Advert::is_tag_map(node.local().meta) {
-            return Err(ParticipationError::MetaNotTags.into());
-        }
         self.all.push((tag.clone(), work));
         self.checked_meta = None;
         if let Err(error) = self.publish_tags(node, now) {

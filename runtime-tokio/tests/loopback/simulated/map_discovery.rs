@@ -2,7 +2,7 @@
 
 use rumormill::EventKind;
 use rumormill_tokio::simulation::simulate;
-use rumormill_tokio::{Cluster, ElectionMethod, ParticipationError};
+use rumormill_tokio::{Cluster, ElectionMethod};
 use tokio::time::{Instant, sleep};
 
 use super::{HOSTS, MINUTE, SECOND, start_joined};
@@ -120,15 +120,14 @@ fn maps_keep_a_meta_that_is_not_tags_and_elections_refuse_it() {
         let at_bob = bob.map("flags").await?;
         assert!(at_bob.get("key").is_some());
         bob.call(|node, now| node.set_meta(now, b"after"))?;
-        let refusal = ada.elect("chief", ElectionMethod::highest_name()).unwrap_err();
-        assert!(matches!(refusal.downcast()?, ParticipationError::MetaNotTags));
         sleep(20 * SECOND).await;
         ada.map("flags").await?.remove("key")?;
         sim.wait_until(SECOND, || at_bob.get("key").is_none()).await;
         assert_eq!([own_meta(&ada), own_meta(&bob)], [&b"before"[..], b"after"]);
 
-        ada.set_tags([("role", "web")])?;
-        ada.elect("chief", ElectionMethod::highest_name())?;
+        // An election cannot do without its tag.
+        let _election = ada.elect("chief", ElectionMethod::highest_name())?;
+        assert_ne!(own_meta(&ada), b"before");
         Ok(())
     });
 }
