@@ -96,7 +96,7 @@ pub(crate) enum CompareArgsError {
     Plan(#[from] PlanError),
     #[error("a network in a file has its own size: leave --nodes out")]
     SizeOfFile,
-    #[error("{}: contains an experiment, whose page would be replaced: name another --out", .0.display())]
+    #[error("{}: contains results already, which would be replaced: name another --out", .0.display())]
     Occupied(PathBuf),
 }
 
@@ -127,7 +127,7 @@ impl CompareArgs {
         let setup = plan.setup;
         let testbed = Testbed::new(plan).map_err(CompareArgsError::from)?;
         let out = self.out.clone().unwrap_or_else(next_free_dir);
-        if out.join("runs").exists() {
+        if out.join("runs").exists() || out.join(FILE_NAME).exists() {
             return Err(CompareArgsError::Occupied(out).into());
         }
         // A folder that cannot be created must be reported before the measurement, not after it.

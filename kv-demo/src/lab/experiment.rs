@@ -242,12 +242,15 @@ pub(crate) enum ExperimentArgsError {
         delay_names()
     )]
     NoDelay { network: String, from: String, to: String },
+    /// `--out` names the directory of a comparison.
+    #[error("{}: contains a comparison, whose page would be replaced: name another --out", .0.display())]
+    Occupied(PathBuf),
 }
 
 impl ExperimentArgsError {
     /// Whether only the command line is wrong, not a file that it names.
     pub(crate) const fn is_usage(&self) -> bool {
-        !matches!(self, Self::Graph(SourceError::File(_)) | Self::RoundTrips(_))
+        !matches!(self, Self::Graph(SourceError::File(_)) | Self::RoundTrips(_) | Self::Occupied(_))
     }
 }
 
@@ -296,6 +299,9 @@ impl ExperimentArgs {
             None => {}
         }
         let options = self.options()?;
+        if options.out.join(kv_lab::compare::FILE_NAME).exists() {
+            return Err(ExperimentArgsError::Occupied(options.out).into());
+        }
         let results = experiment::run_all_with(&program, &options, &self.extra_options(&options)?)?;
         let page = Page { file: options.out.join(PAGE_NAME), then: self.open.into() };
         finish(&results, self.format, &options.out, &page)

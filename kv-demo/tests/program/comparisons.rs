@@ -17,7 +17,22 @@ fn compare(dir: &Dir, flags: &str) -> Comparison {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let stored = Comparison::read(&dir.path().join("out").join(FILE_NAME)).unwrap();
     assert_eq!(serde_json::from_slice::<Comparison>(&output.stdout).unwrap(), stored);
+    std::fs::remove_dir_all(dir.path().join("out")).unwrap();
     stored
+}
+
+#[test]
+fn a_stored_comparison_is_replaced_neither_by_another_nor_by_an_experiment() {
+    let dir = Dir::new("compare-occupied");
+    let flags = "--runtime sim --nodes 4 --out kept";
+    assert!(command(&dir, flags).output().unwrap().status.success());
+    let mut experiment = binary();
+    experiment.current_dir(dir.path()).args(["experiment", "--runtime", "sim", "--out", "kept"]);
+    for mut again in [command(&dir, flags), experiment] {
+        let output = again.output().unwrap();
+        let message = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && message.contains("name another --out"), "{message}");
+    }
 }
 
 /// At ticks, each node of a ring sends two copies to each neighbour of its overlay, whatever the timing is. So processes

@@ -109,11 +109,20 @@ impl Comparison {
             true => ("all live nodes have it", ", and kB are the copies' bytes on all links"),
             false => ("the last of the reached nodes has it", ""),
         };
+        let is_open = |gain: &Gain| {
+            [gain.time_ms, gain.crossings].iter().any(|it| it.verdict == Verdict::NotShown)
+        };
+        let advice = match self.gains.iter().any(is_open) {
+            true => {
+                " A difference that is not shown may still exist: a higher --repeat narrows the intervals."
+            }
+            false => "",
+        };
         format!(
             "Figures are per broadcast, and the time ends when {time}. A copy crosses each link on its path. The \
              busiest link is the one that most copies cross{bytes}. The random overlay is the physical graph with its \
              nodes shuffled. ± is the 95 % confidence interval over the {} runs; times and crossings without ± were \
-             the same in all runs.{}",
+             the same in all runs.{advice}{}",
             self.setup.repeats,
             self.machine_remark().unwrap_or_default()
         )
@@ -225,7 +234,7 @@ fn clause(difference: &Difference, figure: &str, unit: &str) -> String {
     let Difference { before, after, change, verdict } = *difference;
     let verb = match verdict {
         Verdict::Gain => "saves",
-        Verdict::Loss => "loses",
+        Verdict::Loss => "adds",
         Verdict::Equal => return format!("equal {figure} ({after}{unit})"),
         Verdict::NotShown | Verdict::NotComparable => {
             return format!(
@@ -235,7 +244,7 @@ fn clause(difference: &Difference, figure: &str, unit: &str) -> String {
     };
     let size = Estimate { mean: change.mean.abs(), ..change };
     let share = match before.mean > ROUNDING {
-        true => format!("{:.0} %, ", (100.0 * size.mean / before.mean).floor()),
+        true => format!("{} %, ", difference.percent()),
         false => String::new(),
     };
     let unit = if unit.is_empty() { format!(" {figure}") } else { unit.to_owned() };
@@ -266,6 +275,15 @@ fn bit_rate(bits_per_second: u64) -> String {
 
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+impl Difference {
+    /// Returns the size of the change in whole percent of the former value, which must not be zero. A saving is never
+    /// rounded up to 100 %, which would say that nothing is left.
+    pub(crate) fn percent(&self) -> f64 {
+        let percent = 100.0 * self.change.mean.abs() / self.before.mean;
+        if (99.0..100.0).contains(&percent) { 99.0 } else { percent.round() }
+    }
 }
 
 impl Estimate {

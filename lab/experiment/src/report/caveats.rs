@@ -41,7 +41,7 @@ pub(super) fn varied(results: &Results) -> Option<String> {
              difference is not the gain of matching the topology alone."
         }
         (true, false) => {
-            "The modes forward at the same time, but differ in whom they send to and in how they repeat."
+            "The modes have the same timing, but differ in whom they send to and in how they repeat."
         }
         (false, true) => {
             "The modes send to the same recipients, but differ in when they forward and in how they repeat."
@@ -107,7 +107,7 @@ fn overlaps(results: &Results, section: &Section<'_>) -> Option<String> {
     }
     (!pairs.is_empty()).then(|| {
         format!(
-            "{}No difference in time is shown {}: the 95 % intervals overlap. A higher --repeat narrows them.",
+            "{}No difference in time is shown {}: the 95 % intervals of these means overlap, whatever the medians are. A higher --repeat narrows them.",
             prefix(results, section),
             pairs.join(", nor ")
         )
@@ -136,7 +136,7 @@ mod tests {
         assert!(text.contains("`kv-demo compare`"), "{text}");
         results.summary[0].immediate_copies = Some(48.0);
         let text = varied(&results).unwrap();
-        assert!(text.starts_with("The modes forward at the same time, but"), "{text}");
+        assert!(text.starts_with("The modes have the same timing, but"), "{text}");
         results.summary.pop();
         assert_eq!(varied(&results), None);
     }

@@ -1,5 +1,7 @@
 //! What each effect gained: first in short, over all its pairs of rows, and then pair by pair with bars.
 
+use indexmap::IndexSet;
+
 use crate::compare::{Comparison, Difference, Effect, Estimate, Gain, Targets, Verdict};
 use crate::markup::escaped;
 use crate::metrics::Runtime;
@@ -70,8 +72,12 @@ fn answer(figure: &str, unit: &str, gains: &[Gain], difference: fn(&Gain) -> Dif
     use Verdict::{Equal, Loss, NotComparable, NotShown};
     let mut clauses = Vec::new();
     for verdict in [Verdict::Gain, Loss, NotShown, Equal, NotComparable] {
-        let pairs: Vec<&Gain> =
+        let mut pairs: Vec<&Gain> =
             gains.iter().filter(|gain| difference(gain).verdict == verdict).collect();
+        // Readers match the conditions to the ends of a range, so both must be in the same order.
+        if matches!(verdict, Verdict::Gain | Loss) {
+            pairs.sort_by(|a, b| difference(a).percent().total_cmp(&difference(b).percent()));
+        }
         if pairs.is_empty() {
             continue;
         }
@@ -95,10 +101,8 @@ fn condition(pairs: &[&Gain], all: &[Gain]) -> String {
         targets => targets.to_string(),
     };
     let list = |words: &dyn Fn(&Gain) -> String| {
-        let mut words: Vec<String> = pairs.iter().map(|gain| words(gain)).collect();
-        words.sort_unstable();
-        words.dedup();
-        format!(" {}", words.join(" and "))
+        let words: IndexSet<String> = pairs.iter().map(|gain| words(gain)).collect();
+        format!(" {}", Vec::from_iter(words).join(" and "))
     };
     let timing = |gain: &Gain| match gain.after.is_immediate() {
         true => "when nodes forward at once".to_owned(),
@@ -131,9 +135,9 @@ fn change(differences: &[Difference], class: &str, unit: &str) -> String {
             (values.clone().fold(f64::INFINITY, f64::min), values.fold(0.0, f64::max));
         if least < most { format!("{least} to {most}") } else { most.to_string() }
     };
-    // Rounded down like the terminal's percentages. No percentage describes a change from zero.
+    // No percentage describes a change from zero.
     let percent = match differences.iter().all(|it| it.before.mean > 0.0) {
-        true => range(&|it| (100.0 * it.change.mean.abs() / it.before.mean).floor()) + "&nbsp;% ",
+        true => range(&Difference::percent) + "&nbsp;% ",
         false => String::new(),
     };
     let size = match differences {
