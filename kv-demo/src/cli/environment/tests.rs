@@ -132,9 +132,11 @@ fn each_flag_of_a_server_is_also_a_variable_and_a_key() {
     // Flags without which others have no effect.
     let common = "--data-dir=DIR --label=blue --encrypt-key-file=DIR/keys --resp=127.0.0.1:2";
     let node = |mode| format!("{common} --mode={mode} --election=votes --expect=3");
-    for (name, contexts) in
-        [("node", vec![node("matching"), node("classic")]), ("cell", vec![common.to_owned()])]
-    {
+    let with_token = format!("{common} --http-token-file=DIR/keys");
+    for (name, contexts) in [
+        ("node", vec![node("matching"), node("classic"), with_token.clone()]),
+        ("cell", vec![common.to_owned(), with_token]),
+    ] {
         let server = all.find_subcommand(name).unwrap();
         let flags: Vec<_> = settings(server).filter(|(_, it)| !SELECTORS.contains(it)).collect();
         assert!(flags.len() > 20);
