@@ -1,6 +1,7 @@
 //! Members in virtual time: tests of the simulation itself, and of the library under its faults.
 
 mod broadcasts;
+mod cache;
 mod determinism;
 mod direct;
 mod elections;

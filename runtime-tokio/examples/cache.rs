@@ -1,0 +1,89 @@
+//! A cache whose keys are sharded over its members. Run `cargo run --example cache -- ada
+//! localhost:7001`, then the same with `bob localhost:7002 localhost:7001`, and with a third name.
+//! Type `KEY=VALUE` to write, `KEY` to read, or an empty line for the number of keys per member.
+//! Ctrl-C hands a member's keys over. A crash loses them, and a partition may revive old values.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::{collections::BTreeMap, env, error::Error, process, time::Duration};
+
+use rumormill_tokio::rumormill::{Channel, NodeName};
+use rumormill_tokio::{Bytes, Cluster, NodeOptions};
+use tokio::io::{AsyncBufReadExt, BufReader, stdin};
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+const COMMANDS: Channel = Channel(10);
+
+/// Finds a key's owner by rendezvous hashing, so only the keys of a lost member move.
+fn find_owner(cluster: &Cluster, key: &str) -> Option<NodeName> {
+    let hasher = BuildHasherDefault::<DefaultHasher>::default();
+    let names = cluster.members_with("role", "cache").into_iter().map(|member| member.name);
+    names.max_by_key(|name| hasher.hash_one((name, key)))
+}
+
+/// Forwards `KEY=VALUE` or `KEY` to the key's owner. Returns the value, which is empty on a miss.
+pub(crate) async fn execute(cluster: &Cluster, command: &str) -> Result<Bytes> {
+    let key = command.split_once('=').map_or(command, |(key, _)| key);
+    let owner = find_owner(cluster, key).ok_or("no member serves the cache")?;
+    Ok(cluster.request(&owner, COMMANDS, command.as_bytes(), Duration::from_secs(2)).await?)
+}
+
+/// Serves this member's shard until `stop` completes, and then hands it over and leaves.
+pub(crate) async fn serve(cluster: &Cluster, stop: impl Future) -> Result<()> {
+    let (mut requests, loads) = (cluster.serve(COMMANDS)?, cluster.map("loads").await?);
+    cluster.set_tags([("role", "cache")])?;
+    let (mut owners, mut shard) = (cluster.watch("role", "cache"), BTreeMap::new());
+    let is_ours = |key: &String| find_owner(cluster, key) == Some(cluster.name());
+    tokio::pin!(stop);
+    loop {
+        tokio::select! {
+            biased;
+            _ = &mut stop => break,
+            // A key that has moved away would be stale if it ever came back.
+            Some(_) = owners.next() => shard.retain(|key, _| is_ours(key)),
+            Some(request) = requests.next() => {
+                let command = String::from_utf8_lossy(&request.payload).into_owned();
+                let (key, value) = command.split_once('=').unwrap_or((&command, ""));
+                if command.contains('=') {
+                    shard.insert(key.to_owned(), value.to_owned());
+                }
+                request.reply(shard.get(key).map_or("", String::as_str));
+            }
+        }
+        loads.set_owned(&cluster.name().to_string(), shard.len().to_string())?;
+    }
+    // A member with another view may have sent us keys of others, which we must not hand over.
+    shard.retain(|key, _| is_ours(key));
+    cluster.set_tags([("role", "draining")])?;
+    drop(requests);
+    for (key, value) in shard {
+        // A key that no member takes merely becomes a miss.
+        execute(cluster, &format!("{key}={value}")).await.ok();
+    }
+    cluster.leave().await;
+    Ok(())
+}
+
+async fn run_console(cluster: &Cluster, seeds: Vec<String>) -> Result<()> {
+    cluster.join_hosts(seeds).await?;
+    let (loads, mut lines) = (cluster.map("loads").await?, BufReader::new(stdin()).lines());
+    while let Some(line) = lines.next_line().await? {
+        match line.as_str() {
+            "" => println!("{:?}", loads.iter().collect::<BTreeMap<_, _>>()),
+            command => println!("{:?}", execute(cluster, command).await),
+        }
+    }
+    std::future::pending().await
+}
+
+#[tokio::main]
+async fn main() -> Result<()> {
+    let mut args = env::args().skip(1);
+    let (name, addr) = args.next().zip(args.next()).ok_or("usage: NAME ADDR [SEED]...")?;
+    let cluster = Cluster::start(NodeOptions::quick(&name, &addr)?).await?;
+    tokio::select! {
+        result = serve(&cluster, tokio::signal::ctrl_c()) => result?,
+        result = run_console(&cluster, args.collect()) => result?,
+    }
+    // Returning would make tokio wait for the next line of standard input.
+    process::exit(0)
+}
