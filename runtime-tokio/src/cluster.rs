@@ -100,7 +100,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// The same.
+    /// Returns the same errors as [`with_transport`](Self::with_transport).
     #[doc(hidden)]
     pub fn over(transport: impl Transport, options: NodeOptions) -> Result<Self, StartError> {
         Self::with_transport(transport, options)
@@ -145,7 +145,8 @@ impl Cluster {
 
     /// Watches the members whose tag `key` has this value: yields the present set, then the whole set again whenever a
     /// member joins, leaves, fails, moves or changes its tags. A member that restarts with the same address and tags
-    /// before its failure is detected causes no change.
+    /// before its failure is detected causes no change. The set includes this member if it has the tag, and unlike
+    /// [`events`](Self::events), a watch also reports this member's own changes of tags.
     ///
     /// ```no_run
     /// # async fn watch(cluster: rumormill_tokio::Cluster) {
@@ -302,6 +303,9 @@ impl Cluster {
     /// Replaces all tags that this member shows to the cluster. The limit is 512 bytes in total, including a tag for
     /// each election and group; see [`Node::set_tags`]. The last of several tags with the same key counts. Keys that
     /// begin with `in:` are reserved.
+    ///
+    /// This member's own [`members_with`](Self::members_with) reflects the new tags at once. Other members learn of them
+    /// by gossip, so they may act on the old tags for a moment.
     ///
     /// # Errors
     ///

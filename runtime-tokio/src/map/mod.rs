@@ -61,7 +61,7 @@ use service::{MapService, time};
 /// a longer partition, a write that the other side has never seen may therefore survive a later removal there.
 ///
 /// A write is lost if its writer crashes before another member has received it.
-/// [`Cluster::leave`](crate::Cluster::leave) waits for that.
+/// [`Cluster::leave`](crate::Cluster::leave) waits up to 5 s for another member to receive this member's writes.
 #[derive(Clone)]
 pub struct Map {
     shared: Arc<Shared>,

@@ -39,7 +39,12 @@ impl Cluster {
     ///
     /// To drain a member, drop the [`Requests`], reply to the requests that you have taken, and then
     /// [`leave`](Self::leave), which waits up to 5 s for the answers to arrive. Callers whose requests were unread
-    /// learn that these have not run, and can ask another member.
+    /// learn that these have not run, and can ask another member. If callers choose this member by a tag, first withdraw
+    /// that tag with [`set_tags`](Self::set_tags), as `examples/cache.rs` does.
+    ///
+    /// `leave` alone does not drain a member. The `Requests` keeps yielding requests until the member has ended, but
+    /// their callers get [`MemberLost`](crate::RequestError::MemberLost) as soon as the leave message arrives, and cannot
+    /// tell whether their requests have run.
     ///
     /// Requests have channels of their own, so broadcasts and messages may use the same number. Requests are not
     /// [events](Self::events).
