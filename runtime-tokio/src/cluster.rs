@@ -205,7 +205,8 @@ impl Cluster {
 
     /// Returns the replicated [`Map`] with this name, which all members share that do the same. The first call waits
     /// until the map has the values of the present members; so does a later [`join`](Self::join). Both give up, with a
-    /// warning in the log, on members that do not answer for 10 s. Members that know no maps cost one second, once.
+    /// warning in the log, on members that do not answer for 10 s. A member that has no map at all may not answer.
+    /// The first wait for it ends after one second, and later calls do not wait for it.
     ///
     /// ```
     /// use rumormill_tokio::{Cluster, NodeOptions};
