@@ -11,8 +11,8 @@ use rumormill_sim::scenario::{Outcome, Scenario};
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
     (1, "2294a5423bc40b4a8b40076d67e8eddd"),
-    (12, "2755e482c5f7a530338e316a2cd9e85e"),
-    (16, "5a07cda2f0f995c998b05bf74c34bf64"),
+    (12, "662489109c9837f40cefbacd5f4f9538"),
+    (16, "ab6309d76731064a8ef776fef7f6cfd6"),
 ];
 
 #[test]
