@@ -23,7 +23,7 @@ fn threads_ask_and_serve_until_their_members_leave() {
     thread::scope(|scope| {
         for number in 0..8 {
             scope.spawn(move || {
-                assert_eq!(ask(&number.to_string()).unwrap(), format!("ada says {number}"))
+                assert_eq!(ask(&number.to_string()).unwrap(), format!("ada says {number}"));
             });
         }
     });
