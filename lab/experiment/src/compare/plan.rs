@@ -42,7 +42,7 @@ pub struct Plan {
     pub setup: Setup,
     /// The physical network.
     pub graph: Graph,
-    /// Delay of every link. `None`: the delays in the network's file if it has any, else [`LINK_DELAY_DEFAULT`].
+    /// Delay of every link. `None`: the delays in the network's file if it has any, else 10 ms.
     pub link_delay: Option<Duration>,
     /// Rows to measure. Empty: all rows, but [`Row::Repaired`] only if something fails.
     pub rows: Vec<Row>,

@@ -1,4 +1,4 @@
-//! Options that [`Options`](super::Options) cannot hold, because programs write that struct as a literal: the size of
+//! Options that [`Options`] cannot hold, because programs write that struct as a literal: the size of
 //! the payload, the bandwidth of the nodes, and a matrix of round trips.
 
 use core::fmt;
