@@ -32,13 +32,26 @@ export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 small=(--config 'profile.release.debug=false' --config 'profile.release.strip="symbols"' --config 'profile.release.opt-level="z"' \
     --config 'profile.release.lto="fat"' --config 'profile.release.codegen-units=1')
 for crate in rumormill rumormill-coord rumormill-group rumormill-host rumormill-mio rumormill-redis rumormill-sim rumormill-store \
-    kv-catalog kv-node raft redb simple-dns tokio; do
+    kv-catalog kv-node bytes mio raft redb simple-dns tokio; do
     small+=(--config "profile.release.package.$crate.opt-level=\"z\"")
 done
 # The allocator and Lua are in C, and keep a little more speed.
 for crate in libmimalloc-sys mlua-sys; do
     small+=(--config "profile.release.package.$crate.opt-level=\"s\"")
 done
+# Other projects' crates are written for builds without overflow checks, which take room. Raft and redb keep them, because
+# they compute with numbers from peers and from disks that may be damaged.
+small+=(--config 'profile.release.package."*".overflow-checks=false')
+for crate in raft redb; do
+    small+=(--config "profile.release.package.$crate.overflow-checks=true")
+done
+# Panics name the source files of other projects' crates without the directory into which cargo has unpacked them.
+cargo fetch --locked --target "$target" >&2
+short_paths=
+for sources in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
+    short_paths+="'--remap-path-prefix=$sources/=',"
+done
+small+=(--config "target.$target.rustflags=[$short_paths]")
 # Packed, the addresses that a static program corrects when it starts take 0.3 MB less. On ARM it has none.
 link=()
 if [ "$arch" = amd64 ]; then
