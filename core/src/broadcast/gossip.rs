@@ -9,7 +9,7 @@ use super::Broadcast;
 use super::overlay::ArrivalPath;
 use super::relay::OtherMembers;
 use super::rumor::{Arrival, Rumor, RumorId, RumorKey, Topic, content_key};
-use super::rumors::SEQUENCE_BLOCK_BITS;
+use super::rumors::{DELAY_MAX, SEQUENCE_BLOCK_BITS};
 use super::strategy::Strategy;
 use crate::context::Context;
 use crate::errors::BroadcastError;
@@ -282,6 +282,18 @@ impl Broadcast {
     pub(super) fn enqueue_rumor(&mut self, cx: &mut Context, rumor: Arc<Rumor>, transmits: u32) {
         self.rumors.schedule_stranded_check(cx.now, &cx.params);
         cx.stats.rumors_dropped += self.rumors.enqueue(rumor, transmits) as u64;
+    }
+
+    /// Queues a rumour that was just sent `transmits` times, so that ticks repeat it only after one gossip interval.
+    pub(super) fn enqueue_rumor_later(
+        &mut self,
+        cx: &mut Context,
+        rumor: Arc<Rumor>,
+        transmits: u32,
+    ) {
+        self.rumors.schedule_stranded_check(cx.now, &cx.params);
+        let delay = cx.params.gossip_interval.unwrap_or(DELAY_MAX);
+        cx.stats.rumors_dropped += self.rumors.delay(cx.now + delay, rumor, transmits) as u64;
     }
 
     /// Drops old rumours while there are no recipients: no tick would.

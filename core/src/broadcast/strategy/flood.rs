@@ -14,7 +14,6 @@ use alloc::sync::Arc;
 use crate::broadcast::Broadcast;
 use crate::broadcast::links::LinkSet;
 use crate::broadcast::rumor::Rumor;
-use crate::broadcast::rumors::DELAY_MAX;
 use crate::context::Context;
 use crate::membership::Membership;
 use crate::membership::member::MemberId;
@@ -30,14 +29,11 @@ impl Broadcast {
         rumor: Arc<Rumor>,
         from: Option<MemberId>,
     ) {
-        self.rumors.schedule_stranded_check(cx.now, &cx.params);
         let to = self.live_links_except(membership, from);
         if !to.is_empty() {
             cx.intend(Intent::Forward { rumor: Arc::clone(&rumor), to, off_tree: false });
         }
-        let copies = to.len();
-        let rest = cx.params.gossip_interval.unwrap_or(DELAY_MAX);
-        cx.stats.rumors_dropped += self.rumors.delay(cx.now + rest, rumor, copies) as u64;
+        self.enqueue_rumor_later(cx, rumor, to.len());
     }
 
     /// The live links, without the link to `from`.

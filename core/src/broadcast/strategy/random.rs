@@ -22,7 +22,6 @@ use alloc::sync::Arc;
 
 use crate::broadcast::Broadcast;
 use crate::broadcast::rumor::Rumor;
-use crate::broadcast::rumors::DELAY_MAX;
 use crate::context::Context;
 use crate::membership::Membership;
 use crate::membership::detection::ring::{Sampling, sample};
@@ -45,7 +44,6 @@ impl Broadcast {
         rumor: Arc<Rumor>,
         from: Option<MemberId>,
     ) {
-        self.rumors.schedule_stranded_check(cx.now, &cx.params);
         let (table, me) = (membership.table(), membership.me().id);
         let is_target = |id: MemberId, record: &Record| {
             let is_understood = rumor.form_for(record.takes_envelopes()).is_some();
@@ -58,7 +56,6 @@ impl Broadcast {
             cx.intend(Intent::Push { to, rumor: Arc::clone(&rumor) });
             copies += 1;
         }
-        let rest = cx.params.gossip_interval.unwrap_or(DELAY_MAX);
-        cx.stats.rumors_dropped += self.rumors.delay(cx.now + rest, rumor, copies) as u64;
+        self.enqueue_rumor_later(cx, rumor, copies);
     }
 }
