@@ -447,7 +447,7 @@ pub struct ExtraConfig {
     /// `classic`: whether a new rumour goes at once to [`gossip_fanout`](Config::gossip_fanout) random members, instead
     /// of waiting for the next tick. Default: `false`.
     ///
-    /// These copies count towards the rumour's transmissions, so the rumour spreads sooner but costs no more. The
+    /// The immediate copies count towards the rumour's transmissions, so the rumour spreads sooner but costs no more. The
     /// setting is the control that separates the effect of forwarding at once from that of following links.
     pub classic_immediate: bool,
 }

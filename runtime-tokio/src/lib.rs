@@ -58,8 +58,9 @@
 //!
 //! An unread [`Events`] holds at most 4096 events, or 64 MiB. Then the oldest are dropped, and a
 //! [`EventKind::Resync`](rumormill::EventKind::Resync) reports their number. [`Cluster::broadcast`] waits while half of
-//! the queue for outgoing messages is in use. A [`Map`] holds 64 MiB. The member's [`Config`](rumormill::Config) limits
-//! all other queues.
+//! the queue for outgoing messages is in use. [`Cluster::send`] and [`Cluster::request`] wait while 8 MiB are queued for
+//! the recipient. A [`Requests`] holds 4096 unread requests, or 64 MiB, and answers that cannot be queued yet take at most
+//! 64 MiB more. A [`Map`] holds 64 MiB. The member's [`Config`](rumormill::Config) limits all other queues.
 //!
 //! # Errors
 //!

@@ -1,4 +1,4 @@
-//! One recipient: its queue, and the stream that carries the queue.
+//! The sender's state for one recipient: the queue of messages, and the stream that carries them.
 //!
 //! ```text
 //! with sessions:  Connecting ─► Greeting ─► Session, until it is idle or breaks
@@ -37,11 +37,11 @@ const COMPRESSED_LEN_MIN: usize = 16 << 10;
 /// How a recipient takes reliable messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Dialect {
-    /// In a session, as far as this node knows.
+    /// The recipient is assumed to support sessions, until a handshake shows otherwise.
     Sessions,
-    /// One on each stream, in the envelope: release 0.1.3 and earlier.
+    /// The recipient takes one enveloped message per stream, as release 0.1.3 and earlier do.
     Enveloped,
-    /// One on each stream, on channel 0 only: memberlist.
+    /// The recipient takes one bare message per stream, on channel 0 only, as memberlist does.
     Bare,
 }
 
@@ -66,7 +66,8 @@ struct Link {
     dialled_at: Instant,
 }
 
-/// What the member table says about a recipient's process. A change makes the stream and the dialect stale.
+/// The address, boot epoch and capability of a recipient, from the member table. If any of them changes, the recipient may
+/// have restarted, so the open stream and the known dialect can no longer be trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Process {
     addr: SocketAddr,

@@ -178,7 +178,7 @@ impl Map {
     /// Returns whether this copy lacks writes of other members because it has no room for them. The log has a warning
     /// when that begins.
     ///
-    /// It happens when members together have written more than [`MAP_BYTES_MAX`] and an eighth without knowing of each
+    /// A copy overflows when members together have written more than [`MAP_BYTES_MAX`] and an eighth without knowing of each
     /// other, as on both sides of a partition. The copies then differ until enough keys are removed, at any member. Then
     /// they converge by themselves within about ten seconds, and no write is lost.
     ///

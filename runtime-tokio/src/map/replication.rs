@@ -48,7 +48,7 @@ impl From<Time> for Now {
     }
 }
 
-/// What ends an entry, apart from a later write.
+/// The condition that ends an entry, apart from a later write.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Lifetime {
     Unlimited,

@@ -132,7 +132,8 @@ impl Request {
     /// Sends the answer, and returns at once.
     ///
     /// Only the caller learns of a failure: its request ends with an error if the answer is too large for a reliable
-    /// message, or does not arrive in time.
+    /// message, or does not arrive in time. While 64 MiB of earlier answers wait to be queued, the answer is dropped with a
+    /// warning in the log, and the caller times out.
     pub fn reply(mut self, answer: impl AsRef<[u8]>) {
         if let Some(to) = self.responder.address.take() {
             let message = Message::Answer { id: to.id, payload: answer.as_ref() }.encode();

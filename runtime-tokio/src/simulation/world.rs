@@ -309,7 +309,7 @@ impl World {
     }
 }
 
-/// What [`environment`](crate::environment) takes from the system outside of simulations.
+/// The simulated replacements for the system calls of [`environment`](crate::environment).
 impl World {
     pub(crate) fn entropy<const N: usize>(&self) -> [u8; N] {
         let random = &mut lock(&self.state).random;

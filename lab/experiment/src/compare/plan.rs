@@ -35,7 +35,7 @@ pub(super) const PRESET: Preset = Preset::Lan;
 /// The key that every broadcast writes.
 pub(super) const KEY: &str = "mgossip";
 
-/// What the user wants compared.
+/// The user's description of a comparison, not yet checked.
 #[derive(Clone, Debug)]
 pub struct Plan {
     /// Conditions that all rows share.

@@ -38,7 +38,7 @@ pub(super) struct ProcessNodes<'a> {
     tally: Tally,
 }
 
-/// What the processes have reported so far.
+/// The reports that the processes have sent so far.
 #[derive(Debug, Default)]
 struct Tally {
     /// Number of live members that each node sees.

@@ -42,7 +42,7 @@ const FIRST_STREAM_ATTEMPT: u32 = 4;
 /// Maximum number of questions in a millisecond, so that the answers of a large cluster fit the socket's buffer.
 const QUESTIONS_PER_MS: usize = 32;
 
-/// What a member's tags say about its maps.
+/// A member's support for maps, as its tags announce it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Support {
     Answers,
