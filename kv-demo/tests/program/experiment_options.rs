@@ -139,7 +139,7 @@ fn under_churn_the_summary_has_the_time_of_the_column_full() {
 fn the_summary_names_whom_and_when_each_mode_forwards() {
     for (flag, when, varied) in [
         ("", "at ticks", "differ in whom they send to, in when they forward"),
-        ("--immediate on", "at once", "forward at the same time"),
+        ("--immediate on", "at once", "have the same timing"),
     ] {
         let flags = format!("--runtime sim --dim 3 --modes classic,matching {flag}");
         let text = stdout(&mut experiment(&Dir::new("varied"), &flags)).replace('\n', " ");
