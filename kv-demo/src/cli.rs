@@ -1,5 +1,6 @@
 //! The command line: arguments of all commands.
 
+mod access;
 mod cell;
 mod chat;
 mod completion;
@@ -32,6 +33,7 @@ use kv_demo::terminal::escape;
 #[cfg(feature = "lab")]
 use crate::lab;
 
+use access::TokenArgs;
 pub(crate) use cell::CellArgs;
 pub(crate) use chat::ChatArgs;
 use completion::CompletionArgs;
@@ -132,6 +134,9 @@ pub(crate) enum Command {
     /// Chat with the members of a group: each line of standard input goes to all, in a choice of orders.
     #[command(long_about = help::CHAT)]
     Chat(Box<ChatArgs>),
+    /// Create a named token with rules, for `--access-file` of nodes and cells.
+    #[command(long_about = help::TOKEN)]
+    Token(TokenArgs),
     /// Generate a key of 32 bytes in base64, for `kv-demo node --encrypt-key-file`.
     ///
     /// Serf and Consul accept it, too. Keep it secret: (umask 077; kv-demo keygen > keys)

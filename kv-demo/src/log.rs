@@ -1,16 +1,26 @@
 //! Logging to standard error, and shutdown when nobody reads the log any more.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kv_demo::config::program::Renaming;
-use kv_demo::config::server_options::LogLevel;
+use kv_demo::config::server_options::{LogFormat, LogLevel};
+use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
+/// Whether standard error has become a log in JSON.
+static IS_JSON: AtomicBool = AtomicBool::new(false);
+
+/// Returns whether an error must go through the log, because a line of plain text would break the log's parser.
+pub(crate) fn takes_errors() -> bool {
+    IS_JSON.load(Ordering::Relaxed) && tracing::enabled!(tracing::Level::ERROR)
+}
+
 /// Starts logging from the level of `--log`. Without the flag, `RUST_LOG` may hold a filter, such as `warn` or
 /// `info,rumormill=debug`; otherwise the `default` applies.
-pub(crate) fn init(flag: Option<LogLevel>, default: LogLevel) {
+pub(crate) fn init(flag: Option<LogLevel>, default: LogLevel, format: Option<LogFormat>) {
     let level = match flag.unwrap_or(default) {
         LogLevel::Off => LevelFilter::OFF,
         LogLevel::Error => LevelFilter::ERROR,
@@ -27,6 +37,9 @@ pub(crate) fn init(flag: Option<LogLevel>, default: LogLevel) {
     let lines = tracing_subscriber::fmt::layer().with_writer(|| Renaming(io::stderr()));
     // Otherwise the logger reports its own write errors to the closed pipe, and panics.
     let lines = lines.log_internal_errors(false);
+    let is_json = format == Some(LogFormat::Json);
+    IS_JSON.store(is_json, Ordering::Relaxed);
+    let lines = if is_json { lines.json().flatten_event(true).boxed() } else { lines.boxed() };
     let filter = filter.unwrap_or_else(|| Targets::new().with_default(level));
     tracing_subscriber::registry().with(lines).with(filter).init();
 }

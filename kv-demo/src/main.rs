@@ -54,6 +54,7 @@ fn main() -> ExitCode {
             Err(error) => Err(error.into()),
         },
         Command::Chat(args) => args.run().map_err(Into::into),
+        Command::Token(args) => args.run(),
         Command::Keygen => print_key(),
         Command::Completion(args) => args.run().map_err(Into::into),
         #[cfg(feature = "lab")]
@@ -95,8 +96,12 @@ const EXIT_USAGE: u8 = 2;
 
 /// Prints an error and returns its exit code.
 fn fail(error: &(dyn Error + 'static)) -> ExitCode {
-    // Errors quote files, flags and messages of other nodes, so they are escaped.
-    tell(format!("kv-demo: {error}"));
+    if log::takes_errors() {
+        tracing::error!("{error}");
+    } else {
+        // Errors quote files, flags and messages of other nodes, so they are escaped.
+        tell(format!("kv-demo: {error}"));
+    }
     #[cfg(feature = "lab")]
     if let Some(code) = lab::exit_code(error) {
         return code;
@@ -123,9 +128,10 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     let (is_check, storage, given) = (args.check, args.storage(), args.given.clone());
     #[cfg(feature = "lab")]
     let trace = args.trace.clone();
-    let extra = args.extra_settings();
+    let (mut extra, access) = (args.extra_settings(), args.access());
     let setup = args.setup()?;
     if is_check {
+        access.check()?;
         let text = cli::check_node(&setup, &storage, &given)?;
         unknown_variables().iter().for_each(|warning| tell(format!("kv-demo: {warning}")));
         return Ok(io::stdout().lock().write_all(text.as_bytes())?);
@@ -135,12 +141,15 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     #[cfg(not(feature = "lab"))]
     let observer = None;
     start_log(&extra.server);
-    Ok(node::run_with_extra(&setup, &storage, &extra, observer)?)
+    extra.access = access.open(extra.server.log_format)?;
+    let ended = node::run_with_extra(&setup, &storage, &extra, observer);
+    extra.access.flush();
+    Ok(ended?)
 }
 
 /// Starts the log of a server.
 fn start_log(options: &ServerOptions) {
-    log::init(options.log, LogLevel::Info);
+    log::init(options.log, LogLevel::Info, options.log_format);
     log::stop_with_reader();
     unknown_variables().iter().for_each(|warning| tracing::warn!("{}", escape(warning)));
 }
@@ -154,12 +163,15 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
     if let Some(why) = args.wrong_port() {
         return Err(why.into());
     }
-    let Some((setup, extra)) = args.setup()? else {
+    let Some((setup, mut extra)) = args.setup()? else {
         return args.operate(&mut Renaming(io::stdout().lock()));
     };
     start_log(&extra.server);
     disable_huge_pages();
-    Ok(kv_cell::serve::run_with(&setup, &extra)?)
+    extra.access = args.access().open(extra.server.log_format)?;
+    let ended = kv_cell::serve::run_with(&setup, &extra);
+    extra.access.flush();
+    Ok(ended?)
 }
 
 /// Turns off the transparent huge pages that mimalloc asks for. They cost a cell's server some 20 MiB, since many

@@ -26,6 +26,7 @@ use rumormill_coord::serve::{
     Datacenter, ExtraOptions, Handle, Memory, Options, PEER_PORT_OFFSET, Pool, ServeError, Server,
     Wan, WanOptions,
 };
+use rumormill_host::access::Access;
 use rumormill_host::tls::{TlsError, TlsFiles};
 use rumormill_tokio::{Cluster, NodeOptions};
 use thiserror::Error;
@@ -194,6 +195,8 @@ pub struct ExtraSettings {
     pub resp_sentinel: Option<SocketAddr>,
     /// File from which the keys in [`CellSetup::settings`] were read. Without it the keys cannot be changed.
     pub key_file: Option<KeyFile>,
+    /// Named tokens and the audit log.
+    pub access: Access,
 }
 
 impl Default for ExtraSettings {
@@ -203,6 +206,7 @@ impl Default for ExtraSettings {
             session_ttl_min: http::SESSION_TTL_MIN,
             resp_sentinel: None,
             key_file: None,
+            access: Access::default(),
         }
     }
 }
@@ -266,6 +270,7 @@ async fn serve(
     let options = http::HttpOptions { token, datacenter: setup.datacenter.clone(), wan };
     let mut extra_options = http::ExtraHttpOptions::default();
     extra_options.session_ttl_min = extra.session_ttl_min;
+    extra_options.access = extra.access.clone();
     let keys = EncryptionKeys::new(server.cluster(), pool.as_ref(), key_store);
     keys.add_routes(&mut extra_options);
     if setup.settings.preset == Preset::Serf {
@@ -288,7 +293,15 @@ async fn serve(
     let system = |source| CellError::System { what: "handle signals", source };
     // An error means that the server has already stopped.
     let end = move || signal.send(()).unwrap_or_default();
-    let reload = || tracing::info!("SIGHUP: a server of a cell has nothing to reload");
+    let access = extra.access.clone();
+    let reload = move || {
+        if access == Access::default() {
+            tracing::info!(
+                "SIGHUP: nothing to reload, because the server has no --access-file or --audit-log"
+            );
+        }
+        access.reload();
+    };
     signals::on_end_or_reload(end, reload).map_err(system)?;
     let (handle, targets) = (server.handle(), JoinTargets::new(&server, &setup.seeds));
     tokio::select! {

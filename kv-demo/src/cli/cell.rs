@@ -23,6 +23,7 @@ use rumormill_coord::disk::Fsync;
 use rumormill_coord::serve::Datacenter;
 use rumormill_lock::blocking::Client;
 
+use super::access::AccessArgs;
 use super::server::{RedisArgs, ServerArgs};
 use super::values;
 use super::wan::WanArgs;
@@ -263,6 +264,11 @@ impl CellArgs {
         extra.server = self.server.options.clone();
         (extra.session_ttl_min, extra.resp_sentinel) = (self.session_ttl_min, self.resp_sentinel);
         extra
+    }
+
+    /// Returns the flags for named tokens and the audit log.
+    pub(crate) fn access(&self) -> AccessArgs {
+        self.server.access.clone()
     }
 
     /// Returns whether the flags run a server, and not a command for a running cell.

@@ -14,7 +14,10 @@ use super::Cli;
 const GROUPS: [(&str, &[&str]); 4] = [
     ("Run", &["node", "cell", "run", "lock", "chat"]),
     ("Ask", &["kv", "members", "services", "leader", "rtt", "watch", "top", "doctor"]),
-    ("Operate", &["service", "join", "leave", "forget", "keys", "keygen", "import", "completion"]),
+    (
+        "Operate",
+        &["service", "join", "leave", "forget", "keys", "keygen", "token", "import", "completion"],
+    ),
     ("Measure", &["compare", "play", "experiment", "report", "topology", "agent"]),
 ];
 
@@ -80,6 +83,20 @@ Read, write, list and watch keys at a node or a cell.
 
 Nodes and cells have separate stores, and --http chooses between them. That of the nodes is eventually consistent: \
 the last write wins. That of a cell is linearizable.";
+
+/// `kv-demo token`.
+pub(super) const TOKEN: &str = "\
+Create a named token with rules, for `--access-file` of nodes and cells.
+
+The command asks no server. It prints an entry with the token's hash, which you append to the access file:
+
+  kv-demo token create billing --write-keys billing/ \\
+    --token-file billing.token >> access.toml
+  kv-demo token create prometheus --metrics \\
+    --token-file prometheus.token >> access.toml
+
+Give every node and server a copy of the access file. They notice a change within a second. Whatever an entry does \
+not grant is denied. To revoke a token, delete its entry.";
 
 /// `kv-demo completion`.
 pub(super) const COMPLETION: &str = "\

@@ -20,6 +20,7 @@ use kv_demo::settings::{
 use kv_demo::terminal::{escape, escape_json};
 use kv_demo::wire::{WireError, WireOptions};
 
+use super::access::AccessArgs;
 use super::dns::DnsArgs;
 use super::server::{RedisArgs, ServerArgs};
 use super::services::OfferArgs;
@@ -270,6 +271,11 @@ impl NodeArgs {
         extra.server = self.server.options.clone();
         extra.dns_sorts_by_distance = self.dns.dns_near;
         extra
+    }
+
+    /// Returns the flags for named tokens and the audit log.
+    pub(crate) fn access(&self) -> AccessArgs {
+        self.server.access.clone()
     }
 
     /// Refuses settings without effect in the node's mode.

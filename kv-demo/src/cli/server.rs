@@ -11,6 +11,7 @@ use kv_demo::resp::{Memory, Policy, TlsFiles};
 use kv_demo::secret::{Secret, in_environment};
 use kv_demo::tag::Tag;
 
+use super::access::AccessArgs;
 use super::values::{self, Listed, unlisted};
 
 #[derive(Debug, Args)]
@@ -38,6 +39,8 @@ pub(super) struct ServerArgs {
     /// from other hosts and proxies, and lets them operate it. The variable KV_DEMO_HTTP_TOKEN may hold the token instead
     #[arg(long, value_name = "FILE")]
     http_token_file: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) access: AccessArgs,
 }
 
 impl ServerArgs {
@@ -55,14 +58,16 @@ impl ServerArgs {
 
     /// Refuses `--require-token` without a token, because no client could then be admitted.
     pub(super) fn check_token(&self) -> Result<(), MissingToken> {
-        let is_missing = self.options.require_token && matches!(self.http_token(), Secret::None);
+        let has_token =
+            self.access.access_file.is_some() || !matches!(self.http_token(), Secret::None);
+        let is_missing = self.options.require_token && !has_token;
         if is_missing { Err(MissingToken) } else { Ok(()) }
     }
 }
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "--require-token needs a token: name its file with --http-token-file, or set KV_DEMO_HTTP_TOKEN"
+    "--require-token needs a token: name its file with --http-token-file or --access-file, or set KV_DEMO_HTTP_TOKEN"
 )]
 pub(crate) struct MissingToken;
 

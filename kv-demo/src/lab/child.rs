@@ -23,7 +23,7 @@ pub(crate) struct ChildArgs {
 
 impl ChildArgs {
     pub(super) fn run(&self) -> Outcome {
-        log::init(None, LogLevel::Warn);
+        log::init(None, LogLevel::Warn, None);
         kv_demo::child::run(&self.job, self.bind, &self.dir)
     }
 }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
+mod access;
 mod bad_input;
 mod cells;
 mod chat;

@@ -1,6 +1,7 @@
 //! Passwords and tokens, and the headers in which HTTP clients send them.
 
 use core::fmt;
+use std::borrow::Cow;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -8,7 +9,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, header};
 use sha2::{Digest as _, Sha256};
 
 /// Hash of a password or token.
-#[derive(Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Password([u8; 32]);
 
 impl Password {
@@ -16,6 +17,22 @@ impl Password {
     #[must_use]
     pub fn new(text: &[u8]) -> Self {
         Self(Sha256::digest(text).into())
+    }
+
+    /// Parses a SHA-256 hash of 64 hexadecimal digits, as `sha256sum` prints it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn from_hex(text: &str) -> Option<Self> {
+        let digits = text.chars().map(|digit| u8::try_from(digit.to_digit(16)?).ok());
+        let digits: [u8; 64] = digits.collect::<Option<Vec<_>>>()?.try_into().ok()?;
+        Some(Self(core::array::from_fn(|index| digits[2 * index] << 4 | digits[2 * index + 1])))
+    }
+
+    /// Returns the hash.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
     }
 
     /// Compares a password in constant time, as only hashes are compared.
@@ -28,10 +45,7 @@ impl Password {
     /// Consul's header, browsers by basic authentication, which counts only if `accepts_basic`.
     #[must_use]
     pub fn matches_request(&self, headers: &HeaderMap, accepts_basic: bool) -> Option<bool> {
-        match request_token(headers) {
-            Some(token) => Some(self.matches(token)),
-            None => basic_password(headers).filter(|_| accepts_basic).map(|it| self.matches(&it)),
-        }
+        request_secret(headers, accepts_basic).map(|secret| self.matches(&secret))
     }
 
     #[doc(hidden)]
@@ -64,6 +78,14 @@ fn authorization<'a>(headers: &'a HeaderMap, scheme: &str) -> Option<&'a str> {
 
 /// Header in which Consul's clients send the token.
 pub const CONSUL_TOKEN: HeaderName = HeaderName::from_static("x-consul-token");
+
+/// Returns the token of an HTTP request. Programs send it as a bearer token or in Consul's header, and browsers by basic
+/// authentication, which counts only if `accepts_basic`.
+#[must_use]
+pub fn request_secret(headers: &HeaderMap, accepts_basic: bool) -> Option<Cow<'_, [u8]>> {
+    let basic = || basic_password(headers).filter(|_| accepts_basic).map(Cow::Owned);
+    request_token(headers).map(Cow::Borrowed).or_else(basic)
+}
 
 /// Returns the token of a request, from Consul's header or as a bearer token.
 fn request_token(headers: &HeaderMap) -> Option<&[u8]> {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`http_server`], `connection_limit`, `measured_io`, `error_texts` | HTTP server with limits on time, memory and connections |
 //! | [`blocking`] | blocking queries |
+//! | [`access`] | named tokens with rules, and the audit log |
 //! | [`guard`] | passwords, tokens, and protection from foreign web pages |
 //! | [`socket`] | options of TCP sockets: backlog, keepalive, timeouts; lingering close |
 //! | [`client_memory`] | limit of the memory for all clients |
@@ -17,6 +18,7 @@
 //! | [`storage`] | databases, a thread that writes them, and private files |
 //! | [`watermark`] | detection of writes that a disk has lost |
 
+pub mod access;
 pub mod blocking;
 pub mod client_memory;
 mod connection_limit;

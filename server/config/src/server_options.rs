@@ -13,6 +13,9 @@ pub struct ServerOptions {
     /// datagram [default: the filter in RUST_LOG, else info]
     #[arg(long, value_name = "LEVEL")]
     pub log: Option<LogLevel>,
+    /// Format of the log and of the audit log: text, or json with one object per line [default: text]
+    #[arg(long, value_name = "FORMAT")]
+    pub log_format: Option<LogFormat>,
     /// Whether broadcasts of other memberlist programs, such as Alertmanager or Serf, are forwarded. Off, this member
     /// uses up their retransmissions, so that the other members may miss them. On, a datagram that such a program sends
     /// to this member alone reaches all members too, unless it is Serf's. Give all members the same [default: on]
@@ -42,4 +45,12 @@ pub enum LogLevel {
     Info,
     Debug,
     Trace,
+}
+
+/// Format of the lines of a log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+#[expect(missing_docs, reason = "`--help` would list a comment for each")]
+pub enum LogFormat {
+    Text,
+    Json,
 }

@@ -56,6 +56,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::serve::Listener;
 use bytes::Bytes;
+use rumormill_host::access::Access;
 use rumormill_host::blocking::WAIT_MAX;
 use rumormill_host::consul::no_path;
 use rumormill_host::guard::{client_addr, on_wrong_password};
@@ -113,11 +114,13 @@ pub struct ExtraHttpOptions {
     /// Routes about this server's process. They need the token like all others, and other datacentres cannot reach
     /// them.
     pub local_routes: Option<Router>,
+    /// Named tokens and the audit log.
+    pub access: Access,
 }
 
 impl Default for ExtraHttpOptions {
     fn default() -> Self {
-        Self { session_ttl_min: SESSION_TTL_MIN, local_routes: None }
+        Self { session_ttl_min: SESSION_TTL_MIN, local_routes: None, access: Access::default() }
     }
 }
 
@@ -203,7 +206,12 @@ pub fn serve_with_session_ttl_min(
     options: HttpOptions,
     session_ttl_min: Duration,
 ) -> Result<HttpPort, HttpPortError> {
-    serve_with(listener, server, options, ExtraHttpOptions { session_ttl_min, local_routes: None })
+    serve_with(
+        listener,
+        server,
+        options,
+        ExtraHttpOptions { session_ttl_min, ..ExtraHttpOptions::default() },
+    )
 }
 
 /// Like [`serve`], with further options.

@@ -144,6 +144,7 @@ pub fn run_with_extra(
         resolver: setup.resolver.clone().of_node(bound).with_lan(lan),
         token: token.map(Arc::new),
         requires_token: extra.server.require_token,
+        access: extra.access.clone(),
         keys: KeyManager::new(EventLoop(handle.clone()), key_store),
         catalog: directory.watch(),
         agent: start_agent(&handle, initial_services, storage)?,
@@ -153,7 +154,7 @@ pub fn run_with_extra(
     let (http, http_server) =
         http.map(|listener| serve_http(listener, state.clone())).transpose()?.unzip();
     let dns = storage.dns.as_ref().map(|config| serve_dns(config, extra, &state));
-    handle_signals(handle, state.agent.clone())?;
+    handle_signals(handle, &state)?;
     print_addresses(addr, http, resp, dns.transpose()?);
     // Without seeds there is no route from which to infer the right address.
     if setup.advertise.is_none() && setup.bind.ip().is_unspecified() && setup.seeds.is_empty() {
@@ -337,14 +338,19 @@ fn serve_dns(
     Ok(addr)
 }
 
-fn handle_signals(handle: Handle<Command>, agent: Agent) -> Result<(), NodeError> {
+fn handle_signals(handle: Handle<Command>, state: &HttpState) -> Result<(), NodeError> {
     let on_signal = move || {
         if handle.send(Command::Leave).is_err() {
             // The loop is stuck or has stopped, so a graceful leave is impossible.
             std::process::exit(130);
         }
     };
-    signals::on_end_or_reload(on_signal, move || agent.start_reload())
+    let (agent, access) = (state.agent.clone(), state.access.clone());
+    let reload = move || {
+        access.reload();
+        agent.start_reload();
+    };
+    signals::on_end_or_reload(on_signal, reload)
         .map_err(|source| NodeError::System { what: "handle signals", source })
 }
 

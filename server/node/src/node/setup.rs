@@ -13,6 +13,7 @@ use kv_config::settings::Settings;
 use kv_config::{LAN_OPEN, Seed};
 use kv_store::{FullPolicy, Limits};
 use rumormill::{Config, ConfigError, Instant, MetaError, NameError, Node, Params};
+use rumormill_host::access::Access;
 use rumormill_mio::StartError;
 use rumormill_redis::data::Memory;
 use thiserror::Error;
@@ -152,6 +153,9 @@ pub struct ExtraSettings {
     pub server: ServerOptions,
     /// Whether DNS answers list the instances near the client's node first.
     pub dns_sorts_by_distance: bool,
+    /// Named tokens and the audit log.
+    #[doc(hidden)]
+    pub access: Access,
 }
 
 /// Persistence of a node's store, and the node's client-facing features.

@@ -171,7 +171,7 @@ impl Agent {
             self.scan_folder(DefinitionFolder::reload).await;
             tracing::info!("the files of --services were reloaded");
         } else {
-            tracing::info!("nothing to reload: the node has no --services");
+            tracing::info!("services: nothing to reload, because the node has no --services");
         }
     }
 

@@ -10,6 +10,7 @@ use kv_config::SeedAddr;
 use kv_config::keys::{KeyHolder, KeyManager, KeyStatus, RotationError};
 use kv_config::resolve::Resolver;
 use rumormill::Keyring;
+use rumormill_host::access::Access;
 use rumormill_mio::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
@@ -39,6 +40,8 @@ pub(crate) struct HttpState {
     pub(crate) token: Token,
     /// Whether requests from this machine need the token, too.
     pub(crate) requires_token: bool,
+    /// Named tokens and the audit log.
+    pub(crate) access: Access,
     /// Encryption keys of the gossip cluster.
     pub(crate) keys: Arc<KeyManager<EventLoop>>,
     /// Services of all nodes, with notice of changes.

@@ -1,0 +1,388 @@
+//! The audit log: one line for each change and each refusal.
+//!
+//! A thread of its own writes the lines, because a slow disk must not stop an event loop, which would make the other
+//! members suspect this one. If the disk falls too far behind or fails, lines are lost. The next line that can be
+//! written then says how many are missing, and the server's log has an error.
+
+use core::fmt::Write as _;
+use core::net::SocketAddr;
+use core::time::Duration;
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+
+use crate::escape::escape_with;
+
+/// Maximum size of the lines that wait for the disk, in bytes.
+const BACKLOG_MAX: usize = 16 << 20;
+/// Maximum length of a key or an operation in a line, in bytes. Clients choose both, so longer ones are truncated.
+const FIELD_LEN_MAX: usize = 1024;
+/// Pause after each write, during which further lines gather for the next write.
+const WRITE_PAUSE: Duration = Duration::from_millis(10);
+/// Pause after a failed write.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// Maximum time for which an exiting server waits for the disk.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Format of the lines.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AuditFormat {
+    /// Pairs of the form `name="value"`.
+    Text,
+    /// One JSON object per line.
+    Json,
+}
+
+/// The decision about a request. An allowed change may still fail later, as a compare-and-set does.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Outcome {
+    Allowed,
+    Denied,
+}
+
+/// The content of a line.
+#[derive(Debug)]
+pub(super) struct Record<'a> {
+    pub(super) outcome: Outcome,
+    pub(super) token: Option<&'a str>,
+    pub(super) addr: Option<SocketAddr>,
+    pub(super) operation: &'a str,
+    pub(super) key: Option<&'a [u8]>,
+}
+
+/// An open audit log.
+#[derive(Debug)]
+pub struct AuditLog {
+    format: AuditFormat,
+    shared: Arc<Shared>,
+}
+
+#[derive(Debug, Default)]
+struct Shared {
+    backlog: Mutex<Backlog>,
+    changed: Condvar,
+}
+
+/// The work that waits for the writing thread.
+#[derive(Debug, Default)]
+struct Backlog {
+    lines: String,
+    lost: usize,
+    must_reopen: bool,
+    state: WriterState,
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+enum WriterState {
+    #[default]
+    Idle,
+    Writing,
+    Closed,
+}
+
+impl Backlog {
+    const fn has_work(&self) -> bool {
+        !self.lines.is_empty() || self.lost > 0 || self.must_reopen
+    }
+}
+
+impl Shared {
+    fn backlog(&self) -> MutexGuard<'_, Backlog> {
+        self.backlog.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Changes the backlog, and wakes the writing thread if it waits.
+    fn update(&self, change: impl FnOnce(&mut Backlog)) {
+        let mut backlog = self.backlog();
+        let was_idle = !backlog.has_work();
+        change(&mut backlog);
+        if was_idle {
+            self.changed.notify_all();
+        }
+    }
+}
+
+type Output = Box<dyn Write + Send>;
+
+impl AuditLog {
+    /// Opens a file for appending, which only its owner may read if it is new. The path `-` is standard output.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be opened, or the writing thread cannot be started.
+    pub fn open(path: &Path, format: AuditFormat) -> io::Result<Self> {
+        Self::start(open_output(path)?, path, format)
+    }
+
+    fn start(output: Output, path: &Path, format: AuditFormat) -> io::Result<Self> {
+        let shared = Arc::<Shared>::default();
+        let writer = Writer { output, path: path.to_owned(), format, shared: Arc::clone(&shared) };
+        std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run())?;
+        Ok(Self { format, shared })
+    }
+
+    pub(super) fn write(&self, record: &Record<'_>) {
+        let line = format_record(self.format, SystemTime::now(), record);
+        self.shared.update(|backlog| {
+            if backlog.lines.len() + line.len() > BACKLOG_MAX {
+                backlog.lost += 1;
+            } else {
+                backlog.lines.push_str(&line);
+            }
+        });
+    }
+
+    /// Opens the file anew before the next write, because a tool such as logrotate may have moved it away.
+    pub(super) fn request_reopen(&self) {
+        self.shared.update(|backlog| backlog.must_reopen = true);
+    }
+
+    pub(super) fn flush(&self) {
+        let is_busy =
+            |backlog: &mut Backlog| backlog.has_work() || backlog.state == WriterState::Writing;
+        let waited =
+            self.shared.changed.wait_timeout_while(self.shared.backlog(), FLUSH_TIMEOUT, is_busy);
+        if waited.unwrap_or_else(PoisonError::into_inner).1.timed_out() {
+            tracing::error!("the last lines of the audit log could not be written in time");
+        }
+    }
+}
+
+impl Drop for AuditLog {
+    fn drop(&mut self) {
+        self.shared.update(|backlog| backlog.state = WriterState::Closed);
+    }
+}
+
+fn open_output(path: &Path) -> io::Result<Output> {
+    if path == Path::new("-") {
+        return Ok(Box::new(io::stdout()));
+    }
+    let mut options = OpenOptions::new();
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    Ok(Box::new(options.create(true).append(true).open(path)?))
+}
+
+struct Writer {
+    output: Output,
+    path: PathBuf,
+    format: AuditFormat,
+    shared: Arc<Shared>,
+}
+
+impl Writer {
+    fn run(mut self) {
+        // A failed write may have ended in the middle of a line.
+        let mut separator = "";
+        while let Some(Backlog { mut lines, lost, must_reopen, .. }) = self.take_backlog() {
+            if must_reopen {
+                self.reopen();
+            }
+            let count = lines.lines().count();
+            if lost > 0 {
+                tracing::error!(
+                    lost,
+                    "the audit log has lost lines: its disk is too slow or has failed"
+                );
+                let fields = [("outcome", "lost"), ("lines", &lost.to_string())];
+                lines.push_str(&format_line(self.format, SystemTime::now(), &fields));
+            }
+            lines.insert_str(0, separator);
+            let written =
+                self.output.write_all(lines.as_bytes()).and_then(|()| self.output.flush());
+            if let Err(error) = &written {
+                tracing::error!(%error, path = %self.path.display(), "the audit log cannot be written");
+            }
+            separator = if written.is_ok() { "" } else { "\n" };
+            self.finish_write(if written.is_ok() { 0 } else { count + lost });
+            std::thread::sleep(if written.is_ok() { WRITE_PAUSE } else { RETRY_PAUSE });
+        }
+    }
+
+    /// Waits for work and takes all of it. Returns `None` once the log has been dropped.
+    fn take_backlog(&self) -> Option<Backlog> {
+        let is_idle =
+            |backlog: &mut Backlog| !backlog.has_work() && backlog.state != WriterState::Closed;
+        let backlog = self.shared.changed.wait_while(self.shared.backlog(), is_idle);
+        let mut backlog = backlog.unwrap_or_else(PoisonError::into_inner);
+        let next = Backlog { state: WriterState::Writing, ..Backlog::default() };
+        (backlog.state != WriterState::Closed).then(|| core::mem::replace(&mut *backlog, next))
+    }
+
+    fn finish_write(&self, lost: usize) {
+        let mut backlog = self.shared.backlog();
+        backlog.lost += lost;
+        if backlog.state == WriterState::Writing {
+            backlog.state = WriterState::Idle;
+        }
+        self.shared.changed.notify_all();
+    }
+
+    fn reopen(&mut self) {
+        match open_output(&self.path) {
+            Ok(output) => self.output = output,
+            Err(error) => {
+                let path = self.path.display();
+                tracing::error!(%error, %path, "the audit log cannot be reopened, and stays in its previous file");
+            }
+        }
+    }
+}
+
+fn format_record(format: AuditFormat, time: SystemTime, record: &Record<'_>) -> String {
+    let outcome = match record.outcome {
+        Outcome::Allowed => "allowed",
+        Outcome::Denied => "denied",
+    };
+    let client =
+        record.addr.map(|addr| SocketAddr::new(addr.ip().to_canonical(), addr.port()).to_string());
+    let mut fields = vec![("outcome", outcome)];
+    fields.extend(record.token.map(|token| ("token", token)));
+    fields.extend(client.as_deref().map(|client| ("client", client)));
+    fields.push(("operation", truncate(record.operation)));
+    let encoded;
+    if let Some(key) = record.key {
+        if let Ok(text) = str::from_utf8(key) {
+            fields.push(("key", truncate(text)));
+        } else {
+            encoded = BASE64_STANDARD.encode(&key[..key.len().min(FIELD_LEN_MAX)]);
+            fields.push(("key_base64", &encoded));
+        }
+        fields.extend((key.len() > FIELD_LEN_MAX).then_some(("truncated", "true")));
+    }
+    format_line(format, time, &fields)
+}
+
+fn truncate(text: &str) -> &str {
+    let end = (0..=text.len().min(FIELD_LEN_MAX)).rfind(|&end| text.is_char_boundary(end));
+    &text[..end.unwrap_or(0)]
+}
+
+/// Formats a line. Both formats quote values as JSON strings, so that a client cannot forge a line with its key.
+fn format_line(format: AuditFormat, time: SystemTime, fields: &[(&str, &str)]) -> String {
+    // The formatter panics for a clock before 1970.
+    let time = humantime::format_rfc3339_micros(time.max(SystemTime::UNIX_EPOCH));
+    let mut line = match format {
+        AuditFormat::Text => format!("{time}"),
+        AuditFormat::Json => format!("{{\"timestamp\":\"{time}\""),
+    };
+    for (name, value) in fields {
+        let value = serde_json::Value::from(*value).to_string();
+        let value = escape_with(&value, |escaped, special| {
+            let _ = write!(escaped, "\\u{:04x}", u32::from(special));
+        });
+        let _ = match format {
+            AuditFormat::Text => write!(line, " {name}={value}"),
+            AuditFormat::Json => write!(line, ",\"{name}\":{value}"),
+        };
+    }
+    line + if format == AuditFormat::Json { "}\n" } else { "\n" }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
+
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn record(key: &[u8]) -> Record<'_> {
+        let addr = "[::ffff:192.0.2.1]:4000".parse().ok();
+        Record {
+            outcome: Outcome::Denied,
+            token: Some("billing"),
+            addr,
+            operation: "SET",
+            key: Some(key),
+        }
+    }
+
+    fn line(format: AuditFormat, key: &[u8]) -> String {
+        format_record(format, SystemTime::UNIX_EPOCH, &record(key))
+    }
+
+    #[test]
+    fn a_key_cannot_forge_a_line_or_a_field() {
+        let key = "a\" outcome=\"allowed\"\n\u{1b}[2J\u{2028}";
+        assert_eq!(
+            line(AuditFormat::Text, key.as_bytes()),
+            "1970-01-01T00:00:00.000000Z outcome=\"denied\" token=\"billing\" client=\"192.0.2.1:4000\" \
+             operation=\"SET\" key=\"a\\\" outcome=\\\"allowed\\\"\\n\\u001b[2J\\u2028\"\n"
+        );
+        let expected = json!({
+            "timestamp": "1970-01-01T00:00:00.000000Z", "outcome": "denied", "token": "billing",
+            "client": "192.0.2.1:4000", "operation": "SET", "key": key,
+        });
+        assert_eq!(line(AuditFormat::Json, key.as_bytes()).parse::<Value>().unwrap(), expected);
+    }
+
+    #[test]
+    fn binary_keys_are_encoded_and_long_keys_are_truncated() {
+        assert!(line(AuditFormat::Text, b"\xff\0").ends_with(" key_base64=\"/wA=\"\n"));
+        let long: Value = line(AuditFormat::Json, "€".repeat(1000).as_bytes()).parse().unwrap();
+        assert_eq!((&long["key"], &long["truncated"]), (&json!("€".repeat(341)), &json!("true")));
+    }
+
+    /// A disk that takes a write only when the test receives it, and that fails as often as it is told to.
+    struct Disk(SyncSender<String>, usize);
+
+    impl Write for Disk {
+        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+            if self.1 > 0 {
+                self.1 -= 1;
+                return Err(io::ErrorKind::StorageFull.into());
+            }
+            self.0.send(String::from_utf8(bytes.to_vec()).unwrap()).unwrap();
+            Ok(bytes.len())
+        }
+
+        fn flush(&mut self) -> io::Result<()> {
+            Ok(())
+        }
+    }
+
+    fn log_on_disk(failures: usize) -> (AuditLog, Receiver<String>) {
+        let (sender, writes) = sync_channel(0);
+        let disk = Box::new(Disk(sender, failures));
+        (AuditLog::start(disk, Path::new("audit.log"), AuditFormat::Json).unwrap(), writes)
+    }
+
+    /// Reads until `total` lines are accounted for. Returns how many of them were reported as lost.
+    fn count_lost(writes: &Receiver<String>, total: usize) -> usize {
+        let (mut written, mut lost) = (0, 0);
+        while written + lost < total {
+            let text = writes.recv_timeout(Duration::from_secs(60)).unwrap();
+            for line in text.lines().filter(|line| !line.is_empty()) {
+                match line.parse::<Value>().unwrap()["lines"].as_str() {
+                    Some(count) => lost += count.parse::<usize>().unwrap(),
+                    None => written += 1,
+                }
+            }
+        }
+        assert_eq!(written + lost, total);
+        lost
+    }
+
+    #[test]
+    fn a_stalled_disk_blocks_no_client_and_lost_lines_are_counted() {
+        let (log, writes) = log_on_disk(0);
+        // The stalled write and the backlog can each hold up to `BACKLOG_MAX`.
+        let total = 2 * BACKLOG_MAX / FIELD_LEN_MAX;
+        (0..total).for_each(|_| log.write(&record(&[b'k'; FIELD_LEN_MAX])));
+        assert!(count_lost(&writes, total) > 0);
+    }
+
+    #[test]
+    fn lines_that_a_full_disk_refused_are_counted_once_it_has_room() {
+        let (log, writes) = log_on_disk(1);
+        log.write(&record(b"a"));
+        assert_eq!(count_lost(&writes, 1), 1);
+    }
+}

@@ -1,0 +1,192 @@
+//! A client that has been admitted: its permissions, and its lines in the audit log.
+
+use core::net::SocketAddr;
+use std::sync::Arc;
+
+use axum::http::StatusCode;
+use thiserror::Error;
+
+use super::DEFAULT_NAME;
+use super::audit::{AuditLog, Outcome, Record};
+use super::rules::{Need, Rules, Scope};
+use super::tokens::Token;
+use crate::http_error::HttpError;
+
+/// The way in which a client was admitted.
+#[derive(Clone, Debug)]
+enum Identity {
+    /// The entrance requires no secret from this client.
+    Anonymous,
+    /// The client knows the entrance's single token or password.
+    Password,
+    Token(Arc<Token>),
+}
+
+/// A client that has been admitted, for one request or for one connection.
+#[derive(Clone, Debug)]
+pub struct Caller {
+    identity: Identity,
+    addr: Option<SocketAddr>,
+    audit: Option<Arc<AuditLog>>,
+}
+
+/// Refusal of a request. The text names the missing rule but never a key, because the key may be one that the client
+/// did not send, such as the key of a session's lock.
+#[derive(Clone, Debug, Error, PartialEq, Eq)]
+#[error("the token \"{token}\" {reason}")]
+pub struct Denied {
+    token: String,
+    reason: &'static str,
+}
+
+impl From<Denied> for HttpError {
+    fn from(denied: Denied) -> Self {
+        // Consul's clients look for these first words.
+        Self::new(StatusCode::FORBIDDEN, format!("Permission denied: {denied}"))
+    }
+}
+
+const REVOKED: &str = "was revoked, or has lost a permission";
+
+impl Caller {
+    pub(super) const fn anonymous(addr: Option<SocketAddr>, audit: Option<Arc<AuditLog>>) -> Self {
+        Self { identity: Identity::Anonymous, addr, audit }
+    }
+
+    pub(super) const fn with_password(
+        addr: Option<SocketAddr>,
+        audit: Option<Arc<AuditLog>>,
+    ) -> Self {
+        Self { identity: Identity::Password, addr, audit }
+    }
+
+    pub(super) const fn with_token(
+        token: Arc<Token>,
+        addr: Option<SocketAddr>,
+        audit: Option<Arc<AuditLog>>,
+    ) -> Self {
+        Self { identity: Identity::Token(token), addr, audit }
+    }
+
+    /// Returns the name of the client's token, or `None` if the client gave no secret.
+    #[must_use]
+    pub fn name(&self) -> Option<&str> {
+        match &self.identity {
+            Identity::Anonymous => None,
+            Identity::Password => Some(DEFAULT_NAME),
+            Identity::Token(token) => Some(&token.name),
+        }
+    }
+
+    const fn token(&self) -> Option<&Arc<Token>> {
+        match &self.identity {
+            Identity::Token(token) => Some(token),
+            Identity::Anonymous | Identity::Password => None,
+        }
+    }
+
+    /// Returns the client's present rules, or `None` if the client may do everything.
+    #[must_use]
+    pub fn rules(&self) -> Option<Arc<Rules>> {
+        self.token().map(|token| token.rules())
+    }
+
+    /// Returns whether the client has a permission. This filters lists, and so writes nothing to the audit log.
+    #[must_use]
+    pub fn may(&self, need: Need<'_>) -> bool {
+        self.token().is_none_or(|token| !token.is_revoked() && token.rules().allow(need))
+    }
+
+    /// Checks a permission for an `operation`, and writes a refusal to the audit log.
+    ///
+    /// # Errors
+    ///
+    /// [`Denied`] if the client lacks the permission.
+    pub fn require(&self, operation: &str, need: Need<'_>) -> Result<(), Denied> {
+        if self.may(need) {
+            return Ok(());
+        }
+        let key = match need {
+            Need::Read(_, name) | Need::Write(_, name) => Some(name),
+            _ => None,
+        };
+        self.record(Outcome::Denied, operation, key);
+        Err(self.denied(if self.is_revoked() { REVOKED } else { missing_rule(need) }))
+    }
+
+    /// Writes to the audit log that the client was allowed to change `key`, or to change the cluster. The `operation`
+    /// and the `key` must contain no value and no secret.
+    pub fn record_change(&self, operation: &str, key: Option<&[u8]>) {
+        self.record(Outcome::Allowed, operation, key);
+    }
+
+    /// Writes a refusal to the audit log that [`require`](Self::require) has not decided.
+    pub fn record_refusal(&self, operation: &str, key: Option<&[u8]>) {
+        self.record(Outcome::Denied, operation, key);
+    }
+
+    /// Returns whether the server has an audit log, so that an entrance can skip preparing its lines.
+    #[must_use]
+    pub const fn is_audited(&self) -> bool {
+        self.audit.is_some()
+    }
+
+    /// Returns whether the client's token has been revoked. The entrance must then close the client's connection.
+    #[must_use]
+    pub fn is_revoked(&self) -> bool {
+        self.token().is_some_and(|token| token.is_revoked())
+    }
+
+    /// Runs `work`, but drops it as soon as the client's token is revoked.
+    ///
+    /// # Errors
+    ///
+    /// [`Denied`] if the token was revoked before `work` was done.
+    pub async fn unless_revoked<T>(&self, work: impl Future<Output = T>) -> Result<T, Denied> {
+        let Some(token) = self.token() else { return Ok(work.await) };
+        tokio::select! {
+            // Most requests are done at once, and then never register for the revocation.
+            biased;
+            done = work => Ok(done),
+            () = token.wait_until_revoked() => Err(self.denied(REVOKED)),
+        }
+    }
+
+    fn denied(&self, reason: &'static str) -> Denied {
+        Denied { token: self.name().unwrap_or_default().to_owned(), reason }
+    }
+
+    fn record(&self, outcome: Outcome, operation: &str, key: Option<&[u8]>) {
+        if let Some(audit) = &self.audit {
+            audit.write(&Record { outcome, token: self.name(), addr: self.addr, operation, key });
+        }
+    }
+}
+
+/// Names the rule of the access file that would grant `need`.
+const fn missing_rule(need: Need<'_>) -> &'static str {
+    match need {
+        Need::Token => REVOKED,
+        Need::Status => "needs `metrics` or `operate` for this",
+        Need::Metrics => "needs `metrics` for this",
+        Need::Operate => "needs `operate` for this",
+        Need::Read(Scope::Keys, b"") => {
+            "needs the empty prefix in `read_keys` for this, which covers all keys"
+        }
+        Need::Write(Scope::Keys, b"") => {
+            "needs the empty prefix in `write_keys` for this, which covers all keys"
+        }
+        Need::Read(Scope::Keys, _) | Need::ReadSome(Scope::Keys) => {
+            "has no prefix in `read_keys` or `write_keys` that allows this"
+        }
+        Need::Write(Scope::Keys, _) | Need::WriteSome(Scope::Keys) => {
+            "has no prefix in `write_keys` that allows this"
+        }
+        Need::Read(Scope::Services, _) | Need::ReadSome(Scope::Services) => {
+            "has no prefix in `read_services` or `write_services` that allows this"
+        }
+        Need::Write(Scope::Services, _) | Need::WriteSome(Scope::Services) => {
+            "has no prefix in `write_services` that allows this"
+        }
+    }
+}
