@@ -58,6 +58,7 @@ NOT_RUN = [
     ("docs/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
     ("docs/figures.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
+    ("docs/figures.md", r"^tests/access_cost.py", "a benchmark: minutes of an idle machine"),
     ("docs/figures.md", r"^lab/footprint/", "a measurement: minutes of builds in a workspace of its own"),
     ("docs/figures.md", r"^awk ", "writes the input of a benchmark"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
@@ -352,6 +353,13 @@ def keys(m):
     m.type("keys.md#name-the-cluster", replace=BESIDE_SEED)
     m.run("kv-demo members", "seed +.*alive")
     m.type("deploying.md#deploying")
+
+
+@walk
+def access(m):
+    commands = section("access.md#set-up-tls-two-teams-and-a-monitoring-token")
+    shows = {"kv get": "Permission denied", "/metrics": "rumormill_", "cat audit.log": 'allowed.*billing.*denied.*shop'}
+    m.type(commands, shows=shows, replace={"^kv-demo kv get": "! kv-demo kv get"})
 
 
 @walk

@@ -7,6 +7,7 @@ step_scenarios() {
     check tests/check_harness.py "$KV"
     check tests/startup.py "$KV"
     check tests/key_rotation.py "$KV"
+    check tests/access.py "$KV"
     check tests/node_backup.py "$KV"
     check tests/vanished_hosts.py "$KV"
     check tests/suspend.py "$KV"
@@ -136,6 +137,12 @@ step_consul_clients() {
 step_consul_programs() {
     needs_program
     check tests/services/programs.py "$KV"
+}
+
+# Consul's Go client, Prometheus, Patroni and redis-py work over TLS, each with a token of its own.
+step_secured_clients() {
+    needs_program
+    check tests/services/secured.py "$KV"
 }
 
 # Our members do not harm a cluster of Alertmanagers or of Consul's agents that they have joined.

@@ -1,5 +1,6 @@
 """The harness of the tests that start real processes. `tests/README.md` shows how to write such a test."""
 
+from .access import AccessFile, Certificate
 from .cell import Cell
 from .checks import TIMEOUT_S, Failure, expect, wait_until
 from .cleanup import scratch_folder
@@ -17,7 +18,9 @@ from .skipping import SKIPPED, require, require_programs, require_root, skip
 __all__ = [
     "SKIPPED",
     "TIMEOUT_S",
+    "AccessFile",
     "Cell",
+    "Certificate",
     "Context",
     "Failure",
     "HttpConnection",

@@ -2,6 +2,7 @@
 
 import http.client
 import json
+import ssl
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Any
@@ -37,8 +38,12 @@ class Response:
 class HttpConnection:
     """A connection that is kept between requests and reopened after an error. It serves one thread."""
 
-    def __init__(self, host: str, port: int, timeout: float = 10) -> None:
-        self._connection = http.client.HTTPConnection(host, port, timeout=timeout)
+    def __init__(self, host: str, port: int, timeout: float = 10, tls: ssl.SSLContext | None = None) -> None:
+        self._connection = (
+            http.client.HTTPSConnection(host, port, timeout=timeout, context=tls)
+            if tls
+            else http.client.HTTPConnection(host, port, timeout=timeout)
+        )
 
     def request(self, method: str, path: str, body: Body = None, headers: Mapping[str, str] | None = None) -> Response:
         try:
@@ -61,9 +66,10 @@ def request(
     body: Body = None,
     headers: Mapping[str, str] | None = None,
     timeout: float = 10,
+    tls: ssl.SSLContext | None = None,
 ) -> Response:
     """Sends one request on a connection of its own."""
-    connection = HttpConnection(host, port, timeout)
+    connection = HttpConnection(host, port, timeout, tls)
     try:
         return connection.request(method, path, body, headers)
     finally:

@@ -1,5 +1,6 @@
 """The program's two kinds of processes: a gossip node, and a server of a cell."""
 
+import ssl
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -42,6 +43,8 @@ class Node(Process):
         self.gossip_port, self.http_port, self.redis_port = ports or free_ports(3)
         # Sent with every request, for example a token.
         self.headers: dict[str, str] = {}
+        # Set if the HTTP port takes only TLS.
+        self.tls: ssl.SSLContext | None = None
 
     @property
     def gossip_address(self) -> str:
@@ -73,7 +76,8 @@ class Node(Process):
         self, method: str, path: str, body: Body = None, headers: Mapping[str, str] | None = None, timeout: float = 10
     ) -> Response:
         """Sends an HTTP request. The `path` is whole, such as `/v1/kv/a?raw`."""
-        return request(self.host, self.http_port, method, path, body, {**self.headers, **(headers or {})}, timeout)
+        headers = {**self.headers, **(headers or {})}
+        return request(self.host, self.http_port, method, path, body, headers, timeout, self.tls)
 
     def get(self, path: str, timeout: float = 10) -> Response:
         return self.request("GET", path, timeout=timeout)

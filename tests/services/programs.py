@@ -104,12 +104,12 @@ def run_nomad(work):
     nomad.kill()
 
 
-def start_patroni(work, number):
+def write_patroni_config(work, number, consul):
     name, rest, database = f"pg{number}", f"127.0.0.1:{8008 + number}", f"127.0.0.1:{5432 + number}"
     (work / f"{name}.yml").write_text(json.dumps({
         "scope": "shop",
         "name": name,
-        "consul": {"host": f"127.0.0.1:{NODE}", "register_service": True, "service_check_interval": "1s"},
+        "consul": {**consul, "register_service": True, "service_check_interval": "1s"},
         "restapi": {"listen": rest, "connect_address": rest},
         "bootstrap": {"dcs": {"ttl": 60, "loop_wait": 1, "retry_timeout": 20}, "initdb": ["no-sync"]},
         "postgresql": {
@@ -122,7 +122,11 @@ def start_patroni(work, number):
             "pg_hba": ["host all all 127.0.0.1/32 trust", "host replication all 127.0.0.1/32 trust"],
         },
     }))
-    return start(work, name, [PATRONI_PROGRAM, f"{name}.yml"])
+    return work / f"{name}.yml"
+
+
+def start_patroni(work, number):
+    return start(work, f"pg{number}", [PATRONI_PROGRAM, write_patroni_config(work, number, {"host": f"127.0.0.1:{NODE}"})])
 
 
 def run_patroni(work):
@@ -171,4 +175,5 @@ def main():
             sys.exit(1)
 
 
-main()
+if __name__ == "__main__":
+    main()
