@@ -47,11 +47,14 @@ for crate in raft redb; do
 done
 # Panics name the source files of other projects' crates without the directory into which cargo has unpacked them.
 cargo fetch --locked --target "$target" >&2
-short_paths=
+rustflags=
 for sources in "${CARGO_HOME:-$HOME/.cargo}"/registry/src/*; do
-    short_paths+="'--remap-path-prefix=$sources/=',"
+    rustflags+="'--remap-path-prefix=$sources/=',"
 done
-small+=(--config "target.$target.rustflags=[$short_paths]")
+# Without a frame pointer, the unwind tables describe every push and pop, and code that is optimised for size has many of
+# them. With one, they describe only where a function begins and returns. ARM has frame pointers by default.
+if [ "$arch" = amd64 ]; then rustflags+="'-Cforce-frame-pointers=yes',"; fi
+small+=(--config "target.$target.rustflags=[$rustflags]")
 # Packed, the addresses that a static program corrects when it starts take 0.3 MB less. On ARM it has none.
 link=()
 if [ "$arch" = amd64 ]; then
