@@ -11,6 +11,7 @@
 mod channels;
 pub mod disk;
 pub mod node;
+mod permit;
 pub mod resp;
 pub mod services;
 pub mod thesis;

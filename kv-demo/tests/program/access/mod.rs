@@ -1,5 +1,8 @@
 //! Named tokens, their rules and the audit log, at every entrance of nodes and cells.
 
+mod node_keys;
+mod node_matrix;
+mod node_services;
 mod token_file;
 
 use std::fs;

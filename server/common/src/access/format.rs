@@ -157,7 +157,12 @@ fn parse_prefixes(key: &str, value: &Value<'_>) -> Result<Prefixes, Mistake> {
     for item in value.get_ref().as_array().ok_or_else(|| not_a_list(value.span()))? {
         let prefix = item.get_ref().as_str().ok_or_else(|| not_a_list(item.span()))?;
         check_prefix(prefix).map_err(|reason| (item.span(), reason.to_owned()))?;
-        prefixes.push(prefix.to_owned());
+        // Names of services are case-insensitive, so nodes compare them in lower case.
+        prefixes.push(if key.ends_with("_services") {
+            prefix.to_lowercase()
+        } else {
+            prefix.to_owned()
+        });
     }
     Ok(Prefixes::new(prefixes))
 }

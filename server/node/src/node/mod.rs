@@ -59,6 +59,8 @@ pub use changes::CHANGES_MAX;
 pub use check::check;
 pub use dns::{DnsConfig, DnsError, Domain};
 pub use election::Candidacy;
+#[doc(hidden)]
+pub use http::http_routes;
 pub use observer::{Arrival, Observer};
 pub use rumormill_group::election::Algorithm;
 pub use setup::{ExtraSettings, NodeError, NodeSetup, Storage};

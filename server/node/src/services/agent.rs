@@ -1,5 +1,7 @@
 //! The services of this node, with their running checks.
 
+mod permission;
+
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::io;
@@ -13,6 +15,8 @@ use rumormill_mio::Handle;
 use tokio::runtime;
 use tokio::sync::Mutex;
 
+use rumormill_host::access::Denied;
+
 use super::InitialServices;
 use super::announce::{Announcer, check_limits};
 use super::check_definition::CheckDefinition;
@@ -24,6 +28,7 @@ use super::probe::ProbeKind;
 use super::registration::Registration;
 use super::saved::{PendingSave, SavedEntry, ServiceWriter, TtlReport};
 use crate::node::{Command, wall};
+use crate::permit::Permit;
 
 /// Maximum number of threads that resolve host names of checks.
 const RESOLVERS_MAX: usize = 4;
@@ -213,6 +218,8 @@ fn warn_if_refused(id: &str, applied: Result<PendingSave, String>) {
 pub(crate) enum ChangeError {
     /// Nothing has changed, for this reason.
     Refused(String),
+    /// Nothing has changed, because the client lacks a permission.
+    Denied(Denied),
     /// The change is in effect, but the disk has failed with this error.
     Unsaved(String),
 }
@@ -220,6 +227,12 @@ pub(crate) enum ChangeError {
 impl From<String> for ChangeError {
     fn from(reason: String) -> Self {
         Self::Refused(reason)
+    }
+}
+
+impl From<Denied> for ChangeError {
+    fn from(denied: Denied) -> Self {
+        Self::Denied(denied)
     }
 }
 
@@ -232,63 +245,90 @@ impl Agent {
         (node.map(|node| node.checks).unwrap_or_default(), all.collect())
     }
 
-    /// Returns the file that defines a service. `None`: the service does not exist, or was registered over HTTP.
-    pub(crate) async fn file_of(&self, id: &str) -> Option<PathBuf> {
-        self.0.registry.lock().await.services.get(id)?.registration.file().map(PathBuf::from)
+    /// Returns the file that defines a service. `None`: the service does not exist, is hidden from the client, or was
+    /// registered over HTTP.
+    pub(crate) async fn file_of(&self, permit: &Permit, id: &str) -> Option<PathBuf> {
+        let registry = self.0.registry.lock().await;
+        let running =
+            registry.services.get(id).filter(|it| permit.may_read_service(&it.service.name));
+        running?.registration.file().map(PathBuf::from)
     }
 
     /// Registers or replaces a service. `replaces_checks` removes the service's separate checks.
     pub(crate) async fn register(
         &self,
+        permit: &Permit,
         definition: Definition,
         replaces_checks: bool,
     ) -> Result<(), ChangeError> {
-        let id = definition.id.clone();
-        let define = |it: &mut Registration| it.define_by_request(definition, replaces_checks);
-        self.change(|_| Some(id), define).await.map(drop)
+        let find = |registry: &Registry| {
+            registry.authorize_definition(permit, &definition).map(|()| Some(definition.id.clone()))
+        };
+        let define =
+            |it: &mut Registration| it.define_by_request(definition.clone(), replaces_checks);
+        self.change(find, define).await.map(drop)
     }
 
     /// Deregisters a service.
-    pub(crate) async fn deregister(&self, id: &str) -> Result<Found, ChangeError> {
-        self.change_service(id, Registration::deregister).await
+    pub(crate) async fn deregister(&self, permit: &Permit, id: &str) -> Result<Found, ChangeError> {
+        self.change_service(permit, id, Registration::deregister).await
     }
 
     /// Puts a service, or with [`NODE_CHECKS_ID`] the node, into maintenance for a reason, or back into use without one.
     pub(crate) async fn set_maintenance(
         &self,
+        permit: &Permit,
         id: &str,
         reason: Option<String>,
     ) -> Result<Found, ChangeError> {
-        self.change_service(id, |it| it.maintenance = reason).await
+        self.change_service(permit, id, |it| it.maintenance = reason).await
     }
 
     /// Adds a check to a service, or with [`NODE_CHECKS_ID`] to the node. A check with the same ID is replaced, also at
     /// another service.
     pub(crate) async fn add_check(
         &self,
+        permit: &Permit,
         id: &str,
         check: CheckDefinition,
     ) -> Result<Found, ChangeError> {
         let check_id = check.id.clone();
         let other = self.0.registry.lock().await.owner_of(&check_id).filter(|owner| owner != id);
-        let found = self.change_service(id, |it| it.add_check(check)).await?;
+        let find = |registry: &Registry| {
+            registry.require_check(permit, &check_id)?;
+            registry.authorize(permit, Some(id))
+        };
+        let found = self.change(find, |it| it.add_check(check)).await?;
         if let Some(other) = other.filter(|_| found) {
-            self.change_service(&other, |it| it.remove_check(&check_id)).await?;
+            self.change_service(permit, &other, |it| it.remove_check(&check_id)).await?;
         }
         Ok(found)
     }
 
     /// Removes a check.
-    pub(crate) async fn remove_check(&self, check: &str) -> Result<Found, ChangeError> {
-        self.change(|registry| registry.owner_of(check), |it| it.remove_check(check)).await
+    pub(crate) async fn remove_check(
+        &self,
+        permit: &Permit,
+        check: &str,
+    ) -> Result<Found, ChangeError> {
+        let find =
+            |registry: &Registry| registry.authorize(permit, registry.owner_of(check).as_deref());
+        self.change(find, |it| it.remove_check(check)).await
     }
 
     /// Sets the health of a check as reported over HTTP.
-    pub(crate) async fn report(&self, check: &str, health: Health, output: &str) -> Found {
+    pub(crate) async fn report(
+        &self,
+        permit: &Permit,
+        check: &str,
+        health: Health,
+        output: &str,
+    ) -> Result<Found, ChangeError> {
         let mut registry = self.0.registry.lock().await;
-        let Some(id) = registry.owner_of(check) else { return false };
-        let Some(running) = registry.services.get_mut(&id) else { return false };
-        let Some(task) = running.check_tasks.get(check) else { return false };
+        let owner = registry.owner_of(check);
+        let Some(id) = registry.authorize(permit, owner.as_deref())? else { return Ok(false) };
+        let Some(running) = registry.services.get_mut(&id) else { return Ok(false) };
+        let Some(task) = running.check_tasks.get(check) else { return Ok(false) };
         task.heartbeat.notify_one();
         let report =
             TtlReport { health, output: task.definition.cut_output(output), at_ms: wall().ms() };
@@ -306,7 +346,7 @@ impl Agent {
             // A report that is lost only expires early, and the writer has logged the failure.
             let _ = saved.wait().await;
         }
-        true
+        Ok(true)
     }
 
     /// Returns whether an external node was registered at this node.
@@ -326,20 +366,21 @@ impl Agent {
 
     async fn change_service(
         &self,
+        permit: &Permit,
         id: &str,
         change: impl FnOnce(&mut Registration),
     ) -> Result<Found, ChangeError> {
-        self.change(|registry| registry.has_service(id).then(|| id.to_owned()), change).await
+        self.change(|registry| registry.authorize(permit, Some(id)), change).await
     }
 
-    /// Changes the service whose ID `find` returns.
+    /// Changes the service whose ID `find` returns. `find` also checks the permission, while the registry is locked.
     async fn change(
         &self,
-        find: impl FnOnce(&Registry) -> Option<String>,
+        find: impl FnOnce(&Registry) -> Result<Option<String>, Denied>,
         change: impl FnOnce(&mut Registration),
     ) -> Result<Found, ChangeError> {
         let mut registry = self.0.registry.lock().await;
-        let Some(id) = find(&registry) else { return Ok(false) };
+        let Some(id) = find(&registry)? else { return Ok(false) };
         let mut registration = registry.registration(&id);
         change(&mut registration);
         let saved = self.apply(&mut registry, &id, registration).await?;
@@ -543,8 +584,9 @@ impl CheckListener for CheckOwner {
         let (agent, id) = (self.agent.clone(), self.service.clone());
         tracing::warn!(service = id, check = self.check, "removed: it was critical for too long");
         // A separate task, since removing the service stops the task of this check.
-        tokio::spawn(
-            async move { agent.change_service(&id, |it| *it = Registration::default()).await },
-        );
+        tokio::spawn(async move {
+            let find = |registry: &Registry| Ok(registry.has_service(&id).then(|| id.clone()));
+            agent.change(find, |it| *it = Registration::default()).await
+        });
     }
 }

@@ -64,6 +64,12 @@ impl Registration {
         if self.file().is_some() { by_file } else { self.by_request.as_ref() }
     }
 
+    /// Names of the service in the definition in use and in the hidden one.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        let by_file = self.by_file.iter().map(|(_, definition)| definition);
+        self.by_request.iter().chain(by_file).map(|definition| definition.name.as_str())
+    }
+
     /// File of the definition in use. `None` if that comes from a request.
     pub(super) fn file(&self) -> Option<&Path> {
         let is_used = self.is_file_later || self.by_request.is_none();

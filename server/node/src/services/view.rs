@@ -43,9 +43,9 @@ pub(crate) fn service_names(catalog: &Catalog) -> Vec<NameView> {
     catalog.names().map(view).collect()
 }
 
-/// Names of services for an overview, unhealthy ones first, and the number of names that are left out.
-pub(crate) fn first_service_names(catalog: &Catalog) -> (Vec<NameView>, usize) {
-    let mut all = service_names(catalog);
+/// Selects the names for an overview, unhealthy ones first. Also returns the number of names that are left out.
+pub(crate) fn first_service_names(names: Vec<NameView>) -> (Vec<NameView>, usize) {
+    let mut all = names;
     all.sort_by_key(|it| it.healthy == it.count);
     let left_out = all.len().saturating_sub(NAMES_SHOWN);
     all.truncate(NAMES_SHOWN);

@@ -1,4 +1,4 @@
-//! Access control of the HTTP API: a token for other hosts and for proxies, and defences against web pages.
+//! Access control of the HTTP API: tokens, the rule of each route, and defences against web pages.
 //!
 //! Programs send `Authorization: Bearer TOKEN`. Browsers use basic authentication, with any user name and the token as
 //! the password.
@@ -13,21 +13,23 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{Html, IntoResponse as _, Response};
+use rumormill_host::access::{Access, Caller, Denied, Need};
 use rumormill_host::guard::{
     Password, ask_for_token, client_addr, hides_origin, is_browser_by_name, is_cross_site,
-    is_local, on_wrong_password,
+    is_local, on_wrong_password, request_secret,
 };
 use rumormill_host::http_error::HttpError;
+
+use super::revocable_body::until_revoked;
+use super::route_table::{Route, Rule, find_route, path_key};
+use crate::permit::Permit;
 
 /// Token required from other hosts. `None`: no authentication.
 pub(super) type Token = Option<Arc<Password>>;
 
-/// Marks a request that carried the right token.
+/// Marks a request that carried a valid token.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Trusted;
-
-/// Paths that need no token, because orchestrators' probes have none.
-const PUBLIC_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 
 /// Which requests a node admits.
 #[derive(Clone, Debug)]
@@ -35,32 +37,103 @@ pub(super) struct Admission {
     pub(super) token: Token,
     /// Whether clients on this machine need the token, too. If there is no token then, only probes are admitted.
     pub(super) requires_token: bool,
+    pub(super) access: Access,
 }
 
+/// Authenticates the client, and lets the request reach its handler only if the rule of its route allows that.
 pub(super) async fn guard(
     State(admission): State<Admission>,
     request: Request,
     next: Next,
 ) -> Response {
-    let Admission { token, requires_token } = admission;
     let (mut head, body) = request.into_parts();
-    let is_right = token.as_ref().and_then(|token| token.matches_request(&head.headers, true));
-    let is_trusted = is_right == Some(true);
-    if is_trusted {
+    let route = find_route(&head.method, head.uri.path());
+    let Some(caller) = admission.identify(&head, route.as_ref().ok().copied()) else {
+        return admission.refuse(&head, route.ok()).await;
+    };
+    let route = match route {
+        Ok(route) => route,
+        Err(unknown) => return unknown.into_response(),
+    };
+    let permit = Permit { caller, method: head.method.clone(), route: route.name() };
+    if let Err(denied) = route.authorize(&permit, head.uri.path()) {
+        return HttpError::from(denied).into_response();
+    }
+    if permit.caller.name().is_some() {
         head.extensions.insert(Trusted);
     }
-    let is_exempt = !requires_token && (token.is_none() || is_local(&head));
-    if is_trusted || is_exempt || PUBLIC_PATHS.contains(&head.uri.path()) {
-        return next.run(Request::from_parts(head, body)).await;
+    head.extensions.insert(permit.clone());
+    let request = Request::from_parts(head, until_revoked(body, &permit.caller));
+    let response = run_handler(route, &permit, request, next).await;
+    response.unwrap_or_else(|denied| HttpError::from(denied).into_response())
+}
+
+/// Runs the handler of a request. A revocation of the token ends the request, unless the node is changing something.
+async fn run_handler(
+    route: &Route,
+    permit: &Permit,
+    request: Request,
+    next: Next,
+) -> Result<Response, Denied> {
+    if route.is_change || matches!(route.rule, Rule::Open) {
+        return Ok(next.run(request).await);
     }
-    if is_right.is_some() {
-        tokio::time::sleep(on_wrong_password(client_addr(&head))).await;
+    let response = permit.caller.unless_revoked(next.run(request)).await;
+    let response = response.inspect_err(|_| permit.record_refusal(None))?;
+    if matches!(route.rule, Rule::Cell) {
+        return Ok(response.map(|body| until_revoked(body, &permit.caller)));
     }
-    let clients = if requires_token { "all clients" } else { "other hosts and proxies" };
-    ask_for_token(format!(
-        "this node requires a token from {clients}: send `Authorization: Bearer TOKEN`, or give the command the variable \
-         KV_DEMO_HTTP_TOKEN"
-    ))
+    // A list that was filtered after the revocation is empty, and the client would believe that everything is gone.
+    permit.require(Need::Token).map(|()| response)
+}
+
+impl Admission {
+    /// Returns the client of a request, or `None` if the request needs a token and has no valid one.
+    fn identify(&self, head: &Parts, route: Option<&Route>) -> Option<Caller> {
+        let addr = client_addr(head);
+        let secret = request_secret(&head.headers, true);
+        let known = secret
+            .and_then(|secret| self.access.authenticate(self.token.as_deref(), &secret, addr));
+        known.or_else(|| {
+            let is_exempt = !self.requires_token && (self.token.is_none() || is_local(head));
+            let is_open = route.is_some_and(|route| matches!(route.rule, Rule::Open));
+            (is_exempt || is_open).then(|| self.access.admit_anonymous(addr))
+        })
+    }
+
+    /// Refuses a client that has no valid token.
+    async fn refuse(&self, head: &Parts, route: Option<&Route>) -> Response {
+        // An unknown path stays out of the audit log, because it may contain a secret.
+        let operation = format!("{} {}", head.method, route.map_or("(unknown route)", Route::name));
+        let key = Some(path_key(head.uri.path())).filter(|key| !key.is_empty());
+        self.access.record_refusal(client_addr(head), &operation, key.as_deref());
+        let has_secret = request_secret(&head.headers, true).is_some();
+        if has_secret {
+            tokio::time::sleep(on_wrong_password(client_addr(head))).await;
+        }
+        if has_secret && self.access.has_rules() {
+            return ask_for_token(
+                "this node does not know the token: it is mistyped, was revoked, or is missing from the node's \
+                 --access-file",
+            );
+        }
+        let clients = if self.requires_token { "all clients" } else { "other hosts and proxies" };
+        ask_for_token(format!(
+            "this node requires a token from {clients}: send `Authorization: Bearer TOKEN`, or give the command the \
+             variable KV_DEMO_HTTP_TOKEN"
+        ))
+    }
+}
+
+/// Applies a defence against web pages, and writes its refusal to the audit log. Returns the request's permit.
+pub(super) fn admit(
+    parts: &Parts,
+    check: fn(&Parts) -> Result<(), HttpError>,
+) -> Result<Permit, HttpError> {
+    let permit = parts.extensions.get::<Permit>();
+    let permit = permit.ok_or_else(|| HttpError::internal("the request has bypassed the guard"))?;
+    check(parts).inspect_err(|_| permit.record_refusal(None))?;
+    Ok(permit.clone())
 }
 
 /// Returns whether a request may read stored data: not if it may come from DNS rebinding.
@@ -68,19 +141,24 @@ pub(super) fn may_read(parts: &Parts) -> bool {
     parts.extensions.get::<Trusted>().is_some() || !is_browser_by_name(&parts.headers)
 }
 
+/// Rejects a request that [may not read](may_read) stored data.
+pub(super) fn check_read(parts: &Parts) -> Result<(), HttpError> {
+    may_read(parts).then_some(()).ok_or_else(browser_refusal)
+}
+
 /// Extractor that admits requests which [may read](may_read) stored data.
-pub(super) struct ReadAccess;
+pub(super) struct ReadAccess(pub(super) Permit);
 
 impl<S: Send + Sync> FromRequestParts<S> for ReadAccess {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
-        may_read(parts).then_some(Self).ok_or_else(browser_refusal)
+        admit(parts, check_read).map(Self)
     }
 }
 
 /// Returns the error for a browser that addresses the node by a domain name.
-pub(super) fn browser_refusal() -> HttpError {
+fn browser_refusal() -> HttpError {
     let why = "a browser asks for this node by a name, which allows DNS rebinding: use the node's IP \
                address, a proxy with TLS, or a program that sends no Accept-Language";
     HttpError(StatusCode::FORBIDDEN, why.to_owned())
@@ -92,12 +170,12 @@ pub(super) fn check_change(parts: &Parts) -> Result<(), HttpError> {
         let why = "cross-site request: open this node by its IP address by hand, or use curl";
         return Err(HttpError(StatusCode::FORBIDDEN, why.to_owned()));
     }
-    may_read(parts).then_some(()).ok_or_else(browser_refusal)
+    check_read(parts)
 }
 
 /// Extractor that admits requests which [may change](check_change) the store. The thesis' routes write on `GET`, which
 /// any web page can trigger.
-pub(super) struct WriteAccess;
+pub(super) struct WriteAccess(pub(super) Permit);
 
 /// Confirmation page for a browser that does not reveal whether another page triggered the request.
 const CONFIRMATION_PAGE: &str = "<!doctype html><title>Rumormill</title><form method=\"post\">\
@@ -109,10 +187,12 @@ impl<S: Send + Sync> FromRequestParts<S> for WriteAccess {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Response> {
-        if hides_origin(&parts.headers) {
+        admit(parts, check_change).map(Self).map_err(|refusal| {
+            if !hides_origin(&parts.headers) {
+                return refusal.into_response();
+            }
             let policy = [(header::CONTENT_SECURITY_POLICY, CONFIRMATION_POLICY)];
-            return Err((StatusCode::FORBIDDEN, policy, Html(CONFIRMATION_PAGE)).into_response());
-        }
-        check_change(parts).map(|()| Self).map_err(HttpError::into_response)
+            (StatusCode::FORBIDDEN, policy, Html(CONFIRMATION_PAGE)).into_response()
+        })
     }
 }

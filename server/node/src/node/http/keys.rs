@@ -3,7 +3,10 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::middleware::from_extractor;
+use axum::extract::Request;
+use axum::http::Method;
+use axum::middleware::{Next, from_fn};
+use axum::response::Response;
 use kv_config::keys::{KeyChange, KeyManager};
 use rumormill::AskId;
 use rumormill_host::http_error::HttpError;
@@ -30,7 +33,15 @@ pub(super) fn routes(manager: Arc<KeyManager<EventLoop>>) -> Router<HttpState> {
             view.map_err(|error| HttpError::with_code(error.status(), error.to_string()))
         }
     });
-    routes.route_layer(from_extractor::<Operator>())
+    routes.route_layer(from_fn(admit_operator))
+}
+
+/// Admits operators, and writes their changes to the audit log.
+async fn admit_operator(Operator(permit): Operator, request: Request, next: Next) -> Response {
+    if request.method() == Method::POST {
+        permit.record_change(None);
+    }
+    next.run(request).await
 }
 
 /// Applies a Serf agent's change on a new thread and reports the outcome to the event loop. The core limits the number

@@ -14,15 +14,18 @@ use axum::routing::get;
 use axum::{Extension, Json, Router};
 use kv_store::plain::Version;
 use kv_store::{KEY_LEN_MAX, Listing, VALUE_LEN_MAX, WriteError};
-use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+use rumormill_host::access::{Denied, Need, Prefixes, Scope};
 use rumormill_mio::Handle;
 
 use super::guard::{ReadAccess, WriteAccess};
 use super::query::QueryParams;
+use super::route_table::path_key;
 use super::state::{HttpState, read_store, send_command};
 use crate::node::command::Command;
 use crate::node::watchers::NO_VALUE;
 use crate::node::write::WriteRejection;
+use crate::permit::Permit;
 use rumormill_host::http_error::HttpError;
 
 pub(super) const HELP: &str = "GET /add?key=K&val=V   store a value\n\
@@ -34,8 +37,6 @@ pub(super) const HELP: &str = "GET /add?key=K&val=V   store a value\n\
 
 /// Header with the version of a value, as `milliseconds+counter by origin`.
 const VERSION: HeaderName = HeaderName::from_static("kv-version");
-
-const PATH: &str = "/kv/";
 
 /// Default number of keys per page.
 const DEFAULT_PAGE_LEN: u64 = 1_000;
@@ -57,18 +58,13 @@ pub(super) fn routes() -> Router<HttpState> {
         .route("/kv/{*key}", key_routes.layer(DefaultBodyLimit::max(VALUE_LEN_MAX)))
 }
 
-/// Returns the key in a path, which may be binary.
-fn path_key(uri: &Uri) -> Bytes {
-    percent_decode_str(uri.path().strip_prefix(PATH).unwrap_or_default()).collect()
-}
-
 async fn read(
     State(handle): State<Handle<Command>>,
     _: ReadAccess,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, HttpError> {
-    let (key, params) = (path_key(&uri), QueryParams::read(uri.query(), &["wait_ms"])?);
+    let (key, params) = (path_key(uri.path()), QueryParams::read(uri.query(), &["wait_ms"])?);
     let wait = super::query::wait_time(&params)?;
     if wait.is_zero() {
         return Ok(value_response(read_store(&handle, move |store| store.get(&key)).await?));
@@ -89,7 +85,7 @@ async fn read(
 
 async fn write(
     State(handle): State<Handle<Command>>,
-    _: WriteAccess,
+    WriteAccess(permit): WriteAccess,
     uri: Uri,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<HeaderMap, HttpError> {
@@ -100,15 +96,15 @@ async fn write(
         }
         status => HttpError(status, error.to_string()),
     })?;
-    write_key(&handle, path_key(&uri), Some(value)).await
+    write_key(&handle, &permit, path_key(uri.path()), Some(value)).await
 }
 
 async fn remove(
     State(handle): State<Handle<Command>>,
-    _: WriteAccess,
+    WriteAccess(permit): WriteAccess,
     uri: Uri,
 ) -> Result<HeaderMap, HttpError> {
-    write_key(&handle, path_key(&uri), None).await
+    write_key(&handle, &permit, path_key(uri.path()), None).await
 }
 
 /// Sorted keys, cached between the pages of a listing.
@@ -136,11 +132,26 @@ async fn expire_cache(cache: Arc<Mutex<ListingCache>>) {
     }
 }
 
-/// Lists keys, percent-encoded as in paths.
+/// Returns the prefixes of the keys below `prefix` that the client may read, in ascending order and without overlap.
+/// A listing visits only these prefixes, so neither the length of a page nor its last key depends on other keys.
+fn readable_prefixes(permit: &Permit, prefix: &Bytes) -> Result<Vec<Bytes>, Denied> {
+    let whole = Need::Read(Scope::Keys, prefix);
+    if let Some(rules) = permit.caller.rules().filter(|rules| !rules.allow(whole)) {
+        let granted = rules.read_keys.as_slice().iter().chain(rules.write_keys.as_slice());
+        let below = granted.filter(|granted| granted.as_bytes().starts_with(prefix));
+        let below = Prefixes::new(below.cloned().collect());
+        if !below.as_slice().is_empty() {
+            return Ok(below.as_slice().iter().cloned().map(Bytes::from).collect());
+        }
+    }
+    permit.require(whole).map(|()| vec![prefix.clone()])
+}
+
+/// Lists the keys that the client may read, percent-encoded as in paths.
 async fn list(
     State(handle): State<Handle<Command>>,
     Extension(cache): Extension<Arc<Mutex<ListingCache>>>,
-    _: ReadAccess,
+    ReadAccess(permit): ReadAccess,
     RawQuery(query): RawQuery,
 ) -> Result<Response, HttpError> {
     let params = QueryParams::read(query.as_deref(), &["prefix", "after", "limit"])?;
@@ -151,11 +162,19 @@ async fn list(
         limit => limit,
     };
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let (start, shared_cache) = (prefix.clone(), Arc::clone(&cache));
+    let (prefixes, shared_cache) = (readable_prefixes(&permit, &prefix)?, Arc::clone(&cache));
     let keys = read_store(&handle, move |store_service| {
         let mut cache = lock(&shared_cache);
         cache.requests += 1;
-        cache.listing.page(store_service.store(), &start, &after, limit)
+        let mut keys = Vec::new();
+        for prefix in &prefixes {
+            let room = limit - keys.len();
+            if room == 0 {
+                break;
+            }
+            keys.extend(cache.listing.page(store_service.store(), prefix, &after, room));
+        }
+        keys
     });
     let keys = keys.await?;
     tokio::spawn(expire_cache(cache));
@@ -206,39 +225,46 @@ impl<S: Send + Sync> FromRequest<S> for FormParams {
 
 async fn add(
     State(handle): State<Handle<Command>>,
-    _: WriteAccess,
+    WriteAccess(permit): WriteAccess,
     FormParams(form): FormParams,
 ) -> Result<HeaderMap, HttpError> {
     let params = QueryParams::read(Some(&form), &["key", "val"])?;
-    write_key(&handle, key_of(&params)?, Some(value_of(&params)?)).await
+    let key = key_of(&params)?;
+    permit.require(Need::Write(Scope::Keys, &key))?;
+    write_key(&handle, &permit, key, Some(value_of(&params)?)).await
 }
 
 async fn del(
     State(handle): State<Handle<Command>>,
-    _: WriteAccess,
+    WriteAccess(permit): WriteAccess,
     FormParams(form): FormParams,
 ) -> Result<HeaderMap, HttpError> {
     let key = key_of(&QueryParams::read(Some(&form), &["key"])?)?;
-    write_key(&handle, key, None).await
+    permit.require(Need::Write(Scope::Keys, &key))?;
+    write_key(&handle, &permit, key, None).await
 }
 
 async fn look_up(
     State(handle): State<Handle<Command>>,
-    _: ReadAccess,
+    ReadAccess(permit): ReadAccess,
     RawQuery(query): RawQuery,
 ) -> Result<Response, HttpError> {
     let key = key_of(&QueryParams::read(query.as_deref(), &["key"])?)?;
+    permit.require(Need::Read(Scope::Keys, &key))?;
     Ok(value_response(read_store(&handle, move |store| store.get(&key)).await?))
 }
 
 // ── Answers ─────────────────────────────────────────────────────────────────────────────────────
 
-/// Sets a key, or deletes it if `value` is `None`. Returns the version header of the write.
+/// Sets a key, or deletes it if `value` is `None`. The permission must have been checked. Returns the version
+/// header of the write.
 async fn write_key(
     handle: &Handle<Command>,
+    permit: &Permit,
     key: Bytes,
     value: Option<Bytes>,
 ) -> Result<HeaderMap, HttpError> {
+    permit.record_change(Some(&key));
     let version = send_command(handle, |reply| Command::Write { key, value, reply }).await??;
     Ok(version_header(&version))
 }

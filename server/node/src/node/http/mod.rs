@@ -8,6 +8,8 @@
 //! | `operate` | changes to the cluster |
 //! | `keys` | changes of the encryption keys, requested by HTTP or by a Serf agent |
 //! | `page` | the status page |
+//!
+//! Every request first passes `guard`, which applies the access rule that `route_table` has for the route.
 
 mod consul;
 mod guard;
@@ -16,7 +18,10 @@ mod kv;
 mod operate;
 mod page;
 mod query;
+mod revocable_body;
+mod route_table;
 mod state;
+mod v1_path;
 mod watch;
 
 use std::io;
@@ -24,17 +29,16 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
 use std::time::Duration;
 
 use axum::Router;
-use axum::http::StatusCode;
 use axum::middleware::from_fn_with_state;
 use rumormill_host::{file_limit, http_server};
 use tokio::sync::oneshot;
 
 use guard::{Admission, Token, guard};
-use rumormill_host::http_error::HttpError;
 
 use crate::resp;
 
 pub(crate) use keys::change_keys;
+pub use route_table::http_routes;
 pub(crate) use state::{EventLoop, HttpState};
 
 /// Grace period for responses in flight when the node stops.
@@ -55,7 +59,7 @@ const BLOCKING_THREADS_MAX: usize = 2;
 /// If the listener or the thread cannot be set up.
 pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpServer> {
     let addr = listener.local_addr()?;
-    if is_open_to_others(addr, &state.token) {
+    if !state.access.has_rules() && is_open_to_others(addr, &state.token) {
         tracing::warn!(
             %addr,
             "anybody who reaches this address can read and write the store: give --http-token-file, or leave HTTP on loopback"
@@ -104,7 +108,11 @@ impl HttpServer {
 }
 
 fn routes(state: HttpState) -> Router {
-    let admission = Admission { token: state.token.clone(), requires_token: state.requires_token };
+    let admission = Admission {
+        token: state.token.clone(),
+        requires_token: state.requires_token || state.access.has_rules(),
+        access: state.access.clone(),
+    };
     Router::new()
         .merge(consul::routes())
         .merge(keys::routes(state.keys.clone()))
@@ -112,13 +120,6 @@ fn routes(state: HttpState) -> Router {
         .merge(operate::routes())
         .merge(page::routes())
         .merge(watch::routes())
-        .fallback(|| async {
-            HttpError(StatusCode::NOT_FOUND, "no such request: see /".to_owned())
-        })
-        .method_not_allowed_fallback(|| async {
-            let why = "this takes another method: see /".to_owned();
-            HttpError(StatusCode::METHOD_NOT_ALLOWED, why)
-        })
         .layer(from_fn_with_state(admission, guard))
         .with_state(state)
 }

@@ -19,10 +19,11 @@ use kv_config::resolve::{Addresses, Found};
 use rumormill::SEEDS_MAX;
 use rumormill_host::guard::{client_addr, is_asked_by_address};
 
-use super::guard::Trusted;
+use super::guard::{Trusted, admit};
 use super::query::QueryParams;
 use super::state::{HttpState, send_command};
 use crate::node::command::Command;
+use crate::permit::Permit;
 use rumormill_host::http_error::HttpError;
 
 pub(super) const HELP: &str =
@@ -35,17 +36,21 @@ pub(super) fn routes() -> Router<HttpState> {
         .route("/leave", post(leave))
 }
 
-/// Extractor that admits requests from this host or with the token, unless a web page made them.
-pub(super) struct Operator;
+/// Extractor that admits requests from this host or with a token, unless a web page made them. The guard has
+/// checked that a named token has `operate`.
+pub(super) struct Operator(pub(super) Permit);
 
 impl<S: Send + Sync> FromRequestParts<S> for Operator {
     type Rejection = HttpError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, HttpError> {
-        let peer = client_addr(parts).map(|addr| addr.ip());
-        let has_token = parts.extensions.get::<Trusted>().is_some();
-        let authorized = authorize(peer, has_token, &parts.headers);
-        authorized.map(|()| Self).map_err(|why| HttpError(StatusCode::FORBIDDEN, why.to_owned()))
+        let check = |parts: &Parts| {
+            let peer = client_addr(parts).map(|addr| addr.ip());
+            let has_token = parts.extensions.get::<Trusted>().is_some();
+            let authorized = authorize(peer, has_token, &parts.headers);
+            authorized.map_err(|why| HttpError(StatusCode::FORBIDDEN, why.to_owned()))
+        };
+        admit(parts, check).map(Self)
     }
 }
 
@@ -78,13 +83,14 @@ fn bad_request(reason: impl Into<String>) -> HttpError {
 
 async fn join(
     State(state): State<HttpState>,
-    _: Operator,
+    Operator(permit): Operator,
     RawQuery(query): RawQuery,
 ) -> Result<Json<JoinView>, HttpError> {
     let params = QueryParams::read(query.as_deref(), &["seed", "wait_ms"])?;
     let seeds = seeds(&params)?;
     let wait_ms = params.number("wait_ms")?.clamp(1, JOIN_WAIT_MAX_MS);
     let wait = Duration::from_millis(wait_ms);
+    seeds.iter().for_each(|seed| permit.record_change(Some(seed.to_string().as_bytes())));
     let found = state.resolver.resolve_all(&seeds, wait).await;
     let first = found.iter().flatten().flat_map(|found| &found.first);
     let mut reached = join_once(&state, first, wait).await?;
@@ -161,11 +167,12 @@ fn seed_view(seed: &Seed, found: Found, reached: &[(SocketAddr, JoinOutcome)]) -
 
 async fn forget(
     State(state): State<HttpState>,
-    _: Operator,
+    Operator(permit): Operator,
     RawQuery(query): RawQuery,
 ) -> Result<&'static str, HttpError> {
     let name = QueryParams::read(query.as_deref(), &["name"])?.text("name")?;
     let name = name.ok_or_else(|| bad_request("the name is missing: add ?name=NAME"))?;
+    permit.record_change(Some(name.as_bytes()));
     let refused =
         format!("no member `{name}` has failed or left: kv-demo members shows the states");
     if send_command(&state.handle, |reply| Command::Forget { name, reply }).await? {
@@ -176,7 +183,11 @@ async fn forget(
 }
 
 /// Responds once the leave message has been sent; the process exits right afterwards.
-async fn leave(State(state): State<HttpState>, _: Operator) -> Result<String, HttpError> {
+async fn leave(
+    State(state): State<HttpState>,
+    Operator(permit): Operator,
+) -> Result<String, HttpError> {
+    permit.record_change(None);
     let handoff_summary =
         send_command(&state.handle, |reply| Command::LeaveAndReply { reply }).await?;
     Ok(format!("the node has left the cluster: {handoff_summary}\n"))

@@ -4,24 +4,30 @@ use std::sync::Arc;
 
 use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
+use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use axum::{Json, Router};
+use axum::{Extension, Json, Router};
+use kv_catalog::Catalog;
 use kv_config::answers::{
-    Change, KnownLeader, LeaderQuery, LeaderView, MembersView, RttView, StatusView,
+    Change, KnownLeader, LeaderQuery, LeaderView, MembersView, NameView, RttView, StatusView,
 };
 use kv_config::terminal::escape;
+use kv_store::Element;
 use rumormill_group::election::Algorithm;
+use rumormill_host::access::{Caller, Need, Scope};
 use rumormill_mio::Handle;
 use serde::Serialize;
 
-use super::guard::ReadAccess;
+use super::guard::may_read;
 use super::query::QueryParams;
 use super::state::{HttpState, read_node, send_command};
 use crate::node::command::Command;
 use crate::node::leader::LeaderError;
 use crate::node::metrics;
 use crate::node::rtt::round_trip;
+use crate::node::snapshot::NodeSnapshot;
+use crate::permit::{Permit, fold_service_name};
 use crate::services::{first_service_names, service_names, services_named};
 use rumormill_host::http_error::HttpError;
 
@@ -56,13 +62,21 @@ async fn members(State(handle): State<Handle<Command>>) -> Result<Json<MembersVi
 
 async fn services(
     State(state): State<HttpState>,
+    Extension(permit): Extension<Permit>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, HttpError> {
     let catalog = state.catalog().await?;
-    Ok(match QueryParams::read(query.as_deref(), &["name"])?.text("name")? {
-        Some(name) => Json(services_named(&catalog, &name)).into_response(),
-        None => Json(service_names(&catalog)).into_response(),
-    })
+    let Some(name) = QueryParams::read(query.as_deref(), &["name"])?.text("name")? else {
+        return Ok(Json(readable_services(&catalog, &permit)).into_response());
+    };
+    permit.require(Need::Read(Scope::Services, &fold_service_name(&name)))?;
+    Ok(Json(services_named(&catalog, &name)).into_response())
+}
+
+fn readable_services(catalog: &Catalog, permit: &Permit) -> Vec<NameView> {
+    let mut names = service_names(catalog);
+    names.retain(|service| permit.may_read_service(&service.name));
+    names
 }
 
 async fn rtt(
@@ -169,21 +183,45 @@ async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, Ht
 #[derive(Serialize)]
 struct StatusBody {
     version: &'static str,
+    /// Set if the client's token does not cover all keys, so that the lists of keys may be incomplete.
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    hides_keys: bool,
     #[serde(flatten)]
     view: StatusView,
 }
 
 async fn status(
     State(state): State<HttpState>,
-    reader: Result<ReadAccess, HttpError>,
+    Extension(permit): Extension<Permit>,
+    head: Parts,
 ) -> Result<Json<StatusBody>, HttpError> {
-    let Json(mut view) = read_node(&state.handle, |snapshot| Json(snapshot.status())).await?;
+    let caller = permit.caller.clone();
+    let mut view =
+        read_node(&state.handle, move |snapshot| readable_status(snapshot, &caller)).await?;
     // The status page works under any host name, but shows no keys or values if that may be DNS rebinding.
-    if let Some(store) = view.store.as_mut().filter(|_| reader.is_err()) {
+    if let Some(store) = view.store.as_mut().filter(|_| !may_read(&head)) {
         store.latest.clear();
         store.writes.clear();
     }
-    (view.services, view.services_left_out) = first_service_names(&state.catalog.borrow());
+    let services = readable_services(&state.catalog.borrow(), &permit);
+    (view.services, view.services_left_out) = first_service_names(services);
     view.file_errors = state.agent.file_errors();
-    Ok(Json(StatusBody { version: VERSION, view }))
+    let hides_keys = !permit.caller.may(Need::Read(Scope::Keys, b""));
+    Ok(Json(StatusBody { version: VERSION, hides_keys, view }))
+}
+
+/// Returns the status without the keys that `caller` may not read.
+fn readable_status(snapshot: &NodeSnapshot<'_>, caller: &Caller) -> StatusView {
+    let is_readable = |key: &[u8]| {
+        caller.may(Need::Read(Scope::Keys, Element::of(key).map_or(key, |element| element.key)))
+    };
+    let mut view = snapshot.status();
+    if let Some(store) = &mut view.store {
+        // The view escapes binary keys, so the rules are applied to the lists from which its rows were made.
+        let mut latest = snapshot.store_service.store().latest();
+        store.latest.retain(|_| latest.next().is_some_and(|(key, _)| is_readable(&key)));
+        let mut writes = snapshot.store_service.write_latency().iter();
+        store.writes.retain(|_| writes.next().is_some_and(|write| is_readable(&write.key)));
+    }
+    view
 }

@@ -14,10 +14,12 @@ use serde_json::{Value, json};
 use super::{filter, not_found, objects, parse_body, refused, unacknowledged};
 use crate::node::directory::host;
 use crate::node::http::state::{HttpState, read_node};
+use crate::permit::Permit;
 use crate::services::{ChangeError, Found, read_check, read_report, read_service};
 
 pub(super) async fn answer_get(
     state: &HttpState,
+    permit: &Permit,
     path: &[&str],
     params: &QueryParams,
 ) -> Result<Response, HttpError> {
@@ -36,17 +38,26 @@ pub(super) async fn answer_get(
             Ok(json(&members.await?))
         }
         ["version"] => Ok(json(&json!({"HumanVersion": VERSION, "SHA": REVISION}))),
-        _ => get_services_and_checks(state, path, params).await,
+        _ => get_services_and_checks(state, permit, path, params).await,
     }
 }
 
 async fn get_services_and_checks(
     state: &HttpState,
+    permit: &Permit,
     path: &[&str],
     params: &QueryParams,
 ) -> Result<Response, HttpError> {
     let own = &*state.name;
-    let (node_checks, services) = state.agent.services().await;
+    let (node_checks, mut services) = state.agent.services().await;
+    // The id of a service that the client may not see looks like an unknown id. Only the audit log tells them apart.
+    services.retain(|service| {
+        let is_visible = permit.may_read_service(&service.name);
+        if !is_visible && matches!(path, ["service", id] | [.., "id", id] if *id == service.id) {
+            permit.record_refusal(Some(service.name.as_bytes()));
+        }
+        is_visible
+    });
     let by_id =
         |id: &str| services.iter().find(|it| it.id == id).ok_or_else(|| service_not_found(id));
     match path {
@@ -118,6 +129,7 @@ fn health(found: &[&Service], all: &Value, params: &QueryParams) -> Result<Respo
 
 pub(super) async fn answer_put(
     state: &HttpState,
+    permit: &Permit,
     path: &[&str],
     params: &QueryParams,
     body: &[u8],
@@ -127,28 +139,29 @@ pub(super) async fn answer_put(
         ["service", "register"] => {
             let definition = read_service(parse_body(body)?).map_err(refused)?;
             let replaces_checks = params.boolean("replace-existing-checks")?.unwrap_or_default();
-            agent.register(definition, replaces_checks).await.map_err(unacknowledged)?;
+            agent.register(permit, definition, replaces_checks).await.map_err(unacknowledged)?;
         }
         ["service", "deregister", id] => {
-            found_or_404(agent.deregister(id).await, || service_not_found(id))?;
+            found_or_404(agent.deregister(permit, id).await, || service_not_found(id))?;
         }
         ["service", "maintenance", id] => {
-            found_or_404(agent.set_maintenance(id, maintenance_reason(params)?).await, || {
-                service_not_found(id)
-            })?;
+            found_or_404(
+                agent.set_maintenance(permit, id, maintenance_reason(params)?).await,
+                || service_not_found(id),
+            )?;
         }
         ["maintenance"] => {
             agent
-                .set_maintenance(NODE_CHECKS_ID, maintenance_reason(params)?)
+                .set_maintenance(permit, NODE_CHECKS_ID, maintenance_reason(params)?)
                 .await
                 .map_err(unacknowledged)?;
         }
         ["check", "register"] => {
             let (id, check) = read_check(parse_body(body)?).map_err(refused)?;
-            found_or_404(agent.add_check(&id, check).await, || service_not_found(&id))?;
+            found_or_404(agent.add_check(permit, &id, check).await, || service_not_found(&id))?;
         }
         ["check", "deregister", id] => {
-            found_or_404(agent.remove_check(id).await, || check_not_found(id))?;
+            found_or_404(agent.remove_check(permit, id).await, || check_not_found(id))?;
         }
         ["check", verb, id] => {
             let note = params.text("note")?.unwrap_or_default();
@@ -159,9 +172,12 @@ pub(super) async fn answer_put(
                 "update" => read_report(parse_body(body)?).map_err(refused)?,
                 _ => return Err(not_found()),
             };
-            found_or_404(Ok(agent.report(id, health, &output).await), || check_not_found(id))?;
+            found_or_404(agent.report(permit, id, health, &output).await, || check_not_found(id))?;
         }
-        ["reload"] => agent.reload().await,
+        ["reload"] => {
+            permit.record_change(None);
+            agent.reload().await;
+        }
         _ => return Err(not_found()),
     }
     // Consul's clients expect an empty body.

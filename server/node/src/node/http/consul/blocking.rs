@@ -1,7 +1,7 @@
 //! Blocking queries: requests that wait until the index of their resource changes.
 //!
 //! Hundreds of clients may wait for the same service. A change wakes only the clients with a changed index, in turn.
-//! Clients with the same request share an answer that is built once.
+//! Clients with the same request share an answer that is built once, unless their tokens show them different services.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -16,6 +16,8 @@ use tokio::task::{JoinError, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use rumormill_host::http_error::HttpError;
+
+use super::visibility::Visibility;
 
 /// Delay for collecting changes before clients are woken. Otherwise each change of a burst would cause an answer to
 /// every client.
@@ -36,6 +38,9 @@ type Resource = Vec<String>;
 /// Returns the index of a resource; `None` if no such resource exists.
 type FindIndex = fn(&Catalog, &[&str]) -> Option<u64>;
 
+/// An answer that is built once, for all requests that wait for it.
+type SharedAnswer = Arc<OnceCell<Bytes>>;
+
 /// Waiting requests, and the shared answers.
 #[derive(Debug)]
 pub(super) struct BlockingQueries {
@@ -54,7 +59,9 @@ struct AnswerCache {
     generation: u64,
     /// Size of all entries, in bytes.
     len: usize,
-    by_request: BTreeMap<String, Arc<OnceCell<Bytes>>>,
+    /// Answers by the [id](Visibility::id) of their rules and by their request. Each entry keeps its rules alive, so
+    /// that other rules cannot get the same id.
+    by_request: BTreeMap<(usize, String), (Visibility, SharedAnswer)>,
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -118,14 +125,15 @@ impl BlockingQueries {
     }
 
     /// Returns the answer to a request, from the cache or newly built. `generation` identifies the catalog behind the
-    /// answer.
+    /// answer, and `visibility` the rules by which `build` filters.
     pub(super) async fn cached_answer(
         &self,
         generation: u64,
+        visibility: Visibility,
         request: String,
         build: impl FnOnce() -> Result<Bytes, HttpError> + Send + 'static,
     ) -> Result<Bytes, HttpError> {
-        let answer = lock(&self.cache).find(generation, request);
+        let answer = lock(&self.cache).find(generation, visibility, request);
         let build = async {
             let built = build_aside(build).await?;
             lock(&self.cache).add_len(built.len());
@@ -145,17 +153,18 @@ pub(super) async fn build_aside(
 
 impl AnswerCache {
     /// Returns the cell of an answer, which is empty until the answer is built.
-    fn find(&mut self, generation: u64, request: String) -> Arc<OnceCell<Bytes>> {
+    fn find(&mut self, generation: u64, visibility: Visibility, request: String) -> SharedAnswer {
         if generation > self.generation {
             *self = Self { generation, ..Self::default() };
         }
         if generation < self.generation {
             return Arc::default();
         }
-        if !self.by_request.contains_key(&request) {
-            self.add_len(request.len() + ENTRY_LEN);
+        let key = (visibility.id(), request);
+        if !self.by_request.contains_key(&key) {
+            self.add_len(key.1.len() + ENTRY_LEN);
         }
-        Arc::clone(self.by_request.entry(request).or_default())
+        Arc::clone(&self.by_request.entry(key).or_insert_with(|| (visibility, Arc::default())).1)
     }
 
     /// Adds the size of an entry. Clears a full cache.
@@ -245,7 +254,10 @@ mod tests {
                 count.fetch_add(1, Ordering::Relaxed);
                 Ok(Bytes::from(vec![0; len]))
             };
-            let answer = queries.cached_answer(catalog, resource.to_owned(), build).await.unwrap();
+            let answer = queries
+                .cached_answer(catalog, Visibility::default(), resource.to_owned(), build)
+                .await
+                .unwrap();
             assert_eq!(answer.len(), len);
             built.load(Ordering::Relaxed)
         };

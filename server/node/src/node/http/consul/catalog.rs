@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
-use kv_catalog::{Catalog, Health, Host, Instance, Resource};
+use kv_catalog::{Catalog, Health, Host, Instance, Node, Resource};
 use kv_config::names;
 use rumormill_host::blocking::BlockingParams;
 use rumormill_host::consul::{Staleness, json_text, no_path, to_json, with_index};
@@ -13,13 +13,16 @@ use serde_json::{Value, json};
 
 use super::blocking::{BlockingQueries, build_aside};
 use super::filter::Filter;
+use super::visibility::Visibility;
 use super::{filter, not_found, objects, refused};
 use crate::node::http::state::{HttpState, read_node};
+use crate::permit::Permit;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 
 pub(super) async fn answer(
     state: &HttpState,
+    permit: &Permit,
     queries: &Arc<BlockingQueries>,
     path: &[&str],
     params: &QueryParams,
@@ -41,7 +44,16 @@ pub(super) async fn answer(
     let is_sorted = distances.is_some();
     let (generation, params) = (catalog.generation, params.clone());
     let cache_key = format!("{path:?} {:?}", params.without(&["index", "wait"]));
-    let request = CatalogRequest { catalog, datacenter, index, params, distances, filter };
+    let visibility = Visibility::new(&permit.caller, path);
+    let request = CatalogRequest {
+        catalog,
+        datacenter,
+        index,
+        params,
+        distances,
+        filter,
+        visibility: visibility.clone(),
+    };
     let datacenter = &request.datacenter;
     let is_known = request.datacenters().any(|known| known.eq_ignore_ascii_case(datacenter));
     if named.is_some() && !is_known {
@@ -56,7 +68,7 @@ pub(super) async fn answer(
     let text = if is_sorted {
         build_aside(build).await
     } else {
-        queries.cached_answer(generation, cache_key, build).await
+        queries.cached_answer(generation, visibility, cache_key, build).await
     };
     let text = text?;
     queries.take_turn(&text).await;
@@ -113,6 +125,7 @@ struct CatalogRequest {
     params: QueryParams,
     distances: Distances,
     filter: Filter,
+    visibility: Visibility,
 }
 
 impl CatalogRequest {
@@ -148,12 +161,9 @@ impl CatalogRequest {
                 });
                 list(checks.collect())
             }
-            ["health", "node", name] => list(
-                self.catalog
-                    .node(name)
-                    .map(|node| objects::node_checks(node, self.index))
-                    .unwrap_or_default(),
-            ),
+            ["health", "node", name] => {
+                list(self.catalog.node(name).map(|node| self.checks_of(node)).unwrap_or_default())
+            }
             ["health", "state", state] => self.checks_in_state(state).and_then(list),
             ["catalog", form @ ("node" | "node-services"), name] => {
                 Ok(self.node(name, *form == "node"))
@@ -204,7 +214,7 @@ impl CatalogRequest {
 
     fn nodes(&self) -> Vec<Value> {
         let nodes = self.catalog.nodes.values().filter(|node| self.matches_host(&node.host));
-        let mut nodes: Vec<_> = nodes.collect();
+        let mut nodes: Vec<_> = nodes.filter(|node| self.visibility.shows_node(node)).collect();
         self.sort(&mut nodes, |it| &it.host);
         nodes.iter().map(|it| objects::node(&it.host, self.index)).collect()
     }
@@ -213,8 +223,9 @@ impl CatalogRequest {
     fn services(&self) -> Value {
         let mut services: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         let is_chosen = |it: &Instance| {
-            self.filter == Filter::ANY
-                || self.filter.matches(&objects::catalog_service(it, self.index))
+            self.visibility.shows_service(&it.service.name)
+                && (self.filter == Filter::ANY
+                    || self.filter.matches(&objects::catalog_service(it, self.index)))
         };
         for found in self.catalog.names() {
             // Names that differ only in case are one service, under the first spelling.
@@ -229,9 +240,10 @@ impl CatalogRequest {
     }
 
     fn node(&self, name: &str, is_by_id: bool) -> Value {
-        let Some(found) = self.catalog.node(name) else { return Value::Null };
-        let services =
-            found.services.values().map(|it| objects::agent_service(it, self.index)).collect();
+        let found = self.catalog.node(name).filter(|node| self.visibility.shows_node(node));
+        let Some(found) = found else { return Value::Null };
+        let services = found.services.values().filter(|it| self.visibility.shows_service(&it.name));
+        let services = services.map(|it| objects::agent_service(it, self.index)).collect();
         let services = self.filter.apply(services);
         let services = if is_by_id {
             let id = |it: &Value| it["ID"].as_str().unwrap_or_default().to_owned();
@@ -243,6 +255,18 @@ impl CatalogRequest {
         json!({"Node": node, "Services": services})
     }
 
+    /// Checks of a node and of its services, as far as the client may see them.
+    fn checks_of(&self, node: &Node) -> Vec<Value> {
+        if !self.visibility.shows_node(node) {
+            return Vec::new();
+        }
+        let mut checks = objects::node_checks(node, self.index);
+        // The node's own checks have an empty service name.
+        let is_visible = |name: &str| name.is_empty() || self.visibility.shows_service(name);
+        checks.retain(|check| check["ServiceName"].as_str().is_some_and(is_visible));
+        checks
+    }
+
     /// Checks with a given status.
     fn checks_in_state(&self, state: &str) -> Result<Vec<Value>, HttpError> {
         if !["any", "passing", "warning", "critical"].contains(&state) {
@@ -251,8 +275,7 @@ impl CatalogRequest {
             )));
         }
         let nodes = self.catalog.nodes.values().filter(|node| self.matches_host(&node.host));
-        let mut checks: Vec<Value> =
-            nodes.flat_map(|node| objects::node_checks(node, self.index)).collect();
+        let mut checks: Vec<Value> = nodes.flat_map(|node| self.checks_of(node)).collect();
         checks.retain(|check| state == "any" || check["Status"] == state);
         Ok(checks)
     }

@@ -7,10 +7,12 @@ use rumormill_host::http_error::HttpError;
 
 use super::{parse_body, refused, unacknowledged};
 use crate::node::http::state::HttpState;
+use crate::permit::Permit;
 use crate::services::ExternalChange;
 
 pub(super) async fn answer(
     state: &HttpState,
+    permit: &Permit,
     is_register: bool,
     body: &[u8],
 ) -> Result<Response, HttpError> {
@@ -42,6 +44,7 @@ pub(super) async fn answer(
             }
         }
     }
+    permit.record_change(Some(change.node.as_bytes()));
     state.agent.change_external(change).await.map_err(unacknowledged)?;
     Ok(rumormill_host::consul::json(&true))
 }

@@ -7,15 +7,19 @@
 //! | `agent` | `/v1/agent`: services and checks of this node |
 //! | `external` | `/v1/catalog/register`: machines without a node |
 //! | `cell_proxy` | forwards requests about keys, locks and sessions to a cell, if the cluster has one |
+//! | `cell_rules` | makes sure that the cell applies access rules to those requests |
+//! | `visibility` | the part of the catalog that a token may see |
 //! | `objects`, `filter` | JSON objects of the API; filter expressions |
 
 mod agent;
 mod blocking;
 mod catalog;
 mod cell_proxy;
+mod cell_rules;
 mod external;
 mod filter;
 mod objects;
+mod visibility;
 
 use std::sync::Arc;
 
@@ -27,7 +31,6 @@ use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
 use axum::{Extension, Router};
 use kv_config::answers::OPERATOR;
-use percent_encoding::percent_decode_str;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 use serde_json::Value;
@@ -35,8 +38,9 @@ use serde_json::Value;
 use blocking::BlockingQueries;
 use filter::Filter;
 
-use super::guard::{browser_refusal, check_change, may_read};
+use super::guard::{admit, check_change, check_read};
 use super::state::HttpState;
+use super::v1_path::{not_found, segments};
 use crate::services::ChangeError;
 
 pub(super) const HELP: &str =
@@ -82,22 +86,20 @@ async fn answer_one(
     head: Parts,
     body: Body,
 ) -> Result<Response, HttpError> {
-    if head.method != Method::GET {
-        check_change(&head)?;
-    } else if !may_read(&head) {
-        return Err(browser_refusal());
-    }
+    let permit = admit(&head, if head.method == Method::GET { check_read } else { check_change })?;
     let segments = segments(head.uri.path());
     let path: Vec<&str> = segments.iter().map(String::as_str).collect();
     if !matches!(path[..], ["catalog" | "health" | "agent", ..]) {
-        return cell_proxy::forward(state, head, body).await;
+        return cell_rules::forward(state, &permit, head, body).await;
     }
     let params = QueryParams::read_consul(head.uri.query(), &PARAMS);
     match (&head.method, &path[..]) {
         (&Method::GET, ["agent", path @ ..]) => {
-            return agent::answer_get(state, path, &params).await;
+            return agent::answer_get(state, &permit, path, &params).await;
         }
-        (&Method::GET, path) => return catalog::answer(state, queries, path, &params).await,
+        (&Method::GET, path) => {
+            return catalog::answer(state, &permit, queries, path, &params).await;
+        }
         (&Method::PUT, _) => {}
         _ => return Err(not_found()),
     }
@@ -105,7 +107,7 @@ async fn answer_one(
     // our own command tells its user to remove it there.
     if let ["agent", "service", "deregister", id] = path[..]
         && head.headers.contains_key(OPERATOR)
-        && let Some(file) = state.agent.file_of(id).await
+        && let Some(file) = state.agent.file_of(&permit, id).await
     {
         let why = format!(
             "{id:?} is defined in {}: remove it there, and it is gone within seconds",
@@ -121,42 +123,14 @@ async fn answer_one(
     // A task of its own, so that a client that disconnects cannot stop a change halfway.
     let answer = tokio::spawn(async move {
         match &segments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["agent", path @ ..] => agent::answer_put(&state, path, &params, &body).await,
+            ["agent", path @ ..] => agent::answer_put(&state, &permit, path, &params, &body).await,
             ["catalog", verb @ ("register" | "deregister")] => {
-                external::answer(&state, *verb == "register", &body).await
+                external::answer(&state, &permit, *verb == "register", &body).await
             }
             _ => Err(not_found()),
         }
     });
     answer.await.unwrap_or_else(|error| Err(HttpError::internal(error.to_string())))
-}
-
-/// Splits the path below `/v1` into its decoded segments. A name or ID at its end is one segment, even if it has slashes:
-/// most clients do not escape them.
-fn segments(path: &str) -> Vec<String> {
-    let (mut segments, mut rest) = (Vec::new(), path.strip_prefix("/v1").unwrap_or(path));
-    while !rest.is_empty() {
-        let (segment, after) = rest.split_once('/').unwrap_or((rest, ""));
-        let (segment, after) = if is_id_next(&segments, segment) {
-            (rest.trim_end_matches('/'), "")
-        } else {
-            (segment, after)
-        };
-        segments.extend(Some(segment).filter(|it| !it.is_empty()));
-        rest = after;
-    }
-    segments.into_iter().map(|it| percent_decode_str(it).decode_utf8_lossy().into_owned()).collect()
-}
-
-/// Whether `next` begins the name or ID of a route that starts with `before`.
-fn is_id_next(before: &[&str], next: &str) -> bool {
-    match before {
-        ["agent", "service"] => !matches!(next, "register" | "deregister" | "maintenance"),
-        ["catalog" | "health", _]
-        | ["agent", "service" | "check", _]
-        | ["agent", "health", "service", _] => true,
-        _ => false,
-    }
 }
 
 /// Error with status 400.
@@ -168,6 +142,7 @@ fn refused(why: impl ToString) -> HttpError {
 fn unacknowledged(error: ChangeError) -> HttpError {
     match error {
         ChangeError::Refused(why) => refused(why),
+        ChangeError::Denied(denied) => denied.into(),
         ChangeError::Unsaved(why) => HttpError::new(
             StatusCode::INSUFFICIENT_STORAGE,
             format!(
@@ -178,11 +153,6 @@ fn unacknowledged(error: ChangeError) -> HttpError {
     }
 }
 
-fn not_found() -> HttpError {
-    let why = "this node does not answer that: docs/services.md lists what it does, and the method of each request";
-    HttpError::new(StatusCode::NOT_FOUND, why)
-}
-
 fn parse_body(body: &[u8]) -> Result<Value, HttpError> {
     serde_json::from_slice(body).map_err(|error| refused(format!("the body is no JSON: {error}")))
 }
@@ -191,37 +161,4 @@ fn parse_body(body: &[u8]) -> Result<Value, HttpError> {
 fn filter(params: &QueryParams) -> Result<Filter, HttpError> {
     let text = params.text("filter")?.filter(|filter| !filter.trim().is_empty());
     text.map_or(Ok(Filter::ANY), |text| Filter::parse(&text)).map_err(refused)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_id_may_have_slashes_in_every_route() {
-        for route in [
-            "agent/service",
-            "agent/service/deregister",
-            "agent/service/maintenance",
-            "agent/check/deregister",
-            "agent/check/pass",
-            "agent/check/update",
-            "agent/health/service/id",
-            "agent/health/service/name",
-            "catalog/service",
-            "catalog/node",
-            "catalog/node-services",
-            "health/service",
-            "health/checks",
-            "health/node",
-        ] {
-            for (written, id) in
-                [("a/b", "a/b"), ("a%2Fb%2F", "a/b/"), ("/a//b", "/a//b"), ("a/", "a")]
-            {
-                let expected: Vec<_> = route.split('/').chain([id]).collect();
-                assert_eq!(segments(&format!("/v1/{route}/{written}")), expected);
-            }
-        }
-        assert_eq!(segments("/v1//agent/service/register/"), ["agent", "service", "register"]);
-    }
 }

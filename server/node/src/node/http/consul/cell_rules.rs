@@ -1,0 +1,60 @@
+//! Access rules for requests that are forwarded to a cell. The cell applies its own access file to the client's token.
+//!
+//! Suppose the node has an access file, and the cell behind it listens on loopback without any token. A client whose
+//! token covers only `billing/` could then change all keys of the cell through the node. So the node names the cell by
+//! a host name, which every cell without a token refuses as DNS rebinding. A cell with only the single token refuses
+//! the client's token anyway.
+
+use axum::body::{Body, to_bytes};
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::Response;
+use rumormill_host::forward::RULES_REQUIRED;
+use rumormill_host::guard::client_addr;
+use rumormill_host::http_error::HttpError;
+
+use super::cell_proxy;
+use crate::node::http::state::HttpState;
+use crate::permit::Permit;
+
+/// Maximum length of a cell's refusal, in bytes.
+const REFUSAL_LEN_MAX: usize = 16 << 10;
+/// Words in the refusals of a cell that has no token, and of a cell that does not know the client's token.
+const UNKNOWN_TOKEN: [&str; 2] = ["by its address", "token of this server"];
+
+/// Forwards a request to a cell. The cell's audit log has the changes, and the node's has only the refusals.
+pub(super) async fn forward(
+    state: &HttpState,
+    permit: &Permit,
+    mut head: Parts,
+    body: Body,
+) -> Result<Response, HttpError> {
+    let is_restricted = permit.caller.rules().is_some();
+    if is_restricted {
+        head.headers.insert(header::HOST, HeaderValue::from_static(RULES_REQUIRED));
+    }
+    let client = client_addr(&head).map(|addr| addr.ip().to_canonical().to_string());
+    if let Some(client) = client.and_then(|ip| HeaderValue::try_from(ip).ok()) {
+        head.headers.append("x-forwarded-for", client);
+    }
+    let result = cell_proxy::forward(state, head, body).await;
+    let status = result.as_ref().map_or_else(|error| error.0, Response::status);
+    if !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+        return result;
+    }
+    permit.record_refusal(None);
+    if is_restricted { explain_refusal(result?).await } else { result }
+}
+
+/// Replaces the refusal of a cell that does not know the token, because the cell's own advice would mislead the client.
+async fn explain_refusal(refusal: Response) -> Result<Response, HttpError> {
+    let (head, body) = refusal.into_parts();
+    let text = to_bytes(body, REFUSAL_LEN_MAX).await;
+    let text = text.map_err(|_| HttpError::new(head.status, "Permission denied by the cell"))?;
+    if UNKNOWN_TOKEN.iter().any(|words| String::from_utf8_lossy(&text).contains(words)) {
+        let why = "Permission denied: this node knows the token, but its cell does not: give the cell's servers an \
+                   --access-file that has the token, which needs version 0.1.4 or later";
+        return Err(HttpError::new(StatusCode::FORBIDDEN, why));
+    }
+    Ok(Response::from_parts(head, text.into()))
+}

@@ -1,0 +1,73 @@
+//! Access rules for changes of this node's services and checks.
+//!
+//! Rules apply to the names of services, but requests name ids, which clients choose freely. Suppose team A has
+//! registered `a-web` with the id `web`. If team B registers `b-web` with the same id, that replaces A's service. So a
+//! request needs the permission for every service that it touches. The registry stays locked from the check to the
+//! change, so the id cannot pass to another team in between.
+
+use kv_catalog::record::NODE_CHECKS_ID;
+use rumormill_host::access::{Denied, Need, Scope};
+
+use super::Registry;
+use crate::permit::{ALL_SERVICES, Permit, fold_service_name};
+use crate::services::definition::Definition;
+
+impl Registry {
+    /// Allows a change of the service `id`, and writes it to the audit log. Returns `None` both for an unknown service
+    /// and for a service that the client may not see, so that the response does not reveal the service.
+    pub(super) fn authorize(
+        &self,
+        permit: &Permit,
+        id: Option<&str>,
+    ) -> Result<Option<String>, Denied> {
+        let Some(id) = id.filter(|id| self.has_service(id)) else { return Ok(None) };
+        let running = self.services.get(id).filter(|_| id != NODE_CHECKS_ID);
+        let name = running.map(|running| running.service.name.as_str());
+        if name.is_some_and(|name| !permit.may_read_service(name)) {
+            permit.record_refusal(name.map(str::as_bytes));
+            return Ok(None);
+        }
+        self.require_service(permit, id)?;
+        permit.record_change(name.map(str::as_bytes));
+        Ok(Some(id.to_owned()))
+    }
+
+    /// Allows a registration, and writes it to the audit log.
+    pub(super) fn authorize_definition(
+        &self,
+        permit: &Permit,
+        definition: &Definition,
+    ) -> Result<(), Denied> {
+        require_name(permit, &definition.name)?;
+        self.require_service(permit, &definition.id)?;
+        definition.checks.iter().try_for_each(|check| self.require_check(permit, &check.id))?;
+        let replaced = self.services.get(&definition.id).map(|running| &running.service.name);
+        for name in
+            replaced.filter(|name| **name != definition.name).into_iter().chain([&definition.name])
+        {
+            permit.record_change(Some(name.as_bytes()));
+        }
+        Ok(())
+    }
+
+    /// Requires the permission for each service that has a check with this id. A second check with the same id would
+    /// receive the first one's heartbeats.
+    pub(super) fn require_check(&self, permit: &Permit, check: &str) -> Result<(), Denied> {
+        let mut owners = self.services.iter().filter(|(_, it)| it.check_tasks.contains_key(check));
+        owners.try_for_each(|(id, _)| self.require_service(permit, id))
+    }
+
+    /// Requires the permission for each name that is defined under `id`. A hidden definition counts, too, because it
+    /// comes into use when the other one is removed.
+    fn require_service(&self, permit: &Permit, id: &str) -> Result<(), Denied> {
+        if id == NODE_CHECKS_ID {
+            return permit.require_any(ALL_SERVICES);
+        }
+        let mut names = self.services.get(id).into_iter().flat_map(|it| it.registration.names());
+        names.try_for_each(|name| require_name(permit, name))
+    }
+}
+
+fn require_name(permit: &Permit, name: &str) -> Result<(), Denied> {
+    permit.require(Need::Write(Scope::Services, &fold_service_name(name)))
+}
