@@ -22,6 +22,10 @@ const HOP_BY_HOP: [HeaderName; 6] = [
     HeaderName::from_static("keep-alive"),
 ];
 
+/// `Host` for a request whose client is restricted by rules. It is the only `Host` that is forwarded unchanged. A
+/// server without tokens would allow that client everything, but it refuses host names, in every release.
+pub const RULES_REQUIRED: &str = "rules-required.invalid";
+
 /// Removes the headers that concern a single connection.
 fn remove_hop_by_hop(headers: &mut HeaderMap) {
     for name in HOP_BY_HOP {
@@ -79,7 +83,8 @@ impl Upstream {
         let headers = request.headers_mut();
         headers.clone_from(&head.headers);
         remove_hop_by_hop(headers);
-        if let Ok(host) = HeaderValue::from_str(&self.addr.to_string()) {
+        let requires_rules = headers.get(header::HOST).is_some_and(|host| host == RULES_REQUIRED);
+        if !requires_rules && let Ok(host) = HeaderValue::from_str(&self.addr.to_string()) {
             headers.insert(header::HOST, host);
         }
         let mut response = self.sender.try_send_request(request).await.map_err(|mut error| {
