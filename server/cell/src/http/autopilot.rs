@@ -34,9 +34,6 @@ struct ServerHealth {
 
 /// Handles the route. As in Consul, the status is 429 if the cell is unhealthy.
 pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    let ("GET", "operator/autopilot/health") = (request.route().0, request.path()) else {
-        return Err(request.not_found());
-    };
     let freshness = request.freshness()?;
     let addresses = peer_addresses(&request.api.cluster);
     let read = move |cell: &Cell| {

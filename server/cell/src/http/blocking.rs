@@ -64,7 +64,8 @@ impl BlockingQueries {
         self.permits.try_acquire().map_err(|_| HttpError::new(StatusCode::TOO_MANY_REQUESTS, full))
     }
 
-    /// Responds to a read that may be a blocking query. Requests with the same path and parameters share the response.
+    /// Responds to a read that may be a blocking query. Requests with the same path and parameters share the response,
+    /// unless it is filtered for its client.
     pub(super) async fn respond(
         &self,
         path: &str,
@@ -80,7 +81,7 @@ impl BlockingQueries {
         let respond = |encoded: EncodedResponse, index| {
             Ok(with_index(encoded.into_response(&self.wake_queue), index, staleness))
         };
-        if blocking.is_none() && matches!(topic, Topic::Key(_)) {
+        if query.is_filtered() || (blocking.is_none() && matches!(topic, Topic::Key(_))) {
             return respond(query.prepare(&read.data)?.encode().await?, read.index);
         }
         let cache_key = format!("{path:?} {:?}", params.without(READ_PARAMS));

@@ -6,13 +6,13 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{HeaderName, HeaderValue, Method, StatusCode};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, header};
 use axum::response::Response;
 use bytes::Bytes;
 use http_body_util::Limited;
 use rumormill_host::blocking::{BlockingParams, WAIT_MAX};
 use rumormill_host::consul::no_path;
-use rumormill_host::forward::{SendError, Upstream};
+use rumormill_host::forward::{RULES_REQUIRED, SendError, Upstream};
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 use tokio::task::JoinSet;
@@ -48,10 +48,14 @@ pub(super) struct ForwardedRequest {
     timeout: Duration,
     /// Set if sending the request twice does no harm.
     is_idempotent: bool,
+    /// Set if the request waits for a change or for a lock.
+    pub(super) waits: bool,
 }
 
 impl ForwardedRequest {
-    pub(super) fn new(mut head: Parts, body: Bytes) -> Self {
+    /// Prepares a client's request. `has_rules` is set if the client has a named token. A cell that checks no tokens
+    /// must refuse such a request, because the client would otherwise be allowed everything there.
+    pub(super) fn new(mut head: Parts, body: Bytes, has_rules: bool) -> Self {
         let params =
             QueryParams::pick(head.uri.query(), &["index", "wait", "wait-in-line", "ticket"]);
         // The remote server reports invalid values.
@@ -59,8 +63,12 @@ impl ForwardedRequest {
         let wait = blocking.max(params.duration("wait-in-line").ok().flatten()).unwrap_or_default();
         head.headers = guard::credentials(&head.headers);
         head.headers.insert(FORWARDED, HeaderValue::from_static("1"));
+        if has_rules {
+            head.headers.insert(header::HOST, HeaderValue::from_static(RULES_REQUIRED));
+        }
         let is_idempotent = head.method == Method::GET || params.has("ticket");
-        Self { head, body, timeout: wait.min(WAIT_MAX) + RESPONSE_TIMEOUT, is_idempotent }
+        let timeout = wait.min(WAIT_MAX) + RESPONSE_TIMEOUT;
+        Self { head, body, timeout, is_idempotent, waits: !wait.is_zero() }
     }
 }
 

@@ -1,11 +1,15 @@
-//! Access control of the HTTP API.
+//! Authentication at the HTTP API.
 //!
-//! If the server has a token, every request must carry it. Otherwise the port is on loopback, and open to local
-//! programs but not to web pages in local browsers.
+//! If the server has a token or an access file, every request must carry a token. Otherwise the port is on loopback,
+//! and open to local programs but not to web pages in local browsers.
+
+use core::net::SocketAddr;
 
 use axum::http::{HeaderMap, Method, StatusCode, header};
+use rumormill_host::access::{Access, Caller};
+use rumormill_host::forward::RULES_REQUIRED;
 use rumormill_host::guard::{
-    CONSUL_TOKEN, Password, fits_header, is_asked_by_address, is_cross_site,
+    CONSUL_TOKEN, Password, fits_header, is_asked_by_address, is_cross_site, request_secret,
 };
 use rumormill_host::http_error::HttpError;
 use thiserror::Error;
@@ -46,14 +50,23 @@ impl From<AccessDenied> for HttpError {
     }
 }
 
-/// Checks whether a request is allowed.
+/// Identifies the client of a request, whose TCP peer has the address `addr`.
 pub(super) fn check(
+    access: &Access,
     token: Option<&AccessToken>,
     method: &Method,
     headers: &HeaderMap,
-) -> Result<(), AccessDenied> {
+    addr: Option<SocketAddr>,
+) -> Result<Caller, AccessDenied> {
     let refused = |why| Err(AccessDenied { why, has_wrong_token: false });
-    let Some(token) = token else {
+    if token.is_none() && !access.has_rules() {
+        // Nodes recognise the refusals by the words "by its address" and "token of this server".
+        if headers.get(header::HOST).is_some_and(|host| host == RULES_REQUIRED) {
+            return refused(
+                "Permission denied: the request was forwarded for a named token, but this cell has no rules and answers \
+                 only local clients that ask by its address: start its servers with --access-file",
+            );
+        }
         if !is_asked_by_address(headers) {
             return refused(
                 "ask for this server by its address or as localhost, or start it with a token and send that",
@@ -62,22 +75,24 @@ pub(super) fn check(
         if is_cross_site(headers) {
             return refused("a page of another site asks: use a program");
         }
-        return Ok(());
-    };
+        return Ok(access.admit_anonymous(addr));
+    }
     // A browser also sends a saved password with requests that other sites cause, so a password only allows same-site
     // reads.
     let is_safe_read = method == Method::GET && !is_cross_site(headers);
-    match token.0.matches_request(headers, is_safe_read) {
-        Some(true) => Ok(()),
-        Some(false) => Err(AccessDenied {
-            why: "Permission denied: this is not the token of this server",
-            has_wrong_token: true,
-        }),
-        None => refused(
+    let Some(secret) = request_secret(headers, is_safe_read) else {
+        return refused(
             "Permission denied: send the token of this server as X-Consul-Token or Authorization: Bearer \
              (the variable KV_DEMO_HTTP_TOKEN for kv-demo, CONSUL_HTTP_TOKEN for Consul's clients)",
-        ),
-    }
+        );
+    };
+    let why = if access.has_rules() {
+        "Permission denied: this is not the token of this server, nor a token in its access file"
+    } else {
+        "Permission denied: this is not the token of this server"
+    };
+    let caller = access.authenticate(token.map(|token| &token.0), &secret, addr);
+    caller.ok_or(AccessDenied { why, has_wrong_token: true })
 }
 
 /// Returns the headers that identify the client, for a forwarded request.
@@ -106,7 +121,8 @@ mod tests {
             (HeaderName::from_static(name), HeaderValue::from_str(value).unwrap())
         };
         let headers = pairs.iter().map(header).collect();
-        check(token.as_ref(), method, &headers).map_err(|denied| denied.why.to_owned())
+        let checked = check(&Access::default(), token.as_ref(), method, &headers, None);
+        checked.map(drop).map_err(|denied| denied.why.to_owned())
     }
 
     #[test]

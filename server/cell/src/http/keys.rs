@@ -3,6 +3,7 @@
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
+use rumormill_host::access::{Need, Scope};
 use rumormill_host::blocking::WAIT_MAX;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
@@ -10,7 +11,7 @@ use rumormill_host::query::QueryParams;
 use super::kv_pair::{KvPair, key_text};
 use super::lock_queue::{LockStatus, LockWait, leave_queue, wait_for_lock};
 use super::params;
-use super::request::{ApiRequest, ApiState, decode_path, read_body};
+use super::request::ApiRequest;
 use super::response::{boolean, granted, ticket_used_up};
 use super::shared_response::{PreparedResponse, ReadQuery};
 use super::topic_read::TopicData;
@@ -52,27 +53,6 @@ const DELETE_PARAMS: &[&str] = &["recurse", "cas", "fencing-token", "ticket"];
 /// Maximum size of all values in one response, in bytes.
 const VALUES_LEN_MAX: usize = 64 << 20;
 
-/// Handles the routes below `/v1/kv`.
-pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    let key = decode_path(request.path().strip_prefix("kv/").unwrap_or_default())?;
-    let api = request.api;
-    match request.route().0 {
-        "GET" => get(api, request.path(), key, &request.params(GET_PARAMS)?).await,
-        "PUT" => {
-            let params = request.write_params(PUT_PARAMS)?;
-            let value = read_body(request.body, VALUE_MAX).await?;
-            write(api, &key, KeyWrite::put(&key, value, &params)?).await
-        }
-        "DELETE" => {
-            write(api, &key, KeyWrite::delete(&key, &request.write_params(DELETE_PARAMS)?)?).await
-        }
-        _ => {
-            let why = "a key takes GET, PUT and DELETE";
-            Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, why))
-        }
-    }
-}
-
 // ── Reading ─────────────────────────────────────────────────────────────────────────────────────────
 
 /// Form of the response to a read: one record, all records with a prefix, or only their keys.
@@ -87,6 +67,8 @@ enum KeyFormat {
 struct KeyQuery {
     format: KeyFormat,
     key: Bytes,
+    /// The parts of the tree below `key` that the client may read. Usually this is `key` alone.
+    readable: Vec<Bytes>,
     /// Fencing token with which the key's lock must be held.
     token: Option<Token>,
 }
@@ -96,7 +78,11 @@ impl ReadQuery for KeyQuery {
         if self.token.is_some_and(|token| !data.has_token(&self.key, token)) {
             return Err(stale_token());
         }
-        self.format.prepare(data, &self.key)
+        self.format.prepare(data, &self.key, &self.readable)
+    }
+
+    fn is_filtered(&self) -> bool {
+        self.readable.first() != Some(&self.key)
     }
 }
 
@@ -119,7 +105,10 @@ impl KeyFormat {
         &'a self,
         data: &'a TopicData,
         key: &'a Bytes,
+        readable: &'a [Bytes],
     ) -> Result<PreparedResponse<'a>, HttpError> {
+        let is_empty =
+            |state: &State| readable.iter().all(|part| state.keys(part).next().is_none());
         Ok(match (self, data) {
             (_, TopicData::Record(None)) => PreparedResponse::Missing,
             (Self::Record { is_raw: true }, TopicData::Record(Some(record))) => {
@@ -132,19 +121,20 @@ impl KeyFormat {
             }
             (Self::Names { .. }, TopicData::State(state)) => {
                 // As in Consul, an empty store lists its keys as `[]`, not with a 404.
-                if state.keys(key).next().is_none() && !key.is_empty() {
+                if is_empty(state) && !key.is_empty() {
                     return Ok(PreparedResponse::Missing);
                 }
-                PreparedResponse::list(self.names(state, key).map(Ok), |key, out| {
+                PreparedResponse::list(self.names(state, key, readable).map(Ok), |key, out| {
                     serde_json::to_writer(out, &key_text(key))
                 })
             }
             (_, TopicData::State(state)) => {
-                if state.keys(key).next().is_none() {
+                if is_empty(state) {
                     return Ok(PreparedResponse::Missing);
                 }
                 let mut budget = VALUES_LEN_MAX;
-                let records = state.list(key).map(move |record| {
+                let records = readable.iter().flat_map(|part| state.list(part));
+                let records = records.map(move |record| {
                     budget = budget.checked_sub(record.value.len()).ok_or_else(too_long)?;
                     Ok(Some(record))
                 });
@@ -155,19 +145,20 @@ impl KeyFormat {
         })
     }
 
-    /// Lists the keys with a prefix, each cut after the first separator behind the prefix. Yields `None` for a
+    /// Lists the readable keys with a prefix, each cut after the first separator behind the prefix. Yields `None` for a
     /// duplicate.
     fn names<'a>(
         &'a self,
         state: &'a State,
         prefix: &'a Bytes,
+        readable: &'a [Bytes],
     ) -> impl Iterator<Item = Option<Bytes>> + Send + 'a {
         let separator = match self {
             Self::Names { separator: Some(separator) } => separator.as_bytes(),
             _ => &[],
         };
         let mut last = Bytes::new();
-        state.keys(prefix).map(move |key| {
+        readable.iter().flat_map(|part| state.keys(part)).map(move |key| {
             if separator.is_empty() {
                 return Some(key.clone());
             }
@@ -188,19 +179,31 @@ fn too_long() -> HttpError {
     HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, why)
 }
 
-async fn get(
-    api: &ApiState,
-    path: &str,
-    key: Bytes,
-    params: &QueryParams,
-) -> Result<Response, HttpError> {
-    let format = KeyFormat::parse(&key, params)?;
-    let topic = match format {
-        KeyFormat::Record { .. } => Topic::Key(key.clone()),
-        KeyFormat::Records | KeyFormat::Names { .. } => Topic::Prefix(key.clone()),
+/// Handles a read of a key or of a prefix.
+pub(super) async fn get(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let params = request.params(GET_PARAMS)?;
+    let ApiRequest { api, client, head, argument: key, .. } = request;
+    let format = KeyFormat::parse(&key, &params)?;
+    let token = params.optional_number("fencing-token")?;
+    let is_list = !matches!(format, KeyFormat::Record { .. });
+    // A fencing token is checked against the lock of the prefix itself, so that key must be readable too.
+    let readable = if is_list && token.is_none() {
+        client.readable_prefixes(&key)?
+    } else {
+        client.require(Need::Read(Scope::Keys, &key))?;
+        vec![key.clone()]
     };
-    let read = KeyQuery { format, key, token: params.optional_number("fencing-token")? };
-    api.queries.respond(path, params, topic, &read).await
+    let topic =
+        if is_list { Topic::Prefix(common_prefix(&readable)) } else { Topic::Key(key.clone()) };
+    let query = KeyQuery { format, key, readable, token };
+    api.queries.respond(head.uri.path(), &params, topic, &query).await
+}
+
+/// Returns the longest prefix that all of the `sorted` prefixes begin with. A filtered list watches only this prefix,
+/// so that changes of hidden keys wake it as rarely as possible.
+fn common_prefix(sorted: &[Bytes]) -> Bytes {
+    let Some((first, last)) = sorted.first().zip(sorted.last()) else { return Bytes::new() };
+    first.slice(..first.iter().zip(last).take_while(|(one, other)| one == other).count())
 }
 
 fn stale_token() -> HttpError {
@@ -346,15 +349,32 @@ fn write_result(outcome: &Outcome) -> Result<WriteResult, HttpError> {
     }
 }
 
-async fn write(api: &ApiState, key: &Bytes, write: KeyWrite) -> Result<Response, HttpError> {
+/// Handles a write of a key, which may also acquire or release its lock.
+pub(super) async fn put(mut request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let params = request.write_params(PUT_PARAMS)?;
+    let value = request.read_body(VALUE_MAX).await?;
+    let change = KeyWrite::put(&request.argument, value, &params)?;
+    write(request, change).await
+}
+
+/// Handles the deletion of a key or of a prefix.
+pub(super) async fn delete(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let change = KeyWrite::delete(&request.argument, &request.write_params(DELETE_PARAMS)?)?;
+    write(request, change).await
+}
+
+async fn write(request: ApiRequest<'_>, write: KeyWrite) -> Result<Response, HttpError> {
+    let (api, client, key) = (request.api, request.client, &request.argument);
     let KeyWrite { steps, ticket, waits, releases } = write;
+    client.require_sessions(&api.handle, &steps).await?;
     let command = Command::Txn(steps);
     command.check()?;
-    let outcome = api.handle.write(command, ticket).await?;
+    client.record_change(core::slice::from_ref(key));
+    let outcome = api.handle.write(command, ticket.map(|it| client.scope_ticket(it))).await?;
     let write_result = match (write_result(&outcome)?, waits, releases) {
         (WriteResult::Queued, Some(wait), _) => {
             let _permit = api.queries.wait_permit()?;
-            match wait_for_lock(&api.handle, key, wait).await? {
+            match wait_for_lock(&api.handle, client, key, wait).await? {
                 LockStatus::Granted(token) => WriteResult::Granted(token),
                 LockStatus::Queued => WriteResult::Queued,
                 LockStatus::NotHeld => WriteResult::NotApplied,
@@ -472,7 +492,7 @@ mod tests {
             let (key, params) =
                 (Bytes::from(prefix), params::parse(Some(params), GET_PARAMS).unwrap());
             let format = KeyFormat::parse(&key, &params).unwrap();
-            format.names(&state, &key).flatten().collect::<Vec<_>>()
+            format.names(&state, &key, core::slice::from_ref(&key)).flatten().collect::<Vec<_>>()
         };
         assert_eq!(names("a/", "keys"), ["a/1", "a/b/2", "a/b/3", "a/c"]);
         assert_eq!(names("a/", "keys&separator=/"), ["a/1", "a/b/", "a/c"]);

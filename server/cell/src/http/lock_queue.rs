@@ -6,6 +6,7 @@ use bytes::Bytes;
 use rumormill_host::http_error::HttpError;
 use tokio::time::Instant;
 
+use super::permissions::Permissions;
 use crate::cell::Cell;
 use crate::cell::request::{AwaitedChange, Freshness, Topic};
 use crate::command::{Answer, Command, Outcome, Refusal, SessionId, Token};
@@ -44,8 +45,23 @@ impl LockStatus {
 }
 
 /// Waits until a queued session holds the lock. After the timeout the session leaves the queue, unless it keeps its
-/// position.
+/// position. The session also leaves the queue if the client's token is revoked.
 pub(super) async fn wait_for_lock(
+    handle: &Handle,
+    client: &Permissions,
+    key: &Bytes,
+    wait: LockWait,
+) -> Result<LockStatus, HttpError> {
+    match client.unless_revoked(wait_for_turn(handle, key, wait)).await {
+        Ok(status) => status,
+        // A lock that was granted in the meantime is reported, or the session would hold it without knowing.
+        Err(revoked) => {
+            leave_queue(handle, key, wait.session).await?.map(LockStatus::Granted).ok_or(revoked)
+        }
+    }
+}
+
+async fn wait_for_turn(
     handle: &Handle,
     key: &Bytes,
     LockWait { session, timeout, keeps_position }: LockWait,

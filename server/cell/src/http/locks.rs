@@ -10,6 +10,7 @@ use serde::Serialize;
 
 use super::index_ages::{Age, IndexAges};
 use super::kv_pair::key_text;
+use super::permissions::Permissions;
 use super::request::ApiRequest;
 use crate::cell::Cell;
 use crate::command::{LockMode, SessionId};
@@ -58,19 +59,20 @@ struct LockSession {
     age: Age,
 }
 
+/// Responds with the locks whose keys the client may read.
 pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    let ("GET", ["locks", "", ""]) = request.route() else { return Err(request.not_found()) };
     let freshness = request.freshness()?;
     let copy = |cell: &Cell| cell.state().clone();
     let state = request.api.handle.read(freshness, None, copy).await?;
-    Ok(json(&LockList::new(&state, &request.api.index_ages)))
+    Ok(json(&LockList::new(&state, &request.api.index_ages, request.client)))
 }
 
 impl LockList {
-    fn new(state: &State, index_ages: &IndexAges) -> Self {
+    fn new(state: &State, index_ages: &IndexAges, client: &Permissions) -> Self {
         let mut keys = BTreeSet::new();
         for (_, session) in state.sessions() {
-            keys.extend(session.holds.iter().chain(session.waits.keys()));
+            let locked = session.holds.iter().chain(session.waits.keys());
+            keys.extend(locked.filter(|key| client.may_read(key)));
         }
         let left_out = keys.len().saturating_sub(LOCKS_MAX);
         let mut queues: BTreeMap<_, BTreeMap<u64, SessionId>> =

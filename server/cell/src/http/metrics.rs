@@ -7,13 +7,15 @@ use rumormill_host::http_error::HttpError;
 use rumormill_host::metrics::Metrics;
 
 use super::redis_stats;
-use super::request::ApiState;
+use super::request::ApiRequest;
 use crate::cell::request::Freshness;
 use crate::cell::{Cell, Health};
 use crate::state::Usage;
 
-/// Handles `/metrics`. Works without a quorum, which is when the metrics matter most.
-pub(super) async fn handle(api: &ApiState) -> Result<Response, HttpError> {
+/// Handles `/metrics`. Works without a quorum, which is when the metrics matter most. No metric may name a key,
+/// because the permission `metrics` covers no keys.
+pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let api = request.api;
     let read = |cell: &Cell| {
         let mut metrics = Metrics::default();
         add_health(&mut metrics, cell);

@@ -3,10 +3,12 @@
 
 // | module | content |
 // |---|---|
-// | `keys`, `sessions`, `txn`, `agent`, `operator`, `autopilot`, `locks` | routes under `/v1`, each with a function `handle` |
+// | `keys`, `sessions`, `txn`, `agent`, `operator`, `autopilot`, `locks` | handlers of the routes under `/v1` |
 // | `redis_data`, `redis_stats`, `redis_queues` | routes about Redis' data: backups, statistics, lists |
 // | `page`, `probes`, `metrics` | the status page; `/healthz` and `/readyz`; `/metrics` |
-// | `guard` | access control |
+// | `dispatch`, `routes` | the way of a request to its handler; the table of routes with their rules |
+// | `guard` | authentication |
+// | `permissions`, `session_access` | what a client may do with keys; with sessions and tickets |
 // | `request`, `params`, `json_body` | a request, its query parameters and its body |
 // | `response`, `kv_pair` | common responses; keys as JSON |
 // | `blocking`, `topic_read` | blocking queries, and the index of a response |
@@ -18,6 +20,7 @@ mod agent;
 mod autopilot;
 mod blocking;
 mod datacenter_proxy;
+mod dispatch;
 mod guard;
 mod index_ages;
 mod json_body;
@@ -30,12 +33,15 @@ mod metrics;
 mod operator;
 mod page;
 mod params;
+mod permissions;
 mod probes;
 mod redis_data;
 mod redis_queues;
 mod redis_stats;
 mod request;
 mod response;
+mod routes;
+mod session_access;
 mod sessions;
 mod shared_response;
 mod topic_read;
@@ -48,20 +54,10 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use axum::Router;
-use axum::body::Body;
-use axum::extract::{Request, State};
-use axum::http::request::Parts;
-use axum::http::{Method, StatusCode};
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse as _, Response};
 use axum::serve::Listener;
 use bytes::Bytes;
 use rumormill_host::access::Access;
 use rumormill_host::blocking::WAIT_MAX;
-use rumormill_host::consul::no_path;
-use rumormill_host::guard::{client_addr, on_wrong_password};
-use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
 use rumormill_host::{file_limit, http_server};
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -69,15 +65,17 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use self::blocking::BlockingQueries;
-use self::datacenter_proxy::{DatacenterProxy, FORWARDED, ForwardedRequest, unknown_datacenter};
+use self::datacenter_proxy::DatacenterProxy;
+use self::dispatch::routes;
 #[doc(hidden)]
 pub use self::guard::InvalidToken as Unspeakable;
 pub use self::guard::{AccessToken, InvalidToken};
 use self::index_ages::IndexAges;
 use self::list_ages::ListAges;
-use self::params::DATACENTER;
-use self::request::{ApiRequest, ApiState, read_body};
+use self::request::ApiState;
 pub use self::response::FENCING_TOKEN;
+#[doc(hidden)]
+pub use self::routes::route_patterns;
 pub use self::sessions::SESSION_TTL_MIN;
 use crate::cell::request::{AwaitedChange, Freshness, RequestError, Topic};
 use crate::serve::wan_stream::WanListener;
@@ -111,7 +109,7 @@ pub struct HttpOptions {
 pub struct ExtraHttpOptions {
     /// Minimum TTL of new sessions.
     pub session_ttl_min: Duration,
-    /// Routes about this server's process. They need the token like all others, and other datacentres cannot reach
+    /// Routes about this server's process. They need the permission `operate`, and other datacentres cannot reach
     /// them.
     pub local_routes: Option<Router>,
     /// Named tokens and the audit log.
@@ -228,7 +226,7 @@ pub fn serve_with(
 ) -> Result<HttpPort, HttpPortError> {
     let addr = listener.local_addr()?;
     let HttpOptions { token, datacenter, wan } = options;
-    if !is_guarded(addr, token.as_ref()) {
+    if !is_guarded(addr, token.as_ref()) && !extra.access.has_rules() {
         return Err(HttpPortError::Unguarded(addr));
     }
     let cluster = server.cluster().clone();
@@ -267,6 +265,7 @@ pub fn serve_with(
         cluster,
         node_name,
         token,
+        access: extra.access,
         datacenter,
         proxy,
         index_ages,
@@ -296,24 +295,6 @@ pub fn serve_with(
         });
     })?;
     Ok(HttpPort { addr, close, thread })
-}
-
-/// Returns the routes of the API, along with `local` routes behind the same access control.
-fn routes(api: &Arc<ApiState>, local: Option<Router>) -> Router {
-    let local = local.map(|local| local.layer(from_fn_with_state(Arc::clone(api), guard_route)));
-    local.unwrap_or_default().merge(Router::new().fallback(dispatch).with_state(Arc::clone(api)))
-}
-
-async fn guard_route(
-    State(api): State<Arc<ApiState>>,
-    request: Request,
-    next: Next,
-) -> Result<Response, HttpError> {
-    let (head, body) = request.into_parts();
-    if let Some(denied) = api.check_access(&head).await {
-        return Err(denied.into());
-    }
-    Ok(next.run(Request::from_parts(head, body)).await)
 }
 
 /// Serves the connections of a listener until the port closes.
@@ -349,96 +330,6 @@ async fn wait_until_stopped(server: &Handle) {
 /// Returns whether a port is protected, by a token or by being on loopback.
 fn is_guarded(addr: SocketAddr, token: Option<&AccessToken>) -> bool {
     token.is_some() || addr.ip().to_canonical().is_loopback()
-}
-
-async fn dispatch(State(api): State<Arc<ApiState>>, request: Request) -> Response {
-    api.dispatch(request).await.unwrap_or_else(HttpError::into_response)
-}
-
-impl ApiState {
-    async fn dispatch(&self, request: Request) -> Result<Response, HttpError> {
-        let (head, body) = request.into_parts();
-        if let Some(response) = probes::handle(&self.handle, &head).await? {
-            return Ok(response);
-        }
-        let denied = self.check_access(&head).await;
-        if page::is_requested(&head) {
-            return Ok(page::respond(denied, self.token.is_some()));
-        }
-        if let Some(denied) = denied {
-            return Err(denied.into());
-        }
-        if let Some(other) = self.other_datacenter(head.uri.query())? {
-            return self.forward(&other, head, body).await;
-        }
-        if head.method == Method::GET && head.uri.path() == "/metrics" {
-            return metrics::handle(self).await;
-        }
-        let request = ApiRequest { api: self, head: &head, body };
-        match request.route().1[0] {
-            "operator" if request.route().1[1] == "autopilot" => autopilot::handle(request).await,
-            "kv" => keys::handle(request).await,
-            "txn" => txn::handle(request).await,
-            "session" => sessions::handle(request).await,
-            "operator" => operator::handle(request).await,
-            "snapshot" => {
-                let why =
-                    "a cell does not serve snapshots: `kv-demo cell backup FILE` saves all keys";
-                Err(HttpError::new(StatusCode::NOT_FOUND, why))
-            }
-            "locks" => locks::handle(request).await,
-            "redis" if request.route().1[1..] == ["data", ""] => redis_data::handle(request).await,
-            "redis" if request.route() == ("GET", ["redis", "queues", ""]) => {
-                redis_queues::handle(request).await
-            }
-            "redis" => redis_stats::handle(request).await,
-            _ => agent::handle(request).await,
-        }
-    }
-
-    /// Returns the reason if a request is denied. A wrong token delays the answer, against guessing.
-    async fn check_access(&self, head: &Parts) -> Option<guard::AccessDenied> {
-        let denied = guard::check(self.token.as_ref(), &head.method, &head.headers).err()?;
-        if denied.has_wrong_token {
-            sleep(on_wrong_password(client_addr(head))).await;
-        }
-        Some(denied)
-    }
-
-    /// Returns the datacentre in `?dc`, unless that is the local datacentre.
-    fn other_datacenter(&self, query: Option<&str>) -> Result<Option<Datacenter>, HttpError> {
-        let named = QueryParams::pick(query, &[DATACENTER])
-            .text(DATACENTER)?
-            .filter(|named| !named.is_empty());
-        let named = named.map(|named| named.parse::<Datacenter>()).transpose();
-        let named =
-            named.map_err(|error| HttpError::bad_request(format!("?{DATACENTER}: {error}")))?;
-        Ok(named.filter(|named| *named != self.datacenter))
-    }
-
-    /// Forwards a request to another datacentre.
-    async fn forward(
-        &self,
-        to: &Datacenter,
-        head: Parts,
-        body: Body,
-    ) -> Result<Response, HttpError> {
-        let Some(proxy) = &self.proxy else {
-            let own = self.datacenter.to_string();
-            return Err(unknown_datacenter(
-                to,
-                &format!("this is {own:?}, and it has no WAN pool"),
-            ));
-        };
-        if head.headers.contains_key(FORWARDED) {
-            return Err(no_path(
-                &to.to_string(),
-                "the request was forwarded to a server of another datacentre",
-            ));
-        }
-        let forwarded = ForwardedRequest::new(head, read_body(body, txn::BODY_MAX).await?);
-        proxy.forward(to, &forwarded).await
-    }
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use rumormill_host::consul::json;
 use rumormill_host::http_error::HttpError;
-use rumormill_host::query::QueryParams;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
@@ -40,31 +39,29 @@ struct RaftConfiguration {
     index: u64,
 }
 
-/// Handles the routes below `/v1/operator/raft`.
-pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    let (method, ["operator", "raft", action]) = request.route() else {
-        return Err(request.not_found());
-    };
-    if (method, action) == ("GET", "configuration") {
-        let freshness = request.freshness()?;
-        return list_servers(request.api, freshness).await;
-    }
-    if (method, action) == ("GET", "state") {
-        request.params(&[])?;
-        return hash_state(request.api).await;
-    }
-    let params = request.write_params(&["id"])?;
-    let named =
-        || server_param(&params)?.ok_or_else(|| HttpError::bad_request("say which server: ?id=ID"));
-    let operation = match (method, action) {
-        ("DELETE", "peer") => Operation::Remove(named()?),
-        ("PUT", "voter") => Operation::Promote(named()?),
-        ("POST" | "PUT", "transfer-leader") => Operation::Transfer(server_param(&params)?),
-        _ => {
-            let why = "/v1/operator/raft has DELETE peer, PUT voter and POST transfer-leader, all with ?id; GET configuration and state";
-            return Err(HttpError::new(StatusCode::NOT_FOUND, why));
-        }
-    };
+/// Removes a server from the cell.
+pub(super) async fn remove_server(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let operation = Operation::Remove(require_server(&request)?);
+    start_operation(request, operation).await
+}
+
+/// Makes a learner a voter.
+pub(super) async fn promote_server(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let operation = Operation::Promote(require_server(&request)?);
+    start_operation(request, operation).await
+}
+
+/// Transfers the leadership to the server in `?id`, or to any other voter.
+pub(super) async fn transfer_leadership(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let operation = Operation::Transfer(server_param(&request)?);
+    start_operation(request, operation).await
+}
+
+async fn start_operation(
+    request: ApiRequest<'_>,
+    operation: Operation,
+) -> Result<Response, HttpError> {
+    request.client.record_change(&[]);
     // Success means that the operation has started, not that it is complete.
     match request.api.handle.operate(operation).await {
         Ok(()) => Ok(boolean(true)),
@@ -73,8 +70,13 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     }
 }
 
+fn require_server(request: &ApiRequest<'_>) -> Result<ServerId, HttpError> {
+    server_param(request)?.ok_or_else(|| HttpError::bad_request("say which server: ?id=ID"))
+}
+
 /// Reads the server in `?id`.
-fn server_param(params: &QueryParams) -> Result<Option<ServerId>, HttpError> {
+fn server_param(request: &ApiRequest<'_>) -> Result<Option<ServerId>, HttpError> {
+    let params = request.write_params(&["id"])?;
     let id = |id: &str| u64::from_str_radix(id, 16).ok().filter(|&id| id != 0).map(ServerId);
     let no_id =
         || HttpError::bad_request("?id is a server's ID, as in /v1/operator/raft/configuration");
@@ -82,10 +84,8 @@ fn server_param(params: &QueryParams) -> Result<Option<ServerId>, HttpError> {
 }
 
 /// Responds with all voters and learners.
-async fn list_servers(
-    ApiState { handle, cluster, .. }: &ApiState,
-    freshness: Freshness,
-) -> Result<Response, HttpError> {
+pub(super) async fn list_servers(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let (ApiState { handle, cluster, .. }, freshness) = (request.api, request.freshness()?);
     let addresses = peer_addresses(cluster);
     let read = move |cell: &Cell| {
         let servers = cell.servers().into_iter().map(|(id, name, voter)| RaftServer {
@@ -115,7 +115,9 @@ struct StateHash {
 static HASH_PERMIT: Semaphore = Semaphore::const_new(1);
 
 /// Responds with the hash of the local state. At the same index, all servers have the same hash.
-async fn hash_state(ApiState { handle, .. }: &ApiState) -> Result<Response, HttpError> {
+pub(super) async fn hash_state(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    request.params(&[])?;
+    let handle = &request.api.handle;
     let permit = HASH_PERMIT.acquire().await;
     let read = |cell: &Cell| cell.state().clone();
     let state = handle.read(Freshness::Local, None, read).await?;

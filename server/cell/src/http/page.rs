@@ -10,6 +10,7 @@ use rumormill_host::http_error::HttpError;
 use rumormill_host::page::{self, Page};
 
 use super::guard::AccessDenied;
+use super::request::{ApiRequest, not_a_route};
 
 static PAGE: LazyLock<Page> = LazyLock::new(|| Page::new(include_str!("page.html")));
 
@@ -18,8 +19,12 @@ pub(super) fn is_requested(head: &Parts) -> bool {
     head.method == Method::GET && head.uri.path() == "/" && page::accepts_html(&head.headers)
 }
 
-/// Responds with the page or with the denial. If the server has a token, the denial makes the browser prompt for it.
-pub(super) fn respond(denied: Option<AccessDenied>, has_token: bool) -> Response {
-    let Some(denied) = denied else { return PAGE.response() };
+/// Responds with the page. A program that asks for `/` has probably mistaken the server for a node.
+pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    if is_requested(request.head) { Ok(PAGE.response()) } else { Err(not_a_route(request.head)) }
+}
+
+/// Refuses a request for the page. If the server has tokens, the response makes the browser prompt for one.
+pub(super) fn refuse(denied: AccessDenied, has_token: bool) -> Response {
     if has_token { ask_for_token(denied.why) } else { HttpError::from(denied).into_response() }
 }

@@ -20,9 +20,8 @@ use rumormill_redis::request::COMMAND_LEN_MAX;
 use serde::Deserialize;
 use tokio::sync::mpsc;
 
-use super::request::{ApiRequest, ApiState, read_body};
+use super::request::ApiRequest;
 use crate::cell::Cell;
-use crate::cell::request::Freshness;
 use crate::command::{APPLY_WRITES, Batch, BatchStep, Watched};
 use crate::serve::wall_ms;
 
@@ -32,21 +31,6 @@ const LINE_LEN: usize = 64 << 10;
 const LINES_MAX: usize = 8;
 /// Maximum length of the body in bytes: the longest command in base64, with its JSON.
 const BODY_MAX: usize = 2 * COMMAND_LEN_MAX;
-
-/// Handles `/v1/redis/data`.
-pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    match request.route().0 {
-        "GET" => {
-            let freshness = request.freshness()?;
-            export(request.api, freshness).await
-        }
-        "PUT" => {
-            request.params(&[])?;
-            import(request.api, &read_body(request.body, BODY_MAX).await?).await
-        }
-        _ => Err(request.not_found()),
-    }
-}
 
 // ── Backup ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -59,17 +43,21 @@ pub(super) fn read_dataset(cell: &Cell) -> (Dataset, u64) {
 }
 
 /// Streams a consistent snapshot. The copy is cheap, and another thread encodes it as fast as the client reads.
-async fn export(api: &ApiState, freshness: Freshness) -> Result<Response, HttpError> {
+pub(super) async fn export(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let (api, freshness) = (request.api, request.freshness()?);
+    let caller = request.client.caller().clone();
     let (dataset, now_ms) = api.handle.read(freshness, None, read_dataset).await?;
     let wall_ms = wall_ms();
     let (lines, received) = mpsc::channel(LINES_MAX);
     tokio::task::spawn_blocking(move || {
         let header = format!("{{\"now_ms\":{now_ms},\"wall_ms\":{wall_ms},\"writes\":[");
-        // The client may have disconnected.
-        let _ = lines.blocking_send(header.into()).and_then(|()| {
-            write_lines(dataset, |line| lines.blocking_send(line))?;
-            lines.blocking_send("]}\n".into())
-        });
+        // The client may disconnect, or its token may be revoked. The JSON then lacks its end, and so is no backup.
+        let send = |line: Bytes| {
+            if caller.is_revoked() { Err(()) } else { lines.blocking_send(line).map_err(drop) }
+        };
+        let _ = send(header.into())
+            .and_then(|()| write_lines(dataset, send))
+            .and_then(|()| send("]}\n".into()));
     });
     Ok(json_text(Body::new(ChannelBody(received))))
 }
@@ -121,8 +109,10 @@ struct RestorePart<'a> {
 }
 
 /// Applies a part of a backup, and responds with the new version.
-async fn import(api: &ApiState, body: &[u8]) -> Result<Response, HttpError> {
-    let part: RestorePart<'_> = serde_json::from_slice(body).map_err(|error| {
+pub(super) async fn import(mut request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    request.params(&[])?;
+    let body = request.read_body(BODY_MAX).await?;
+    let part: RestorePart<'_> = serde_json::from_slice(&body).map_err(|error| {
         HttpError::bad_request(format!(
             "send {{\"keys\":[[DATABASE,KEY,CHANGED]],\"writes\":…}}: {error}"
         ))
@@ -137,12 +127,15 @@ async fn import(api: &ApiState, body: &[u8]) -> Result<Response, HttpError> {
         let key = bytes(key)?;
         Ok(Watched { db, key, changed })
     });
+    let watched: Vec<_> = watched.collect::<Result<_, HttpError>>()?;
+    let keys: Vec<_> = watched.iter().map(|watched| watched.key.clone()).collect();
     let steps = vec![
-        BatchStep::Exec { watched: watched.collect::<Result<_, HttpError>>()?, len: 1 },
+        BatchStep::Exec { watched, len: 1 },
         BatchStep::Run(vec![Bytes::from_static(APPLY_WRITES), bytes(part.writes)?]),
     ];
     let batch = Batch { db: 0, protocol: Protocol::Resp2, wall_ms: wall_ms(), steps };
-    let reply = api.handle.run_batch(Arc::new(batch)).await?;
+    request.client.record_change(&keys);
+    let reply = request.api.handle.run_batch(Arc::new(batch)).await?;
     let reply = reply.open().map(|(_, reply)| String::from_utf8_lossy(&reply).into_owned());
     let reply = reply.as_deref().map(str::trim_end);
     match reply.and_then(|reply| reply.strip_prefix("*1\r\n")) {

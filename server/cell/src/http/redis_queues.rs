@@ -53,7 +53,7 @@ struct BlockedCount {
     clients: usize,
 }
 
-/// Handles `/v1/redis/queues`.
+/// Responds with the lists whose keys the client may read.
 pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
     let freshness = request.freshness()?;
     let read = |cell: &Cell| (read_dataset(cell), cell.servers());
@@ -74,6 +74,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     }
     let mut all: Vec<_> = all
         .into_iter()
+        .filter(|((_, key), _)| request.client.may_read(key))
         .map(|((db, key), waiting)| (data.len(db, &key), db, key, waiting))
         .filter(|(len, .., waiting)| *len > 0 || !waiting.is_empty())
         .collect();

@@ -93,9 +93,15 @@ impl RedisStats {
 
 /// Handles `/v1/redis`.
 pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    let ("GET", ["redis", "", ""]) = request.route() else { return Err(request.not_found()) };
     let freshness = request.freshness()?;
-    Ok(json(&RedisStats::read(request.api, freshness).await?))
+    let mut stats = RedisStats::read(request.api, freshness).await?;
+    // Arguments contain keys and values, so a client that may not read all keys sees only the command's name.
+    if !request.client.may_read(b"") {
+        for SlowCommandInfo { command, .. } in &mut stats.slowest {
+            command.truncate(command.find(' ').unwrap_or(command.len()));
+        }
+    }
+    Ok(json(&stats))
 }
 
 /// Adds the metrics of Redis' data and clients. Works without a quorum.

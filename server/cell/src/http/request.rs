@@ -9,6 +9,7 @@ use axum::http::request::Parts;
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use percent_encoding::percent_decode_str;
+use rumormill_host::access::Access;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 use rumormill_tokio::Cluster;
@@ -19,6 +20,7 @@ use super::guard::AccessToken;
 use super::index_ages::IndexAges;
 use super::list_ages::ListAges;
 use super::params::{self, READ_PARAMS};
+use super::permissions::Permissions;
 use crate::cell::request::Freshness;
 use crate::serve::{CommandStats, Datacenter, Handle, WriteMetrics};
 
@@ -35,6 +37,7 @@ pub(super) struct ApiState {
     /// Name of this server in the gossip cluster.
     pub(super) node_name: Bytes,
     pub(super) token: Option<AccessToken>,
+    pub(super) access: Access,
     pub(super) datacenter: Datacenter,
     pub(super) proxy: Option<DatacenterProxy>,
     pub(super) index_ages: IndexAges,
@@ -43,24 +46,22 @@ pub(super) struct ApiState {
     pub(super) write_metrics: Arc<WriteMetrics>,
 }
 
-/// A request that has passed the access control.
+/// A request that has met the rule of its route.
 #[derive(Debug)]
 pub(super) struct ApiRequest<'a> {
     pub(super) api: &'a ApiState,
+    pub(super) client: &'a Permissions,
     pub(super) head: &'a Parts,
+    /// The decoded end of the path, such as a key. The rule was checked for these very bytes.
+    pub(super) argument: Bytes,
     pub(super) body: Body,
 }
 
-impl<'a> ApiRequest<'a> {
-    /// Returns the path below `/v1/`.
-    pub(super) fn path(&self) -> &'a str {
-        self.head.uri.path().strip_prefix("/v1/").unwrap_or_default()
-    }
-
-    /// Returns the method and three segments of the path. The third contains the rest of the path.
-    pub(super) fn route(&self) -> (&'a str, [&'a str; 3]) {
-        let mut parts = self.path().splitn(3, '/');
-        (self.head.method.as_str(), [(); 3].map(|()| parts.next().unwrap_or_default()))
+impl ApiRequest<'_> {
+    /// Reads a body of at most `max` bytes. The request is refused if its token is revoked before the body is complete,
+    /// because a client could otherwise hold back a change until after the revocation.
+    pub(super) async fn read_body(&mut self, max: usize) -> Result<Bytes, HttpError> {
+        self.client.unless_revoked(read_body(core::mem::take(&mut self.body), max)).await?
     }
 
     /// Parses the query. Parameters that are not in `known` are ignored.
@@ -80,16 +81,16 @@ impl<'a> ApiRequest<'a> {
     pub(super) fn freshness(&self) -> Result<Freshness, HttpError> {
         params::freshness(&self.params(READ_PARAMS)?)
     }
+}
 
-    /// Returns the error for an unknown route.
-    pub(super) fn not_found(&self) -> HttpError {
-        let why = format!(
-            "{} {:?} is not a route of a cell: writes use PUT, reads use GET, and docs/coord-http.md lists all routes",
-            self.head.method,
-            self.head.uri.path()
-        );
-        HttpError::new(StatusCode::NOT_FOUND, why)
-    }
+/// Returns the error for an unknown route.
+pub(super) fn not_a_route(head: &Parts) -> HttpError {
+    let why = format!(
+        "{} {:?} is not a route of a cell: writes use PUT, reads use GET, and docs/coord-http.md lists all routes",
+        head.method,
+        head.uri.path()
+    );
+    HttpError::new(StatusCode::NOT_FOUND, why)
 }
 
 /// Reads a body of at most `max` bytes. The error for a longer body has Consul's text, on which clients split their

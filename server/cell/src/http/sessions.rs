@@ -16,8 +16,10 @@ use serde::{Deserialize, Serialize};
 
 use super::json_body::{self, OnlyDefault};
 use super::params::{READ_PARAMS, parse_session_id};
-use super::request::{ApiRequest, ApiState, decode_path, read_body};
+use super::permissions::Permissions;
+use super::request::{ApiRequest, ApiState};
 use super::response::boolean;
+use super::session_access::session_keys;
 use super::shared_response::{PreparedResponse, ReadQuery};
 use super::topic_read::TopicData;
 use crate::cell::Cell;
@@ -25,7 +27,6 @@ use crate::cell::request::{Freshness, Topic};
 use crate::command::{
     Command, Ending, LOCK_DELAY_MAX, Outcome, Refusal, SessionId, SessionSpec, TTL_MAX,
 };
-use crate::serve::Handle;
 use crate::state::Session;
 
 /// Maximum length of the body that creates a session, in bytes.
@@ -186,48 +187,47 @@ impl SessionInfo {
 
 // ── Requests ────────────────────────────────────────────────────────────────────────────────────────
 
-/// Handles the routes below `/v1/session`.
-pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    let api = request.api;
-    match request.route() {
-        ("PUT", [_, action, id]) => {
-            let params = request.params(if action == "destroy" { &["at-once"] } else { &[] })?;
-            match (action, id) {
-                ("create", "") => create(api, &read_body(request.body, BODY_MAX).await?).await,
-                ("destroy", id) => {
-                    destroy(
-                        &api.handle,
-                        id,
-                        params.boolean("at-once")? == Some(true) || is_legacy_client(request.head),
-                    )
-                    .await
-                }
-                ("renew", id) => renew(&api.handle, id).await,
-                _ => Err(request.not_found()),
-            }
-        }
-        ("GET", [_, action, id]) => {
-            let params = request.params(READ_PARAMS)?;
-            let selection = match (action, id) {
-                ("info", id) => SessionQuery::One(parse_session_id(id)?),
-                ("list", "") => SessionQuery::All,
-                ("node", node) => SessionQuery::OfNode(decode_path(node)?),
-                _ => return Err(request.not_found()),
-            };
-            api.queries.respond(request.path(), &params, Topic::Sessions, &selection).await
-        }
-        _ => Err(request.not_found()),
-    }
+/// Responds with one session, as a list.
+pub(super) async fn describe(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let selection = SessionSelection::One(session_in_path(&request)?);
+    read_sessions(request, selection).await
 }
 
-async fn create(api: &ApiState, body: &[u8]) -> Result<Response, HttpError> {
+/// Responds with all sessions that the client may see.
+pub(super) async fn list(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    read_sessions(request, SessionSelection::All).await
+}
+
+/// Responds with the sessions of one node that the client may see.
+pub(super) async fn list_of_node(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let selection = SessionSelection::OfNode(request.argument.clone());
+    read_sessions(request, selection).await
+}
+
+async fn read_sessions(
+    request: ApiRequest<'_>,
+    selection: SessionSelection,
+) -> Result<Response, HttpError> {
+    let params = request.params(READ_PARAMS)?;
+    let filter = Some(request.client).filter(|client| !client.may_read(b""));
+    let query = SessionQuery { selection, filter };
+    request.api.queries.respond(request.head.uri.path(), &params, Topic::Sessions, &query).await
+}
+
+fn session_in_path(request: &ApiRequest<'_>) -> Result<SessionId, HttpError> {
+    parse_session_id(&String::from_utf8_lossy(&request.argument))
+}
+
+/// Creates a session, and responds with its ID.
+pub(super) async fn create(mut request: ApiRequest<'_>) -> Result<Response, HttpError> {
     #[derive(Serialize)]
     struct CreateResponse {
         #[serde(rename = "ID")]
         id: String,
     }
-    let ApiState { handle, cluster, node_name, .. } = api;
-    let spec = parse_spec(body, node_name, api.session_ttl_min)?;
+    request.params(&[])?;
+    let ApiState { handle, cluster, node_name, session_ttl_min, .. } = request.api;
+    let spec = parse_spec(&request.read_body(BODY_MAX).await?, node_name, *session_ttl_min)?;
     let is_live = cluster.act(|node, _| {
         node.members().live().any(|member| member.name.as_bytes() == &spec.node[..])
     });
@@ -236,11 +236,11 @@ async fn create(api: &ApiState, body: &[u8]) -> Result<Response, HttpError> {
                    that you ask";
         return Err(HttpError::bad_request(why));
     }
-    let id = SessionId(u128::from_be_bytes(
-        entropy().map_err(|error| HttpError::internal(error.to_string()))?,
-    ));
+    let random = entropy().map_err(|error| HttpError::internal(error.to_string()))?;
+    let id = request.client.new_session_id(SessionId(u128::from_be_bytes(random)));
     let command = Command::OpenSession(id, spec);
     command.check()?;
+    request.client.record_change(&[]);
     match handle.write(command, None).await? {
         Outcome::Refused(refusals) => {
             Err(refusals.first().map_or(Refusal::NoSession, |&(_, refusal)| refusal).into())
@@ -259,16 +259,29 @@ fn is_legacy_client(head: &Parts) -> bool {
 }
 
 /// Destroys a session; succeeds if there is none. The caller may not be the session's client, which may still be
-/// working. So the lock delay applies, as in Consul, unless `at_once` is set.
-async fn destroy(handle: &Handle, id: &str, at_once: bool) -> Result<Response, HttpError> {
+/// working. So the lock delay applies, as in Consul, unless the request has `?at-once`.
+pub(super) async fn destroy(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let (handle, client) = (&request.api.handle, request.client);
+    let at_once = request.params(&["at-once"])?.boolean("at-once")? == Some(true)
+        || is_legacy_client(request.head);
+    let id = session_in_path(&request)?;
+    client.require_session(handle, id).await?;
+    if client.is_audited() {
+        let read_keys = move |cell: &Cell| -> Vec<_> {
+            cell.state().session(id).into_iter().flat_map(session_keys).cloned().collect()
+        };
+        client.record_change(&handle.read(Freshness::Local, None, read_keys).await?);
+    }
     let ending = if at_once { Ending::Closed } else { Ending::Expired };
-    let end = Command::EndSession(parse_session_id(id)?, ending);
-    handle.write(end, None).await?;
+    handle.write(Command::EndSession(id, ending), None).await?;
     Ok(boolean(true))
 }
 
-async fn renew(handle: &Handle, id: &str) -> Result<Response, HttpError> {
-    let (session, text) = (parse_session_id(id)?, id);
+/// Renews a session. A renewal changes no key, so the audit log has no line for it.
+pub(super) async fn renew(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    request.params(&[])?;
+    let (handle, session) = (&request.api.handle, session_in_path(&request)?);
+    request.client.require_session(handle, session).await?;
     let find = move |cell: &Cell| {
         cell.state().session(session).map(|found| SessionInfo::new(session, found))
     };
@@ -280,33 +293,51 @@ async fn renew(handle: &Handle, id: &str) -> Result<Response, HttpError> {
             }
         }
     }
-    let why = format!("Session id '{text}' not found: it has expired, create another one");
+    let why = format!("Session id '{session}' not found: it has expired, create another one");
     Err(HttpError::new(StatusCode::NOT_FOUND, why))
 }
 
 /// Selection of sessions in a read.
-enum SessionQuery {
+enum SessionSelection {
     One(SessionId),
     All,
     OfNode(Bytes),
 }
 
-impl SessionQuery {
-    fn matches(&self, session: &Session) -> bool {
-        if let Self::OfNode(node) = self { session.spec.node == node } else { true }
+/// A read of sessions.
+struct SessionQuery<'a> {
+    selection: SessionSelection,
+    /// The client, if it may not see all sessions.
+    filter: Option<&'a Permissions>,
+}
+
+impl SessionQuery<'_> {
+    /// Describes a session, unless it is not selected or is hidden from the client.
+    fn describe(&self, id: SessionId, session: &Session) -> Option<SessionInfo> {
+        let is_selected = match &self.selection {
+            SessionSelection::OfNode(node) => session.spec.node == node,
+            SessionSelection::One(_) | SessionSelection::All => true,
+        };
+        let is_listed =
+            is_selected && self.filter.is_none_or(|client| client.may_see_session(id, session));
+        is_listed.then(|| SessionInfo::new(id, session))
     }
 }
 
-impl ReadQuery for SessionQuery {
+impl ReadQuery for SessionQuery<'_> {
+    fn is_filtered(&self) -> bool {
+        self.filter.is_some()
+    }
+
     /// Lists the sessions. An expired session gives an empty list, not a 404.
     fn prepare<'a>(&'a self, data: &'a TopicData) -> Result<PreparedResponse<'a>, HttpError> {
         let TopicData::State(state) = data else { return Ok(PreparedResponse::Missing) };
         let write = |info: &SessionInfo, out: &mut Vec<u8>| serde_json::to_writer(out, info);
-        if let Self::One(id) = *self {
-            let session = state.session(id).map(|session| Ok(Some(SessionInfo::new(id, session))));
+        if let SessionSelection::One(id) = self.selection {
+            let session = state.session(id).map(|session| Ok(self.describe(id, session)));
             return Ok(PreparedResponse::list(session.into_iter(), write));
         }
-        let info = |(id, session)| Ok(self.matches(session).then(|| SessionInfo::new(id, session)));
+        let info = |(id, session)| Ok(self.describe(id, session));
         Ok(PreparedResponse::list(state.sessions().map(info), write))
     }
 }

@@ -34,6 +34,10 @@ const ITEMS_MAX: usize = 1_000;
 pub(super) trait ReadQuery: Sync {
     /// Prepares the response from the data that was read.
     fn prepare<'a>(&'a self, data: &'a TopicData) -> Result<PreparedResponse<'a>, HttpError>;
+
+    /// Returns whether the response leaves out what this client may not read. Such a response is never shared, and the
+    /// client never gets a shared one.
+    fn is_filtered(&self) -> bool;
 }
 
 /// A response that is not encoded yet.

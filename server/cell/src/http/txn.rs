@@ -5,6 +5,7 @@ use axum::response::Response;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
+use rumormill_host::access::{Need, Scope};
 use rumormill_host::consul::json;
 use rumormill_host::http_error::HttpError;
 use serde::de::{Error as _, IgnoredAny};
@@ -13,7 +14,8 @@ use serde::{Deserialize, Deserializer, Serialize};
 use super::json_body::{self, OnlyDefault};
 use super::kv_pair::{KvPair, key_text};
 use super::params::{self, parse_session_id};
-use super::request::{ApiRequest, read_body};
+use super::permissions::Permissions;
+use super::request::ApiRequest;
 use super::response::ticket_used_up;
 use super::topic_read::staleness;
 use crate::cell::Cell;
@@ -106,10 +108,52 @@ impl TxnPlan {
         Ok(plan)
     }
 
+    /// Checks every step against the client's rules, so that a transaction is refused as a whole before any step runs.
+    /// The read of a tree becomes one step for each part of the tree that the client may read.
+    fn restrict(self, client: &Permissions) -> Result<Self, HttpError> {
+        let mut plan = Self { ops: Vec::new(), origins: Vec::new() };
+        for (op, origin) in self.ops.into_iter().zip(self.origins) {
+            match &op {
+                Op::List(prefix) => {
+                    plan.ops.extend(client.readable_prefixes(prefix)?.into_iter().map(Op::List));
+                }
+                _ => {
+                    client.require(need_of(&op))?;
+                    plan.ops.push(op);
+                }
+            }
+            plan.origins.resize(plan.ops.len(), origin);
+        }
+        Ok(plan)
+    }
+
+    /// Returns the key or prefix of each step that changes something.
+    fn changed_keys(&self) -> Vec<Bytes> {
+        let changed_key = |op: &Op| match need_of(op) {
+            Need::Write(_, key) => Some(Bytes::copy_from_slice(key)),
+            _ => None,
+        };
+        self.ops.iter().filter_map(changed_key).collect()
+    }
+
     fn is_read_only(&self) -> bool {
         let reads =
             |op: &Op| matches!(op, Op::Get(_) | Op::List(_) | Op::Check(..) | Op::CheckSession(_));
         self.ops.iter().all(reads)
+    }
+}
+
+/// Returns the permission that a step needs.
+fn need_of(op: &Op) -> Need<'_> {
+    match op {
+        Op::Get(key) | Op::List(key) | Op::Check(key, _) => Need::Read(Scope::Keys, key),
+        // No verb has this step, which would reveal whether any session exists.
+        Op::CheckSession(_) => Need::Read(Scope::Keys, b""),
+        Op::Set { key, .. }
+        | Op::Delete(key, _)
+        | Op::DeleteTree(key)
+        | Op::Acquire { key, .. }
+        | Op::Release { key, .. } => Need::Write(Scope::Keys, key),
     }
 }
 
@@ -254,10 +298,10 @@ fn respond(plan: &TxnPlan, outcome: &Outcome) -> Result<Response, HttpError> {
 }
 
 /// Handles `/v1/txn`.
-pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpError> {
-    let ("PUT", ["txn", "", ""]) = request.route() else { return Err(request.not_found()) };
-    let (params, handle) = (request.write_params(PARAMS)?, &request.api.handle);
-    let plan = TxnPlan::parse(&read_body(request.body, BODY_MAX).await?)?;
+pub(super) async fn handle(mut request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let (params, handle, client) =
+        (request.write_params(PARAMS)?, &request.api.handle, request.client);
+    let plan = TxnPlan::parse(&request.read_body(BODY_MAX).await?)?.restrict(client)?;
     let command = Command::Txn(plan.ops.clone());
     command.check()?;
     let ticket = params::ticket(&params)?;
@@ -275,7 +319,26 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
         let outcome = outcome.unwrap_or(Outcome::Forgotten);
         return respond(&plan, &outcome).map(|response| staleness.add_to(response));
     }
-    respond(&plan, &handle.write(command, ticket).await?)
+    client.require_sessions(handle, &plan.ops).await?;
+    if client.is_audited() {
+        client.record_change(&plan.changed_keys());
+    }
+    let mut outcome = handle.write(command, ticket.map(|it| client.scope_ticket(it))).await?;
+    if ticket.is_some() {
+        hide_unreadable(&mut outcome, client);
+    }
+    respond(&plan, &outcome)
+}
+
+/// Removes the records that the client may not read. A ticket can fetch the stored outcome of an earlier transaction,
+/// which may have run while the token had wider rules.
+fn hide_unreadable(outcome: &mut Outcome, client: &Permissions) {
+    let Outcome::Done(answers) = outcome else { return };
+    for answer in answers {
+        if let Answer::Records(records) = answer {
+            records.retain(|record| client.may_read(&record.key));
+        }
+    }
 }
 
 #[cfg(test)]

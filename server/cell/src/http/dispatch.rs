@@ -1,0 +1,167 @@
+//! The way of a request from the port to its handler: authentication, forwarding to another datacentre, and the
+//! route's rule.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::request::Parts;
+use axum::http::{Method, StatusCode};
+use axum::middleware::{Next, from_fn_with_state};
+use axum::response::{IntoResponse as _, Response};
+use percent_encoding::percent_decode_str;
+use rumormill_host::access::{Caller, Need};
+use rumormill_host::consul::no_path;
+use rumormill_host::guard::{client_addr, on_wrong_password};
+use rumormill_host::http_error::HttpError;
+use rumormill_host::query::QueryParams;
+use tokio::time::sleep;
+
+use super::datacenter_proxy::{FORWARDED, ForwardedRequest, unknown_datacenter};
+use super::guard::{self, AccessDenied};
+use super::params::DATACENTER;
+use super::permissions::Permissions;
+use super::request::{ApiRequest, ApiState, decode_path, read_body};
+use super::routes::{Route, Rule, explain_unknown};
+use super::{page, txn};
+use crate::serve::Datacenter;
+
+/// Name in the audit log of a request without a route. The request's own path could contain a secret.
+const UNKNOWN_ROUTE: &str = "unknown route";
+
+/// Returns the routes of the API, along with `local` routes, which all need `operate`.
+pub(super) fn routes(api: &Arc<ApiState>, local: Option<Router>) -> Router {
+    let local = local.map(|local| local.layer(from_fn_with_state(Arc::clone(api), guard_local)));
+    local.unwrap_or_default().merge(Router::new().fallback(dispatch).with_state(Arc::clone(api)))
+}
+
+async fn guard_local(
+    State(api): State<Arc<ApiState>>,
+    request: Request,
+    next: Next,
+) -> Result<Response, HttpError> {
+    let (head, body) = request.into_parts();
+    let operation = format!("{} {}", head.method, head.uri.path());
+    let caller = api.authenticate(&head, &operation, None).await?;
+    caller.require(&operation, Need::Operate)?;
+    // A client could otherwise hold back its body until after its token is revoked.
+    let body = caller.unless_revoked(read_body(body, txn::BODY_MAX)).await;
+    caller.require(&operation, Need::Operate)?;
+    let body = body??.into();
+    if !head.method.is_safe() {
+        caller.record_change(&operation, None);
+    }
+    let response = next.run(Request::from_parts(head, body)).await;
+    if response.status() == StatusCode::FORBIDDEN {
+        caller.record_refusal(&operation, None);
+    }
+    Ok(response)
+}
+
+async fn dispatch(State(api): State<Arc<ApiState>>, request: Request) -> Response {
+    api.dispatch(request).await.unwrap_or_else(HttpError::into_response)
+}
+
+impl ApiState {
+    async fn dispatch(&self, request: Request) -> Result<Response, HttpError> {
+        let (head, body) = request.into_parts();
+        let found = Route::find(&head);
+        let operation = found.map_or(UNKNOWN_ROUTE, |(route, _)| route.operation());
+        let (is_open, key) = match found {
+            Some((Route { rule: Rule::Open, .. }, _)) => (true, None),
+            Some((Route { rule: Rule::ReadsKey | Rule::WritesKey, .. }, key)) => (false, Some(key)),
+            _ => (false, None),
+        };
+        let caller = if is_open {
+            Ok(self.access.admit_anonymous(client_addr(&head)))
+        } else {
+            self.authenticate(&head, operation, key).await
+        };
+        let is_page = page::is_requested(&head);
+        let client = match caller {
+            Ok(caller) => Permissions::new(caller, operation),
+            Err(denied) if is_page => {
+                return Ok(page::refuse(denied, self.token.is_some() || self.access.has_rules()));
+            }
+            Err(denied) => return Err(denied.into()),
+        };
+        // Another datacentre applies its own rules, and may have routes that this server does not know.
+        if !is_open
+            && !is_page
+            && let Some(other) = self.other_datacenter(head.uri.query())?
+        {
+            return self.forward(&other, &client, head, body).await;
+        }
+        let (route, argument) = found.ok_or_else(|| explain_unknown(&head))?;
+        let argument = decode_path(argument)?;
+        route.rule.check(&client, &argument)?;
+        let request = ApiRequest { api: self, client: &client, head: &head, argument, body };
+        let response = (route.handler)(request);
+        // A revocation ends a read at any point. A change has to finish, so its handler decides where it may end.
+        if head.method == Method::GET {
+            client.unless_revoked(response).await?
+        } else {
+            response.await
+        }
+    }
+
+    /// Identifies the client of a request. A refusal is written to the audit log, with the percent-encoded `key`
+    /// decoded. A wrong token delays the response, against guessing.
+    async fn authenticate(
+        &self,
+        head: &Parts,
+        operation: &str,
+        key: Option<&str>,
+    ) -> Result<Caller, AccessDenied> {
+        let addr = client_addr(head);
+        let checked =
+            guard::check(&self.access, self.token.as_ref(), &head.method, &head.headers, addr);
+        if let Err(denied) = &checked {
+            let key: Option<Vec<u8>> = key.map(|key| percent_decode_str(key).collect());
+            self.access.record_refusal(addr, operation, key.as_deref());
+            if denied.has_wrong_token {
+                sleep(on_wrong_password(addr)).await;
+            }
+        }
+        checked
+    }
+
+    /// Returns the datacentre in `?dc`, unless that is the local datacentre.
+    fn other_datacenter(&self, query: Option<&str>) -> Result<Option<Datacenter>, HttpError> {
+        let named = QueryParams::pick(query, &[DATACENTER])
+            .text(DATACENTER)?
+            .filter(|named| !named.is_empty());
+        let named = named.map(|named| named.parse::<Datacenter>()).transpose();
+        let named =
+            named.map_err(|error| HttpError::bad_request(format!("?{DATACENTER}: {error}")))?;
+        Ok(named.filter(|named| *named != self.datacenter))
+    }
+
+    /// Forwards a request to another datacentre.
+    async fn forward(
+        &self,
+        to: &Datacenter,
+        client: &Permissions,
+        head: Parts,
+        body: Body,
+    ) -> Result<Response, HttpError> {
+        let Some(proxy) = &self.proxy else {
+            let own = self.datacenter.to_string();
+            return Err(unknown_datacenter(
+                to,
+                &format!("this is {own:?}, and it has no WAN pool"),
+            ));
+        };
+        if head.headers.contains_key(FORWARDED) {
+            return Err(no_path(
+                &to.to_string(),
+                "the request was forwarded to a server of another datacentre",
+            ));
+        }
+        let body = client.unless_revoked(read_body(body, txn::BODY_MAX)).await??;
+        let forwarded = ForwardedRequest::new(head, body, client.named_token().is_some());
+        let response = proxy.forward(to, &forwarded);
+        if forwarded.waits { client.unless_revoked(response).await? } else { response.await }
+    }
+}
