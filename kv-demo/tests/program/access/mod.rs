@@ -3,6 +3,7 @@
 mod node_keys;
 mod node_matrix;
 mod node_services;
+mod cell_http;
 mod token_file;
 
 use std::fs;
