@@ -131,8 +131,8 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     let (mut extra, access) = (args.extra_settings(), args.access());
     let setup = args.setup()?;
     if is_check {
-        access.check()?;
-        let text = cli::check_node(&setup, &storage, &given)?;
+        let has_access_file = access.check()?.has_rules();
+        let text = cli::check_node(&setup, &storage, &given, has_access_file)?;
         unknown_variables().iter().for_each(|warning| tell(format!("kv-demo: {warning}")));
         return Ok(io::stdout().lock().write_all(text.as_bytes())?);
     }

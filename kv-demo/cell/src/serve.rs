@@ -256,8 +256,10 @@ async fn serve(
     let (addr, bind_error) = (setup.http, |source| CellError::Bind { addr: setup.http, source });
     let listener = TcpListener::bind(addr).await.map_err(bind_error)?;
     rumormill_host::socket::set_server_options(&listener);
-    let redis =
-        setup.resp.map(|addr| BoundRedisPort::new(addr, extra.resp_sentinel, setup)).transpose()?;
+    let redis = setup
+        .resp
+        .map(|addr| BoundRedisPort::new(addr, extra.resp_sentinel, setup, &extra.access))
+        .transpose()?;
     let rotates_keys = key_store.as_ref().map(|_| (ROTATES_KEYS.to_owned(), "1".to_owned()));
     let tags = redis.as_ref().map(BoundRedisPort::tag).into_iter().chain(rotates_keys).collect();
     let http = listener.local_addr().map_err(bind_error)?;

@@ -304,8 +304,14 @@ pub(crate) fn check_node(
     setup: &NodeSetup,
     storage: &Storage,
     given: &[FileFlag],
+    has_access_file: bool,
 ) -> Result<String, NodeError> {
-    storage.check()?;
+    // With an access file, the Redis port needs no password at any address, just as on loopback.
+    let mut checked = storage.clone();
+    if let Some(port) = checked.resp.as_mut().filter(|_| has_access_file) {
+        port.addr.set_ip([127, 0, 0, 1].into());
+    }
+    checked.check()?;
     let mut text = String::new();
     let mut comment = |words: String| text.extend(["# ", &escape(&words), "\n"]);
     if storage.data_dir.is_none() && core_mode(setup.settings.mode).has_channels() {
@@ -313,8 +319,14 @@ pub(crate) fn check_node(
     }
     if let Some(port) = &storage.resp {
         let password = secret_source(&port.secret, RESP_PASSWORD);
-        let password =
-            password.map_or("no password".to_owned(), |it| format!("the password in {it}"));
+        let password = match (password, has_access_file) {
+            (None, false) => "no password".to_owned(),
+            (None, true) => "a token of the access file".to_owned(),
+            (Some(source), false) => format!("the password in {source}"),
+            (Some(source), true) => {
+                format!("a token of the access file, or the password in {source}")
+            }
+        };
         comment(format!("Clients of Redis need {password}."));
     }
     if let Some(token) = secret_source(&storage.http_token, HTTP_TOKEN) {
@@ -356,7 +368,7 @@ pub(crate) mod tests {
     fn check(line: &str) -> Result<String, NodeError> {
         let args = args(line);
         let (storage, given) = (args.storage(), args.given.clone());
-        check_node(&args.setup().unwrap(), &storage, &given)
+        check_node(&args.setup().unwrap(), &storage, &given, false)
     }
 
     #[test]

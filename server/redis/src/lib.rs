@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`request`], [`typed`], [`reply`] | the wire protocol, RESP2 and RESP3 |
 //! | [`commands`] | specifications of commands, help, and errors about arguments |
+//! | [`access`] | the permissions that commands and published messages need |
 //! | [`words`], [`float`], [`glob`], [`expiry`] | parsing of words, numbers, patterns and expiry times |
 //! | [`session`] | the session of a client as a state machine, for nodes and cells |
 //! | [`transaction`], [`topics`], [`clients`] | parts of a session: `MULTI`, subscriptions, and the other clients |
@@ -11,6 +12,7 @@
 //! | [`data`] | the data types as a deterministic state machine |
 //! | `scripts` | `EVAL` and `FCALL`, with the feature of this name |
 
+pub mod access;
 pub mod clients;
 pub mod commands;
 pub mod data;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use rumormill_coord::redis::{self, Password, RedisPort, RedisPortError, ServerConfig};
 use rumormill_coord::serve::{REDIS, Server};
+use rumormill_host::access::Access;
 use rumormill_host::tls::TlsFiles;
 
 use super::{CellError, CellSetup};
@@ -16,6 +17,7 @@ pub(super) struct BoundRedisPort {
     sentinel: Option<TcpListener>,
     password: Option<Password>,
     tls: Option<Arc<ServerConfig>>,
+    access: Access,
 }
 
 impl BoundRedisPort {
@@ -23,12 +25,15 @@ impl BoundRedisPort {
         addr: SocketAddr,
         sentinel: Option<SocketAddr>,
         setup: &CellSetup,
+        access: &Access,
     ) -> Result<Self, CellError> {
         let password = setup.resp_password.text().map_err(CellError::Password)?;
         let password = password.map(|text| Password::new(text.as_bytes()));
         let tls = setup.resp_tls.clone().map(TlsFiles::read).transpose()?;
         let bind = |addr| {
-            redis::check(addr, password.as_ref())?;
+            if !access.has_rules() {
+                redis::check(addr, password.as_ref())?;
+            }
             let listener = TcpListener::bind(addr)?;
             let bound = listener.local_addr()?;
             Ok((listener, bound))
@@ -42,7 +47,7 @@ impl BoundRedisPort {
             })
         });
         let sentinel = sentinel.transpose()?.map(|(listener, _)| listener);
-        Ok(Self { listener, addr, sentinel, password, tls })
+        Ok(Self { listener, addr, sentinel, password, tls, access: access.clone() })
     }
 
     /// Tag with the address of the port.
@@ -52,12 +57,13 @@ impl BoundRedisPort {
 
     pub(super) fn open(self, server: &Server) -> Result<RedisPort, CellError> {
         let addr = self.addr;
-        let port = redis::serve_with_sentinel(
+        let port = redis::serve_with_access(
             self.listener,
             self.sentinel,
             server,
             self.password,
             self.tls,
+            self.access,
         );
         port.map_err(|source| CellError::Redis { addr, source })
     }

@@ -1,5 +1,6 @@
 //! Named tokens, their rules and the audit log, at every entrance of nodes and cells.
 
+mod redis;
 mod token_file;
 
 use std::fs;

@@ -19,7 +19,7 @@ pub(crate) use self::batch::{
 };
 pub use self::batch::{Batch, BatchReply, BatchStep, End, STEPS_MAX, WATCHED_MAX, Watched};
 pub use self::runner::Runner;
-pub(crate) use self::runner::{APPLY_WRITES, COUNT_SUBSCRIBERS, LIST_BLOCKED};
+pub(crate) use self::runner::{APPLY_WRITES, COUNT_SUBSCRIBERS, LIST_BLOCKED, RUN_RESTRICTED};
 
 /// Highest version of the log that this program can read. New kinds of commands, larger limits and changed semantics
 /// each get a higher version. [`Command::level`] returns the version that an entry needs, and the state machine changes

@@ -1,9 +1,10 @@
 //! Execution of single Redis commands within the memory limit of the data.
 
 use core::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
+use rumormill_host::access::{Access, RedisCaller};
 use rumormill_redis::data::{
     AccessTracker, COMMANDS, Context, Dataset, Memory, Write, restore_key, run,
 };
@@ -20,14 +21,25 @@ pub(crate) const COUNT_SUBSCRIBERS: &[u8] = b"how many hear";
 /// Internal command to the leader that lists the blocked clients as [`KeyWaiters`](super::KeyWaiters).
 pub(crate) const LIST_BLOCKED: &[u8] = b"who waits";
 
+/// Internal command that executes the following words for a caller with rules, who is encoded in the last word.
+///
+/// A leader that does not know this command executes nothing, and replies `unknown command` with this name. The name is
+/// therefore the explanation that the client needs, and must never change.
+pub(crate) const RUN_RESTRICTED: &[u8] =
+    b"for a token with rules: the leader is too old to check them, so upgrade all servers of the cell";
+
 /// Executes single commands. A server may support more commands than the dataset itself, such as scripts.
 pub struct Runner {
     execute: Box<Execute>,
     memory: Memory,
     uses: Arc<AccessTracker>,
+    /// The audit log for the commands that scripts of restricted callers call.
+    access: Arc<OnceLock<Access>>,
 }
 
-type Execute = dyn FnMut(&mut Dataset, &mut Context, &[Bytes]) -> Reply + Send;
+/// Executes a command, within the rules of its caller if it has one.
+type Execute =
+    dyn FnMut(&mut Dataset, &mut Context, &[Bytes], Option<&mut RedisCaller>) -> Reply + Send;
 
 impl Default for Runner {
     fn default() -> Self {
@@ -45,9 +57,24 @@ impl Runner {
     /// Creates a runner from a function that executes all commands of [`run`], and perhaps more.
     #[must_use]
     pub fn new(
-        run: impl FnMut(&mut Dataset, &mut Context, &[Bytes]) -> Reply + Send + 'static,
+        mut run: impl FnMut(&mut Dataset, &mut Context, &[Bytes]) -> Reply + Send + 'static,
     ) -> Self {
-        Self { execute: Box::new(run), memory: Memory::default(), uses: Arc::default() }
+        // `run` cannot obey rules, so a restricted caller gets only the commands of the dataset.
+        Self::with_callers(Box::new(move |dataset, ctx, words, caller| match caller {
+            Some(caller) => caller.run(dataset, ctx, words),
+            None => run(dataset, ctx, words),
+        }))
+    }
+
+    /// Creates a runner from a function that obeys the rules of restricted callers itself.
+    pub(crate) fn with_callers(execute: Box<Execute>) -> Self {
+        Self { execute, memory: Memory::default(), uses: Arc::default(), access: Arc::default() }
+    }
+
+    /// Sets the audit log, which the Redis port provides when it opens.
+    #[must_use]
+    pub(crate) fn with_access(self, access: Arc<OnceLock<Access>>) -> Self {
+        Self { access, ..self }
     }
 
     /// Sets the memory limit of the data. `uses` records accesses for eviction; code that executes other commands on
@@ -63,11 +90,11 @@ impl Runner {
         self,
         mut around: impl FnMut(&[Bytes], &mut dyn FnMut() -> Reply) -> Reply + Send + 'static,
     ) -> Self {
-        let Self { mut execute, memory, uses } = self;
-        let run = move |dataset: &mut Dataset, ctx: &mut Context, words: &[Bytes]| {
-            around(words, &mut || execute(dataset, ctx, words))
-        };
-        Self { execute: Box::new(run), memory, uses }
+        let Self { mut execute, memory, uses, access } = self;
+        let execute: Box<Execute> = Box::new(move |dataset, ctx, words, mut caller| {
+            around(words, &mut || execute(dataset, ctx, words, caller.as_deref_mut()))
+        });
+        Self { execute, memory, uses, access }
     }
 
     /// Replaces the loaded scripts, if this runner supports scripts.
@@ -75,7 +102,7 @@ impl Runner {
         let word = Bytes::from_static;
         let load = |script: &Bytes| vec![word(b"script"), word(b"load"), script.clone()];
         for words in [vec![word(b"script"), word(b"flush")]].into_iter().chain(scripts.map(load)) {
-            (self.execute)(&mut Dataset::default(), &mut Context::default(), &words);
+            (self.execute)(&mut Dataset::default(), &mut Context::default(), &words, None);
         }
     }
 
@@ -87,6 +114,15 @@ impl Runner {
         ctx: &mut Context,
         words: &[Bytes],
     ) -> Reply {
+        let (words, mut caller) = match words {
+            [name, words @ .., caller] if name == RUN_RESTRICTED => {
+                match RedisCaller::decode(caller, self.access.get().unwrap_or(&Access::default())) {
+                    Ok(caller) => (words, Some(caller)),
+                    Err(fault) => return Reply::Fault(fault),
+                }
+            }
+            _ => (words, None),
+        };
         let has_room = self.memory.make_room(dataset, ctx, &self.uses);
         let (before, writes) = ((!has_room).then(|| dataset.clone()), ctx.writes.len());
         let db = ctx.db;
@@ -96,7 +132,7 @@ impl Runner {
                 let audience = ctx.audience.as_ref();
                 Reply::count(audience.map_or(0, |it| it.count(TopicKind::Channel, channel)))
             }
-            _ => (self.execute)(dataset, ctx, words),
+            _ => (self.execute)(dataset, ctx, words, caller.as_mut()),
         };
         if let Some(before) = before.filter(|before| dataset.bytes() > before.bytes()) {
             *dataset = before;

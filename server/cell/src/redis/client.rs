@@ -11,6 +11,7 @@ use rumormill_host::guard::on_wrong_password;
 use rumormill_redis::commands::{Command, CommandKind};
 use rumormill_redis::data::{Context, DATABASES, Dataset, parse_wait};
 use rumormill_redis::reply::{self, OK, Reply};
+use rumormill_redis::request::WORDS_MAX;
 use rumormill_redis::session::Session;
 use rumormill_redis::session::commands::{Server, SessionCommand};
 use rumormill_redis::transaction::WatchedKey;
@@ -22,7 +23,7 @@ use super::introspection::CellView;
 use super::{Outcome, SharedState};
 use crate::cell::Cell;
 use crate::cell::request::{Freshness, RequestError};
-use crate::command::{Batch, BatchReply, BatchStep, Runner, STEPS_MAX, Watched};
+use crate::command::{Batch, BatchReply, BatchStep, RUN_RESTRICTED, Runner, STEPS_MAX, Watched};
 use crate::serve::wall_ms;
 
 /// Maximum length of a batch in bytes, exceeded by its last command at most.
@@ -31,6 +32,9 @@ const BATCH_LEN_MAX: usize = 1 << 20;
 const BATCH_COMMANDS_MAX: usize = 8_192;
 /// Maximum number of commands in a transaction, so that it still fits at the end of a full batch.
 const TRANSACTION_COMMANDS_MAX: usize = STEPS_MAX - BATCH_COMMANDS_MAX;
+/// Maximum size in bytes of the copies of a caller's rules in a transaction. Each script and each list of keys carries a
+/// copy to the leader, which the limit on the transaction's own length does not count.
+const TRANSACTION_RULES_MAX: usize = 4 << 20;
 
 pub(super) struct Client<'a> {
     pub(super) shared: &'a SharedState,
@@ -43,6 +47,8 @@ pub(super) struct Client<'a> {
     steps_len: usize,
     needs_data: bool,
     may_write: bool,
+    /// Size of the rules that the commands queued since `MULTI` will carry, in bytes.
+    queued_rules_len: usize,
 }
 
 impl<'a> Client<'a> {
@@ -61,6 +67,7 @@ impl<'a> Client<'a> {
             steps_len: 0,
             needs_data: false,
             may_write: false,
+            queued_rules_len: 0,
         }
     }
 
@@ -126,8 +133,27 @@ impl<'a> Client<'a> {
         self.shared.clients().set_activity(self.session.client, activity);
     }
 
+    /// Finds a command that the client may use, and checks that the batch has room for the caller's rules.
+    fn find_command(&mut self, words: &[Bytes]) -> Result<&'static Command<Handler>, reply::Fault> {
+        let command = commands::find(words, &self.session, &mut self.connection.caller)?;
+        if !self.session.is_in_transaction() {
+            self.queued_rules_len = 0;
+        }
+        if let Some(caller) = self.connection.caller.encode_for(command) {
+            let is_full = self.queued_rules_len > TRANSACTION_RULES_MAX;
+            if is_full || words.len() + 2 > WORDS_MAX {
+                return Err(
+                    "the command or transaction is too long for a token with rules: split it"
+                        .into(),
+                );
+            }
+            self.queued_rules_len += caller.len();
+        }
+        Ok(command)
+    }
+
     async fn handle_request(&mut self, words: Vec<Bytes>) {
-        let mut found = commands::find(&words, &self.session);
+        let mut found = self.find_command(&words);
         if let Ok(command) = found
             && let Err(fault) = self.replicate_script(command.name, &words).await
         {
@@ -140,6 +166,7 @@ impl<'a> Client<'a> {
     }
 
     async fn execute(&mut self, command: &Command<Handler>, words: Vec<Bytes>) {
+        self.connection.caller.record_changes(command, &words);
         match command.run {
             Handler::Data if parse_wait(&words).is_some() => {
                 self.flush().await;
@@ -198,7 +225,8 @@ impl<'a> Client<'a> {
             role: if shared.is_follower.load(Ordering::Relaxed) { "slave" } else { "master" },
             databases: DATABASES,
         };
-        let reply = command.run(words, &mut self.session, &mut server);
+        let reply =
+            command.run_as(&mut self.connection.caller, words, &mut self.session, &mut server);
         let killed = clients.take_killed();
         drop((topics, clients));
         for client in killed {
@@ -207,7 +235,7 @@ impl<'a> Client<'a> {
         reply
     }
 
-    fn add_to_batch(&mut self, command: &Command<Handler>, words: Vec<Bytes>) {
+    fn add_to_batch(&mut self, command: &Command<Handler>, mut words: Vec<Bytes>) {
         self.needs_data = true;
         // Without `STORE` or `STOREDIST` these run locally: they are slow, and would hold up the leader for all clients.
         let stores =
@@ -216,6 +244,10 @@ impl<'a> Client<'a> {
             && !words.iter().any(stores);
         self.may_write |= command.kind == CommandKind::Write && !only_reads
             || matches!(command.run, Handler::Leader);
+        if let Some(caller) = self.connection.caller.encode_for(command) {
+            words.insert(0, Bytes::from_static(RUN_RESTRICTED));
+            words.push(caller);
+        }
         self.steps_len += words.iter().map(Bytes::len).sum::<usize>();
         self.steps.push(BatchStep::Run(words));
     }
@@ -248,7 +280,8 @@ impl<'a> Client<'a> {
             .collect();
         self.steps.push(BatchStep::Exec { watched, len: commands.len() });
         for words in commands {
-            match commands::find(&words, &self.session) {
+            let found = self.find_command(&words);
+            match found.inspect(|command| self.connection.caller.record_changes(command, &words)) {
                 Ok(command) => match command.run {
                     Handler::Data | Handler::Leader => self.add_to_batch(command, words),
                     // `SELECT` changes the database of the following commands, so it must run inside the batch.

@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
+use rumormill_host::access::RedisCaller;
 use rumormill_redis::commands::{
     Command, CommandHandler, CommandKind, CommandSpec, Commands, EXPLAINED, Groups,
 };
@@ -164,10 +165,14 @@ static COMMANDS: LazyLock<Commands<Handler>> = LazyLock::new(|| {
     Commands::new(CELL_COMMANDS, &all.collect::<Vec<_>>())
 });
 
-/// Looks up a command and checks that the client may use it in its current state.
-pub(super) fn find(words: &[Bytes], session: &Session) -> Result<&'static Command<Handler>, Fault> {
+/// Looks up a command and checks that the client may use it, by its rules and in its current state.
+pub(super) fn find(
+    words: &[Bytes],
+    session: &Session,
+    caller: &mut RedisCaller,
+) -> Result<&'static Command<Handler>, Fault> {
     let command = COMMANDS.find(words)?;
-    session.permit(command)?;
+    caller.permit(session, command, words)?;
     if session.is_in_transaction()
         && command.kind != CommandKind::Transaction
         && !is_allowed_in_transaction(command)

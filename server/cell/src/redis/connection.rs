@@ -2,6 +2,7 @@
 
 use std::io;
 
+use rumormill_host::access::RedisCaller;
 use rumormill_host::client_memory::EVICTION_ERROR;
 use rumormill_redis::session::Session;
 use tokio::io::{
@@ -25,6 +26,7 @@ pub(super) struct Connection<'a> {
     reader: ReadHalf<Box<dyn Stream>>,
     writer: WriteHalf<Box<dyn Stream>>,
     messages: MessageReceiver,
+    pub(super) caller: RedisCaller,
     buffer: Vec<u8>,
     /// Set while the TLS layer may hold bytes that still need a flush.
     has_unsent: bool,
@@ -38,6 +40,7 @@ impl<'a> Connection<'a> {
     pub(super) fn new(
         stream: Box<dyn Stream>,
         messages: MessageReceiver,
+        caller: RedisCaller,
         shared: &'a SharedState,
     ) -> Self {
         let (reader, writer) = split(stream);
@@ -47,6 +50,7 @@ impl<'a> Connection<'a> {
             reader,
             writer,
             messages,
+            caller,
             buffer,
             has_unsent: false,
             in_flight_len: 0,
@@ -55,8 +59,11 @@ impl<'a> Connection<'a> {
     }
 
     /// Waits for one event: bytes read or written, a published message, or a timer. Returns `false` if the connection
-    /// has ended. Cancel safe.
+    /// has ended, or its token was revoked. Cancel safe.
     pub(super) async fn drive_io(&mut self, session: &mut Session) -> bool {
+        if self.caller.is_revoked() {
+            return false;
+        }
         while !session.must_read(false)
             && let Some(received) = self.messages.try_recv()
         {
@@ -92,6 +99,7 @@ impl<'a> Connection<'a> {
                 None => return false,
             },
             () = self.shared.sleep_until(timer.unwrap_or_default()), if timer.is_some() => {}
+            () = self.caller.wait_until_revoked() => return false,
         }
         true
     }
@@ -121,7 +129,9 @@ impl<'a> Connection<'a> {
         session: &mut Session,
     ) {
         self.shared.count_memory(session.client, before, after);
-        session.push(&message);
+        if self.caller.may_receive(&message) {
+            session.push(&message);
+        }
     }
 
     /// Records the client's current memory use. Evicts the session if the total is over the limit and this client is

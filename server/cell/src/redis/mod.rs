@@ -38,6 +38,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 
+use rumormill_host::access::{Access, RedisCaller};
 use rumormill_host::client_memory::{ClientMemory, round_down_to_step};
 use rumormill_host::guard::PASSWORD_TIMEOUT;
 pub use rumormill_host::guard::Password;
@@ -133,6 +134,7 @@ struct SharedState {
     cluster: Cluster,
     pubsub: Arc<PubSub>,
     password: Option<Password>,
+    access: Access,
     tls: Option<Arc<ServerConfig>>,
     port: u16,
     fsync: Fsync,
@@ -259,12 +261,32 @@ pub fn serve_with_sentinel(
     password: Option<Password>,
     tls: Option<Arc<ServerConfig>>,
 ) -> Result<RedisPort, RedisPortError> {
+    serve_with_access(listener, sentinel, server, password, tls, Access::default())
+}
+
+/// Like [`serve_with_sentinel`], with named tokens and an audit log. If `access` has an access file, every client must
+/// authenticate, and the port needs no password to be reachable from other hosts.
+///
+/// # Errors
+///
+/// [`RedisPortError`]; nothing stays open then.
+pub fn serve_with_access(
+    listener: std::net::TcpListener,
+    sentinel: Option<std::net::TcpListener>,
+    server: &Server,
+    password: Option<Password>,
+    tls: Option<Arc<ServerConfig>>,
+    access: Access,
+) -> Result<RedisPort, RedisPortError> {
     let addr = listener.local_addr()?;
     for listener in sentinel.iter().chain([&listener]) {
-        check(listener.local_addr()?, password.as_ref())?;
+        if !access.has_rules() {
+            check(listener.local_addr()?, password.as_ref())?;
+        }
         socket::set_server_options(listener);
         listener.set_nonblocking(true)?;
     }
+    server.stats().access.get_or_init(|| access.clone());
     let (relay, relay_task) = Relay::new(server.handle());
     let shared = Arc::new(SharedState {
         me: server.id(),
@@ -273,6 +295,7 @@ pub fn serve_with_sentinel(
         cluster: server.cluster().clone(),
         pubsub: Arc::clone(server.pubsub()),
         password,
+        access,
         tls,
         port: addr.port(),
         fsync: server.fsync,
@@ -341,7 +364,8 @@ async fn accept_clients(
         let local = stream.local_addr().unwrap_or(from);
         let (queue, messages) = MessageSender::new();
         let (since_ms, names) = (shared.now_ms(), Names::default());
-        let auth_timeout = shared.password.is_some().then_some(PASSWORD_TIMEOUT);
+        let requires_secret = shared.password.is_some() || shared.access.has_rules();
+        let auth_timeout = requires_secret.then_some(PASSWORD_TIMEOUT);
         let session = Session::new(id, since_ms, auth_timeout);
         clients.insert(id, ClientInfo { id, addr: from, local, since_ms, names });
         clients.set_authenticated(id, auth_timeout.is_none());
@@ -351,7 +375,8 @@ async fn accept_clients(
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
             if let Some(stream) = accept_tls(stream, shared.tls.clone()).await {
-                let connection = Connection::new(stream, messages, &shared);
+                let caller = RedisCaller::new(&shared.access, Some(from));
+                let connection = Connection::new(stream, messages, caller, &shared);
                 Client::new(session, &shared, connection, is_sentinel.then_some(local.port()))
                     .run()
                     .await;

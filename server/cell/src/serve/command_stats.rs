@@ -4,9 +4,10 @@
 use core::time::Duration;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use bytes::Bytes;
+use rumormill_host::access::Access;
 use rumormill_mio::wall_clock;
 use rumormill_redis::clients::{ClientMetric, Clients};
 use rumormill_redis::data::{AccessTracker, Memory};
@@ -28,6 +29,8 @@ pub(crate) struct CommandStats {
     /// Memory limit and eviction policy that apply while this server is the leader.
     pub(crate) memory: Memory,
     access_tracker: Arc<AccessTracker>,
+    /// Tokens and audit log of the Redis port, once it is open. The leader audits the commands of scripts there.
+    pub(crate) access: Arc<OnceLock<Access>>,
     /// Clients of the Redis port.
     clients: Mutex<Clients>,
     /// Number of commands since the start.
@@ -60,6 +63,7 @@ impl CommandStats {
         Self {
             memory,
             access_tracker: Arc::new(AccessTracker::new(memory.policy)),
+            access: Arc::default(),
             clients: Mutex::default(),
             commands: AtomicU64::new(0),
             commands_per_second: AtomicU64::new(0),
@@ -79,6 +83,7 @@ impl CommandStats {
     /// Adds the slow log and the memory limit to the runner that the leader uses.
     pub(super) fn leader_runner(self: &Arc<Self>, runner: Runner) -> Runner {
         self.log_slow_commands(runner)
+            .with_access(Arc::clone(&self.access))
             .with_memory_limit(self.memory, Arc::clone(&self.access_tracker))
     }
 

@@ -29,11 +29,14 @@ pub(super) fn runner() -> Runner {
             return Runner::default();
         }
     };
-    Runner::new(move |dataset, ctx, words| {
-        if Scripts::has(words) {
-            scripts.run(dataset, ctx, words)
-        } else {
-            run(dataset, ctx, words)
+    Runner::with_callers(Box::new(move |dataset, ctx, words, caller| match caller {
+        None if Scripts::has(words) => scripts.run(dataset, ctx, words),
+        None => run(dataset, ctx, words),
+        Some(caller) if Scripts::has(words) => {
+            scripts.run_with(dataset, ctx, words, &mut |dataset, ctx, words| {
+                caller.run(dataset, ctx, words)
+            })
         }
-    })
+        Some(caller) => caller.run(dataset, ctx, words),
+    }))
 }

@@ -15,11 +15,13 @@
 //! | `tokens` | the tokens in force, and their revocation |
 //! | `reload` | the access file on disk, reloaded when it changes |
 //! | `caller` | a client that has been admitted |
+//! | `redis` | the caller of a Redis connection |
 //! | `audit` | the audit log |
 
 mod audit;
 mod caller;
 mod format;
+mod redis;
 mod reload;
 mod rules;
 mod tokens;
@@ -31,6 +33,7 @@ pub use self::audit::{AuditFormat, AuditLog};
 use self::audit::{Outcome, Record};
 pub use self::caller::{Caller, Denied};
 pub use self::format::{FormatError, NewToken};
+pub use self::redis::RedisCaller;
 pub use self::reload::{AccessFile, AccessFileError, ReadText};
 pub use self::rules::{Need, Prefixes, Rules, Scope};
 use crate::guard::Password;

@@ -50,10 +50,15 @@ impl Prefixes {
     /// the decoded name that it will use for the store.
     #[must_use]
     pub fn covers(&self, name: &[u8]) -> bool {
+        self.position(name).is_some()
+    }
+
+    /// Returns the position of the prefix with which `name` begins.
+    pub(super) fn position(&self, name: &[u8]) -> Option<usize> {
         // Everything that sorts between a prefix and a name with that prefix has the prefix too, and so was dropped.
         // This leaves the last prefix that does not sort after the name as the only candidate.
         let end = self.0.partition_point(|prefix| prefix.as_bytes() <= name);
-        self.0[..end].last().is_some_and(|prefix| name.starts_with(prefix.as_bytes()))
+        end.checked_sub(1).filter(|&last| name.starts_with(self.0[last].as_bytes()))
     }
 
     /// Returns the prefixes in ascending order.

@@ -25,7 +25,7 @@ pub(super) struct Token {
 }
 
 impl Token {
-    fn new(name: String, rules: Rules) -> Self {
+    pub(super) fn new(name: String, rules: Rules) -> Self {
         let rules = RwLock::new(Arc::new(rules));
         Self { name, rules, is_revoked: AtomicBool::new(false), on_revoke: Notify::new() }
     }

@@ -135,7 +135,7 @@ pub fn run_with_extra(
     let elector =
         setup.election.clone().map(|election| join_election(node, now, storage, election, &ballot));
     let elector = elector.transpose()?;
-    let (clients, resp) = open_resp(setup, storage)?.unzip();
+    let (clients, resp) = open_resp(setup, storage, extra)?.unzip();
     let bound = runtime.local_addr(key);
     let lan = seeds::start_lan_discovery(setup, addr, bound)?;
     let directory = Directory::new(node, u64::from_be_bytes(random_seed()?));
@@ -293,12 +293,13 @@ fn start_agent(
 fn open_resp(
     setup: &NodeSetup,
     storage: &Storage,
+    extra: &ExtraSettings,
 ) -> Result<Option<(Clients, SocketAddr)>, RespError> {
     let Some(config) = &storage.resp else { return Ok(None) };
     if !core_mode(setup.settings.mode).has_channels() {
         return Err(RespError::Thesis);
     }
-    let (mut clients, addr) = config.open(storage.data_dir.is_some())?;
+    let (mut clients, addr) = config.open(&extra.access, storage.data_dir.is_some())?;
     storage.cache.into_iter().for_each(|memory| clients.enable_cache_mode(memory));
     Ok(Some((clients, addr)))
 }

@@ -3,6 +3,7 @@
 
 mod backpressure;
 mod limits;
+mod revocation;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
@@ -16,6 +17,7 @@ use kv_store::{Now, Replica};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Token};
 use rumormill::Instant;
+use rumormill_host::access::Access;
 use rumormill_host::client_memory::ClientMemory;
 use rumormill_host::file_limit;
 use rumormill_host::tls::ServerConfig;
@@ -82,6 +84,8 @@ pub(crate) struct Clients {
     /// Clients blocked in `WAIT`.
     awaiting_acks: Vec<Token>,
     poll_acks_at: Instant,
+    /// Time at which the connections of revoked tokens are closed next.
+    check_revocations_at: Instant,
     shared: SharedState,
     buffer: Vec<u8>,
     /// Memory usage of all clients.
@@ -114,6 +118,7 @@ impl Clients {
         port: u16,
         password: Option<Password>,
         tls: Option<Arc<ServerConfig>>,
+        access: Access,
         is_on_disk: bool,
     ) -> Self {
         Self {
@@ -128,7 +133,8 @@ impl Clients {
             throttled: Vec::new(),
             awaiting_acks: Vec::new(),
             poll_acks_at: Instant::ZERO,
-            shared: SharedState { password, port, is_on_disk, ..SharedState::default() },
+            check_revocations_at: Instant::ZERO,
+            shared: SharedState { password, access, port, is_on_disk, ..SharedState::default() },
             buffer: vec![0; READ_LEN],
             memory: ClientMemory::new(limits::MEMORY_MAX),
             is_memory_low: false,
@@ -180,8 +186,14 @@ impl Clients {
             Some(instant_from_ms(until_ms))
         });
         let ack_poll = (!self.awaiting_acks.is_empty()).then_some(self.poll_acks_at);
-        let timers =
-            [self.accept_at, self.timer_at, self.shared.outbox.wake_at()].into_iter().flatten();
+        let timers = [
+            self.accept_at,
+            self.timer_at,
+            self.shared.outbox.wake_at(),
+            self.revocation_check_at(),
+        ]
+        .into_iter()
+        .flatten();
         waits.chain(queued).chain(ack_poll).chain(timers).chain([announcement]).min()
     }
 
@@ -237,7 +249,7 @@ impl Clients {
         let id = self.shared.clients.next_id();
         let info = ClientInfo { id, addr, local, since_ms, names: Names::default() };
         self.shared.clients.insert(key, info);
-        self.shared.clients.set_authenticated(key, self.shared.password.is_none());
+        self.shared.clients.set_authenticated(key, !self.shared.requires_secret());
         let session = Session::new(key, &self.shared, since_ms);
         self.clients.insert(token, Client::new(transport, token, session));
         self.memory.add(key);
@@ -271,6 +283,7 @@ impl Clients {
     ) {
         let StoreAccess { replica, now, saved, disk_error, is_leaving } = store_access;
         self.shared.disk_error = disk_error;
+        self.remove_revoked(ctl);
         self.accept_connections(ctl);
         self.shared.topics.now_ms = now.steady_ms;
         self.deliver_remote_messages(ctl, replica, now);
@@ -339,6 +352,9 @@ impl Clients {
         let mut len = 0;
         for (key, push) in core::mem::take(&mut self.shared.topics.mail) {
             let Some(client) = self.clients.get_mut(&token_of(key)) else { continue };
+            if !client.session.caller.may_receive(&push) {
+                continue;
+            }
             client.session.push(&push);
             let token = client.token;
             if client.session.unsent_len() > PUSH_FLUSH_THRESHOLD && client.may_write_early() {

@@ -31,6 +31,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use kv_config::secret::{Password, Secret, SecretError};
+use rumormill_host::access::Access;
 use rumormill_host::socket;
 use rumormill_host::tls::ServerConfig;
 pub use rumormill_host::tls::{TlsError, TlsFiles};
@@ -87,8 +88,13 @@ type Credentials = (Option<Password>, Option<Arc<ServerConfig>>);
 impl RespConfig {
     /// Validates the settings and loads the credentials, without binding the socket.
     pub(crate) fn check(&self) -> Result<Credentials, RespError> {
+        self.check_with(false)
+    }
+
+    /// Like [`check`](Self::check), for a node that may have an access file, which protects the port as a password does.
+    pub(crate) fn check_with(&self, has_access_file: bool) -> Result<Credentials, RespError> {
         let (addr, password) = (self.addr, self.secret.read()?);
-        if password.is_none() && !addr.ip().to_canonical().is_loopback() {
+        if password.is_none() && !has_access_file && !addr.ip().to_canonical().is_loopback() {
             return Err(RespError::Unguarded { addr });
         }
         let tls = self.tls.clone().map(TlsFiles::read).transpose()?;
@@ -100,14 +106,18 @@ impl RespConfig {
     /// # Errors
     ///
     /// [`RespError`]; no socket stays open.
-    pub(crate) fn open(&self, is_on_disk: bool) -> Result<(Clients, SocketAddr), RespError> {
-        let (addr, (password, tls)) = (self.addr, self.check()?);
+    pub(crate) fn open(
+        &self,
+        access: &Access,
+        is_on_disk: bool,
+    ) -> Result<(Clients, SocketAddr), RespError> {
+        let (addr, (password, tls)) = (self.addr, self.check_with(access.has_rules())?);
         let system = |source| RespError::System { addr, source };
         let listener = socket::listen(addr).map_err(system)?;
         listener.set_nonblocking(true).map_err(system)?;
         let bound = listener.local_addr().map_err(system)?;
         let listener = mio::net::TcpListener::from_std(listener);
-        Ok((Clients::new(listener, bound.port(), password, tls, is_on_disk), bound))
+        Ok((Clients::new(listener, bound.port(), password, tls, access.clone(), is_on_disk), bound))
     }
 }
 
@@ -120,7 +130,8 @@ mod tests {
     use super::*;
 
     fn open(addr: &str, secret: Secret) -> Result<(Clients, SocketAddr), RespError> {
-        RespConfig { addr: addr.parse().unwrap(), secret, tls: None }.open(false)
+        RespConfig { addr: addr.parse().unwrap(), secret, tls: None }
+            .open(&Access::default(), false)
     }
 
     #[test]

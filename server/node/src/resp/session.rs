@@ -2,14 +2,19 @@
 
 use core::ops::{Deref, DerefMut};
 
+use bytes::Bytes;
 use kv_config::secret::Password;
 use kv_store::{Now, Replica};
 use rumormill::Node;
+use rumormill_host::access::{Access, RedisCaller};
 use rumormill_host::guard::PASSWORD_TIMEOUT;
 use rumormill_redis::clients::{ClientMetric, Clients};
+use rumormill_redis::commands::Command;
 use rumormill_redis::data::{AccessTracker, Memory};
+use rumormill_redis::reply::{Fault, Reply};
 use rumormill_redis::scripts::Scripts;
 use rumormill_redis::session;
+use rumormill_redis::session::commands::{Server, SessionCommand};
 use rumormill_redis::topics::{ClientKey, Topics};
 
 use super::outbox::Outbox;
@@ -18,6 +23,7 @@ use super::outbox::Outbox;
 #[derive(Debug)]
 pub(crate) struct Session {
     session: session::Session,
+    pub(crate) caller: RedisCaller,
     /// Sequence number of this client's last write on this node; 0 if there was none.
     pub(crate) last_write: u64,
     /// The client has written since its last replies were sent.
@@ -37,13 +43,30 @@ pub(crate) struct Wait {
 
 impl Session {
     pub(crate) fn new(client: ClientKey, shared: &SharedState, now_ms: u64) -> Self {
-        let auth_timeout = shared.password.is_some().then_some(PASSWORD_TIMEOUT);
+        let auth_timeout = shared.requires_secret().then_some(PASSWORD_TIMEOUT);
+        let addr = shared.clients.get(client).map(|info| info.addr);
         Self {
             session: session::Session::new(client, now_ms, auth_timeout),
+            caller: RedisCaller::new(&shared.access, addr),
             last_write: 0,
             has_written: false,
             wait: None,
         }
+    }
+
+    /// Checks that the session's state and the caller's rules allow a command.
+    pub(crate) fn permit<R>(&mut self, command: &Command<R>, words: &[Bytes]) -> Result<(), Fault> {
+        self.caller.permit(&self.session, command, words)
+    }
+
+    /// Executes a command about the connection, which may change the caller.
+    pub(crate) fn run(
+        &mut self,
+        command: SessionCommand,
+        words: &[Bytes],
+        server: &mut Server<'_>,
+    ) -> Result<Reply, Fault> {
+        command.run_as(&mut self.caller, words, &mut self.session, server)
     }
 }
 
@@ -65,6 +88,8 @@ impl DerefMut for Session {
 #[derive(Debug, Default)]
 pub(crate) struct SharedState {
     pub(crate) password: Option<Password>,
+    /// Named tokens and the audit log.
+    pub(crate) access: Access,
     pub(crate) clients: Clients,
     pub(crate) topics: Topics,
     /// Bytes of the messages that clients have published in this turn.
@@ -94,6 +119,11 @@ pub(crate) struct SharedState {
 }
 
 impl SharedState {
+    /// Returns whether clients must send the password or a token.
+    pub(crate) const fn requires_secret(&self) -> bool {
+        self.password.is_some() || self.access.has_rules()
+    }
+
     pub(crate) fn client_metrics(&self) -> Vec<ClientMetric> {
         self.clients.metrics(self.total_commands)
     }

@@ -2,14 +2,16 @@
 
 mod help;
 mod keys;
+mod rules;
 mod table;
 pub mod usage;
 
 use bytes::Bytes;
 
 use crate::reply::Fault;
-use crate::words::{SHOWN_MAX, shown};
+use crate::words::{SHOWN_MAX, SYNTAX, shown};
 use keys::{KeyPositions, find_keys};
+pub(crate) use rules::Rule;
 use usage::Usage;
 
 pub use table::{CommandKind, CommandSpec, Groups};
@@ -55,6 +57,7 @@ pub struct Command<R> {
     pub needs_memory: bool,
     /// Execution at this server.
     pub run: R,
+    pub(crate) rule: Rule,
     group: &'static str,
     usage: Usage,
     /// Number of words in the name.
@@ -77,11 +80,13 @@ impl<R> Command<R> {
         let arity = i64::try_from(least + name_words).unwrap_or(i64::MAX);
         let arity = if has_more { -arity } else { arity };
         let CommandSpec { kind, needs_memory, summary, .. } = *spec;
+        let has_keys = key_positions.first > 0 || key_positions.has_movable;
         Self {
             name,
             kind,
             needs_memory,
             run,
+            rule: Rule::find(name, kind, has_keys),
             group,
             usage,
             name_words,
@@ -101,6 +106,25 @@ impl<R> Command<R> {
             span => (span, None),
         };
         fixed.iter().step_by(self.key_positions.step.max(1)).chain(found.into_iter().flatten())
+    }
+
+    /// Calls `visit` for each of the [keys](Self::keys). An invalid `numkeys` is an error here, so that a check of
+    /// permissions never passes because it found no keys.
+    pub(crate) fn visit_keys<'a>(
+        &self,
+        words: &'a [Bytes],
+        visit: &mut dyn FnMut(&'a Bytes) -> Result<(), Fault>,
+    ) -> Result<(), Fault> {
+        let span = self.may_be_keys(words);
+        if self.key_positions.has_movable {
+            return find_keys(&self.usage.0, span).ok_or(SYNTAX)?.into_iter().try_for_each(visit);
+        }
+        let mut position = 0;
+        while let Some(key) = span.get(position) {
+            visit(key)?;
+            position += self.key_positions.step.max(1);
+        }
+        Ok(())
     }
 
     /// Words of a call that may be keys: all [keys](Self::keys), and perhaps other arguments. Needs no search.
@@ -290,6 +314,13 @@ mod tests {
             let words = words(line);
             let keys = commands.find(&words).unwrap().keys(&words).cloned().collect::<Vec<_>>();
             assert_eq!(keys.join(&b' '), expected.as_bytes(), "{line}");
+        }
+    }
+
+    #[test]
+    fn every_command_has_an_access_rule() {
+        for command in all_commands().iter() {
+            assert_ne!(command.rule, Rule::Missing, "add {} to `RULES`", command.name);
         }
     }
 

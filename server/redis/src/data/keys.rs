@@ -32,20 +32,33 @@ pub(super) fn dbsize(call: &mut Call<'_>, _: &[Bytes]) -> Outcome {
 }
 
 pub(super) fn keys(call: &mut Call<'_>, words: &[Bytes]) -> Outcome {
+    visible_keys(call, words, &|_| true)
+}
+
+pub(super) fn visible_keys(
+    call: &Call<'_>,
+    words: &[Bytes],
+    is_visible: &dyn Fn(&[u8]) -> bool,
+) -> Outcome {
     glob::check(&words[1])?;
-    let found =
-        call.db().keys.iter().filter(|entry| {
-            !entry.is_expired(call.now_ms()) && glob::matches(&words[1], &entry.key)
-        });
+    let found = call.db().keys.iter().filter(|entry| {
+        !entry.is_expired(call.now_ms())
+            && is_visible(&entry.key)
+            && glob::matches(&words[1], &entry.key)
+    });
     Ok(Reply::List(found.map(|entry| text_reply(&entry.key)).collect()))
 }
 
 pub(super) fn randomkey(call: &mut Call<'_>, _: &[Bytes]) -> Outcome {
+    Ok(random_visible_key(call, &|_| true))
+}
+
+pub(super) fn random_visible_key(call: &mut Call<'_>, is_visible: &dyn Fn(&[u8]) -> bool) -> Reply {
     let start = call.random_below(call.db().keys.len());
     let all = &call.db().keys;
     let mut found = all.range(start..).chain(all.range(..start));
-    let found = found.find(|entry| !entry.is_expired(call.now_ms()));
-    Ok(found.map_or(Reply::Nothing, |entry| text_reply(&entry.key)))
+    let found = found.find(|entry| !entry.is_expired(call.now_ms()) && is_visible(&entry.key));
+    found.map_or(Reply::Nothing, |entry| text_reply(&entry.key))
 }
 
 // ── Renaming, copying and databases ──────────────────────────────────────────────────────────────

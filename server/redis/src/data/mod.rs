@@ -80,6 +80,7 @@ pub use fields::ORDERED_FIELDS_MAX;
 #[allow(deprecated, reason = "programs of earlier versions use them")]
 pub use former_names::*;
 pub use hyperloglog::merge_sketches;
+pub(crate) use sort::sort_keys;
 pub use store_keys::{KeyStore, StoreKeys};
 pub use stream::{Delivery, Id, StreamChange};
 pub use table::{COMMANDS, DataHandler, handlers};
@@ -170,6 +171,28 @@ pub fn run(dataset: &mut Dataset, ctx: &mut Context, command: &Request) -> Reply
         }
         done.unwrap_or_else(Reply::Fault)
     })
+}
+
+/// Like [`run`], but `KEYS`, `SCAN` and `RANDOMKEY` reveal only the keys for which `is_visible` returns true. The keys
+/// that other commands name must be [checked](crate::access::check) before.
+pub fn run_filtered(
+    dataset: &mut Dataset,
+    ctx: &mut Context,
+    command: &Request,
+    is_visible: &dyn Fn(&[u8]) -> bool,
+) -> Reply {
+    let outcome = match COMMANDS.find(command).map(|found| found.name) {
+        Ok("keys") => keys::visible_keys(&Call::new(dataset, ctx), command, is_visible),
+        Ok("randomkey") => Ok(keys::random_visible_key(&mut Call::new(dataset, ctx), is_visible)),
+        Ok("scan") => scan::scan_visible(&Call::new(dataset, ctx), command, is_visible),
+        _ => return run(dataset, ctx, command),
+    };
+    outcome.unwrap_or_else(Reply::Fault)
+}
+
+/// Returns the keys of `XREAD` or `XREADGROUP`, exactly as the command reads them.
+pub(crate) fn stream_keys(command: &Request) -> Result<&[Bytes], Fault> {
+    Ok(streams::ReadOptions::read(command)?.keys)
 }
 
 impl StoreKeys<'_> {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use super::call::{Call, Outcome};
 use super::collection::{ElementValue, Elements};
 use super::hashes::text_reply;
+use super::tree::HASH_BITS;
 use super::value::{self, Type};
 use crate::glob;
 use crate::reply::{Fault, Reply};
@@ -14,6 +15,8 @@ use crate::words::{SYNTAX, number, option, shown};
 const ONE_STEP_LEN_MAX: usize = 128;
 /// Maximum number of items that one step looks at.
 const STEP_MAX: usize = 100_000;
+/// The bits of a hash that a rounded cursor keeps. Among [`STEP_MAX`] keys, many share each value of these bits.
+const ROUNDED_BITS: u64 = 0xfff << (HASH_BITS - 12);
 
 /// Parses a cursor like C's `strtoul`, as Redis does: an empty word is 0, and a negative number wraps around.
 pub(super) fn parse_cursor(word: &[u8]) -> Result<u64, Fault> {
@@ -93,9 +96,40 @@ pub(super) fn scan_reply(next: u64, found: Vec<Reply>) -> Reply {
 }
 
 pub(super) fn scan(call: &mut Call<'_>, words: &[Bytes]) -> Outcome {
+    scan_visible(call, words, &|_| true)
+}
+
+/// Executes a step of `SCAN` over the keys for which `is_visible` returns true.
+///
+/// A cursor is the hash of the next key, from which a client could guess that key's name. So a step ends only before a
+/// visible key. If it has skipped [`STEP_MAX`] keys without finding one, it ends at a rounded hash instead.
+pub(super) fn scan_visible(
+    call: &Call<'_>,
+    words: &[Bytes],
+    is_visible: &dyn Fn(&[u8]) -> bool,
+) -> Outcome {
     let cursor = parse_cursor(&words[1])?;
     let options = ScanOptions::read(&words[2..], true)?;
-    let (found, next) = value::scan(&call.db().keys, cursor, options.count.min(STEP_MAX));
+    let (keys, count) = (&call.db().keys, options.count.min(STEP_MAX));
+    let (mut found, mut skipped, mut last, mut next) = (Vec::new(), 0, 0, 0);
+    for entry in keys.range(value::from_cursor(keys, cursor)..) {
+        let (hash, is_visible) = (entry.key.name_hash(), is_visible(&entry.key));
+        // Keys that share a cursor must be in the same step.
+        if is_visible && found.len() >= count && hash > last {
+            next = hash;
+            break;
+        }
+        if skipped >= STEP_MAX && hash & ROUNDED_BITS > last {
+            next = hash & ROUNDED_BITS;
+            break;
+        }
+        last = hash;
+        if is_visible {
+            found.push(entry);
+        } else {
+            skipped += 1;
+        }
+    }
     let found = found.into_iter().filter(|entry| {
         !entry.is_expired(call.now_ms())
             && options.is_type(entry.value.kind())

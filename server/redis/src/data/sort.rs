@@ -61,6 +61,19 @@ impl<'a> SortOptions<'a> {
     }
 }
 
+/// Prefixes of all keys that a call may read, and the key that it writes.
+type SortKeys<'a> = (Vec<&'a [u8]>, Option<&'a [u8]>);
+
+/// Returns the keys of a call. A pattern can name any key that begins with the text before its `*`.
+pub(crate) fn sort_keys(words: &[Bytes], may_store: bool) -> Result<SortKeys<'_>, Fault> {
+    let SortOptions { by, get, target, .. } = SortOptions::read(&words[2..], may_store)?;
+    let prefixes = by
+        .into_iter()
+        .chain(get)
+        .filter_map(|pattern| Some(&pattern[..pattern.iter().position(|&byte| byte == b'*')?]));
+    Ok(([&words[1][..]].into_iter().chain(prefixes).collect(), target.map(|key| &key[..])))
+}
+
 /// Looks up the value for an element by a pattern such as `weight_*` or `object_*->field`.
 fn look_up(call: &Call<'_>, pattern: &Bytes, element: &Bytes) -> Option<Bytes> {
     if pattern == "#" {

@@ -240,7 +240,7 @@ pub(super) fn remove<T: Named>(tree: &mut Tree<T>, name: &[u8]) -> Option<T> {
 }
 
 /// Index of the first item that a scan returns for a cursor.
-fn from_cursor<T: Named>(tree: &Tree<T>, cursor: u64) -> usize {
+pub(super) fn from_cursor<T: Named>(tree: &Tree<T>, cursor: u64) -> usize {
     let found = tree.index_of(ByHash::new(cursor, |_: &T| Ordering::Greater));
     found.unwrap_or_else(|index| index)
 }

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use bytes::Bytes;
 
 use super::{ReplyMode, Session};
+use crate::access::{DefaultUser, Identity, channel_need};
 use crate::clients::{ClientFilter, Clients};
 use crate::introduction::{self, Names, Wish, admit, hello_reply, require_authenticated};
 use crate::reply::{Fault, OK, Protocol, Reply};
@@ -33,10 +34,18 @@ pub struct Server<'a> {
 
 type Outcome = Result<Reply, Fault>;
 
+/// Implementation of a command.
+#[derive(Clone, Copy, Debug)]
+enum SessionHandler {
+    Plain(fn(&[Bytes], &mut Session, &mut Server<'_>) -> Outcome),
+    /// The command changes the connection's user, or its reply depends on the user.
+    WithIdentity(fn(&[Bytes], &mut Session, &mut Server<'_>, &mut dyn Identity) -> Outcome),
+}
+
 /// A command that sessions execute alike at all servers.
 #[derive(Clone, Copy, Debug)]
 pub struct SessionCommand {
-    run: fn(&[Bytes], &mut Session, &mut Server<'_>) -> Outcome,
+    run: SessionHandler,
     /// Whether the command affects the execution of later commands, or replies. All previous commands must be done
     /// first.
     pub is_barrier: bool,
@@ -49,17 +58,38 @@ impl SessionCommand {
     ///
     /// The client's mistake.
     pub fn run(self, words: &[Bytes], session: &mut Session, server: &mut Server<'_>) -> Outcome {
-        (self.run)(words, session, server)
+        self.run_as(&mut DefaultUser, words, session, server)
+    }
+
+    /// Like [`run`](Self::run), at a server with named users. `identity` decides about `AUTH`, and `PUBSUB` lists only
+    /// the channels that it may read.
+    ///
+    /// # Errors
+    ///
+    /// The client's mistake.
+    pub fn run_as(
+        self,
+        identity: &mut dyn Identity,
+        words: &[Bytes],
+        session: &mut Session,
+        server: &mut Server<'_>,
+    ) -> Outcome {
+        match self.run {
+            SessionHandler::Plain(run) => run(words, session, server),
+            SessionHandler::WithIdentity(run) => run(words, session, server, identity),
+        }
     }
 }
 
 /// Commands of sessions, by name.
 #[must_use]
 pub fn commands() -> Vec<(&'static str, SessionCommand)> {
-    let barrier = |run| SessionCommand { run, is_barrier: true };
-    let plain = |run| SessionCommand { run, is_barrier: false };
+    let barrier = |run| SessionCommand { run: SessionHandler::Plain(run), is_barrier: true };
+    let plain = |run| SessionCommand { run: SessionHandler::Plain(run), is_barrier: false };
+    let with_identity =
+        |run, is_barrier| SessionCommand { run: SessionHandler::WithIdentity(run), is_barrier };
     vec![
-        ("auth", barrier(auth)),
+        ("auth", with_identity(auth, true)),
         ("client|getname", plain(|_, session, server| Ok(server.names(session)?.own()))),
         ("client|id", plain(client_id)),
         ("client|info", plain(client_info)),
@@ -72,13 +102,13 @@ pub fn commands() -> Vec<(&'static str, SessionCommand)> {
         ("client|setname", plain(client_setname)),
         ("discard", plain(|_, session, _| session.discard())),
         ("echo", plain(|words, _, _| Ok(Reply::Bytes(words[1].clone())))),
-        ("hello", barrier(hello)),
+        ("hello", with_identity(hello, true)),
         ("multi", plain(|_, session, _| session.multi())),
         ("ping", plain(ping)),
-        ("pubsub|channels", plain(pubsub)),
+        ("pubsub|channels", with_identity(list_channels, false)),
         ("pubsub|numpat", plain(pubsub)),
         ("pubsub|numsub", plain(pubsub)),
-        ("pubsub|shardchannels", plain(pubsub)),
+        ("pubsub|shardchannels", with_identity(list_channels, false)),
         ("pubsub|shardnumsub", plain(pubsub)),
         ("quit", barrier(quit)),
         ("reset", barrier(reset)),
@@ -99,10 +129,15 @@ impl Server<'_> {
     }
 }
 
-fn auth(words: &[Bytes], session: &mut Session, server: &mut Server<'_>) -> Outcome {
+fn auth(
+    words: &[Bytes],
+    session: &mut Session,
+    server: &mut Server<'_>,
+    identity: &mut dyn Identity,
+) -> Outcome {
     match words {
-        [_, password] => authenticate(session, server, None, password)?,
-        [_, user, password] => authenticate(session, server, Some(user), password)?,
+        [_, password] => authenticate(session, server, identity, None, password)?,
+        [_, user, password] => authenticate(session, server, identity, Some(user), password)?,
         _ => return Err(SYNTAX.into()),
     }
     Ok(OK)
@@ -111,11 +146,13 @@ fn auth(words: &[Bytes], session: &mut Session, server: &mut Server<'_>) -> Outc
 fn authenticate(
     session: &mut Session,
     server: &mut Server<'_>,
+    identity: &mut dyn Identity,
     user: Option<&Bytes>,
     password: &[u8],
 ) -> Result<(), Fault> {
-    let is_right = (server.check_password)(password);
-    let outcome = admit(user, is_right);
+    let is_password = (server.check_password)(password);
+    let is_right = identity.authenticate(user.map(|user| &user[..]), password, is_password);
+    let outcome = if is_right == Some(true) { Ok(()) } else { admit(user, is_right) };
     if outcome.is_ok() {
         session.is_authenticated = true;
         server.clients.set_authenticated(session.client, true);
@@ -128,9 +165,16 @@ fn authenticate(
 }
 
 /// Applies the options in order: options before an invalid option take effect.
-fn hello(words: &[Bytes], session: &mut Session, server: &mut Server<'_>) -> Outcome {
+fn hello(
+    words: &[Bytes],
+    session: &mut Session,
+    server: &mut Server<'_>,
+    identity: &mut dyn Identity,
+) -> Outcome {
     let protocol = introduction::hello(words, session.protocol, |option| match option {
-        Wish::Enter(user, password) => authenticate(session, server, Some(user), password),
+        Wish::Enter(user, password) => {
+            authenticate(session, server, identity, Some(user), password)
+        }
         Wish::Name(name) => server.names(session)?.rename(name),
     })?;
     require_authenticated(session.is_authenticated)?;
@@ -152,6 +196,19 @@ fn ping(words: &[Bytes], session: &mut Session, _: &mut Server<'_>) -> Outcome {
 
 fn pubsub(words: &[Bytes], _: &mut Session, server: &mut Server<'_>) -> Outcome {
     topics::commands::pubsub(server.topics, words)
+}
+
+fn list_channels(
+    words: &[Bytes],
+    _: &mut Session,
+    server: &mut Server<'_>,
+    identity: &mut dyn Identity,
+) -> Outcome {
+    let mut reply = topics::commands::pubsub(server.topics, words)?;
+    if let Reply::List(names) = &mut reply {
+        names.retain(|name| matches!(name, Reply::Bytes(name) if identity.may(channel_need(name))));
+    }
+    Ok(reply)
 }
 
 fn quit(_: &[Bytes], session: &mut Session, _: &mut Server<'_>) -> Outcome {

@@ -402,6 +402,12 @@ impl Session {
 
     // ── Permission ──────────────────────────────────────────────────────────────────────────────
 
+    /// Returns whether the client has given a valid secret, or needs none.
+    #[must_use]
+    pub const fn is_authenticated(&self) -> bool {
+        self.is_authenticated
+    }
+
     /// Checks whether the client may use a command now.
     ///
     /// # Errors

@@ -27,7 +27,7 @@ pub(super) fn run(
         role: "master",
         databases: DATABASES,
     };
-    command.run(words, session, &mut server)
+    session.run(command, words, &mut server)
 }
 
 pub(super) fn select(words: &[Bytes], session: &mut Session) -> Outcome {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kv_store::{Store, WriteError};
+use rumormill_redis::access::{Identity as _, Need};
 use rumormill_redis::data::Type;
 use rumormill_redis::expiry::{self, Conditions};
 use rumormill_redis::glob;
@@ -66,9 +67,11 @@ pub(super) fn all_keys(store: &Store) -> impl Iterator<Item = Bytes> + '_ {
     texts.flatten().chain(others.map(Bytes::copy_from_slice))
 }
 
-pub(super) fn keys(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+pub(super) fn keys(words: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     let (mut found, mut len) = (Vec::new(), 0);
-    for key in all_keys(env.replica.store()).filter(|key| glob::matches(&words[1], key)) {
+    let is_readable = session.caller.key_filter();
+    let is_listed = |key: &Bytes| is_readable(key) && glob::matches(&words[1], key);
+    for key in all_keys(env.replica.store()).filter(is_listed) {
         let key = Reply::Bytes(key);
         len += key.wire_len();
         if len > REPLY_LEN_MAX {
@@ -129,11 +132,13 @@ fn page(next: u64, found: Vec<Reply>) -> Reply {
     Reply::List(vec![Reply::text(next.to_string()), Reply::List(found)])
 }
 
-/// Returns one page of `SCAN` over collections.
+/// Returns one page of `SCAN` over collections. A cursor reveals no key, because the numbers of collections are hashes
+/// with a secret.
 fn scan_collections(
     store: &Store,
     first: u64,
     options: &ScanOptions<'_>,
+    is_readable: &dyn Fn(&[u8]) -> bool,
     mut found: Vec<Reply>,
 ) -> Reply {
     let mut last = None;
@@ -144,39 +149,49 @@ fn scan_collections(
             return page(COLLECTIONS_CURSOR + cursor, found);
         }
         last = Some(cursor);
-        if options.matches(type_of(collection.kind()), collection.key()) {
+        if is_readable(collection.key())
+            && options.matches(type_of(collection.kind()), collection.key())
+        {
             found.push(Reply::Bytes(Bytes::copy_from_slice(collection.key())));
         }
     }
     page(0, found)
 }
 
-pub(super) fn scan(words: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+pub(super) fn scan(words: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     let cursor = parse_cursor(&words[1]).ok_or("invalid cursor")?;
     let (options, store) = (ScanOptions::read(&words[2..])?, env.replica.store());
+    let is_readable = session.caller.key_filter();
     if let Some(first) = cursor.checked_sub(COLLECTIONS_CURSOR) {
         // The cursor is past the highest possible number.
         let is_past = first >= 1 << (u64::BITS - CURSOR_SHIFT);
         return Ok(if is_past {
             page(0, Vec::new())
         } else {
-            scan_collections(store, first, &options, Vec::new())
+            scan_collections(store, first, &options, &is_readable, Vec::new())
         });
     }
     let cursor = u32::try_from(cursor).unwrap_or(u32::MAX);
     let (keys, next) = store.scan(cursor, options.count.min(SCAN_MAX));
-    let found = keys.into_iter().filter(|key| options.matches(Type::Text, key)).map(Reply::Bytes);
+    let is_listed = |key: &Bytes| is_readable(key) && options.matches(Type::Text, key);
+    let found = keys.into_iter().filter(is_listed).map(Reply::Bytes);
     // The last page of strings includes the first of collections, so a small store takes one step, as in Redis.
     Ok(match next {
         Some(next) => page(next.into(), found.collect()),
-        None => scan_collections(store, 0, &options, found.collect()),
+        None => scan_collections(store, 0, &options, &is_readable, found.collect()),
     })
 }
 
-pub(super) fn randomkey(_: &[Bytes], _: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
+pub(super) fn randomkey(_: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>) -> Outcome {
     let (store, random) = (env.replica.store(), env.shared.random_seed());
     // The distribution need not be uniform.
     let mixed = random >> 32;
+    if !session.caller.may(Need::Read(b"")) {
+        let is_readable = session.caller.key_filter();
+        let readable = || all_keys(store).filter(|key| is_readable(key));
+        let position = usize::try_from(mixed).unwrap_or(0) % readable().count().max(1);
+        return Ok(Reply::maybe(readable().nth(position)));
+    }
     let collection_count = (store.keys() - store.len()) as u64;
     if mixed % (store.keys() as u64).max(1) < collection_count {
         let found = store.collections_from(random).chain(store.collections_from(0)).next();

@@ -106,6 +106,7 @@ fn execute(
     session: &mut Session,
     env: &mut CommandEnv<'_>,
 ) -> Outcome {
+    session.caller.record_changes(command, words);
     env.replica.store_mut().pass_time(env.now);
     // A script's writes are not known in advance.
     eviction::evict_if_full(env, command.needs_memory || command.name.starts_with("eval"));
@@ -166,11 +167,11 @@ fn run_handler(
 /// Looks up a command and checks that the client may run it now.
 fn find_permitted(
     words: &[Bytes],
-    session: &Session,
+    session: &mut Session,
     env: &CommandEnv<'_>,
 ) -> Result<&'static Command<Handler>, Fault> {
     let command = find_command(words, env.node)?;
-    session.permit(command)?;
+    session.permit(command, words)?;
     if env.replica.is_loading() && matches!(command.kind, CommandKind::Read | CommandKind::Write) {
         return Err(Fault::new("LOADING", "Redis is loading the dataset in memory"));
     }

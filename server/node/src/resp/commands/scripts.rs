@@ -57,6 +57,7 @@ struct ScriptCalls<'a, 'w> {
 impl ScriptCalls<'_, '_> {
     fn execute(&mut self, ctx: &mut Context, words: &[Bytes]) -> Outcome {
         let command = find_command(words, self.env.node)?;
+        self.session.caller.authorize(command, words)?;
         match command.name {
             "keys" => return Ok(Reply::List(self.keys(words))),
             "select" => return connection::select(words, self.session),
@@ -66,6 +67,7 @@ impl ScriptCalls<'_, '_> {
             }
             _ => {}
         }
+        self.session.caller.record_changes(command, words);
         let reply = self.keys.run(ctx, words);
         if command.name == "publish" {
             // The message is published when the script has ended.
@@ -80,6 +82,8 @@ impl ScriptCalls<'_, '_> {
         let named = self.keys.named().iter().filter(|key| glob::matches(&words[1], key));
         let is_untouched = |key: &Bytes| !self.keys.named().contains(key);
         let stored = stored.filter(|key| glob::matches(&words[1], key) && is_untouched(key));
-        stored.chain(named.filter(|key| self.keys.has(key)).cloned()).map(Reply::Bytes).collect()
+        let is_readable = self.session.caller.key_filter();
+        let found = stored.chain(named.filter(|key| self.keys.has(key)).cloned());
+        found.filter(|key| is_readable(key)).map(Reply::Bytes).collect()
     }
 }

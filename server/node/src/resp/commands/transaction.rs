@@ -34,7 +34,11 @@ pub(super) fn exec(_: &[Bytes], session: &mut Session, env: &mut CommandEnv<'_>)
     }
     let (mut replies, mut len) = (Vec::new(), 0);
     for (found, words) in found {
-        let outcome = found.and_then(|command| execute(command, words, session, env));
+        let outcome = found.and_then(|command| {
+            // An `AUTH` in the transaction may have changed the caller since the command was queued.
+            session.caller.authorize(command, words)?;
+            execute(command, words, session, env)
+        });
         // `WAIT` cannot block inside a transaction: it returns the current count.
         let reply = match session.wait.take() {
             Some(wait) => Reply::count(env.replica.count_acks(wait.write)),
