@@ -4,6 +4,7 @@ mod node_keys;
 mod node_matrix;
 mod node_services;
 mod cell_http;
+mod redis;
 mod token_file;
 
 use std::fs;
