@@ -7,7 +7,7 @@
 // | `handle` | requests from the rest of the process |
 // | `peers` | connections between the servers of a cell |
 // | `wan`, `wan_stream` | discovery of other datacentres, and connections to them |
-// | `cipher`, `limited_listener` | encryption and listening for both kinds of connections |
+// | `channel`, `limited_listener` | encryption and listening for both kinds of connections |
 // | `gossip` | discovery of the other servers |
 // | `reports` | log messages about the server's health and the cell's voters |
 // | `metrics` | timings of the disk and of writes |
@@ -16,7 +16,7 @@
 // | `pubsub`, `subscriber_counts` | Redis subscriptions at this server, and their numbers at other servers |
 // | `scripts` | Lua scripts, with the feature of this name |
 // | `survivor` | recovery of a lost cell from one server's data |
-mod cipher;
+mod channel;
 mod command_stats;
 mod driver;
 mod gossip;

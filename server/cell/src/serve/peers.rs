@@ -7,15 +7,14 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
-use rumormill_mio::entropy;
+use rumormill::NodeName;
 use rumormill_tokio::Cluster;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::cipher::{FrameCipher, Salt, StreamKind};
+use super::channel::{Acceptor, Channel, Frame, Purpose};
 use super::gossip;
 use super::input::Input;
 use super::limited_listener::{AcceptedConnection, LimitedListener};
@@ -24,16 +23,14 @@ use crate::consensus::ServerId;
 use crate::parcel::{LongReader, Parcel};
 
 /// Maximum length of a frame in bytes. Longer messages are split.
-const FRAME_MAX: usize = 1 << 20;
+const FRAME_MAX: usize = Purpose::Cell.frame_max();
 /// Maximum length of a message in bytes: a snapshot of the largest state.
 const MESSAGE_MAX: usize = 3 << 30;
-/// Bit in a frame's length that is set if the message continues in the next frame.
-const CONTINUED: u32 = 1 << 31;
 /// Maximum number of messages queued for a connection. Further messages are dropped, and Raft retransmits them.
 const QUEUE_MAX: usize = 4_096;
 /// Maximum number of inbound connections.
 const INBOUND_MAX: usize = 256;
-/// Timeout for connecting, including the exchange of salts.
+/// Timeout for connecting, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which sent bytes may stay unacknowledged. The system's default would hide a partition for minutes.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -43,7 +40,7 @@ const TCP_USER_TIMEOUT: Duration = Duration::from_secs(2);
 const UNSENT_MAX: u32 = 256 << 10;
 /// Idle time after which the sender closes a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Idle time after which the receiver closes a connection, in case the sender has vanished.
+/// Time without a whole frame after which the receiver closes a connection, in case the sender has vanished.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
 /// Pause after a failed connection.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -138,12 +135,20 @@ async fn run_link(
     mut messages: mpsc::Receiver<Outgoing>,
     inputs: mpsc::WeakSender<Input>,
 ) {
-    let mut outage = None;
+    let (mut outage, mut logged_encryption) = (None, None);
     while let Some(first) = messages.recv().await {
         let sent = match timeout(CONNECT_TIMEOUT, connect(addr, &cluster)).await {
-            Ok(Ok((stream, cipher))) => {
+            Ok(Ok(channel)) => {
                 outage = None;
-                send_messages(stream, cipher, first, &mut messages).await
+                if let Some(encryption) = channel.encryption()
+                    && logged_encryption.replace(encryption) != Some(encryption)
+                {
+                    tracing::info!("the connection to the server at {addr} uses {encryption}");
+                }
+                tokio::select! {
+                    sent = send_messages(&channel, first, &mut messages) => sent,
+                    error = supervise_outbound(&channel) => Err(error),
+                }
             }
             Ok(Err(error)) => Err(error),
             Err(_) => Err(io::ErrorKind::TimedOut.into()),
@@ -160,12 +165,7 @@ async fn run_link(
             && let Some(name) = gossip::name_if_alive(&cluster, server)
         {
             outage.is_logged = true;
-            tracing::warn!(
-                "server {name} answers gossip, but its TCP port {port} at {ip} does not answer ({error}): open that port in the \
-                 firewall, or choose another there with --peers",
-                port = addr.port(),
-                ip = addr.ip(),
-            );
+            warn_of_outage(&name, addr, &error);
         }
         while messages.try_recv().is_ok() {}
         if let Some(inputs) = inputs.upgrade() {
@@ -175,47 +175,65 @@ async fn run_link(
     }
 }
 
-async fn connect(addr: SocketAddr, cluster: &Cluster) -> io::Result<(TcpStream, FrameCipher)> {
-    let mut stream = TcpStream::connect(addr).await?;
+fn warn_of_outage(name: &NodeName, addr: SocketAddr, error: &io::Error) {
+    let (ip, port) = (addr.ip(), addr.port());
+    // A local firewall can cause this kind, too, but then the error is the system's and has no inner error.
+    if error.get_ref().is_some() && error.kind() == io::ErrorKind::PermissionDenied {
+        tracing::warn!("server {name} answers gossip, but refuses connections at {addr}: {error}");
+    } else {
+        tracing::warn!(
+            "server {name} answers gossip, but its TCP port {port} at {ip} does not answer ({error}): open that port in the \
+             firewall, or choose another there with --peers"
+        );
+    }
+}
+
+async fn connect(addr: SocketAddr, cluster: &Cluster) -> io::Result<Channel> {
+    let stream = TcpStream::connect(addr).await?;
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
     socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
-    let mut listener_salt = Salt::default();
-    stream.read_exact(&mut listener_salt).await?;
-    let dialer_salt = entropy()?;
-    stream.write_all(&dialer_salt).await?;
-    let cipher =
-        FrameCipher::following(cluster, StreamKind::Messages, &listener_salt, &dialer_salt);
-    Ok((stream, cipher))
+    Channel::dial(stream, addr, cluster, Purpose::Cell).await
+}
+
+/// Supervises a channel on which this server only sends. The peer sends nothing but proofs of its keys.
+async fn supervise_outbound(channel: &Channel) -> io::Error {
+    let read_proofs = async {
+        let _ = channel.receive().await;
+        // If the peer has closed the connection, the next write fails.
+        core::future::pending().await
+    };
+    tokio::select! {
+        error = channel.supervise() => error,
+        error = read_proofs => error,
+    }
 }
 
 /// Sends messages. Returns `true` after the idle timeout, `false` when the queue is closed.
 async fn send_messages(
-    stream: TcpStream,
-    mut cipher: FrameCipher,
+    channel: &Channel,
     first: Outgoing,
     messages: &mut mpsc::Receiver<Outgoing>,
 ) -> io::Result<bool> {
-    let mut stream = BufWriter::with_capacity(64 << 10, stream);
     let mut next = Some(first);
     while let Some(Outgoing { parcel: message, under_way }) = next {
         if let Some(bytes) = message.short() {
-            write_frames(&mut stream, &mut cipher, bytes, true).await?;
+            channel.send(bytes, true).await?;
         } else {
             #[cfg(target_os = "linux")]
-            socket2::SockRef::from(stream.get_ref()).set_tcp_notsent_lowat(UNSENT_MAX)?;
+            channel.limit_unsent(UNSENT_MAX).await?;
             let mut parts = encode_parts(message);
             let mut part = parts.recv().await;
             while let Some(bytes) = part {
                 part = parts.recv().await;
-                write_frames(&mut stream, &mut cipher, &bytes, part.is_none()).await?;
+                channel.send(&bytes, part.is_none()).await?;
             }
         }
         drop(under_way);
         next = match messages.try_recv() {
             Ok(message) => Some(message),
             Err(_) => {
-                stream.flush().await?;
+                channel.flush().await?;
                 match timeout(IDLE_TIMEOUT, messages.recv()).await {
                     Ok(message) => message,
                     Err(_) => return Ok(true),
@@ -224,24 +242,6 @@ async fn send_messages(
         };
     }
     Ok(false)
-}
-
-/// Writes a part of a message as frames.
-async fn write_frames(
-    stream: &mut BufWriter<TcpStream>,
-    cipher: &mut FrameCipher,
-    bytes: &[u8],
-    is_last: bool,
-) -> io::Result<()> {
-    let mut frames = bytes.chunks(FRAME_MAX).peekable();
-    while let Some(frame) = frames.next() {
-        let sealed = cipher.seal(frame).ok_or(io::ErrorKind::InvalidInput)?;
-        let continued = if frames.peek().is_some() || !is_last { CONTINUED } else { 0 };
-        let len = u32::try_from(sealed.len()).map_err(io::Error::other)?;
-        stream.write_u32(len | continued).await?;
-        stream.write_all(&sealed).await?;
-    }
-    Ok(())
 }
 
 /// Encodes a snapshot on a blocking thread, one part ahead of the sender. It is encoded twice, because the header needs
@@ -265,10 +265,11 @@ pub(super) async fn listen(
     inputs: mpsc::WeakSender<Input>,
 ) {
     let limited = LimitedListener::new(listener, INBOUND_MAX);
+    let acceptor = Acceptor::new(cluster, Purpose::Cell);
     while let Some(AcceptedConnection { stream, permit, .. }) = limited.accept().await {
-        let (cluster, inputs) = (cluster.clone(), inputs.clone());
+        let (acceptor, inputs) = (acceptor.clone(), inputs.clone());
         tokio::spawn(async move {
-            if let Err(error) = receive_messages(stream, &cluster, &inputs).await {
+            if let Err(error) = serve_connection(stream, &acceptor, &inputs).await {
                 tracing::debug!(%error, "a server's connection has ended");
             }
             drop(permit);
@@ -276,38 +277,34 @@ pub(super) async fn listen(
     }
 }
 
-async fn receive_messages(
-    mut stream: TcpStream,
-    cluster: &Cluster,
+async fn serve_connection(
+    stream: TcpStream,
+    acceptor: &Acceptor,
     inputs: &mpsc::WeakSender<Input>,
 ) -> io::Result<()> {
-    let listener_salt = entropy()?;
-    stream.write_all(&listener_salt).await?;
-    let mut dialer_salt = Salt::default();
-    timeout(CONNECT_TIMEOUT, stream.read_exact(&mut dialer_salt)).await??;
-    let mut cipher =
-        FrameCipher::following(cluster, StreamKind::Messages, &listener_salt, &dialer_salt);
-    let mut stream = BufReader::with_capacity(64 << 10, stream);
+    // The handshake has two short writes, and the second must not wait for the acknowledgement of the first.
+    stream.set_nodelay(true)?;
+    let channel = acceptor.accept(stream).await?;
+    tokio::select! {
+        received = receive_messages(&channel, inputs) => received,
+        error = channel.supervise() => Err(error),
+    }
+}
+
+async fn receive_messages(channel: &Channel, inputs: &mpsc::WeakSender<Input>) -> io::Result<()> {
     let (mut parts, mut message_len) = (Vec::<Vec<u8>>::new(), 0);
     loop {
-        let head = timeout(READ_TIMEOUT, stream.read_u32()).await??;
-        let len = (head & !CONTINUED) as usize;
-        // Encryption adds a header and a tag.
-        if len > FRAME_MAX + 64 || message_len + len > MESSAGE_MAX {
-            return Err(io::Error::other("a frame is too long"));
+        let frame = timeout(READ_TIMEOUT, channel.receive()).await??;
+        let Frame { bytes, is_last } = frame.ok_or(io::ErrorKind::UnexpectedEof)?;
+        message_len += bytes.len();
+        if message_len > MESSAGE_MAX {
+            return Err(io::Error::other("a message is too long"));
         }
-        let mut frame = vec![0; len];
-        stream.read_exact(&mut frame).await?;
-        let text = cipher.open(&mut frame);
-        let text = text.ok_or_else(|| {
-            io::Error::other("the peer uses another encryption key: give all servers the same --encrypt-key-file")
-        })?;
-        message_len += text.len();
-        match parts.last_mut().filter(|last| last.len() + text.len() <= FRAME_MAX) {
-            Some(last) => last.extend_from_slice(text),
-            None => parts.push(text.to_vec()),
+        match parts.last_mut().filter(|last| last.len() + bytes.len() <= FRAME_MAX) {
+            Some(last) => last.extend_from_slice(&bytes),
+            None => parts.push(bytes),
         }
-        if head & CONTINUED == 0 {
+        if is_last {
             let Some(inputs) = inputs.upgrade() else { return Ok(()) };
             let parts = LongReader::from(core::mem::take(&mut parts));
             let read = match core::mem::take(&mut message_len) > FRAME_MAX {

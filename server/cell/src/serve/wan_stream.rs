@@ -1,32 +1,29 @@
-//! Connections for requests between datacentres: byte streams whose frames are encrypted with the keys of the WAN pool,
-//! if the pool has keys.
+//! Connections for requests between datacentres: byte streams over a [`Channel`] with the keys of the WAN pool.
 
 use core::time::Duration;
 use std::io;
 use std::net::SocketAddr;
 
 use axum::serve::Listener;
-use rumormill_mio::entropy;
 use rumormill_tokio::Cluster;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{
-    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, DuplexStream, copy,
-    duplex, sink, split,
+    AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf, duplex, split,
 };
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::cipher::{FrameCipher, Salt, StreamKind};
+use super::channel::{Acceptor, Channel, Purpose};
 use super::limited_listener::{AcceptedConnection, LimitedListener};
 
 /// Maximum length of a frame's plaintext in bytes.
-const FRAME_MAX: usize = 16 << 10;
+const FRAME_MAX: usize = Purpose::Wan.frame_max();
 /// Maximum number of inbound connections.
 const INBOUND_MAX: usize = 1_024;
-/// Timeout of the handshake, which takes two round trips.
+/// Timeout for connecting, which takes two round trips with the handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for the first frame of an inbound connection. Until that frame decrypts, the peer is not authenticated.
+/// Timeout for the first frame of an inbound connection. A server of 0.1.3 authenticates only by that frame.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before TCP sends keepalive probes.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(5);
@@ -38,16 +35,12 @@ const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Opens a connection to a server of another datacentre.
 pub(crate) async fn dial(addr: SocketAddr, cluster: &Cluster) -> io::Result<DuplexStream> {
     let connect = async {
-        let mut tcp = TcpStream::connect(addr).await?;
+        let tcp = TcpStream::connect(addr).await?;
         set_socket_options(&tcp)?;
-        let mut listener = Salt::default();
-        tcp.read_exact(&mut listener).await?;
-        let dialer = entropy()?;
-        tcp.write_all(&dialer).await?;
-        let [requests, responses] = ciphers(cluster, &listener, &dialer);
+        let channel = Channel::dial(tcp, addr, cluster, Purpose::Wan).await?;
         let (near, far) = duplex(FRAME_MAX);
         // No timeout: a blocking query may take minutes.
-        tokio::spawn(relay(tcp, far, requests, responses, Duration::MAX));
+        tokio::spawn(relay(channel, far, Duration::MAX));
         Ok(near)
     };
     timeout(HANDSHAKE_TIMEOUT, connect)
@@ -57,22 +50,13 @@ pub(crate) async fn dial(addr: SocketAddr, cluster: &Cluster) -> io::Result<Dupl
 
 /// Performs the handshake of an inbound connection. Returns the plaintext stream, and the future that relays it.
 async fn accept_stream(
-    mut tcp: TcpStream,
-    cluster: &Cluster,
+    tcp: TcpStream,
+    acceptor: &Acceptor,
 ) -> io::Result<(DuplexStream, impl Future<Output = ()> + use<>)> {
     set_socket_options(&tcp)?;
-    let listener = entropy()?;
-    tcp.write_all(&listener).await?;
-    let mut dialer = Salt::default();
-    timeout(HANDSHAKE_TIMEOUT, tcp.read_exact(&mut dialer)).await??;
-    let [requests, responses] = ciphers(cluster, &listener, &dialer);
+    let channel = acceptor.accept(tcp).await?;
     let (near, far) = duplex(FRAME_MAX);
-    Ok((near, relay(tcp, far, responses, requests, FIRST_REQUEST_TIMEOUT)))
-}
-
-fn ciphers(cluster: &Cluster, listener: &Salt, dialer: &Salt) -> [FrameCipher; 2] {
-    let cipher = |kind| FrameCipher::following(cluster, kind, listener, dialer);
-    [StreamKind::Requests, StreamKind::Responses].map(cipher)
+    Ok((near, relay(channel, far, FIRST_REQUEST_TIMEOUT)))
 }
 
 /// Makes TCP detect a partition, even while both sides are waiting.
@@ -88,78 +72,44 @@ fn set_socket_options(tcp: &TcpStream) -> io::Result<()> {
 }
 
 /// Relays bytes in both directions until either side closes.
-async fn relay(
-    mut tcp: TcpStream,
-    plain: DuplexStream,
-    sealer: FrameCipher,
-    opener: FrameCipher,
-    first_timeout: Duration,
-) {
-    let (mut tcp_reader, tcp_writer) = tcp.split();
+async fn relay(channel: Channel, plain: DuplexStream, first_timeout: Duration) {
     let (plain_reader, plain_writer) = split(plain);
     let has_sent_all = tokio::select! {
-        sent = seal_frames(plain_reader, tcp_writer, sealer) => sent.is_ok(),
-        received = open_frames(&mut tcp_reader, plain_writer, opener, first_timeout) => {
-            if let Err(error) = received {
-                tracing::debug!(%error, "a connection between datacentres has ended");
-            }
-            false
-        }
+        sent = send_frames(plain_reader, &channel) => sent.map(|()| true),
+        received = receive_frames(&channel, plain_writer, first_timeout) => received.map(|()| false),
+        error = channel.supervise() => Err(error),
     };
-    if has_sent_all {
+    match has_sent_all {
         // Closing a socket with unread input sends a reset, which could discard the response.
-        let _ = timeout(LINGER_TIMEOUT, copy(&mut tcp_reader, &mut sink())).await;
+        Ok(true) => timeout(LINGER_TIMEOUT, channel.discard_input()).await.unwrap_or_default(),
+        Ok(false) => {}
+        Err(error) => tracing::debug!(%error, "a connection between datacentres has ended"),
     }
 }
 
-async fn seal_frames(
-    mut from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
-    mut cipher: FrameCipher,
-) -> io::Result<()> {
+async fn send_frames(mut from: ReadHalf<DuplexStream>, to: &Channel) -> io::Result<()> {
     let mut text = vec![0; FRAME_MAX];
     loop {
         let len = from.read(&mut text).await?;
         if len == 0 {
             return to.shutdown().await;
         }
-        let sealed = cipher.seal(&text[..len]).ok_or(io::ErrorKind::InvalidInput)?;
-        let mut frame =
-            u32::try_from(sealed.len()).map_err(io::Error::other)?.to_be_bytes().to_vec();
-        frame.extend_from_slice(&sealed);
-        to.write_all(&frame).await?;
+        to.send(&text[..len], true).await?;
+        to.flush().await?;
     }
 }
 
-async fn open_frames(
-    from: impl AsyncRead + Unpin,
-    mut to: impl AsyncWrite + Unpin,
-    mut cipher: FrameCipher,
+async fn receive_frames(
+    from: &Channel,
+    mut to: WriteHalf<DuplexStream>,
     first_timeout: Duration,
 ) -> io::Result<()> {
     let mut read_timeout = first_timeout;
-    let mut from = BufReader::with_capacity(FRAME_MAX, from);
-    loop {
-        let len = match timeout(read_timeout, from.read_u32()).await? {
-            Ok(len) => len as usize,
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        // Encryption adds a header and a tag.
-        if len > FRAME_MAX + 64 {
-            return Err(io::Error::other(
-                "a frame is too long: the peer may use another encryption key",
-            ));
-        }
-        let mut sealed = vec![0; len];
-        from.read_exact(&mut sealed).await?;
-        let text = cipher.open(&mut sealed);
-        let text = text.ok_or_else(|| {
-            io::Error::other("the peer uses another encryption key: give all servers the same --encrypt-key-file")
-        })?;
-        to.write_all(text).await?;
+    while let Some(frame) = timeout(read_timeout, from.receive()).await?? {
+        to.write_all(&frame.bytes).await?;
         read_timeout = Duration::MAX;
     }
+    Ok(())
 }
 
 /// Listener for the connections of other datacentres.
@@ -185,15 +135,16 @@ async fn accept_all(
     sender: mpsc::Sender<(DuplexStream, SocketAddr)>,
 ) {
     let limited = LimitedListener::new(listener, INBOUND_MAX);
+    let acceptor = Acceptor::new(cluster, Purpose::Wan);
     loop {
         let connection = tokio::select! {
             connection = limited.accept() => connection,
             () = sender.closed() => return,
         };
         let Some(AcceptedConnection { stream, from, permit }) = connection else { return };
-        let (cluster, sender) = (cluster.clone(), sender.clone());
+        let (acceptor, sender) = (acceptor.clone(), sender.clone());
         tokio::spawn(async move {
-            match accept_stream(stream, &cluster).await {
+            match accept_stream(stream, &acceptor).await {
                 Ok((stream, relayed)) => {
                     if sender.send((stream, from)).await.is_ok() {
                         relayed.await;

@@ -1,4 +1,4 @@
-//! Encryption of the connections between servers, with the keys of the gossip cluster if it has keys.
+//! The key derivation and the frames of release 0.1.3.
 //!
 //! The keys of a connection are derived from the cluster's keys and a random salt of each side. So frames cannot be
 //! replayed on another connection, and a counter can serve as the nonce.
@@ -95,7 +95,7 @@ impl FrameCipher {
         Self { context, cluster: None, keys, refreshed_at, former_keys: Vec::new(), frames: 0 }
     }
 
-    /// Creates a cipher that follows the keys of a member. If the member has none, the connection stays unencrypted.
+    /// Creates a cipher that follows the keys of a member.
     pub(super) fn following(
         cluster: &Cluster,
         kind: StreamKind,
@@ -134,9 +134,6 @@ impl FrameCipher {
 
     /// Encrypts the next frame.
     pub(super) fn seal(&mut self, text: &[u8]) -> Option<Vec<u8>> {
-        if self.keys.is_empty() {
-            return Some(text.to_vec());
-        }
         self.refresh_if_due();
         let nonce = self.nonce();
         let mut sealed = vec![0; SEAL_HEADER];
@@ -149,9 +146,6 @@ impl FrameCipher {
 
     /// Decrypts the next frame; `None` if no key fits, or a frame is missing.
     pub(super) fn open<'a>(&mut self, sealed: &'a mut [u8]) -> Option<&'a [u8]> {
-        if self.keys.is_empty() {
-            return Some(sealed);
-        }
         let nonce = self.nonce();
         let is_next = sealed.get(1..13) == Some(&nonce);
         if !is_next {

@@ -1,0 +1,346 @@
+//! The channel between two servers, of one cell or of two datacentres: frames on a TCP connection, which Noise protects
+//! if the gossip cluster has keys.
+//!
+//! ```text
+//! listener:  greeting [16]  |  Noise's second message [48]  |  frames
+//! dialer:    greeting [16]  |  Noise's first message [48]   |  frames
+//! frame   := continued (1 bit) | length (31 bits) | body
+//! ```
+//!
+//! Server A dials server B. A sends [`NOISE_GREETING`] and the first message at once, so the handshake takes one round
+//! trip. B answers, and accepts the connection when A's first frame decrypts. Servers without keys exchange only the
+//! greetings, and send their frames in plaintext. A server with keys never sends or accepts plaintext.
+
+// | module | content |
+// |---|---|
+// | `noise` | the handshake, the encryption of frames, and proofs of the gossip key |
+// | `primitives` | ring's algorithms for snow |
+// | `legacy` | the encryption of release 0.1.3, and the rule for when it is used |
+mod legacy;
+mod noise;
+mod primitives;
+#[cfg(test)]
+mod tests;
+
+use core::convert::Infallible;
+use core::time::Duration;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use rumormill::Key;
+use rumormill_tokio::Cluster;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter, copy, sink};
+use tokio::net::TcpStream;
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::sync::Mutex as AsyncMutex;
+use tokio::time::{sleep, timeout};
+
+/// The first bytes that each side sends.
+type Greeting = [u8; 16];
+
+/// Greeting of a dialer that goes on with Noise.
+const NOISE_GREETING: Greeting = *b"rumormill noise1";
+/// Bit in a frame's length that is set if the message continues in the next frame. Noise does not use the bit, because
+/// the length is not encrypted.
+const CONTINUED: u32 = 1 << 31;
+/// Timeout for the whole handshake of an inbound connection.
+const ACCEPT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Interval at which an open connection reads the cluster's keys. Reading them for each frame would contend with gossip.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of checks in a row that a peer may fail. Frames that were sent just before a key was removed arrive within
+/// this time. Checks are counted instead of seconds, so that a paused process does not blame its peers.
+const FAILED_CHECKS_MAX: u32 = 10;
+
+/// What a connection carries. The handshake binds the purpose, so a connection cannot be diverted to the other port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Messages from the dialer to another server of its cell.
+    Cell,
+    /// HTTP requests to another datacentre, and their responses.
+    Wan,
+}
+
+impl Purpose {
+    /// Returns the maximum length of a frame's plaintext in bytes.
+    pub(super) const fn frame_max(self) -> usize {
+        match self {
+            Self::Cell => 1 << 20,
+            Self::Wan => 16 << 10,
+        }
+    }
+}
+
+/// A message, or a part of a message.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Frame {
+    pub(super) bytes: Vec<u8>,
+    /// Set if the message ends with this frame.
+    pub(super) is_last: bool,
+}
+
+/// The encryption of one connection.
+#[derive(Debug)]
+enum Protection {
+    Plain,
+    Noise(Box<noise::Session>),
+    Legacy(Box<legacy::Session>),
+}
+
+impl Protection {
+    /// Encrypts the next frame, and puts its length in front.
+    fn seal(&mut self, text: &[u8], is_last: bool) -> io::Result<Vec<u8>> {
+        let continued = if is_last { 0 } else { CONTINUED };
+        match self {
+            Self::Plain => encode_frame(text, continued),
+            Self::Noise(session) => encode_frame(&session.seal(text, is_last)?, 0),
+            Self::Legacy(session) => encode_frame(&session.seal(text)?, continued),
+        }
+    }
+
+    /// Decrypts the next frame. Returns `None` for a frame that carries no data.
+    fn open(&mut self, body: Vec<u8>, is_last: bool) -> io::Result<Option<Frame>> {
+        match self {
+            Self::Plain => Ok(Some(Frame { bytes: body, is_last })),
+            Self::Noise(session) => session.open(&body),
+            Self::Legacy(session) => Ok(Some(Frame { bytes: session.open(body)?, is_last })),
+        }
+    }
+}
+
+fn encode_frame(body: &[u8], flags: u32) -> io::Result<Vec<u8>> {
+    let len = u32::try_from(body.len()).map_err(io::Error::other)?;
+    Ok([&(len | flags).to_be_bytes(), body].concat())
+}
+
+/// Returns the error for a peer that does not share a key with this server. Its kind is `PermissionDenied`.
+fn wrong_key() -> io::Error {
+    io::Error::new(
+        io::ErrorKind::PermissionDenied,
+        "the peer uses another encryption key: give all servers the same --encrypt-key-file",
+    )
+}
+
+/// Returns the cluster's keys, with the primary key first.
+fn read_keys(cluster: &Cluster) -> Vec<Key> {
+    cluster.call(|node, _| node.keyring().keys().cloned().collect())
+}
+
+/// The listening side of the handshake, for all connections to one port.
+#[derive(Clone, Debug)]
+pub(super) struct Acceptor {
+    cluster: Cluster,
+    purpose: Purpose,
+    legacy: legacy::Admission,
+}
+
+impl Acceptor {
+    pub(super) fn new(cluster: Cluster, purpose: Purpose) -> Self {
+        Self { legacy: legacy::Admission::start(cluster.clone(), purpose), cluster, purpose }
+    }
+
+    /// Performs the handshake of an inbound connection, within [`ACCEPT_TIMEOUT`].
+    ///
+    /// A server of 0.1.3 authenticates only by its first frame, so the caller must limit the wait for that frame.
+    pub(super) async fn accept(&self, tcp: TcpStream) -> io::Result<Channel> {
+        timeout(ACCEPT_TIMEOUT, self.shake_hands(tcp)).await?
+    }
+
+    async fn shake_hands(&self, mut tcp: TcpStream) -> io::Result<Channel> {
+        let own = legacy::listener_greeting()?;
+        tcp.write_all(&own).await?;
+        let greeting = read_greeting(&mut tcp).await?;
+        let keys = read_keys(&self.cluster);
+        let protection = if greeting == NOISE_GREETING {
+            Protection::Noise(noise::respond(&mut tcp, self.purpose, &keys).await?)
+        } else if keys.is_empty() {
+            Protection::Plain
+        } else {
+            Protection::Legacy(self.legacy.accept(&own, &greeting).await?)
+        };
+        Ok(Channel::new(tcp, &self.cluster, self.purpose, protection))
+    }
+}
+
+async fn read_greeting(tcp: &mut TcpStream) -> io::Result<Greeting> {
+    let mut greeting = Greeting::default();
+    tcp.read_exact(&mut greeting).await?;
+    Ok(greeting)
+}
+
+/// A connection after its handshake.
+///
+/// The owner must poll [`supervise`](Self::supervise) and [`receive`](Self::receive) for as long as it uses the channel,
+/// even if it only sends. Otherwise the channel does not follow a key rotation.
+#[derive(Debug)]
+pub(super) struct Channel {
+    cluster: Cluster,
+    purpose: Purpose,
+    reader: AsyncMutex<BufReader<OwnedReadHalf>>,
+    /// Locked from the encryption of a frame until the frame is written, because the peer decrypts frames in order.
+    writer: AsyncMutex<BufWriter<OwnedWriteHalf>>,
+    protection: Mutex<Protection>,
+}
+
+impl Channel {
+    /// Performs the handshake of an outbound connection to `addr`. The caller must limit the time.
+    pub(super) async fn dial(
+        mut tcp: TcpStream,
+        addr: SocketAddr,
+        cluster: &Cluster,
+        purpose: Purpose,
+    ) -> io::Result<Self> {
+        let Some(key) = read_keys(cluster).into_iter().next() else {
+            read_greeting(&mut tcp).await?;
+            tcp.write_all(&Greeting::default()).await?;
+            return Ok(Self::new(tcp, cluster, purpose, Protection::Plain));
+        };
+        let is_listed_as_old = legacy::is_old_server(cluster, purpose, addr);
+        if is_listed_as_old && let Some(session) = legacy::dial(&mut tcp, cluster, purpose).await? {
+            return Ok(Self::new(tcp, cluster, purpose, Protection::Legacy(session)));
+        }
+        let (initiator, first) = noise::Initiator::start(purpose, key)?;
+        tcp.write_all(&[&NOISE_GREETING[..], &first].concat()).await?;
+        if !is_listed_as_old {
+            read_greeting(&mut tcp).await?;
+        }
+        let session = initiator.finish(&mut tcp).await?;
+        Ok(Self::new(tcp, cluster, purpose, Protection::Noise(session)))
+    }
+
+    fn new(tcp: TcpStream, cluster: &Cluster, purpose: Purpose, protection: Protection) -> Self {
+        let (reader, writer) = tcp.into_split();
+        let capacity = purpose.frame_max().min(64 << 10);
+        Self {
+            cluster: cluster.clone(),
+            purpose,
+            reader: AsyncMutex::new(BufReader::with_capacity(capacity, reader)),
+            writer: AsyncMutex::new(BufWriter::with_capacity(capacity, writer)),
+            protection: Mutex::new(protection),
+        }
+    }
+
+    fn protection(&self) -> MutexGuard<'_, Protection> {
+        self.protection.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the name of the encryption for the log, or `None` for plaintext.
+    pub(super) fn encryption(&self) -> Option<&'static str> {
+        match *self.protection() {
+            Protection::Plain => None,
+            Protection::Noise(_) => Some(noise::PROTOCOL),
+            Protection::Legacy(_) => Some(legacy::NAME),
+        }
+    }
+
+    /// Returns the maximum length of a frame's plaintext on this connection, in bytes.
+    fn text_max(&self) -> usize {
+        match *self.protection() {
+            Protection::Noise(_) => self.purpose.frame_max().min(noise::TEXT_MAX),
+            _ => self.purpose.frame_max(),
+        }
+    }
+
+    /// Writes a part of a message, in as many frames as it needs. The last bytes wait for [`flush`](Self::flush).
+    pub(super) async fn send(&self, bytes: &[u8], is_last: bool) -> io::Result<()> {
+        let mut writer = self.writer.lock().await;
+        let mut texts = bytes.chunks(self.text_max()).peekable();
+        while let Some(text) = texts.next() {
+            let frame = self.protection().seal(text, is_last && texts.peek().is_none())?;
+            writer.write_all(&frame).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn flush(&self) -> io::Result<()> {
+        self.writer.lock().await.flush().await
+    }
+
+    /// Flushes, and tells the peer that nothing more follows.
+    pub(super) async fn shutdown(&self) -> io::Result<()> {
+        self.writer.lock().await.shutdown().await
+    }
+
+    /// Limits the number of bytes that wait unsent in the kernel.
+    #[cfg(target_os = "linux")]
+    pub(super) async fn limit_unsent(&self, bytes: u32) -> io::Result<()> {
+        let writer = self.writer.lock().await;
+        let tcp: &TcpStream = writer.get_ref().as_ref();
+        socket2::SockRef::from(tcp).set_tcp_notsent_lowat(bytes)
+    }
+
+    /// Reads the next frame with data, or `None` if the peer has closed the connection. If the caller cancels the read,
+    /// it must not receive again, because a part of a frame may be lost.
+    pub(super) async fn receive(&self) -> io::Result<Option<Frame>> {
+        let mut reader = self.reader.lock().await;
+        loop {
+            let head = match reader.read_u32().await {
+                Ok(head) => head,
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+                Err(error) => return Err(error),
+            };
+            let len = (head & !CONTINUED) as usize;
+            // Encryption adds a header and a tag.
+            if len > self.text_max() + 64 {
+                return Err(io::Error::other("a frame is too long"));
+            }
+            let mut body = vec![0; len];
+            reader.read_exact(&mut body).await?;
+            if let Some(frame) = self.protection().open(body, head & CONTINUED == 0)? {
+                return Ok(Some(frame));
+            }
+        }
+    }
+
+    /// Reads and drops all bytes until the peer closes the connection.
+    pub(super) async fn discard_input(&self) {
+        let _ = copy(&mut *self.reader.lock().await, &mut sink()).await;
+    }
+
+    /// Follows the cluster's keys. Returns only when the connection must end, with the reason.
+    pub(super) async fn supervise(&self) -> io::Error {
+        // The two loops are separate, because a peer that stops reading must not stop the checks.
+        tokio::select! {
+            never = self.send_proofs() => match never {},
+            error = self.check_peer() => error,
+        }
+    }
+
+    async fn send_proofs(&self) -> Infallible {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            // The owner of the channel notices a broken connection, after it has read what has arrived.
+            let _ = self.prove_primary_key().await;
+        }
+    }
+
+    /// Sends a proof of the primary key, unless the peer has that proof.
+    async fn prove_primary_key(&self) -> io::Result<()> {
+        let mut writer = self.writer.lock().await;
+        let proof = match (&mut *self.protection(), read_keys(&self.cluster).first()) {
+            (Protection::Noise(session), Some(key)) if !session.has_proven(key) => {
+                session.seal_proof(key)?
+            }
+            _ => return Ok(()),
+        };
+        writer.write_all(&encode_frame(&proof, 0)?).await?;
+        writer.flush().await
+    }
+
+    async fn check_peer(&self) -> io::Error {
+        let mut failed_checks = 0;
+        while failed_checks < FAILED_CHECKS_MAX {
+            sleep(CHECK_INTERVAL).await;
+            failed_checks = if self.is_peer_trusted() { 0 } else { failed_checks + 1 };
+        }
+        io::Error::other("the connection's key or kind of encryption is no longer accepted")
+    }
+
+    fn is_peer_trusted(&self) -> bool {
+        match &*self.protection() {
+            Protection::Plain => read_keys(&self.cluster).is_empty(),
+            Protection::Noise(session) => session.peer_has_one_of(&read_keys(&self.cluster)),
+            Protection::Legacy(_) => legacy::find_old_server(&self.cluster, self.purpose).is_some(),
+        }
+    }
+}
