@@ -171,6 +171,7 @@ step_upgrade() {
     needs history released-program
     needs_program release
     check tests/upgrade.py "$RELEASED_KV" "$KV"
+    check tests/encrypted_upgrade.py "$KV" one-cell --from "$RELEASED_KV"
     check tests/large_upgrade.py "$KV" --from "$RELEASED_KV"
     check tests/rolling.py "$KV" --times "$(rolling_runs)" --from "$RELEASED_KV"
 }

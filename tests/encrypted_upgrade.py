@@ -1,0 +1,154 @@
+#!/usr/bin/env python3
+"""Encrypted cells of release 0.1.3 roll to this program under load, lose no acknowledged write, and end up with Noise."""
+
+import argparse
+import itertools
+import re
+import threading
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+
+from harness import Cell, Context, Node, expect, free_port, main, wait_until
+
+NOISE = "Noise_NNpsk0_25519_AESGCM_SHA256"
+OLD_ENCRYPTION = "the encryption of 0.1.3"
+CELL_PORT, WAN_PORT = "the port for the cell's servers", "the port for other datacentres"
+# Just longer than a message of Noise.
+LONG_VALUE = bytes(range(256)) * 260
+
+# A server, and the query string that selects a datacentre.
+Route = tuple[Node, str]
+
+
+def key_flags(context: Context) -> list[str | Path]:
+    path = context.folder / "keys"
+    path.touch(0o600)
+    path.write_text(context.cli("keygen").stdout)
+    return ["--encrypt-key-file", path]
+
+
+@contextmanager
+def load(routes: Sequence[Route]) -> Iterator[Callable[[], None]]:
+    """Writes new keys along each route, and checks at the end that each route reads all that it had acknowledged.
+
+    Yields a function that waits until every route has acknowledged more writes, and one has carried a long value.
+    """
+    stop = threading.Event()
+    acknowledged: list[list[str]] = [[] for _ in routes]
+    long_routes = itertools.cycle(routes)
+
+    def write(number: int) -> None:
+        server, query = routes[number]
+        for turn in itertools.count():
+            if stop.wait(0.02):
+                return
+            key = f"load/{number}/{turn}"
+            if server.put(f"/v1/kv/{key}?{query}", key).body == b"true":
+                acknowledged[number].append(key)
+
+    def wait_for_writes() -> None:
+        goals = [len(keys) + 10 for keys in acknowledged]
+        for (server, _), keys, goal in zip(routes, acknowledged, goals, strict=True):
+            wait_until(lambda keys=keys, goal=goal: len(keys) >= goal, f"{server.name} acknowledges writes", 60)
+        pass_long_value(*next(long_routes))
+
+    threads = [threading.Thread(target=write, args=[number]) for number in range(len(routes))]
+    for thread in threads:
+        thread.start()
+    try:
+        yield wait_for_writes
+    finally:
+        stop.set()
+        for thread in threads:
+            thread.join()
+    for (server, query), keys in zip(routes, acknowledged, strict=True):
+        lost = set(keys) - set(server.get(f"/v1/kv/load/?keys&consistent&{query}").json())
+        expect(not lost, f"{len(lost)} writes through {server.name} are lost:", sorted(lost)[:5])
+    print(f"{sum(map(len, acknowledged))} writes were acknowledged, and none is lost")
+
+
+def pass_long_value(server: Node, query: str) -> None:
+    path = f"/v1/kv/long?raw&{query}"
+    wait_until(lambda: server.put(path, LONG_VALUE).ok, f"{server.name} takes a long value")
+    wait_until(lambda: server.get(path).body == LONG_VALUE, f"{server.name} returns the long value")
+
+
+def replace(server: Node, program: Path) -> None:
+    expect(server.stop() == 0, f"{server.name} does not stop cleanly")
+    server.program = program
+    server.start()
+    server.wait_ready()
+
+
+def accepts_old_encryption(server: Node, port: str) -> bool:
+    changes = re.findall(f"so {port} (also accepts|accepts only)", server.log(latest_run=True))
+    return changes[-1:] == ["also accepts"]
+
+
+def wait_for_only_noise(server: Node, port: str) -> None:
+    wait_until(lambda: not accepts_old_encryption(server, port), f"{server.name} accepts only Noise", timeout=60)
+
+
+def encryptions(server: Node) -> set[str]:
+    """Returns the kinds of encryption of the latest connection to each other server."""
+    found = re.findall(f"server at (\\S+) uses ({NOISE}|{OLD_ENCRYPTION})", server.log(latest_run=True))
+    return set(dict(found).values())
+
+
+def one_cell(context: Context) -> None:
+    """Three servers are upgraded one by one. One is rolled back on the way, and another after all use Noise."""
+    old, new = context.args.released, context.program
+    cell = Cell(old, context.folder, flags=key_flags(context)).start()
+    a, b, c = cell
+    with load([(server, "") for server in cell]) as wait_for_writes:
+        wait_for_writes()
+        replace(a, new)
+        wait_for_writes()
+        expect(encryptions(a) == {OLD_ENCRYPTION}, "a reaches the old servers by", encryptions(a))
+        expect(accepts_old_encryption(a, CELL_PORT), "a does not log that it accepts the old encryption")
+        for server, program in (b, new), (a, old), (c, new), (a, new):
+            replace(server, program)
+            wait_for_writes()
+        for server in cell:
+            wait_for_only_noise(server, CELL_PORT)
+        for program in old, new:
+            replace(b, program)
+            wait_for_writes()
+        # Only a leader is sure to connect to all other servers.
+        for server in cell:
+            cell.transfer_leadership(server.name)
+            wait_for_writes()
+            expect(encryptions(server) == {NOISE}, f"{server.name} uses", encryptions(server))
+            wait_for_only_noise(server, CELL_PORT)
+
+
+def two_datacentres(context: Context) -> None:
+    """Requests pass in both directions between datacentres of different versions, also after a rollback."""
+    old, new = context.args.released, context.program
+    flags, wan = key_flags(context), [f"127.0.0.1:{free_port()}" for _ in range(2)]
+
+    def start_datacentre(name: str, address: str) -> Node:
+        own = ["--datacenter", name, "--wan-bind", address, "--wan-join", ",".join(wan)]
+        return Cell(old, context.folder, [name], flags=[*flags, *own]).start()[name]
+
+    east, west = start_datacentre("east", wan[0]), start_datacentre("west", wan[1])
+    with load([(east, "dc=west"), (west, "dc=east")]) as wait_for_writes:
+        wait_for_writes()
+        for server, program in (east, new), (west, new), (east, old), (east, new):
+            replace(server, program)
+            wait_for_writes()
+            upgraded = [it for it in (east, west) if it.program == new]
+            if len(upgraded) == 1:
+                expect(accepts_old_encryption(upgraded[0], WAN_PORT), "the old encryption is not logged")
+            else:
+                wait_for_only_noise(east, WAN_PORT)
+                wait_for_only_noise(west, WAN_PORT)
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--from", dest="released", type=Path, required=True, help="the program of 0.1.3")
+
+
+if __name__ == "__main__":
+    main(one_cell, two_datacentres, add_arguments=add_arguments)
