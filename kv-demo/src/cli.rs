@@ -3,6 +3,7 @@
 mod access;
 mod cell;
 mod chat;
+mod client;
 mod completion;
 mod dns;
 mod environment;
@@ -16,6 +17,7 @@ mod node_addr;
 mod operate;
 mod server;
 mod services;
+mod tls;
 mod top;
 pub(crate) mod values;
 mod wan;
@@ -61,6 +63,9 @@ const HTTP_DEFAULT: &str = "127.0.0.1:30500";
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
+    /// How the command connects, if it asks a server.
+    #[arg(skip)]
+    pub(crate) client: Option<client::ClientSettings>,
 }
 
 #[derive(Debug, Subcommand)]
@@ -239,7 +244,7 @@ mod tests {
 
     #[test]
     fn the_command_line_is_consistent() {
-        Cli::command().debug_assert();
+        help::command().debug_assert();
     }
 
     #[test]

@@ -76,7 +76,7 @@ fn read_command() -> Result<Command, Box<dyn Error>> {
     if word(1) == "node" || word(1) == "cell" && word(2).to_string_lossy().starts_with('-') {
         signals::defer_until_handled().map_err(refused)?;
     }
-    let command = Cli::read()?.command;
+    let Cli { command, client } = Cli::read()?;
     let handled = match &command {
         Command::Node(args) if !args.check => signals::defer_until_handled(),
         Command::Cell(args) if args.is_server() => signals::defer_until_handled(),
@@ -88,6 +88,9 @@ fn read_command() -> Result<Command, Box<dyn Error>> {
         }
     };
     handled.map_err(refused)?;
+    if let Some(client) = client {
+        client.apply()?;
+    }
     Ok(command)
 }
 
@@ -129,7 +132,10 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     #[cfg(feature = "lab")]
     let trace = args.trace.clone();
     let (mut extra, access) = (args.extra_settings(), args.access());
+    let (http_tls, cell_tls) = args.tls();
     let setup = args.setup()?;
+    extra.http_tls = http_tls.open()?;
+    extra.cell_tls = cell_tls.open(&http_tls)?;
     if is_check {
         access.check()?;
         let text = cli::check_node(&setup, &storage, &given)?;
@@ -168,6 +174,7 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
     };
     start_log(&extra.server);
     disable_huge_pages();
+    extra.http_tls = args.tls().open()?;
     extra.access = args.access().open(extra.server.log_format)?;
     let ended = kv_cell::serve::run_with(&setup, &extra);
     extra.access.flush();

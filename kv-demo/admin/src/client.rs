@@ -7,8 +7,8 @@ use kv_config::answers::{
     Change, KeysView, KnownLeader, LeaderQuery, LeaderView, MembersView, NameView, OPERATOR,
     RttView, ServiceView, StatusView,
 };
-use kv_config::secret::in_environment;
-use kv_config::{HTTP_TOKEN, SeedAddr, port_diagnosis};
+use kv_config::{SeedAddr, port_diagnosis};
+use rumormill_lock::tls::explain_failure;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use thiserror::Error;
@@ -16,6 +16,8 @@ use ureq::http::header::AUTHORIZATION;
 use ureq::http::{HeaderValue, Request, Response, StatusCode};
 use ureq::middleware::MiddlewareNext;
 use ureq::{Body, SendBody, Timeout};
+
+use crate::connection::{self, root_url};
 
 /// Timeout for connecting, and for answers that need no waiting.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -31,7 +33,8 @@ const VERSION: &str = "kv-version";
 pub enum RequestError {
     /// The connection failed.
     #[error(
-        "no node answers at http://{door}/ ({reason}): start one, or give its address with --http or KV_DEMO_ADDR"
+        "no node answers at {} ({reason}): start one, or give its address with --http or KV_DEMO_ADDR",
+        root_url(door)
     )]
     Unreachable {
         /// Address of the node.
@@ -41,21 +44,22 @@ pub enum RequestError {
     },
     /// The server accepted the connection, but did not answer in time.
     #[error(
-        "timeout: the server at http://{door}/ accepted the connection, but did not answer. It may be stopped or overloaded: try again in a moment"
+        "timeout: the server at {} accepted the connection, but did not answer. It may be stopped or overloaded: try again in a moment",
+        root_url(door)
     )]
     Late {
         /// Address of the node.
         door: SeedAddr,
     },
     /// The response does not come from a node of this version.
-    #[error("the server at http://{door}/ is not a kv-demo node of this version ({reason})")]
+    #[error("the server at {} is not a kv-demo node of this version ({reason})", root_url(door))]
     Stranger {
         /// Address of the node.
         door: SeedAddr,
         /// Unexpected status or content.
         reason: String,
     },
-    /// A server of another kind answers at this port.
+    /// A server of another kind answers at this port, or the client and the server do not agree on TLS.
     #[error("{0}")]
     WrongPort(String),
     /// The node refused the request.
@@ -103,7 +107,7 @@ impl NodeClient {
             .timeout_global(Some(timeout))
             .http_status_as_error(false);
         // Nodes on other hosts may require a token.
-        let token = in_environment(HTTP_TOKEN);
+        let token = connection::token();
         let token =
             token.and_then(|token| HeaderValue::from_str(&format!("Bearer {}", *token)).ok());
         let config = match token {
@@ -116,7 +120,7 @@ impl NodeClient {
             None => config,
         };
         let config = config.build();
-        Self { addr: addr.into(), agent: config.into() }
+        Self { addr: addr.into(), agent: connection::agent(config) }
     }
 
     // Methods of released versions.
@@ -384,7 +388,9 @@ impl NodeClient {
         let mut answer = answer.map_err(|error| match error {
             ureq::Error::Timeout(Timeout::Connect | Timeout::Resolve) => self.unreachable(&error),
             ureq::Error::Timeout(_) => RequestError::Late { door: self.addr.clone() },
-            _ => self.or_wrong_port(self.unreachable(&error)),
+            _ => self
+                .tls_failure(&error)
+                .unwrap_or_else(|| self.or_wrong_port(self.unreachable(&error))),
         })?;
         let status = answer.status();
         let body = answer.body_mut().with_config().limit(ANSWER_LEN_MAX).read_to_vec();
@@ -407,6 +413,11 @@ impl NodeClient {
         }
     }
 
+    fn tls_failure(&self, error: &ureq::Error) -> Option<RequestError> {
+        let ureq::Error::Io(error) = error else { return None };
+        Some(RequestError::WrongPort(format!("{}: {}", self.addr, explain_failure(error)?)))
+    }
+
     /// Replaces the error if a server of another kind answers at this address.
     fn or_wrong_port(&self, error: RequestError) -> RequestError {
         port_diagnosis::diagnose_node_port(&self.addr).map_or(error, RequestError::WrongPort)
@@ -416,8 +427,8 @@ impl NodeClient {
         RequestError::Stranger { door: self.addr.clone(), reason }
     }
 
-    fn url(&self, path: &str) -> String {
-        format!("http://{}/{path}", self.addr)
+    pub(crate) fn url(&self, path: &str) -> String {
+        root_url(&self.addr) + path
     }
 
     fn unreachable(&self, error: &ureq::Error) -> RequestError {

@@ -13,6 +13,8 @@
 //! | [`watch`] | `members --watch`, and handlers that run for each change |
 
 mod client;
+#[doc(hidden)]
+pub mod connection;
 pub mod doctor;
 pub mod kv;
 pub mod leader;

@@ -48,7 +48,7 @@ pub fn print_tagged(
     format: MembersFormat,
     out: &mut impl Write,
 ) -> Result<(), RequestError> {
-    let waits = notify_if_slow(format!("waiting for http://{}/ to answer", client.addr));
+    let waits = notify_if_slow(format!("waiting for {} to answer", client.url("")));
     let view = client.members()?;
     drop(waits);
     Ok(print_view(view, tags, format, out)?)

@@ -23,11 +23,11 @@ use rumormill_coord::disk::Fsync;
 use rumormill_coord::http::{self, AccessToken, HttpPort, HttpPortError, InvalidToken};
 use rumormill_coord::redis::{RedisPort, RedisPortError};
 use rumormill_coord::serve::{
-    Datacenter, ExtraOptions, Handle, Memory, Options, PEER_PORT_OFFSET, Pool, ServeError, Server,
-    Wan, WanOptions,
+    Datacenter, ExtraOptions, HTTP, Handle, Memory, Options, PEER_PORT_OFFSET, Pool, ServeError,
+    Server, Wan, WanOptions,
 };
 use rumormill_host::access::Access;
-use rumormill_host::tls::{TlsError, TlsFiles};
+use rumormill_host::tls::{HttpTls, TlsError, TlsFiles};
 use rumormill_tokio::{Cluster, NodeOptions};
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -197,6 +197,8 @@ pub struct ExtraSettings {
     pub key_file: Option<KeyFile>,
     /// Named tokens and the audit log.
     pub access: Access,
+    /// TLS of the HTTP port. If present, only TLS is accepted.
+    pub http_tls: Option<HttpTls>,
 }
 
 impl Default for ExtraSettings {
@@ -207,6 +209,7 @@ impl Default for ExtraSettings {
             resp_sentinel: None,
             key_file: None,
             access: Access::default(),
+            http_tls: None,
         }
     }
 }
@@ -261,7 +264,7 @@ async fn serve(
     let rotates_keys = key_store.as_ref().map(|_| (ROTATES_KEYS.to_owned(), "1".to_owned()));
     let tags = redis.as_ref().map(BoundRedisPort::tag).into_iter().chain(rotates_keys).collect();
     let http = listener.local_addr().map_err(bind_error)?;
-    let mut server = start_server(setup, &extra.server, http, tags).await?;
+    let mut server = start_server(setup, extra, http, tags).await?;
     let wan = match &setup.wan {
         Some(wan) => Some(join_wan(setup, wan, &server).await?),
         None => None,
@@ -271,6 +274,7 @@ async fn serve(
     let mut extra_options = http::ExtraHttpOptions::default();
     extra_options.session_ttl_min = extra.session_ttl_min;
     extra_options.access = extra.access.clone();
+    extra_options.tls = extra.http_tls.clone();
     let keys = EncryptionKeys::new(server.cluster(), pool.as_ref(), key_store);
     keys.add_routes(&mut extra_options);
     if setup.settings.preset == Preset::Serf {
@@ -319,17 +323,20 @@ async fn serve(
 /// Starts the server, which announces the address of its HTTP API and `own_tags` beside the operator's tags.
 async fn start_server(
     setup: &CellSetup,
-    server: &ServerOptions,
+    settings: &ExtraSettings,
     http: SocketAddr,
     own_tags: Vec<(String, String)>,
 ) -> Result<Server, CellError> {
+    // With TLS, the tag is a URL. Nodes and clients of earlier versions cannot parse it and skip this server, so they
+    // send it no token in clear.
+    let https = settings.http_tls.as_ref().map(|_| (HTTP.to_owned(), format!("https://{http}")));
     let node = NodeOptions {
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: setup.advertise,
         params: setup
             .settings
-            .params_with(setup.settings.guest_config(server.forwards_foreign()))?,
+            .params_with(setup.settings.guest_config(settings.server.forwards_foreign()))?,
         incarnation: None,
     };
     let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));
@@ -340,8 +347,8 @@ async fn start_server(
         fsync: setup.fsync,
         expect: setup.expect,
         peers: peer_addr(setup),
-        http: Some(http),
-        tags: tags.chain(own_tags).collect(),
+        http: https.is_none().then_some(http),
+        tags: tags.chain(own_tags).chain(https).collect(),
     };
     let mut extra = ExtraOptions::default();
     extra.memory = setup.memory;

@@ -11,10 +11,9 @@ use clap::{Args, Subcommand};
 use kv_cell::chubbygo::{self, ChubbyGoError};
 use kv_cell::serve::{CellSetup, ExtraSettings};
 use kv_cell::{backup, operate, recover};
-use kv_demo::config::{self, HTTP_TOKEN, Mode, Overrides, Preset, SeedAddr};
+use kv_demo::config::{self, Mode, Overrides, Preset, SeedAddr};
 use kv_demo::keys::KeyFile;
 use kv_demo::resolve::Resolver;
-use kv_demo::secret::in_environment;
 use kv_demo::settings::Settings;
 use kv_demo::stranger;
 use kv_demo::table;
@@ -25,6 +24,7 @@ use rumormill_lock::blocking::Client;
 
 use super::access::AccessArgs;
 use super::server::{RedisArgs, ServerArgs};
+use super::tls::HttpTlsArgs;
 use super::values;
 use super::wan::WanArgs;
 
@@ -232,14 +232,9 @@ impl CellAddrArgs {
     }
 }
 
-/// Creates a client for these servers. The variable `KV_DEMO_HTTP_TOKEN` may hold the bearer token.
+/// Creates a client for these servers, with the command's TLS settings and token.
 pub(super) fn client(addrs: &[SeedAddr]) -> Client {
-    let client = Client::new(addrs.iter().map(ToString::to_string));
-    let client = client.on_silence(operate::tell_silence);
-    match in_environment(HTTP_TOKEN) {
-        Some(token) => client.with_token(token.as_str()),
-        None => client,
-    }
+    kv_admin::connection::cell_client(addrs).on_silence(operate::tell_silence)
 }
 
 /// Error for flags that do not describe a server: one line that names the fix.
@@ -269,6 +264,11 @@ impl CellArgs {
     /// Returns the flags for named tokens and the audit log.
     pub(crate) fn access(&self) -> AccessArgs {
         self.server.access.clone()
+    }
+
+    /// Returns the flags for TLS at the HTTP port.
+    pub(crate) fn tls(&self) -> HttpTlsArgs {
+        self.server.tls.clone()
     }
 
     /// Returns whether the flags run a server, and not a command for a running cell.

@@ -19,12 +19,11 @@ use kv_demo::config::{
     self, ConfigError, FileFlag, HTTP_TOKEN, NodeFile, Place, Problem, RESP_PASSWORD, read_switch,
 };
 
+use super::client::{self, ADDR, ClientSettings};
 use super::{Cli, help, import};
 
 /// Beginning of the names of all variables.
 const PREFIX: &str = "KV_DEMO_";
-/// Variable with the default of `--http` for all commands that ask a server.
-const ADDR: &str = "KV_DEMO_ADDR";
 /// Commands that run a server.
 const SERVERS: [&str; 2] = ["node", "cell"];
 /// Flags that select the file and its section, so that they cannot stand in it.
@@ -51,7 +50,8 @@ pub(crate) fn read(
     variable: impl Fn(&str) -> Option<OsString>,
 ) -> Result<Cli, ReadError> {
     let variable = |name: &str| variable(name).map(trimmed).filter(|value| !value.is_empty());
-    let addr = variable(ADDR).map(|addr| &*addr.to_string_lossy().into_owned().leak());
+    let addr = variable(ADDR).map(|addr| addr.to_string_lossy().into_owned());
+    let addr = addr.or_else(|| client::default_addr(&variable)).map(|addr| &*addr.leak());
     let parser = parser(addr);
     let (given, missing) = match parser.clone().try_get_matches_from(&arguments) {
         Ok(given) => (given, None),
@@ -78,7 +78,8 @@ pub(crate) fn read(
     let server = given.subcommand().filter(is_server);
     let server = server.and_then(|(name, given)| Some((parser.find_subcommand(name)?, given)));
     let Some((server, given)) = server else {
-        return Ok(missing.map_or_else(|| Cli::from_arg_matches(&given), Err)?);
+        let cli = missing.map_or_else(|| Cli::from_arg_matches(&given), Err)?;
+        return Ok(Cli { client: ClientSettings::read(&parser, &given, &variable), ..cli });
     };
     let (flags, file) = missing_flags(server, given, variable)?;
     // The flags go right after the subcommand, because a `--` may follow later.
@@ -281,6 +282,7 @@ pub(crate) fn unknown_variables(names: &[String]) -> Vec<String> {
     let servers = SERVERS.iter().filter_map(|name| all.find_subcommand(name));
     let mut known: Vec<_> = servers.flat_map(settings).map(|(_, it)| variable_name(it)).collect();
     known.extend([ADDR, HTTP_TOKEN, RESP_PASSWORD, import::PASSWORD].map(str::to_owned));
+    known.extend(client::FLAGS.map(|flag| flag.variable.to_owned()));
     // Kubernetes sets NAME_SERVICE_HOST, NAME_PORT and others for each service, such as kv-demo.
     let services = || names.iter().filter_map(|name| name.strip_suffix("SERVICE_HOST"));
     let is_of_service = |name: &str| {

@@ -8,7 +8,7 @@ use clap::{Arg, Command, CommandFactory as _};
 use kv_demo::config::program;
 use kv_demo::table;
 
-use super::Cli;
+use super::{Cli, client};
 
 /// Headings of `--help` with their commands. A test checks that each command is listed.
 const GROUPS: [(&str, &[&str]); 4] = [
@@ -23,7 +23,7 @@ const GROUPS: [(&str, &[&str]); 4] = [
 
 /// Returns the command line with its help, under the name by which the program was started.
 pub(super) fn command() -> Command {
-    let all = renamed(Cli::command().name(program::name()));
+    let all = renamed(client::add_flags(Cli::command()).name(program::name()));
     let header = *all.get_styles().get_header();
     let template = format!(
         "{{about}}\n\n{{usage-heading}} {{usage}}\n{}\n{header}Options:{header:#}\n{{options}}\n\n\

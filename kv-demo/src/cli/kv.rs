@@ -97,11 +97,14 @@ impl KvArgs {
 
     /// Finds out whether a node or a cell answers.
     fn store(&self) -> Result<Store, String> {
+        const NO_CELL: &str = "no server of a cell answers at these addresses";
         match self.http.as_slice() {
             addrs if addrs.iter().any(stranger::is_cell) => Ok(Store::Cell(cell::client(addrs))),
             [addr] => Ok(Store::Node(NodeClient::new(addr.clone()))),
-            _ => Err("no server of a cell answers at these addresses: start one, or name one node"
-                .into()),
+            addrs => Err(addrs.iter().find_map(stranger::diagnose_cell_port).map_or_else(
+                || format!("{NO_CELL}: start one, or name one node"),
+                |why| format!("{NO_CELL}; {why}"),
+            )),
         }
     }
 }

@@ -24,6 +24,7 @@ use super::access::AccessArgs;
 use super::dns::DnsArgs;
 use super::server::{RedisArgs, ServerArgs};
 use super::services::OfferArgs;
+use super::tls::{CellTlsArgs, HttpTlsArgs};
 use super::values::{self, Listed, unlisted};
 
 /// Default address of the HTTP API.
@@ -270,12 +271,18 @@ impl NodeArgs {
         let mut extra = ExtraSettings::default();
         extra.server = self.server.options.clone();
         extra.dns_sorts_by_distance = self.dns.dns_near;
+        extra.cell_requires_tls = self.offer.is_cell_https();
         extra
     }
 
     /// Returns the flags for named tokens and the audit log.
     pub(crate) fn access(&self) -> AccessArgs {
         self.server.access.clone()
+    }
+
+    /// Returns the flags for TLS at the node's HTTP port, and towards its cell.
+    pub(crate) fn tls(&self) -> (HttpTlsArgs, CellTlsArgs) {
+        (self.server.tls.clone(), self.offer.cell_tls.clone())
     }
 
     /// Refuses settings without effect in the node's mode.

@@ -12,6 +12,7 @@ use kv_demo::secret::{Secret, in_environment};
 use kv_demo::tag::Tag;
 
 use super::access::AccessArgs;
+use super::tls::HttpTlsArgs;
 use super::values::{self, Listed, unlisted};
 
 #[derive(Debug, Args)]
@@ -41,6 +42,8 @@ pub(super) struct ServerArgs {
     http_token_file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) access: AccessArgs,
+    #[command(flatten)]
+    pub(super) tls: HttpTlsArgs,
 }
 
 impl ServerArgs {

@@ -14,7 +14,8 @@ use kv_demo::services::ask::{self, HealthCheck, ServiceDefinition};
 use kv_demo::tag::Tag;
 
 use super::HTTP_DEFAULT;
-use super::values;
+use super::tls::CellTlsArgs;
+use super::values::{self, Scheme};
 #[cfg(target_os = "linux")]
 use crate::run::Part;
 use crate::run::{Run, RunError};
@@ -34,14 +35,21 @@ pub(crate) struct OfferArgs {
     #[arg(long, requires = "services")]
     script_checks: bool,
     /// Address of a cell's server to which the node forwards requests of Consul's clients about keys, locks
-    /// and sessions. Servers that have joined the cluster are found without this
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, env = "KV_DEMO_CELL")]
-    cell: Option<SeedAddr>,
+    /// and sessions. Servers that have joined the cluster are found without this. With https:// in front, the
+    /// node uses TLS for all servers of the cell
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_url, env = "KV_DEMO_CELL")]
+    cell: Option<(Option<Scheme>, SeedAddr)>,
+    #[command(flatten)]
+    pub(super) cell_tls: CellTlsArgs,
 }
 
 impl OfferArgs {
+    pub(super) const fn is_cell_https(&self) -> bool {
+        matches!(self.cell, Some((Some(Scheme::Https), _)))
+    }
+
     pub(crate) fn config(&self) -> ServicesConfig {
-        let (folder, cell) = (self.services.clone(), self.cell.clone());
+        let (folder, cell) = (self.services.clone(), self.cell.clone().map(|(_, addr)| addr));
         ServicesConfig { folder, runs_scripts: self.script_checks, cell }
     }
 }

@@ -109,9 +109,34 @@ pub(crate) fn http_bind(text: &str) -> Result<SocketAddr, String> {
     config::read_http_bind(text).map_err(|fix| fix.to_string())
 }
 
-/// Parses the HTTP address of another node.
+/// The scheme in front of an HTTP address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scheme {
+    Http,
+    Https,
+}
+
+impl Scheme {
+    /// Splits an address into its scheme, if it has one, and its host and port.
+    pub(crate) fn split(text: &str) -> (Option<Self>, &str) {
+        let (scheme, rest) = match text.trim().split_once("://") {
+            Some((name, rest)) if name.eq_ignore_ascii_case("http") => (Self::Http, rest),
+            Some((name, rest)) if name.eq_ignore_ascii_case("https") => (Self::Https, rest),
+            _ => return (None, text),
+        };
+        (Some(scheme), rest.trim_end_matches('/'))
+    }
+}
+
+/// Parses the HTTP address of another node. The result lacks the scheme, which `ClientSettings` reads for all addresses
+/// of a command together.
 pub(crate) fn http_addr(text: &str) -> Result<SeedAddr, String> {
-    config::read_http_addr(text).map_err(|fix| fix.to_string())
+    config::read_http_addr(Scheme::split(text).1).map_err(|fix| fix.to_string())
+}
+
+/// Parses the HTTP address of a server, with its scheme.
+pub(crate) fn http_url(text: &str) -> Result<(Option<Scheme>, SeedAddr), String> {
+    Ok((Scheme::split(text).0, http_addr(text)?))
 }
 
 #[cfg(test)]

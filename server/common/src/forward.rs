@@ -10,6 +10,7 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Request, header};
 use axum::response::Response;
 use hyper::client::conn::http1::{Builder, SendRequest};
 use rumormill_lock::connector;
+use rumormill_lock::tls::explain_failure;
 use tokio::io::{AsyncRead, AsyncWrite};
 
 /// Headers that concern a single connection, and that a proxy must not forward (RFC 9110, section 7.6.1).
@@ -44,6 +45,17 @@ pub struct SendError {
     /// Body of the request if nothing was sent, so that any request may be tried again. `None`: the server may have
     /// received the request.
     pub unsent: Option<Body>,
+}
+
+/// Beginning of the reason if TLS has failed.
+const TLS_FAILURE: &str = "TLS: ";
+
+impl SendError {
+    /// Returns whether TLS has failed for a reason that no retry repairs, such as a refused client certificate.
+    #[must_use]
+    pub fn is_tls_failure(&self) -> bool {
+        self.reason.starts_with(TLS_FAILURE)
+    }
 }
 
 impl Upstream {
@@ -84,7 +96,9 @@ impl Upstream {
         }
         let mut response = self.sender.try_send_request(request).await.map_err(|mut error| {
             let unsent = error.take_message().map(Request::into_body);
-            SendError { reason: error.into_error().to_string(), unsent }
+            let error = error.into_error();
+            let explanation = explain_failure(&error).map(|why| format!("{TLS_FAILURE}{why}"));
+            SendError { reason: explanation.unwrap_or_else(|| error.to_string()), unsent }
         })?;
         remove_hop_by_hop(response.headers_mut());
         Ok(response.map(Body::new))

@@ -20,6 +20,10 @@ pub const PASSWORD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay of the response to a wrong password, against guessing.
 pub const WRONG_PASSWORD_DELAY: Duration = Duration::from_secs(1);
 
+/// Header with which the HTTP server marks requests that have arrived over TLS. The server removes it from all other
+/// requests, so that a client cannot forge it.
+pub(crate) const OVER_TLS: &str = "rumormill-over-tls";
+
 /// Logs a failed authentication. Returns the delay for the response.
 #[must_use]
 pub fn on_wrong_password(from: Option<SocketAddr>) -> Duration {
@@ -80,10 +84,15 @@ pub fn hides_origin(headers: &HeaderMap) -> bool {
 }
 
 /// Returns whether a request names the server by an IP address or as `localhost`. Any other name may be that of a web
-/// page, which lets its own name resolve to this server (DNS rebinding).
+/// page, which lets its own name resolve to this server (DNS rebinding). Over TLS other names are accepted too,
+/// because a browser has found the name in this server's certificate.
+///
+/// Names under `.invalid` are never accepted. A node forwards under such a name the requests that only a server with
+/// tokens may answer.
 #[must_use]
 pub fn is_asked_by_address(headers: &HeaderMap) -> bool {
-    host(headers).is_some_and(is_ip_or_localhost)
+    let is_verified = |host: &str| headers.contains_key(OVER_TLS) && !host.ends_with(".invalid");
+    host(headers).is_some_and(|host| is_ip_or_localhost(host) || is_verified(host))
 }
 
 /// Returns whether a browser addresses the server by a domain name, which may be DNS rebinding.

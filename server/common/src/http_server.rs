@@ -3,6 +3,7 @@
 //!
 //! Connection limits and timeouts bound the resources of silent, slow or many clients.
 
+mod handshake;
 pub mod key_routes;
 
 use core::convert::Infallible;
@@ -15,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::ConnectInfo;
-use axum::http::{Method, Request, Response, StatusCode, header};
+use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use axum::response::IntoResponse as _;
 use axum::serve::{Listener, ListenerExt as _};
 use hyper::body::Incoming;
@@ -27,10 +28,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::yield_now;
+use tokio::time::timeout;
 
+use self::handshake::Security;
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
+use crate::guard::OVER_TLS;
 use crate::measured_io::{MeasuredBody, MeasuredStream, RequestError};
 use crate::socket::close_lingering;
+use crate::tls::HttpTls;
 
 /// Maximum time until a request's head has arrived, from the connection or from the last response.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
@@ -38,6 +43,16 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(60);
 const HEAD_LEN_MAX: usize = 128 << 10;
 /// Maximum number of clients that are refused at a time. Connections beyond it are closed without a response.
 const REFUSALS_MAX: usize = 16;
+/// Maximum time for refusing a client.
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Paths that need no client certificate, because orchestrators' probes have none.
+const PROBE_PATHS: [&str; 2] = ["/healthz", "/readyz"];
+
+const TOO_MANY_CLIENTS: &str =
+    "too many clients are connected: close unused connections, or try again in a moment\n";
+const CERTIFICATE_REQUIRED: &str = "this server requires a client certificate: name one with --client-cert and \
+     --client-key; a node that forwards requests presents its --http-tls-cert\n";
 
 /// A boxed future.
 type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -83,11 +98,23 @@ pub fn serve(
     routes: Router,
     closing: impl Future<Output = ()> + Send + 'static,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    Box::pin(serve_any(Box::new(listener), connections_max, routes, Box::pin(closing)))
+    serve_with_tls(listener, None, connections_max, routes, closing)
+}
+
+/// Like [`serve`]. With `tls`, only TLS connections are served.
+pub fn serve_with_tls(
+    listener: impl Listener<Addr = SocketAddr>,
+    tls: Option<HttpTls>,
+    connections_max: usize,
+    routes: Router,
+    closing: impl Future<Output = ()> + Send + 'static,
+) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    Box::pin(serve_any(Box::new(listener), tls, connections_max, routes, Box::pin(closing)))
 }
 
 async fn serve_any(
     mut listener: Box<dyn AnyListener>,
+    tls: Option<HttpTls>,
     connections_max: usize,
     routes: Router,
     mut closing: Pending<'static, ()>,
@@ -102,10 +129,11 @@ async fn serve_any(
             next = listener.next() => next,
             () = &mut closing => break,
         };
+        let tls = tls.clone();
         if let Some(slot) = limiter.admit(from.ip()) {
             let (routes, shutdown) = (routes.clone(), shutdown.clone());
             tokio::spawn(async move {
-                let served = serve_client(stream, from, routes, &slot, shutdown);
+                let served = serve_client(stream, tls.as_ref(), from, routes, &slot, shutdown);
                 tokio::select! {
                     () = served => {}
                     () = slot.evicted() => {}
@@ -113,7 +141,10 @@ async fn serve_any(
             });
         } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
             tokio::spawn(async move {
-                refuse(stream).await;
+                let accepted = timeout(REFUSAL_TIMEOUT, handshake::accept(stream, tls.as_ref()));
+                if let Ok(Some((stream, _))) = accepted.await {
+                    refuse(stream, StatusCode::SERVICE_UNAVAILABLE, TOO_MANY_CLIENTS).await;
+                }
                 drop(permit);
             });
         }
@@ -126,14 +157,20 @@ async fn serve_any(
 
 /// Serves a connection until the client disconnects or the server shuts down.
 async fn serve_client(
-    mut stream: Box<dyn AnyStream>,
+    stream: Box<dyn AnyStream>,
+    tls: Option<&HttpTls>,
     from: SocketAddr,
     routes: Router,
     slot: &Arc<ConnectionSlot>,
     shutdown: watch::Receiver<()>,
 ) {
     let mut linger_shutdown = shutdown.clone();
-    serve_requests(&mut stream, from, routes, slot, shutdown).await;
+    let accepted = tokio::select! {
+        accepted = handshake::accept(stream, tls) => accepted,
+        _ = linger_shutdown.changed() => None,
+    };
+    let Some((mut stream, security)) = accepted else { return };
+    serve_requests(&mut stream, security, from, routes, slot, shutdown).await;
     // The buffers of the last request and response are freed, so they no longer count as the client's memory.
     slot.set_response(0);
     tokio::select! {
@@ -147,6 +184,7 @@ async fn serve_client(
 /// Responds to the requests of a connection until either side ends the connection.
 async fn serve_requests(
     stream: &mut Box<dyn AnyStream>,
+    security: Security,
     from: SocketAddr,
     routes: Router,
     slot: &Arc<ConnectionSlot>,
@@ -157,9 +195,18 @@ async fn serve_requests(
         let (active, is_head) = (slot.begin_request(), request.method() == Method::HEAD);
         let (mut request, error) = MeasuredBody::of(request, slot);
         request.extensions_mut().insert(ConnectInfo(from));
-        let response = routes.call(request);
+        match security {
+            Security::Plain => request.headers_mut().remove(OVER_TLS),
+            _ => request.headers_mut().insert(OVER_TLS, HeaderValue::from_static("1")),
+        };
+        let is_admitted =
+            security != Security::MissingCertificate || PROBE_PATHS.contains(&request.uri().path());
+        let response = is_admitted.then(|| routes.call(request));
         async move {
-            let response = response.await?;
+            let response = match response {
+                Some(response) => response.await?,
+                None => (StatusCode::FORBIDDEN, CERTIFICATE_REQUIRED).into_response(),
+            };
             let response = error.get().map_or(response, |error| error.into_response());
             // Responses of unknown length are streamed in pieces.
             let len = response.body().size_hint().exact().filter(|_| !is_head).unwrap_or(0);
@@ -185,17 +232,16 @@ async fn serve_requests(
     let _ = connection.await;
 }
 
-/// Responds that the limit of connections is reached.
-async fn refuse(mut stream: Box<dyn AnyStream>) {
-    const TIMEOUT: Duration = Duration::from_secs(2);
+/// Responds to the first request with an error, and closes the connection.
+async fn refuse(mut stream: Box<dyn AnyStream>, status: StatusCode, text: &'static str) {
     let has_body = AtomicBool::new(false);
     let response = service_fn(|request: Request<Incoming>| {
         has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
-        let text =
-            "too many clients are connected: close unused connections, or try again in a moment\n";
         let mut response = Response::new(Body::from(text));
-        *response.status_mut() = StatusCode::SERVICE_UNAVAILABLE;
-        response.headers_mut().insert(header::RETRY_AFTER, header::HeaderValue::from_static("1"));
+        *response.status_mut() = status;
+        if status == StatusCode::SERVICE_UNAVAILABLE {
+            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
         core::future::ready(Ok::<_, Infallible>(response))
     });
     let respond = async {
@@ -207,5 +253,5 @@ async fn refuse(mut stream: Box<dyn AnyStream>) {
             close_lingering(&mut stream).await;
         }
     };
-    let _ = tokio::time::timeout(TIMEOUT, respond).await;
+    let _ = timeout(REFUSAL_TIMEOUT, respond).await;
 }

@@ -1,18 +1,24 @@
 //! TLS for ports: a certificate with its key, reloaded when the files change.
 
+mod http;
+
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-use rustls::crypto::{CryptoProvider, ring};
+use rumormill_lock::pem::{restore_lines, to_ascii};
+use rumormill_lock::tls::crypto_provider;
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 pub use rustls::{ServerConfig, ServerConnection};
 use thiserror::Error;
+
+pub use self::http::HttpTls;
 
 /// First byte of a TLS connection: the record type of the handshake.
 const HANDSHAKE: u8 = 22;
@@ -120,11 +126,7 @@ impl TlsFiles {
     ///
     /// [`TlsError`]
     pub fn read(self) -> Result<Arc<ServerConfig>, TlsError> {
-        #[expect(
-            deprecated,
-            reason = "it lacks post-quantum algorithms; aws-lc has them, and ten times as much C"
-        )]
-        let provider = Arc::new(ring::default_provider());
+        let provider = crypto_provider();
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_safe_default_protocol_versions()?.with_no_client_auth();
         let modified_at = self.modified_at();
@@ -166,28 +168,6 @@ fn read(path: &Path, what: &'static str) -> Result<Vec<u8>, TlsError> {
         false => TlsError::Missing { what },
     })?;
     Ok(restore_lines(&to_ascii(bytes)))
-}
-
-/// Restores the lines of PEM that was copied from YAML, JSON or a form: indented, in one line, or with `\n` spelt out.
-fn restore_lines(text: &[u8]) -> Vec<u8> {
-    let text = String::from_utf8_lossy(text).replace("\\r", "").replace("\\n", "");
-    let restore = |part: &str| match part.starts_with("BEGIN ") || part.starts_with("END ") {
-        true => format!("\n-----{part}-----\n"),
-        false => part.split_whitespace().collect(),
-    };
-    text.split("-----").map(restore).collect::<String>().into()
-}
-
-/// Converts text saved by an editor as UTF-16 or with a byte order mark to ASCII, as PEM requires.
-fn to_ascii(bytes: Vec<u8>) -> Vec<u8> {
-    let unit: fn([u8; 2]) -> u16 = match bytes[..] {
-        [0xef, 0xbb, 0xbf, ..] => return bytes[3..].to_vec(),
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return bytes,
-    };
-    let units = bytes[2..].chunks_exact(2).map(|pair| unit([pair[0], pair[1]]));
-    units.map(|unit| u8::try_from(unit).unwrap_or(b'?')).collect()
 }
 
 /// The certificate that clients get, and the outcome of the last attempt to load the files.

@@ -1,7 +1,8 @@
 //! Diagnosis of connections to a wrong port: recognises the service there and names the port to use instead.
 
-use std::io::{Read as _, Write as _};
+use std::io::{self, Read, Write as _};
 use std::net::{TcpStream, ToSocketAddrs as _};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use rumormill::wire::DecodeError;
@@ -67,7 +68,7 @@ pub fn is_cell_at(node: &Node, addr: std::net::SocketAddr) -> bool {
 // ── Ports of HTTP ───────────────────────────────────────────────────────────────────────────────────
 
 /// Kind of server behind an HTTP address.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 enum ServerKind {
     Node,
     Cell,
@@ -77,18 +78,42 @@ enum ServerKind {
     Speaks(&'static str),
     /// A server that closes the connection without an answer.
     Silent,
+    /// A server with which the command does not agree on TLS, and a message that names the fix.
+    TlsMismatch(String),
+}
+
+/// Sends a request over TLS to a host, through a connected socket, and returns what [`read_answer`] reads. The error
+/// explains a failure of TLS, and is `None` for other failures.
+pub type TlsExchange = fn(&str, TcpStream, &[u8]) -> Result<Vec<u8>, Option<String>>;
+
+static TLS_EXCHANGE: OnceLock<TlsExchange> = OnceLock::new();
+
+/// Makes this process diagnose HTTP ports over TLS. The caller supplies TLS, on which this crate does not depend.
+pub fn use_tls(exchange: TlsExchange) {
+    TLS_EXCHANGE.get_or_init(|| exchange);
+}
+
+/// Reads as much of an answer as a diagnosis needs.
+///
+/// # Errors
+///
+/// I/O errors of the stream. `answer` then has the bytes before the error.
+pub fn read_answer(stream: &mut dyn Read, answer: &mut Vec<u8>) -> io::Result<usize> {
+    stream.take(ANSWER_LEN_MAX).read_to_end(answer)
 }
 
 /// Explains why a command for nodes failed, if a server of another kind answers at the address.
 #[must_use]
 pub fn diagnose_node_port(addr: &SeedAddr) -> Option<String> {
     let name = "name the HTTP port of a node, such as 30500";
+    let scheme = if TLS_EXCHANGE.get().is_some() { "https://" } else { "" };
     match identify(addr)? {
         ServerKind::Node | ServerKind::Other => None,
         ServerKind::Cell => Some(format!(
-            "a server of a cell answers at {addr}, not a node: {name}; `kv-demo cell status --http {addr}` asks the cell"
+            "a server of a cell answers at {addr}, not a node: {name}; `kv-demo cell status --http {scheme}{addr}` asks the cell"
         )),
-        stranger => Some(format!("{}: {name}", no_http(addr, stranger))),
+        ServerKind::TlsMismatch(why) => Some(format!("{addr}: {why}")),
+        stranger => Some(format!("{}: {name}", no_http(addr, &stranger))),
     }
 }
 
@@ -107,11 +132,12 @@ pub fn diagnose_cell_port(addr: &SeedAddr) -> Option<String> {
         ServerKind::Node => {
             Some(format!("a node of the gossip store answers at {addr}, not a cell: {name}"))
         }
-        stranger => Some(format!("{}: {name}", no_http(addr, stranger))),
+        ServerKind::TlsMismatch(why) => Some(format!("{addr}: {why}")),
+        stranger => Some(format!("{}: {name}", no_http(addr, &stranger))),
     }
 }
 
-fn no_http(addr: &SeedAddr, who: ServerKind) -> String {
+fn no_http(addr: &SeedAddr, who: &ServerKind) -> String {
     match who {
         ServerKind::Speaks(service) => format!("{service} answers at {addr}, not HTTP"),
         _ => format!("no HTTP server answers at {addr}, which may be a gossip port"),
@@ -120,42 +146,71 @@ fn no_http(addr: &SeedAddr, who: ServerKind) -> String {
 
 /// Identifies the server at an address. `None` if no answer arrives in time.
 fn identify(addr: &SeedAddr) -> Option<ServerKind> {
+    probe(addr).map_or_else(|why| why.map(ServerKind::TlsMismatch), Some)
+}
+
+/// Asks the server what it is. The error explains a failure of TLS, and is `None` if no answer arrives in time.
+fn probe(addr: &SeedAddr) -> Result<ServerKind, Option<String>> {
     let mut answer = http_get(addr, "/healthz")?;
     if answer.is_empty() {
         std::thread::sleep(ENDED_WITHIN);
         answer = http_get(addr, "/healthz")?;
     }
-    let Some(&first) = answer.first() else { return Some(ServerKind::Silent) };
+    let Some(&first) = answer.first() else { return Ok(ServerKind::Silent) };
     if !answer.starts_with(b"HTTP/") {
-        return Some(ServerKind::Speaks(guess_service(first)));
+        return Ok(ServerKind::Speaks(guess_service(first)));
     }
+    check_tls_refusal(&answer)?;
     if String::from_utf8_lossy(&answer).contains("the node runs") {
-        return Some(ServerKind::Node);
+        return Ok(ServerKind::Node);
+    }
+    // The next request has no token, and a cell would record its refusal in the audit log.
+    if answer.ends_with(b"\r\nthe server runs\n") {
+        return Ok(ServerKind::Cell);
     }
     // Consul has this route, too, but cells imitate Consul.
     let leader = http_get(addr, "/v1/status/leader")?;
+    check_tls_refusal(&leader)?;
     let is_cell = leader.starts_with(b"HTTP/1.1 200") && leader.ends_with(b"\"");
     // If a token is required, the error names the header, and the client will report that itself.
     let is_closed = leader.starts_with(b"HTTP/1.1 403")
         && String::from_utf8_lossy(&leader).contains("X-Consul-Token");
-    Some(if is_cell || is_closed { ServerKind::Cell } else { ServerKind::Other })
+    Ok(if is_cell || is_closed { ServerKind::Cell } else { ServerKind::Other })
 }
 
-fn http_get(addr: &SeedAddr, path: &str) -> Option<Vec<u8>> {
-    let addrs = addr.to_string().to_socket_addrs().ok()?;
-    let mut socket =
-        addrs.into_iter().find_map(|addr| TcpStream::connect_timeout(&addr, TIMEOUT).ok())?;
+/// Returns the server's message as an error if the server asks for TLS or for a client certificate.
+fn check_tls_refusal(answer: &[u8]) -> Result<(), String> {
+    let answer = String::from_utf8_lossy(answer);
+    let text = answer.lines().last().unwrap_or_default();
+    let is_refusal =
+        text.contains("requires TLS") || text.contains("requires a client certificate");
+    if is_refusal { Err(text.to_owned()) } else { Ok(()) }
+}
+
+fn connect(addr: &SeedAddr) -> Option<TcpStream> {
+    let mut addrs = addr.to_string().to_socket_addrs().ok()?;
+    let socket = addrs.find_map(|addr| TcpStream::connect_timeout(&addr, TIMEOUT).ok())?;
     socket.set_read_timeout(Some(TIMEOUT)).ok()?;
+    // A request follows the last message of a TLS handshake, and must not wait for its acknowledgement.
+    socket.set_nodelay(true).ok()?;
+    Some(socket)
+}
+
+fn http_get(addr: &SeedAddr, path: &str) -> Result<Vec<u8>, Option<String>> {
+    let mut socket = connect(addr).ok_or(None)?;
     let request = format!("GET {path} HTTP/1.1\r\nhost: {addr}\r\nconnection: close\r\n\r\n");
+    if let Some(exchange) = TLS_EXCHANGE.get() {
+        return exchange(&addr.host, socket, request.as_bytes());
+    }
     // A server that stops reading early may still have answered.
     let _ = socket.write_all(request.as_bytes());
     let mut answer = Vec::new();
-    match socket.take(ANSWER_LEN_MAX).read_to_end(&mut answer) {
+    match read_answer(&mut socket, &mut answer) {
         // No answer: the server waits for more input in another protocol.
-        Err(error) if answer.is_empty() && error.kind() != std::io::ErrorKind::ConnectionReset => {
-            None
+        Err(error) if answer.is_empty() && error.kind() != io::ErrorKind::ConnectionReset => {
+            Err(None)
         }
-        _ => Some(answer),
+        _ => Ok(answer),
     }
 }
 

@@ -24,6 +24,7 @@ use core::pin::pin;
 use core::task::{Context, Poll};
 use core::time::Duration;
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Wake, Waker};
 use std::thread::{self, Thread};
@@ -87,7 +88,8 @@ fn wait<T>(call: impl Future<Output = Result<T, ClientError>>) -> Result<T, Clie
 }
 
 impl BlockingClient {
-    /// Creates a client of these servers, each given as HOST:PORT of its HTTP port. One reachable server is enough.
+    /// Creates a client of these servers, each given as HOST:PORT or `https://HOST:PORT` of its HTTP port. One
+    /// reachable server is enough.
     ///
     /// # Panics
     ///
@@ -111,6 +113,24 @@ impl BlockingClient {
     #[must_use]
     pub fn with_token(self, token: impl Into<String>) -> Self {
         Self(self.0.with_token(token))
+    }
+
+    /// Sets the bearer token to the first line of a file, which is read once.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read, or if its first line is not a token.
+    pub fn with_token_file(self, path: impl AsRef<Path>) -> io::Result<Self> {
+        self.0.with_token_file(path).map(Self)
+    }
+
+    /// Uses TLS with these settings for all servers, also for those whose address lacks `https://`. If TLS fails at
+    /// every server, for example because of an unknown authority, requests fail at once with
+    /// [`ClientError::Refused`].
+    #[cfg(feature = "tls")]
+    #[must_use]
+    pub fn with_tls(self, tls: crate::Tls) -> Self {
+        Self(self.0.with_tls(tls))
     }
 
     /// Sends all requests to another datacentre, through these servers.

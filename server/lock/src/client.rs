@@ -2,7 +2,9 @@
 
 use core::fmt;
 use core::time::Duration;
+use std::collections::BTreeSet;
 use std::io::{self, Write as _};
+use std::path::Path;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,9 +15,9 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::http::{Reply, Request};
-use crate::servers::ServerPool;
+use crate::servers::{Failure, ServerPool};
 use crate::tickets::{Ticket, Tickets};
-use crate::{ClientError, Datacenter};
+use crate::{ClientError, Datacenter, pem};
 
 /// Default timeout of a request, including retries at other servers.
 pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
@@ -51,7 +53,8 @@ impl fmt::Debug for Client {
 }
 
 impl Client {
-    /// Creates a client of these servers, each given as HOST:PORT of its HTTP port. One reachable server is enough.
+    /// Creates a client of these servers, each given as HOST:PORT or `https://HOST:PORT` of its HTTP port. One
+    /// reachable server is enough.
     ///
     /// # Panics
     ///
@@ -86,6 +89,30 @@ impl Client {
     #[must_use]
     pub fn with_token(self, token: impl Into<String>) -> Self {
         Self { token: Some(token.into()), ..self }
+    }
+
+    /// Sets the bearer token to the first line of a file, which is read once.
+    ///
+    /// # Errors
+    ///
+    /// If the file cannot be read, or if its first line is not a token.
+    pub fn with_token_file(self, path: impl AsRef<Path>) -> io::Result<Self> {
+        let text = pem::to_ascii(std::fs::read(path)?);
+        let token = text.split(|byte| *byte == b'\n').next().unwrap_or_default().trim_ascii();
+        if token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
+            let why = "the first line of a token file must be the token: ASCII letters, digits and signs without blanks";
+            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+        }
+        Ok(self.with_token(String::from_utf8_lossy(token)))
+    }
+
+    /// Uses TLS with these settings for all servers, also for those whose address lacks `https://`. If TLS fails at
+    /// every server, for example because of an unknown authority, requests fail at once with
+    /// [`ClientError::Refused`].
+    #[cfg(feature = "tls")]
+    #[must_use]
+    pub fn with_tls(self, tls: crate::Tls) -> Self {
+        Self { servers: Arc::new(self.servers.with_tls(tls)), ..self }
     }
 
     /// Sends all requests to another datacentre, through these servers.
@@ -261,6 +288,7 @@ impl Client {
         // A longer timeout is that of a blocking query, which a healthy server holds back.
         let is_timed = self.on_silence.is_none() && timeout <= REQUEST_TIMEOUT;
         let (mut asked, mut last_failure) = (0, None);
+        let (mut tls_failures, mut may_have_arrived) = (BTreeSet::new(), false);
         loop {
             let mut reply = pin!(self.servers.ask(&request, timeout / TRIES));
             let reply = tokio::select! {
@@ -272,13 +300,27 @@ impl Client {
                     reply.await
                 }
             };
-            let reason = match reply {
+            let Failure { reason, tls_failed_at } = match reply {
                 Ok(reply) => {
                     self.is_silence_reported.store(false, Ordering::Relaxed);
                     return Ok(reply);
                 }
-                Err(reason) => reason,
+                Err(failure) => failure,
             };
+            may_have_arrived |= tls_failed_at.is_none();
+            tls_failures.extend(tls_failed_at.clone());
+            if tls_failed_at.is_some()
+                && self.servers.all().iter().all(|it| tls_failures.contains(it))
+            {
+                // A refusal promises that nothing has changed, which is unknown after an attempt without an answer.
+                return Err(match may_have_arrived {
+                    true => ClientError::Unanswered(reason),
+                    false => ClientError::Refused {
+                        status: StatusCode::BAD_REQUEST.as_u16(),
+                        why: reason,
+                    },
+                });
+            }
             if began.elapsed() >= timeout {
                 return Err(ClientError::Unanswered(reason));
             }

@@ -36,6 +36,11 @@ pub fn set_keepalive(stream: &TcpStream) -> io::Result<()> {
     results.into_iter().collect()
 }
 
+/// A connection of any type.
+trait AnyStream: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> AnyStream for S {}
+
 /// Starts a client on a connected stream, in a task of its own. The task ends when the returned sender and the last
 /// response are dropped.
 ///
@@ -49,6 +54,8 @@ pub async fn start_client<B>(
 where
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
+    // The connection's code is large, so it is compiled for one type of stream only.
+    let stream: Box<dyn AnyStream> = Box::new(stream);
     let (sender, connection) = options.handshake(TokioIo::new(stream)).await?;
     // If the connection breaks, the pending request reports the error.
     tokio::spawn(async move { drop(connection.await) });

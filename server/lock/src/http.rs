@@ -17,6 +17,9 @@ use crate::{ClientError, connector};
 
 /// Timeout for establishing a connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+/// Timeout for a TLS handshake.
+#[cfg(feature = "tls")]
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the body of a response, after its first byte.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum length of a response, in bytes. Large, because a server returns all data of Redis clients at once.
@@ -29,7 +32,13 @@ type Connection = SendRequest<Full<Bytes>>;
 
 /// Pool of idle connections with the addresses of their servers.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionPool(Mutex<Vec<(String, Connection)>>);
+pub(crate) struct ConnectionPool {
+    idle: Mutex<Vec<(String, Connection)>>,
+    /// Whether addresses without `https://` get TLS, too.
+    requires_tls: bool,
+    #[cfg(feature = "tls")]
+    tls: crate::Tls,
+}
 
 /// Response of a server.
 #[derive(Debug)]
@@ -83,6 +92,26 @@ pub(crate) enum RequestError {
     Broken(#[from] hyper::Error),
     #[error("the response broke off: {0}")]
     BrokenOff(Box<dyn core::error::Error + Send + Sync>),
+    /// TLS has failed for a reason that no retry repairs.
+    #[error("{0}")]
+    Tls(String),
+}
+
+impl RequestError {
+    /// Replaces an error that TLS has caused by its explanation.
+    fn or_tls(self) -> Self {
+        #[cfg(feature = "tls")]
+        if let Some(why) = crate::tls::explain_failure(&self) {
+            return Self::Tls(why);
+        }
+        self
+    }
+}
+
+/// Returns whether an address begins with `https://`, and its host and port.
+fn split_scheme(server: &str) -> (bool, &str) {
+    let addr = server.strip_prefix("https://");
+    (addr.is_some(), addr.map_or(server, |addr| addr.trim_end_matches('/')))
 }
 
 fn is_address(server: &str) -> bool {
@@ -92,8 +121,14 @@ fn is_address(server: &str) -> bool {
 }
 
 impl ConnectionPool {
+    /// Creates a pool that uses TLS for all servers.
+    #[cfg(feature = "tls")]
+    pub(crate) fn with_tls(tls: crate::Tls) -> Self {
+        Self { idle: Mutex::default(), requires_tls: true, tls }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Vec<(String, Connection)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn take(&self, server: &str) -> Option<Connection> {
@@ -118,10 +153,12 @@ impl ConnectionPool {
         mut request: Request,
         within: Duration,
     ) -> Result<Reply, RequestError> {
-        let host = HeaderValue::from_str(server).ok().filter(|_| is_address(server));
+        let (_, addr) = split_scheme(server);
+        let host = HeaderValue::from_str(addr).ok().filter(|_| is_address(addr));
         request.headers_mut().insert(HOST, host.ok_or(RequestError::InvalidAddress)?);
         let asked = timeout(within, self.begin(server, request));
-        let (connection, response) = asked.await.map_err(|_| RequestError::TimedOut)??;
+        let asked = asked.await.map_err(|_| RequestError::TimedOut)?;
+        let (connection, response) = asked.map_err(RequestError::or_tls)?;
         let (head, body) = response.into_parts();
         let body = timeout(BODY_TIMEOUT, Limited::new(body, BODY_MAX).collect());
         let body = body
@@ -147,14 +184,32 @@ impl ConnectionPool {
         {
             return Ok((connection, response));
         }
-        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(server));
+        let (is_https, addr) = split_scheme(server);
+        let stream = timeout(CONNECT_TIMEOUT, TcpStream::connect(addr));
         let stream = stream.await.map_err(|_| RequestError::TimedOut)??;
         // Small requests must not wait for more data to fill a packet.
         stream.set_nodelay(true)?;
         connector::set_keepalive(&stream)?;
-        let mut connection = connector::start_client(&Builder::new(), stream).await?;
+        let mut connection = match is_https || self.requires_tls {
+            true => Box::pin(self.start_tls(addr, stream)).await?,
+            false => connector::start_client(&Builder::new(), stream).await?,
+        };
         let response = connection.send_request(request).await?;
         Ok((connection, response))
+    }
+
+    #[cfg(feature = "tls")]
+    async fn start_tls(&self, addr: &str, stream: TcpStream) -> Result<Connection, RequestError> {
+        let host = addr.rsplit_once(':').map_or(addr, |(host, _)| host);
+        let stream = timeout(HANDSHAKE_TIMEOUT, self.tls.connect(host, stream));
+        let stream = stream.await.map_err(|_| RequestError::TimedOut)??;
+        Ok(connector::start_client(&Builder::new(), stream).await?)
+    }
+
+    #[cfg(not(feature = "tls"))]
+    async fn start_tls(&self, _: &str, _: TcpStream) -> Result<Connection, RequestError> {
+        let why = "this program was built without TLS: turn on the feature `tls` of rumormill-lock";
+        Err(RequestError::Tls(why.to_owned()))
     }
 }
 

@@ -31,6 +31,11 @@
 //! ```
 //!
 //! Servers must listen at an address that the clients reach (`--http`), and then require a [token](Client::with_token).
+//!
+//! # TLS
+//!
+//! With the feature `tls`, an address may begin with `https://`, as the tag of a server with TLS does. The client then
+//! trusts the authorities of the system. `Client::with_tls` takes other authorities and a client certificate.
 
 pub mod blocking;
 mod client;
@@ -48,6 +53,11 @@ mod tree;
 // For our own servers: it changes with them.
 #[doc(hidden)]
 pub mod connector;
+#[doc(hidden)]
+pub mod pem;
+#[cfg(feature = "tls")]
+#[doc(hidden)]
+pub mod tls;
 
 pub use client::Client;
 pub use datacenter::{Datacenter, NoDatacenter};
@@ -55,6 +65,9 @@ pub use error::ClientError;
 pub use lease::{GRACE, Standing};
 pub use lock::Lock;
 pub use session::Session;
+#[cfg(feature = "tls")]
+#[doc(inline)]
+pub use tls::Tls;
 pub use tree::{Entry, Tree};
 
 /// Compiles the examples of the README.

@@ -2,15 +2,22 @@
 
 use core::fmt;
 use core::time::Duration;
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::http::{ConnectionPool, Reply, Request};
+use crate::http::{ConnectionPool, Reply, Request, RequestError};
 
 pub(crate) struct ServerPool {
     list: Mutex<ServerList>,
     /// Returns current addresses. Called again whenever no server answers.
-    find: Box<dyn Fn() -> Vec<String> + Send + Sync>,
+    find: Arc<dyn Fn() -> Vec<String> + Send + Sync>,
     pub(crate) connections: ConnectionPool,
+}
+
+/// Reason why the server that was asked has not answered.
+pub(crate) struct Failure {
+    pub(crate) reason: String,
+    /// Address of the server if TLS has failed, for a reason that no retry repairs.
+    pub(crate) tls_failed_at: Option<String>,
 }
 
 #[derive(Default)]
@@ -30,9 +37,16 @@ impl ServerPool {
     pub(crate) fn new(find: impl Fn() -> Vec<String> + Send + Sync + 'static) -> Self {
         Self {
             list: Mutex::default(),
-            find: Box::new(find),
+            find: Arc::new(find),
             connections: ConnectionPool::default(),
         }
+    }
+
+    /// Returns a pool of the same servers that uses TLS for all. It shares no connection with this pool.
+    #[cfg(feature = "tls")]
+    pub(crate) fn with_tls(&self, tls: crate::Tls) -> Self {
+        let (find, connections) = (Arc::clone(&self.find), ConnectionPool::with_tls(tls));
+        Self { list: Mutex::default(), find, connections }
     }
 
     fn lock(&self) -> MutexGuard<'_, ServerList> {
@@ -71,18 +85,23 @@ impl ServerPool {
 
     /// Sends a request to the server that answered last. If the server fails, returns the reason, and moves on to the
     /// next server.
-    pub(crate) async fn ask(&self, request: &Request, within: Duration) -> Result<Reply, String> {
+    pub(crate) async fn ask(&self, request: &Request, within: Duration) -> Result<Reply, Failure> {
         let servers = self.all();
         let current = self.lock().current;
         let Some(server) = servers.get(current) else {
-            return Err("no server is known yet".to_owned());
+            return Err(Failure {
+                reason: "no server is known yet".to_owned(),
+                tls_failed_at: None,
+            });
         };
-        let reason = match self.connections.ask(server, request.clone(), within).await {
-            Ok(reply) if !reply.may_succeed_elsewhere() => return Ok(reply),
-            Ok(reply) => format!("{server}: {}", reply.reason()),
-            Err(silence) => format!("{server}: {silence}"),
-        };
+        let (reason, tls_failed_at) =
+            match self.connections.ask(server, request.clone(), within).await {
+                Ok(reply) if !reply.may_succeed_elsewhere() => return Ok(reply),
+                Ok(reply) => (reply.reason(), None),
+                Err(RequestError::Tls(why)) => (why, Some(server.clone())),
+                Err(silence) => (silence.to_string(), None),
+            };
         self.skip_server(current);
-        Err(reason)
+        Err(Failure { reason: format!("{server}: {reason}"), tls_failed_at })
     }
 }

@@ -181,8 +181,8 @@ impl SessionState {
             match self.client.servers.ask(&request, within).await {
                 Ok(reply) if reply.status == StatusCode::ACCEPTED => {}
                 Ok(reply) => return Ok(reply.expect()?.token),
-                Err(reason) if began.elapsed() >= max_wait.saturating_add(REQUEST_TIMEOUT) => {
-                    return Err(ClientError::Unanswered(reason));
+                Err(failure) if began.elapsed() >= max_wait.saturating_add(REQUEST_TIMEOUT) => {
+                    return Err(ClientError::Unanswered(failure.reason));
                 }
                 Err(_) => sleep(RETRY_PAUSE).await,
             }

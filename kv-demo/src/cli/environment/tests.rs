@@ -47,14 +47,14 @@ impl Drop for Folder {
 fn outcome(words: &[&str], variables: &[(&str, &str)]) -> Result<String, String> {
     match read_words(words, variables)? {
         Subcommand::Node(args) => {
-            let storage = (args.storage(), args.extra_settings(), args.access());
+            let storage = (args.storage(), args.extra_settings(), args.access(), args.tls());
             #[cfg(feature = "lab")]
             let storage = (storage, args.trace.clone());
             Ok(format!("{:?} {storage:?}", args.setup().map_err(|error| error.to_string())?))
         }
         Subcommand::Cell(args) => {
             let setup = args.setup().map_err(|error| error.to_string())?;
-            Ok(format!("{setup:?} {:?}", args.access()))
+            Ok(format!("{setup:?} {:?} {:?}", args.access(), args.tls()))
         }
         _ => panic!("a server"),
     }

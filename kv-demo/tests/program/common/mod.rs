@@ -214,7 +214,8 @@ impl Drop for Node {
 /// Parses the gossip and HTTP addresses from a node's startup message.
 fn listening_addresses(out: &str) -> Option<(SocketAddr, SocketAddr)> {
     let gossip = out.lines().find_map(|line| line.strip_prefix("gossip on "))?;
-    let http = out.lines().find_map(|line| line.strip_prefix("HTTP on http://"))?;
+    let http = out.lines().find_map(|line| line.strip_prefix("HTTP on "))?;
+    let (_, http) = http.split_once("://")?;
     let gossip = gossip.split(' ').next()?.parse().ok()?;
     Some((gossip, http.trim_end_matches('/').parse().ok()?))
 }

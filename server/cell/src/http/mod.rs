@@ -62,6 +62,7 @@ use rumormill_host::consul::no_path;
 use rumormill_host::guard::{client_addr, on_wrong_password};
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
+use rumormill_host::tls::HttpTls;
 use rumormill_host::{file_limit, http_server};
 use thiserror::Error;
 use tokio::net::TcpListener;
@@ -116,11 +117,18 @@ pub struct ExtraHttpOptions {
     pub local_routes: Option<Router>,
     /// Named tokens and the audit log.
     pub access: Access,
+    /// TLS of the port for clients. If present, only TLS is accepted.
+    pub tls: Option<HttpTls>,
 }
 
 impl Default for ExtraHttpOptions {
     fn default() -> Self {
-        Self { session_ttl_min: SESSION_TTL_MIN, local_routes: None, access: Access::default() }
+        Self {
+            session_ttl_min: SESSION_TTL_MIN,
+            local_routes: None,
+            access: Access::default(),
+            tls: None,
+        }
     }
 }
 
@@ -280,12 +288,14 @@ pub fn serve_with(
         runtime.block_on(async {
             let datacenters = async {
                 if let Some(wan_listener) = wan_listener {
-                    serve_listener(wan_listener, wan_routes, closing.clone()).await;
+                    serve_listener(wan_listener, None, wan_routes, closing.clone()).await;
                 }
             };
             let clients = async {
                 match http_server::to_async(listener) {
-                    Ok(listener) => serve_listener(listener, routes, closing.clone()).await,
+                    Ok(listener) => {
+                        serve_listener(listener, extra.tls, routes, closing.clone()).await
+                    }
                     Err(error) => tracing::error!(%error, "cannot listen for HTTP clients"),
                 }
             };
@@ -319,6 +329,7 @@ async fn guard_route(
 /// Serves the connections of a listener until the port closes.
 async fn serve_listener(
     listener: impl Listener<Addr = SocketAddr>,
+    tls: Option<HttpTls>,
     routes: Router,
     mut closing: watch::Receiver<()>,
 ) {
@@ -330,7 +341,7 @@ async fn serve_listener(
     // An eighth of the file descriptors is left for connections to other servers.
     let clients_max =
         (file_limit::max_connections() - file_limit::max_connections() / 8).min(CLIENTS_MAX);
-    http_server::serve(listener, clients_max, routes, closing).await;
+    http_server::serve_with_tls(listener, tls, clients_max, routes, closing).await;
 }
 
 /// Waits until the server has stopped. The runtime then ends, which also closes the connections of waiting clients.

@@ -50,7 +50,7 @@ use app_slot::AppSlot;
 pub(crate) use command::Command;
 use directory::Directory;
 use election::Elector;
-use http::{EventLoop, HttpServer, HttpState};
+use http::{EventLoop, HttpServer, HttpState, NodeTls};
 use persistence::Persistence;
 use startup::Startup;
 use store_service::StoreService;
@@ -150,6 +150,7 @@ pub fn run_with_extra(
         agent: start_agent(&handle, initial_services, storage)?,
         name: names::text(runtime.node(key).local().name).into(),
         cell: storage.offer.cell.clone(),
+        tls: NodeTls::new(extra),
     };
     let (http, http_server) =
         http.map(|listener| serve_http(listener, state.clone())).transpose()?.unzip();
@@ -309,14 +310,13 @@ fn bind_http(addr: SocketAddr) -> Result<TcpListener, NodeError> {
     Ok(listener)
 }
 
-fn serve_http(
-    listener: TcpListener,
-    state: HttpState,
-) -> Result<(SocketAddr, HttpServer), NodeError> {
+/// Starts the HTTP server. Returns its URL and its handle.
+fn serve_http(listener: TcpListener, state: HttpState) -> Result<(String, HttpServer), NodeError> {
     let system = |source| NodeError::System { what: "serve HTTP", source };
     let addr = listener.local_addr().map_err(system)?;
+    let scheme = if state.tls.port.is_some() { "https" } else { "http" };
     let server = http::serve(listener, state).map_err(system)?;
-    Ok((addr, server))
+    Ok((format!("{scheme}://{addr}/"), server))
 }
 
 /// Starts the DNS server. Returns its address.
@@ -356,11 +356,11 @@ fn handle_signals(handle: Handle<Command>, state: &HttpState) -> Result<(), Node
 
 fn print_addresses(
     gossip: SocketAddr,
-    http: Option<SocketAddr>,
+    http: Option<String>,
     resp: Option<SocketAddr>,
     dns: Option<SocketAddr>,
 ) {
-    let http = http.map(|http| format!("HTTP on http://{http}/\n")).unwrap_or_default();
+    let http = http.map(|http| format!("HTTP on {http}\n")).unwrap_or_default();
     let resp = resp.map(|resp| format!("Redis clients on {resp}\n")).unwrap_or_default();
     let dns = dns.map(|dns| format!("DNS on {dns} (UDP and TCP)\n")).unwrap_or_default();
     let text = format!("gossip on {gossip} (UDP and TCP)\n{http}{resp}{dns}");

@@ -14,6 +14,8 @@ use kv_config::{LAN_OPEN, Seed};
 use kv_store::{FullPolicy, Limits};
 use rumormill::{Config, ConfigError, Instant, MetaError, NameError, Node, Params};
 use rumormill_host::access::Access;
+use rumormill_host::tls::HttpTls;
+use rumormill_lock::Tls;
 use rumormill_mio::StartError;
 use rumormill_redis::data::Memory;
 use thiserror::Error;
@@ -156,6 +158,15 @@ pub struct ExtraSettings {
     /// Named tokens and the audit log.
     #[doc(hidden)]
     pub access: Access,
+    /// TLS of the HTTP port. If present, only TLS is accepted.
+    #[doc(hidden)]
+    pub http_tls: Option<HttpTls>,
+    /// Settings for connections to those servers of a cell that have TLS.
+    #[doc(hidden)]
+    pub cell_tls: Tls,
+    /// Whether all servers of the cell are asked over TLS, whatever they announce.
+    #[doc(hidden)]
+    pub cell_requires_tls: bool,
 }
 
 /// Persistence of a node's store, and the node's client-facing features.

@@ -16,8 +16,9 @@ use rumormill::Node;
 use thiserror::Error;
 use tokio::time::Instant;
 
-/// Tag with the HTTP address of a cell's server.
+/// Tag with the HTTP address of a cell's server, after [`HTTPS`] if the server has TLS.
 const HTTP: &str = "coord-http";
+const HTTPS: &str = "https://";
 /// Tag with the health that a cell's server announces. Servers of earlier versions announce only [`DAMAGE`].
 const HEALTH: &str = "coord-health";
 
@@ -109,12 +110,20 @@ impl<'a> Server<'a> {
 fn http_addr(host: &Host, own: Option<IpAddr>) -> Option<SocketAddr> {
     // The tags of an external node are whatever a client has registered.
     let ip = host.addr.ip().filter(|_| host.registered_at.is_none())?;
-    let addr: SocketAddr = host.tags.get(HTTP)?.parse().ok()?;
+    let addr: SocketAddr = host.tags.get(HTTP)?.trim_start_matches(HTTPS).parse().ok()?;
     if addr.ip().is_unspecified() {
         return Some(SocketAddr::new(ip, addr.port()));
     }
     let is_reached = !addr.ip().is_loopback() || ip.is_loopback() || Some(ip) == own;
     is_reached.then_some(addr)
+}
+
+/// Addresses of the servers that announce TLS. `own` is this node.
+pub(crate) fn servers_with_tls(catalog: &Catalog, own: &str) -> Vec<SocketAddr> {
+    let own = catalog.node(own).and_then(|own| own.host.addr.ip());
+    let has_tls = |host: &&Host| host.tags.get(HTTP).is_some_and(|addr| addr.starts_with(HTTPS));
+    let hosts = catalog.nodes.values().map(|node| &*node.host);
+    hosts.filter(has_tls).filter_map(|host| http_addr(host, own)).collect()
 }
 
 impl CellChoice {

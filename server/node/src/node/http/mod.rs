@@ -17,6 +17,7 @@ mod operate;
 mod page;
 mod query;
 mod state;
+mod tls;
 mod watch;
 
 use std::io;
@@ -36,6 +37,7 @@ use crate::resp;
 
 pub(crate) use keys::change_keys;
 pub(crate) use state::{EventLoop, HttpState};
+pub(crate) use tls::NodeTls;
 
 /// Grace period for responses in flight when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
@@ -76,7 +78,14 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
         runtime.block_on(async {
             // Dropping the sender also stops the server.
             let closing = async { drop(closing.await) };
-            http_server::serve(listener, clients_max, routes(state), closing).await;
+            http_server::serve_with_tls(
+                listener,
+                state.tls.port.clone(),
+                clients_max,
+                routes(state),
+                closing,
+            )
+            .await;
         });
         let _ = closed.send(());
     };

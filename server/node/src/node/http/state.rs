@@ -16,6 +16,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
 use super::guard::Token;
+use super::tls::NodeTls;
 use crate::node::command::Command;
 use crate::node::snapshot::NodeSnapshot;
 use crate::node::store_service::StoreService;
@@ -52,6 +53,8 @@ pub(crate) struct HttpState {
     pub(crate) name: Arc<str>,
     /// Server of a cell, if `--cell` names one.
     pub(crate) cell: Option<SeedAddr>,
+    /// TLS of the HTTP port and of the connections to the cell.
+    pub(crate) tls: Arc<NodeTls>,
 }
 
 impl HttpState {

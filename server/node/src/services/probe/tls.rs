@@ -2,17 +2,16 @@
 
 use std::sync::{Arc, LazyLock};
 
+use rumormill_lock::tls::{crypto_provider, system_authorities};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::client::danger::{
     HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
 };
-use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
+use tokio_rustls::rustls::crypto::CryptoProvider;
 use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use tokio_rustls::rustls::{
-    ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-};
+use tokio_rustls::rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 
 /// Settings of all connections that verify, and of all that do not. Each is built at its first use.
 static VERIFYING: LazyLock<Result<Arc<ClientConfig>, Error>> =
@@ -53,19 +52,13 @@ impl TlsOptions {
 }
 
 fn client_config(skips_verify: bool) -> Result<Arc<ClientConfig>, Error> {
-    #[expect(
-        deprecated,
-        reason = "it lacks post-quantum algorithms; aws-lc has them, and ten times as much C"
-    )]
-    let provider = Arc::new(ring::default_provider());
+    let provider = crypto_provider();
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()?;
     let builder = if skips_verify {
         builder.dangerous().with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
     } else {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        builder.with_root_certificates(roots)
+        builder.with_root_certificates(system_authorities())
     };
     Ok(Arc::new(builder.with_no_client_auth()))
 }

@@ -5,6 +5,7 @@
 //! health check, and other servers are tried. A write goes only to a server that knows a leader. A write that the first
 //! server may have received is never sent to a second server, because the write may have been applied.
 
+use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
@@ -21,11 +22,15 @@ use rumormill_host::guard::{
 };
 use rumormill_host::query::QueryParams;
 use rumormill_host::socket;
+use rumormill_lock::Tls;
+use rumormill_lock::tls::explain_failure;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::not_found;
-use crate::node::directory::cells::{CellAccess, CellChoice, NoServerError, ServerStatus};
+use crate::node::directory::cells::{
+    CellAccess, CellChoice, NoServerError, ServerStatus, servers_with_tls,
+};
 use crate::node::http::guard::Trusted;
 use crate::node::http::state::{HttpState, read_node};
 use rumormill_host::http_error::HttpError;
@@ -79,12 +84,12 @@ pub(super) async fn forward(
     }
 }
 
-/// Addresses of the cell's servers, in the order of attempts.
-async fn servers(
-    state: &HttpState,
+/// The cell's servers, in the order of attempts.
+async fn servers<'a>(
+    state: &'a HttpState,
     access: &CellAccess,
     has_token: bool,
-) -> Result<Vec<SocketAddr>, HttpError> {
+) -> Result<Vec<CellServer<'a>>, HttpError> {
     let named = match &state.cell {
         // A name may resolve to several servers.
         Some(named) => match lookup_host((&*named.host, named.port)).await {
@@ -94,21 +99,74 @@ async fn servers(
         None => None,
     };
     let catalog = state.catalog.borrow();
-    access.servers(&catalog, &state.name, named.as_deref(), has_token).map_err(|why| {
-        let status = match why {
-            NoServerError::NotAuthenticated => StatusCode::FORBIDDEN,
-            _ => StatusCode::INTERNAL_SERVER_ERROR,
-        };
-        HttpError(status, why.to_string())
-    })
+    let addrs =
+        access.servers(&catalog, &state.name, named.as_deref(), has_token).map_err(|why| {
+            let status = match why {
+                NoServerError::NotAuthenticated => StatusCode::FORBIDDEN,
+                _ => StatusCode::INTERNAL_SERVER_ERROR,
+            };
+            HttpError(status, why.to_string())
+        })?;
+    let with_tls = servers_with_tls(&catalog, &state.name);
+    let server = |addr: SocketAddr| {
+        let has_tls = state.tls.cell_requires_tls || with_tls.contains(&addr);
+        let given = state.cell.as_ref().filter(|_| named.iter().flatten().any(|it| *it == addr));
+        let host = || given.map_or_else(|| addr.ip().to_string(), |given| given.host.clone());
+        CellServer { addr, tls: has_tls.then(|| (&state.tls.cell, host())) }
+    };
+    let mut servers: Vec<_> = addrs.into_iter().map(server).collect();
+    // A client that has sent its token over TLS trusts that the token does not cross the network in clear.
+    if has_token && state.tls.port.is_some() && !servers.is_empty() {
+        servers.retain(|it| it.tls.is_some() || it.addr.ip().to_canonical().is_loopback());
+        if servers.is_empty() {
+            return Err(HttpError::internal(
+                "a token that came over TLS is not forwarded without TLS: start the cell's servers with --http-tls-cert, \
+                 and write https:// in --cell"
+                    .to_owned(),
+            ));
+        }
+    }
+    Ok(servers)
 }
 
-/// Opens a connection for one request. The error is one line.
-async fn connect(server: SocketAddr) -> Result<Upstream, String> {
-    let stream = TcpStream::connect(server).await.map_err(|error| error.to_string())?;
-    // The connection may be idle for minutes: a blocking query returns only when a key changes.
-    socket::set_client_options(&stream);
-    Upstream::start(server, stream).await
+/// A server of the cell, and the way to connect to it.
+struct CellServer<'a> {
+    addr: SocketAddr,
+    /// The TLS settings, and the host that the server's certificate must name. `None`: no TLS.
+    tls: Option<(&'a Tls, String)>,
+}
+
+/// Reason why a connection cannot be opened, in one line.
+enum ConnectError {
+    /// TLS has failed for a reason that no retry repairs.
+    Tls(String),
+    Other(String),
+}
+
+impl From<io::Error> for ConnectError {
+    fn from(error: io::Error) -> Self {
+        explain_failure(&error).map_or_else(|| Self::Other(error.to_string()), Self::Tls)
+    }
+}
+
+impl CellServer<'_> {
+    /// Opens a connection for one request.
+    async fn connect(&self) -> Result<Upstream, ConnectError> {
+        let stream = TcpStream::connect(self.addr).await?;
+        // The connection may be idle for minutes: a blocking query returns only when a key changes.
+        socket::set_client_options(&stream);
+        let started = match &self.tls {
+            Some((tls, host)) => {
+                // The request follows the last message of the handshake, and must not wait for its acknowledgement.
+                stream.set_nodelay(true)?;
+                // Boxed, the large state of a handshake takes no room in requests that wait.
+                let stream = Box::new(Box::pin(tls.connect(host, stream)).await?);
+                Upstream::start(self.addr, stream).await
+            }
+            None => Upstream::start(self.addr, stream).await,
+        };
+        started.map_err(ConnectError::Other)
+    }
 }
 
 /// Outcome of a request at one server.
@@ -118,6 +176,8 @@ enum Attempt {
     Unable(Response),
     /// The server has not received the request, or cannot serve, for this reason.
     Unserved(String),
+    /// The server has not received the request, because TLS has failed for this reason, which no retry repairs.
+    TlsFailed(String),
     /// The server has received the request and does not answer.
     Lost,
 }
@@ -170,11 +230,17 @@ impl ForwardedRequest {
             let servers = servers(state, access, self.has_token()).await?;
             let mut why = "none of its servers is there".to_owned();
             let mut unable = None;
-            for server in servers {
-                match self.try_server(server, &access.choice).await {
+            let mut tls_failures = 0;
+            for target in &servers {
+                let server = target.addr;
+                match self.try_server(target, &access.choice).await {
                     Attempt::Answered(answer) => return Ok(answer),
                     Attempt::Unable(answer) => unable = Some(answer),
                     Attempt::Unserved(reason) => why = format!("{server}: {reason}"),
+                    Attempt::TlsFailed(reason) => {
+                        why = format!("{server}: {reason}");
+                        tls_failures += 1;
+                    }
                     Attempt::Lost => {
                         return Err(HttpError::internal(format!(
                             "the server {server} of the cell has not answered. The change may still happen: look before you \
@@ -186,6 +252,13 @@ impl ForwardedRequest {
             if let Some(answer) = unable {
                 return Ok(answer);
             }
+            if tls_failures > 0 && tls_failures == servers.len() {
+                // Another status than 500 keeps clients from retrying, and from taking this for a cell without a leader.
+                let why = format!(
+                    "the node cannot connect to its cell, so correct the flags of either: {why}"
+                );
+                return Err(HttpError(StatusCode::BAD_GATEWAY, why));
+            }
             if self.is_status || began.elapsed() >= RETRY_FOR {
                 return Err(HttpError::internal(format!("no server of the cell serves: {why}")));
             }
@@ -194,10 +267,14 @@ impl ForwardedRequest {
     }
 
     /// Tries one server.
-    async fn try_server(&mut self, server: SocketAddr, choice: &CellChoice) -> Attempt {
+    async fn try_server(&mut self, target: &CellServer<'_>, choice: &CellChoice) -> Attempt {
+        let server = target.addr;
         let mut status = choice.status(server);
         if status.is_none() && !self.is_read {
-            let (given, refusal) = check_server(&self.head, server, choice).await;
+            let (given, refusal) = match check_server(&self.head, target, choice).await {
+                Ok(checked) => checked,
+                Err(why) => return Attempt::TlsFailed(why),
+            };
             if let Some(refusal) = refusal {
                 return self.judge(server, choice, refusal);
             }
@@ -206,9 +283,10 @@ impl ForwardedRequest {
         if let Some(unserved) = self.obstacle(status) {
             return unserved;
         }
-        let mut upstream = match timeout(CONNECT_TIMEOUT, connect(server)).await {
+        let mut upstream = match timeout(CONNECT_TIMEOUT, target.connect()).await {
             Ok(Ok(upstream)) => upstream,
-            Ok(Err(why)) => return Attempt::Unserved(why),
+            Ok(Err(ConnectError::Tls(why))) => return Attempt::TlsFailed(why),
+            Ok(Err(ConnectError::Other(why))) => return Attempt::Unserved(why),
             Err(_) => return Attempt::Unserved("it cannot be reached in time".to_owned()),
         };
         let body = core::mem::take(&mut self.body);
@@ -218,7 +296,7 @@ impl ForwardedRequest {
                 break answered;
             }
             if choice.is_check_due(server) {
-                check_server(&self.head, server, choice).await;
+                let _ = check_server(&self.head, target, choice).await;
             }
             let status = choice.status(server);
             if self.is_read
@@ -233,6 +311,9 @@ impl ForwardedRequest {
         };
         match answered {
             Ok(answer) => self.judge(server, choice, answer),
+            Err(error) if self.is_read && error.is_tls_failure() => {
+                Attempt::TlsFailed(error.reason)
+            }
             Err(SendError { reason, unsent: Some(body) }) => {
                 self.body = body;
                 Attempt::Unserved(reason)
@@ -278,24 +359,32 @@ const fn is_refusal(status: StatusCode) -> bool {
 
 /// Checks a server with a request for the leader, using the token of the waiting request. A server that refuses the
 /// check would refuse the request, too: then the refusal is returned as the answer to the request, so that a wrong
-/// token counts as a single guess.
+/// token counts as a single guess. The error explains a failure of TLS.
 async fn check_server(
     head: &Parts,
-    server: SocketAddr,
+    server: &CellServer<'_>,
     choice: &CellChoice,
-) -> (ServerStatus, Option<Response>) {
+) -> Result<(ServerStatus, Option<Response>), String> {
     let mut check = head.clone();
     (check.method, check.uri) = (Method::GET, Uri::from_static("/v1/status/leader"));
     for name in [header::CONTENT_LENGTH, header::CONTENT_TYPE, header::EXPECT] {
         check.headers.remove(name);
     }
     let ask = async {
-        let answer = connect(server).await.ok()?.send(&check, Body::empty()).await.ok()?;
-        let (head, body) = answer.into_parts();
-        let text = Limited::new(body, LEADER_LEN_MAX).collect().await.ok()?.to_bytes();
-        Some((head, text))
+        let answer = match server.connect().await {
+            Ok(mut upstream) => upstream.send(&check, Body::empty()).await,
+            Err(ConnectError::Tls(why)) => return Err(why),
+            Err(ConnectError::Other(_)) => return Ok(None),
+        };
+        let (head, body) = match answer {
+            Ok(answer) => answer.into_parts(),
+            Err(error) if error.is_tls_failure() => return Err(error.reason),
+            Err(_) => return Ok(None),
+        };
+        let text = Limited::new(body, LEADER_LEN_MAX).collect().await;
+        Ok(text.ok().map(|text| (head, text.to_bytes())))
     };
-    let (status, refusal) = match timeout(CHECK_TIMEOUT, ask).await.ok().flatten() {
+    let (status, refusal) = match timeout(CHECK_TIMEOUT, ask).await.unwrap_or(Ok(None))? {
         None => (ServerStatus::Unresponsive, None),
         Some((head, text)) if is_refusal(head.status) => {
             (ServerStatus::Serving, Some(Response::from_parts(head, text.into())))
@@ -305,6 +394,6 @@ async fn check_server(
         }
         Some(_) => (ServerStatus::Serving, None),
     };
-    choice.note_status(server, status);
-    (status, refusal)
+    choice.note_status(server.addr, status);
+    Ok((status, refusal))
 }

@@ -1,0 +1,90 @@
+//! How the commands of this process connect to servers: with or without TLS, and with which token.
+//!
+//! A process runs one command, so the settings hold for the whole process, as the variables do from which they may
+//! come. No request of a command can therefore forget TLS and send the token in clear.
+
+mod transport;
+
+use std::io::Write as _;
+use std::net::TcpStream;
+use std::sync::OnceLock;
+
+use kv_config::port_diagnosis;
+use kv_config::secret::in_environment;
+use kv_config::{HTTP_TOKEN, SeedAddr};
+use rumormill_lock::Tls;
+use rumormill_lock::blocking::Client;
+use rumormill_lock::tls::explain_failure;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector as _, DefaultConnector};
+use zeroize::Zeroizing;
+
+use self::transport::TlsConnector;
+
+struct ConnectionSettings {
+    tls: Option<Tls>,
+    token: Option<Zeroizing<String>>,
+}
+
+static SETTINGS: OnceLock<ConnectionSettings> = OnceLock::new();
+
+/// Sets the TLS settings and the token of all clients that this process creates afterwards. Only the first call counts.
+/// Without `token`, the variable `KV_DEMO_HTTP_TOKEN` may hold one.
+pub fn configure(tls: Option<Tls>, token: Option<Zeroizing<String>>) {
+    if SETTINGS.get_or_init(|| ConnectionSettings { tls, token }).tls.is_some() {
+        port_diagnosis::use_tls(exchange_over_tls);
+    }
+}
+
+fn tls() -> Option<&'static Tls> {
+    SETTINGS.get()?.tls.as_ref()
+}
+
+pub(crate) fn token() -> Option<Zeroizing<String>> {
+    let token = SETTINGS.get().and_then(|settings| settings.token.clone());
+    token.or_else(|| in_environment(HTTP_TOKEN))
+}
+
+/// Returns the URL of a server's root, which ends in a slash.
+pub(crate) fn root_url(addr: &SeedAddr) -> String {
+    format!("{}://{addr}/", if tls().is_some() { "https" } else { "http" })
+}
+
+/// Creates a client for the servers of a cell.
+///
+/// # Panics
+///
+/// Panics if the list is empty.
+#[must_use]
+pub fn cell_client(addrs: &[SeedAddr]) -> Client {
+    let mut client = Client::new(addrs.iter().map(ToString::to_string));
+    if let Some(tls) = tls() {
+        client = client.with_tls(tls.clone());
+    }
+    match token() {
+        Some(token) => client.with_token(token.as_str()),
+        None => client,
+    }
+}
+
+/// Creates the HTTP client for a node.
+pub(crate) fn agent(config: ureq::config::Config) -> ureq::Agent {
+    let connector = DefaultConnector::new().chain(TlsConnector(tls()));
+    ureq::Agent::with_parts(config, connector, DefaultResolver::default())
+}
+
+fn exchange_over_tls(
+    host: &str,
+    socket: TcpStream,
+    request: &[u8],
+) -> Result<Vec<u8>, Option<String>> {
+    let mut answer = Vec::new();
+    let outcome = tls().ok_or(None)?.connect_blocking(host, socket).and_then(|mut stream| {
+        stream.write_all(request)?;
+        port_diagnosis::read_answer(&mut stream, &mut answer)
+    });
+    match outcome {
+        Err(error) if answer.is_empty() => Err(explain_failure(&error)),
+        _ => Ok(answer),
+    }
+}

@@ -1,0 +1,303 @@
+//! The flags and variables with which every command reaches a server: TLS and the token.
+//!
+//! Consul's variables are a fallback, but a shell often has them for a real Consul. Say that `CONSUL_HTTP_ADDR` is
+//! `consul:8500`, and a job runs `kv-demo lock` against the cell on this machine. The job must not move its lock to
+//! Consul, and Consul's token must not go to the cell. So the address counts only if it asks for TLS, and without TLS
+//! Consul's token goes only to the address that it is meant for.
+
+use std::error::Error;
+use std::ffi::OsString;
+use std::io::{self, IsTerminal as _};
+use std::path::PathBuf;
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Command, value_parser};
+use kv_admin::connection;
+use kv_demo::config::text_file::expand_home;
+use kv_demo::config::{HTTP_TOKEN, SeedAddr, read_switch};
+use kv_demo::secret::Secret;
+use kv_demo::terminal::tell;
+use rumormill_lock::Tls;
+
+use super::values::{self, Scheme};
+
+/// Reads a variable of the environment. Returns `None` if it is unset or empty.
+pub(super) type Variables<'a> = &'a dyn Fn(&str) -> Option<OsString>;
+
+/// A flag of all client commands, with the variables that stand in for it.
+pub(super) struct ClientFlag {
+    long: &'static str,
+    pub(super) variable: &'static str,
+    consul_variable: &'static str,
+    help: &'static str,
+}
+
+const CA_FILE: ClientFlag = ClientFlag {
+    long: "ca-file",
+    variable: "KV_DEMO_CA_FILE",
+    consul_variable: "CONSUL_CACERT",
+    help: "Authorities that issue the servers' certificates, in PEM, instead of those of the system. An address without \
+           http:// then means https://",
+};
+const TOKEN_FILE: ClientFlag = ClientFlag {
+    long: "token-file",
+    variable: "KV_DEMO_TOKEN_FILE",
+    consul_variable: "CONSUL_HTTP_TOKEN_FILE",
+    help: "File whose first line is the token. KV_DEMO_HTTP_TOKEN or CONSUL_HTTP_TOKEN may hold the token instead",
+};
+const CLIENT_CERT: ClientFlag = ClientFlag {
+    long: "client-cert",
+    variable: "KV_DEMO_CLIENT_CERT",
+    consul_variable: "CONSUL_CLIENT_CERT",
+    help: "Certificate chain of this client, in PEM, for servers that require one",
+};
+const CLIENT_KEY: ClientFlag = ClientFlag {
+    long: "client-key",
+    variable: "KV_DEMO_CLIENT_KEY",
+    consul_variable: "CONSUL_CLIENT_KEY",
+    help: "With --client-cert: file with the private key",
+};
+const SERVER_NAME: ClientFlag = ClientFlag {
+    long: "tls-server-name",
+    variable: "KV_DEMO_TLS_SERVER_NAME",
+    consul_variable: "CONSUL_TLS_SERVER_NAME",
+    help: "Name to expect in the servers' certificates, instead of the host of each address",
+};
+pub(super) const FLAGS: [ClientFlag; 5] =
+    [CA_FILE, TOKEN_FILE, CLIENT_CERT, CLIENT_KEY, SERVER_NAME];
+
+/// Variable with the default of `--http` for all commands that ask a server.
+pub(super) const ADDR: &str = "KV_DEMO_ADDR";
+const CONSUL_ADDR: &str = "CONSUL_HTTP_ADDR";
+
+/// Adds [`FLAGS`] to every command that asks a server.
+pub(super) fn add_flags(command: Command) -> Command {
+    let command = command.mut_subcommands(add_flags);
+    let addr_flag = match command.get_name() {
+        // Their `--http` is an address to listen on.
+        "node" | "cell" => return command,
+        "chat" => "cell",
+        _ => "http",
+    };
+    let addr = command.get_arguments().find(|flag| flag.get_long() == Some(addr_flag));
+    let Some(is_global) = addr.map(Arg::is_global_set) else { return command };
+    command.args(FLAGS.map(|ClientFlag { long, variable, consul_variable, help }| {
+        let flag = Arg::new(long).long(long).global(is_global).help_heading("TLS and token");
+        let flag = flag.help(format!("{help} [env: {variable}, {consul_variable}]"));
+        match long == SERVER_NAME.long {
+            true => flag.value_name("NAME").value_parser(value_parser!(OsString)),
+            false => flag.value_name("FILE").value_parser(value_parser!(PathBuf)),
+        }
+    }))
+}
+
+/// Returns the address in Consul's variables and whether it asks for TLS.
+fn consul_addr(variable: Variables<'_>) -> (Option<String>, bool) {
+    let addr = variable(CONSUL_ADDR).map(|addr| addr.to_string_lossy().into_owned());
+    let is_ssl = variable("CONSUL_HTTP_SSL").and_then(|it| read_switch(&it.to_string_lossy()));
+    let is_https = addr.as_deref().is_some_and(|it| Scheme::split(it).0 == Some(Scheme::Https));
+    (addr, is_https || is_ssl == Some(true))
+}
+
+/// Returns the default address that Consul's variables give, if any. A token in `KV_DEMO_HTTP_TOKEN` is meant for the
+/// usual default address, and must not go elsewhere.
+pub(super) fn default_addr(variable: Variables<'_>) -> Option<String> {
+    let (Some(addr), true) = consul_addr(variable) else { return None };
+    let is_usable = variable(HTTP_TOKEN).is_none() && values::http_addr(&addr).is_ok();
+    is_usable.then(|| format!("https://{}", Scheme::split(&addr).1))
+}
+
+/// A value, with the flag or variable that gave it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Setting {
+    source: String,
+    value: OsString,
+}
+
+impl Setting {
+    fn path(&self) -> PathBuf {
+        expand_home(self.value.as_ref())
+    }
+
+    fn blame(&self, error: &dyn Error) -> String {
+        format!("{}: {error}", self.source)
+    }
+}
+
+/// How a command connects to its servers.
+#[derive(Debug, Default)]
+pub(crate) struct ClientSettings {
+    uses_tls: bool,
+    /// Whether one address begins with `http://` and another with `https://`.
+    has_mixed_schemes: bool,
+    /// The address, if Consul's variables gave it.
+    consul_addr: Option<String>,
+    /// Whether this process is a helper of `lock` or `run`.
+    is_helper: bool,
+    ca_file: Option<Setting>,
+    client_cert: Option<Setting>,
+    client_key: Option<Setting>,
+    server_name: Option<Setting>,
+    /// The token and its source, unless `KV_DEMO_HTTP_TOKEN` holds it.
+    token: Option<(String, Secret)>,
+}
+
+/// Returns the values of an argument as they were written. The command may lack the argument.
+fn raw_values(given: &ArgMatches, id: &str) -> Option<Vec<OsString>> {
+    Some(given.try_get_raw(id).ok()??.map(ToOwned::to_owned).collect())
+}
+
+impl ClientSettings {
+    /// Reads the settings of the command that `given` selects from `parser`. Returns `None` if it asks no server.
+    pub(super) fn read(
+        mut parser: &Command,
+        mut given: &ArgMatches,
+        variable: Variables<'_>,
+    ) -> Option<Self> {
+        let mut is_client = false;
+        while let Some((name, inner)) = given.subcommand() {
+            (parser, given) = (parser.find_subcommand(name)?, inner);
+            is_client |= parser.get_arguments().any(|flag| flag.get_id() == CLIENT_KEY.long);
+        }
+        // Each of the arguments before `http` replaces that flag.
+        let find = |id| Some((id, raw_values(given, id)?));
+        let ids = ["addr", "addrs", "config", "cell", "http"];
+        let (id, addrs) = ids.into_iter().filter(|_| is_client).find_map(find)?;
+        let addrs: Vec<_> = addrs.iter().map(|addr| addr.to_string_lossy().into_owned()).collect();
+        let is_default =
+            given.value_source(id) == Some(ValueSource::DefaultValue) && variable(ADDR).is_none();
+        let consul_addr = default_addr(variable).filter(|_| is_default);
+        Some(Self { consul_addr, ..Self::for_addrs(&addrs, given, variable) })
+    }
+
+    fn for_addrs(addrs: &[String], given: &ArgMatches, variable: Variables<'_>) -> Self {
+        let from_variable =
+            |name: &str| Some(Setting { source: name.to_owned(), value: variable(name)? });
+        let own = |flag: &ClientFlag| match raw_values(given, flag.long).and_then(|mut it| it.pop())
+        {
+            Some(value) => Some(Setting { source: format!("--{}", flag.long), value }),
+            None => from_variable(flag.variable),
+        };
+        let any = |flag: &ClientFlag| own(flag).or_else(|| from_variable(flag.consul_variable));
+        let has_scheme = |scheme| addrs.iter().any(|addr| Scheme::split(addr).0 == Some(scheme));
+        // Whoever names a CA file expects TLS, and must not send a token in clear for having left out the scheme.
+        let expects_tls = [CA_FILE, CLIENT_CERT, SERVER_NAME].iter().any(|it| own(it).is_some());
+        let uses_tls = has_scheme(Scheme::Https) || expects_tls && !has_scheme(Scheme::Http);
+        let from_file = |file: Setting| (file.source.clone(), Secret::File(file.path()));
+        let from_text = |text: Setting| {
+            (text.source, Secret::Text(text.value.to_string_lossy().into_owned().into()))
+        };
+        let takes_consul_token =
+            variable(HTTP_TOKEN).is_none() && (uses_tls || is_consul_addr(addrs, variable));
+        let consul_token = from_variable(TOKEN_FILE.consul_variable).map(from_file);
+        let consul_token =
+            consul_token.or_else(|| from_variable("CONSUL_HTTP_TOKEN").map(from_text));
+        Self {
+            uses_tls,
+            has_mixed_schemes: has_scheme(Scheme::Https) && has_scheme(Scheme::Http),
+            consul_addr: None,
+            is_helper: raw_values(given, "part").is_some(),
+            ca_file: any(&CA_FILE),
+            client_cert: any(&CLIENT_CERT),
+            client_key: any(&CLIENT_KEY),
+            server_name: any(&SERVER_NAME),
+            token: own(&TOKEN_FILE).map(from_file).or(consul_token.filter(|_| takes_consul_token)),
+        }
+    }
+
+    /// Reads the files, and applies the settings to all clients of this process.
+    ///
+    /// # Errors
+    ///
+    /// One line that names the flag or variable, and the fix.
+    pub(crate) fn apply(&self) -> Result<(), String> {
+        if self.has_mixed_schemes {
+            return Err(
+                "the addresses mix http:// and https://: name only the servers of one kind"
+                    .to_owned(),
+            );
+        }
+        let (tls, token) = (self.uses_tls.then(|| self.read_tls()).transpose(), self.read_token());
+        if self.is_helper {
+            // A helper must start the user's command even if a file was a pipe, which only the first process could
+            // read. It needs a server only to clean up after a killed parent, and a timeout does that too.
+            let tls = tls.unwrap_or_else(|_| Some(Tls::default()));
+            connection::configure(tls, token.unwrap_or_default().map(Into::into));
+            return Ok(());
+        }
+        if let Some(addr) = self.consul_addr.as_ref().filter(|_| io::stderr().is_terminal()) {
+            tell(format!("kv-demo: asking {addr}, as {CONSUL_ADDR} says"));
+        }
+        connection::configure(tls?, token?.map(Into::into));
+        Ok(())
+    }
+
+    fn read_tls(&self) -> Result<Tls, String> {
+        let mut tls = Tls::default();
+        if let Some(file) = &self.ca_file {
+            tls = tls.with_ca_file(file.path()).map_err(|error| file.blame(&error))?;
+        }
+        if let Some(name) = &self.server_name {
+            let named = tls.with_server_name(&name.value.to_string_lossy());
+            tls = named.map_err(|error| name.blame(&error))?;
+        }
+        match (&self.client_cert, &self.client_key) {
+            (None, None) => Ok(tls),
+            (Some(cert), Some(key)) => tls
+                .with_client_certificate(cert.path(), key.path())
+                .map_err(|error| format!("{} and {}: {error}", cert.source, key.source)),
+            (Some(alone), None) | (None, Some(alone)) => Err(format!(
+                "{} alone is not enough: give both --client-cert and --client-key",
+                alone.source
+            )),
+        }
+    }
+
+    fn read_token(&self) -> Result<Option<String>, String> {
+        let Some((source, secret)) = &self.token else { return Ok(None) };
+        // The file may be a pipe, so it is read once, and the text is checked.
+        let token = secret.text().and_then(|text| {
+            text.clone().map_or(Secret::None, Secret::Text).read_token()?;
+            Ok(text.map(|text| text.as_str().to_owned()))
+        });
+        match token {
+            // A file that was meant for Consul must not break a command that works without a token.
+            Err(_) if !self.uses_tls && source.starts_with("CONSUL_") => Ok(None),
+            token => token.map_err(|error| format!("{source}: {error}")),
+        }
+    }
+}
+
+/// Returns whether Consul's clients would send their token without TLS to one of these addresses. Without
+/// `CONSUL_HTTP_ADDR` they ask this machine.
+fn is_consul_addr(addrs: &[String], variable: Variables<'_>) -> bool {
+    let parse = |addr: &String| values::http_addr(addr).ok();
+    let is_local = |addr: SeedAddr| {
+        addr.host == "localhost" || addr.socket_addr().is_some_and(|addr| addr.ip().is_loopback())
+    };
+    match consul_addr(variable) {
+        (_, true) => false,
+        (Some(consul), false) => parse(&consul)
+            .is_some_and(|consul| addrs.iter().filter_map(parse).any(|it| it == consul)),
+        (None, false) => addrs.iter().all(|addr| parse(addr).is_some_and(is_local)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn consuls_address_is_the_default_only_with_tls_and_without_our_token() {
+        let default = |variables: &[(&str, &str)]| {
+            let find = |name: &str| variables.iter().find(|(known, _)| *known == name);
+            default_addr(&|name| find(name).map(|(_, value)| OsString::from(value)))
+        };
+        let url = Some("https://a:8501".to_owned());
+        assert_eq!(default(&[(CONSUL_ADDR, "https://a:8501/")]), url);
+        assert_eq!(default(&[(CONSUL_ADDR, "a:8501"), ("CONSUL_HTTP_SSL", "true")]), url);
+        assert_eq!(default(&[(CONSUL_ADDR, "a:8500")]), None);
+        assert_eq!(default(&[(CONSUL_ADDR, "https://a:8501"), (HTTP_TOKEN, "ours")]), None);
+        assert_eq!(default(&[(CONSUL_ADDR, "unix:///a"), ("CONSUL_HTTP_SSL", "true")]), None);
+    }
+}

@@ -1,0 +1,67 @@
+//! The beginning of a connection to a port with TLS. It runs in the connection's own task and holds the connection's
+//! slot, so a slow client delays nobody and counts against the limit of connections.
+
+use core::time::Duration;
+
+use axum::http::StatusCode;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::time::timeout;
+use tokio_rustls::TlsAcceptor;
+
+use super::{AnyStream, refuse};
+use crate::socket::close_lingering;
+use crate::tls::{HttpTls, is_tls_handshake};
+
+/// Maximum time from the connection to the end of the handshake.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Error for clients that connect without TLS.
+const HTTPS_REQUIRED: &str = "this port requires TLS: write https:// in front of its address\n";
+
+/// Protection of a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Security {
+    Plain,
+    /// TLS, with a verified client certificate if the port requires one.
+    Tls,
+    /// TLS without the client certificate that the port requires.
+    MissingCertificate,
+}
+
+/// Completes the handshake if the port has TLS. Returns `None` if the connection has failed or was refused.
+pub(super) async fn accept(
+    stream: Box<dyn AnyStream>,
+    tls: Option<&HttpTls>,
+) -> Option<(Box<dyn AnyStream>, Security)> {
+    let Some(tls) = tls else { return Some((stream, Security::Plain)) };
+    // The state of a handshake is large. Boxed, it takes no room in the tasks of established or plain connections.
+    Box::pin(timeout(HANDSHAKE_TIMEOUT, accept_tls(stream, tls))).await.ok()?
+}
+
+async fn accept_tls(
+    stream: Box<dyn AnyStream>,
+    tls: &HttpTls,
+) -> Option<(Box<dyn AnyStream>, Security)> {
+    // The buffer only serves to peek at the first byte. Later reads bypass it.
+    let mut stream = BufReader::with_capacity(1, stream);
+    let first = *stream.fill_buf().await.ok()?.first()?;
+    let stream: Box<dyn AnyStream> = Box::new(stream);
+    if !is_tls_handshake(first) {
+        refuse(stream, StatusCode::BAD_REQUEST, HTTPS_REQUIRED).await;
+        return None;
+    }
+    match TlsAcceptor::from(tls.config()).accept(stream).into_fallible().await {
+        Ok(stream) => {
+            let is_missing = tls.requires_client_certificate()
+                && stream.get_ref().1.peer_certificates().is_none();
+            let security = if is_missing { Security::MissingCertificate } else { Security::Tls };
+            Some((Box::new(stream), security))
+        }
+        Err((error, mut stream)) => {
+            tracing::debug!(%error, "a TLS handshake has failed");
+            // A client of TLS 1.3 has already sent its request. A reset would destroy the alert that says what is wrong.
+            close_lingering(&mut stream).await;
+            None
+        }
+    }
+}

@@ -1,0 +1,26 @@
+//! TLS of a node's HTTP port, and of its connections to a cell.
+
+use std::sync::Arc;
+
+use rumormill_host::tls::HttpTls;
+use rumormill_lock::Tls;
+
+use crate::node::setup::ExtraSettings;
+
+/// TLS settings of a node.
+#[derive(Debug)]
+pub(crate) struct NodeTls {
+    /// TLS of the node's own port.
+    pub(crate) port: Option<HttpTls>,
+    /// Settings for connections to those servers of a cell that have TLS.
+    pub(super) cell: Tls,
+    /// Whether all servers of the cell are asked over TLS, whatever they announce.
+    pub(super) cell_requires_tls: bool,
+}
+
+impl NodeTls {
+    pub(crate) fn new(extra: &ExtraSettings) -> Arc<Self> {
+        let (port, cell) = (extra.http_tls.clone(), extra.cell_tls.clone());
+        Arc::new(Self { port, cell, cell_requires_tls: extra.cell_requires_tls })
+    }
+}
