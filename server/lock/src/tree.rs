@@ -61,11 +61,13 @@ impl Client {
         let path = path(prefix, &format!("recurse{}", news.unwrap_or_default()));
         let within = wait.saturating_add(ANSWER_TIMEOUT).saturating_mul(TRIES);
         let reply = self.ask("GET", &path, "", within).await?;
+        // A refusal has no index, and its message must reach the caller.
+        let reply = if reply.status == StatusCode::NOT_FOUND { reply } else { reply.expect()? };
         let index = reply.index.ok_or(ClientError::NoCell)?;
         if reply.status == StatusCode::NOT_FOUND {
             return Ok(Tree { index, entries: Vec::new() });
         }
-        let records: Option<Vec<Value>> = serde_json::from_slice(&reply.expect()?.body).ok();
+        let records: Option<Vec<Value>> = serde_json::from_slice(&reply.body).ok();
         let entries = records.and_then(|records| records.iter().map(Entry::read).collect());
         Ok(Tree { index, entries: entries.ok_or(ClientError::NoCell)? })
     }
