@@ -1,9 +1,9 @@
 //! Named tokens, their rules and the audit log, at every entrance of nodes and cells.
 
+mod cell_http;
 mod node_keys;
 mod node_matrix;
 mod node_services;
-mod cell_http;
 mod redis;
 mod token_file;
 

@@ -21,6 +21,7 @@ mod query;
 mod revocable_body;
 mod route_table;
 mod state;
+mod tls;
 mod v1_path;
 mod watch;
 
@@ -40,6 +41,7 @@ use crate::resp;
 pub(crate) use keys::change_keys;
 pub use route_table::http_routes;
 pub(crate) use state::{EventLoop, HttpState};
+pub(crate) use tls::NodeTls;
 
 /// Grace period for responses in flight when the node stops.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(1);
@@ -80,7 +82,14 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
         runtime.block_on(async {
             // Dropping the sender also stops the server.
             let closing = async { drop(closing.await) };
-            http_server::serve(listener, clients_max, routes(state), closing).await;
+            http_server::serve_with_tls(
+                listener,
+                state.tls.port.clone(),
+                clients_max,
+                routes(state),
+                closing,
+            )
+            .await;
         });
         let _ = closed.send(());
     };
