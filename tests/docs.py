@@ -358,8 +358,11 @@ def keys(m):
 @walk
 def access(m):
     commands = section("access.md#set-up-tls-two-teams-and-a-monitoring-token")
-    shows = {"kv get": "Permission denied", "/metrics": "rumormill_", "cat audit.log": 'allowed.*billing.*denied.*shop'}
+    shows = {"kv get": "Permission denied", "/metrics": "rumormill_"}
     m.type(commands, shows=shows, replace={"^kv-demo kv get": "! kv-demo kv get"})
+    # Times and ports differ from run to run.
+    for line in read_sample("docs/access.md", "has recorded").splitlines():
+        m.run("cat audit.log", re.sub(r"\d+", r"\\d+", re.escape(line)))
 
 
 @walk
