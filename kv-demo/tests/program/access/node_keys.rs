@@ -55,31 +55,40 @@ fn check_key(node: &Node, sent: &str, key: &[u8]) {
     let ask = |token, line: &str| request(node.http, Some(token), line, "");
     let exact: String = key.iter().map(|byte| format!("%{byte:02x}")).collect();
     let is_inside = key.starts_with(b"a/");
-    let absent = ask("writer", &format!("GET /get?key={sent}")).1;
+    let store = || ask("admin", &format!("GET /add?key={exact}&val=classified")).0 == 200;
+    let stored = || body(&ask("admin", &format!("GET /get?key={exact}")).1).to_owned();
+    let is_stored = store();
+    assert!(is_stored || key.is_empty());
     for (line, value_after) in [
-        (format!("GET /kv/{sent}"), "classified"),
-        (format!("GET /get?key={sent}"), "classified"),
-        (format!("GET /add?key={sent}&val=mine"), "mine"),
-        (format!("PUT /kv/{sent}"), ""),
-        (format!("GET /del?key={sent}"), ""),
-        (format!("DELETE /kv/{sent}"), ""),
+        (format!("GET /kv/{sent}"), None),
+        (format!("GET /get?key={sent}"), None),
+        (format!("DELETE /kv/{sent}"), Some("")),
+        (format!("GET /add?key={sent}&val=mine"), Some("mine")),
+        (format!("GET /del?key={sent}"), Some("")),
+        (format!("PUT /kv/{sent}"), Some("mine")),
     ] {
-        let is_stored = ask("admin", &format!("GET /add?key={exact}&val=classified")).0 == 200;
-        assert!(is_stored || key.is_empty());
-        let (status, response) = ask("writer", &line);
-        let stored = ask("admin", &format!("GET /get?key={exact}")).1;
+        let value = if line.starts_with("PUT") && is_inside { "mine" } else { "" };
+        let (status, response) = request(node.http, Some("writer"), &line, value);
         if is_inside {
-            assert_eq!((status, body(&stored)), (200, value_after), "{line}");
-            assert_eq!(body(&response) == "classified", value_after == "classified", "{line}");
+            assert_eq!(status, 200, "{line}");
+            match value_after {
+                Some(value) => assert_eq!(stored(), value, "{line}"),
+                None => assert_eq!(body(&response), "classified", "{line}"),
+            }
+        } else if line.ends_with(" /kv/") {
+            assert_eq!(status, 404, "a path without a key is no route");
         } else {
-            // `/kv/` without a key is no route.
-            assert_eq!(status, if line.ends_with(" /kv/") { 404 } else { 403 }, "{line}");
-            assert!(!response.contains("classified"), "{line}");
-            assert!(!is_stored || body(&stored) == "classified", "{line}");
-            assert!(!line.contains("/get") || body(&response) == body(&absent), "{line}");
+            assert!(status == 403 && !response.contains("classified"), "{line}: {response}");
         }
     }
-    ask("admin", &format!("GET /add?key={exact}&val=classified"));
+    if !is_inside && is_stored {
+        assert_eq!(stored(), "classified");
+        let read = || body(&ask("writer", &format!("GET /get?key={sent}")).1).to_owned();
+        let refusal = read();
+        ask("admin", &format!("GET /del?key={exact}"));
+        assert_eq!(read(), refusal, "the error reveals whether the key exists");
+        store();
+    }
     if !is_inside && !b"a/".starts_with(key) {
         assert_eq!(ask("writer", &format!("GET /kv?prefix={sent}")).0, 403);
     }
@@ -87,9 +96,10 @@ fn check_key(node: &Node, sent: &str, key: &[u8]) {
         if is_inside || b"a/".starts_with(key) || query.starts_with("after") {
             let mut expected = list(node, "admin", &query);
             expected.retain(|key| key.starts_with("a/"));
-            assert_eq!(list(node, "writer", &format!("{query}&limit=40")), expected);
+            assert_eq!(list(node, "writer", &format!("{query}&limit=2")), expected);
         }
     }
+    ask("admin", &format!("GET /del?key={exact}"));
 }
 
 #[test]
@@ -97,6 +107,12 @@ fn no_spelling_of_a_key_leads_outside_the_prefix() {
     let dir = Dir::new("node-prefixes");
     let files = AccessFiles::new(&dir);
     let node = Node::start(&dir, "n1", &files.flags());
+    for key in ["0", "a/m", "a0", "b/m"] {
+        assert_eq!(
+            request(node.http, Some("admin"), &format!("PUT /kv/{key}"), "classified").0,
+            200
+        );
+    }
     check_key(&node, "", b"");
     // Half of the keys begin inside the prefix, in either spelling.
     let first = prop_oneof![select(&PIECES[4..6]), select(&PIECES[..])];
