@@ -130,8 +130,12 @@ impl Route {
         match rest {
             "" => Some(""),
             _ if self.pattern.ends_with("/*") => rest.strip_prefix('/'),
-            // Some of Consul's clients end a path with a slash.
-            "/" | "//" if own_path.starts_with("/v1/") => Some(""),
+            // Released servers accept a final slash on the routes below `/v1`, except on those for operators.
+            "/" | "//"
+                if own_path.starts_with("/v1/") && !own_path.starts_with("/v1/operator/") =>
+            {
+                Some("")
+            }
             _ => None,
         }
     }
