@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::super::{TOKENS, secret};
-use super::{Connection, Server};
+use super::{Connection, SCRIPT_TIMEOUT, Server};
+use crate::common::wait_for;
 
 /// What a call needs besides its keys.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -138,7 +139,7 @@ fn check_matrix(server: &Server) {
     let copier = ("copier", "read_keys = ['a/']\nwrite_keys = ['b/']");
     server.files.write(&[&TOKENS[..], &[copier]].concat());
     let log_in = || Connection::new(server.addr).say("auth secret-of-copier") == "+OK";
-    crate::common::wait_for("the new token is in force", || log_in().then_some(()));
+    wait_for("the new token is in force", || log_in().then_some(()));
 
     let commands = list_commands(server);
     assert!(commands.len() > 150 && commands.contains("client|kill"), "{commands:?}");
@@ -183,13 +184,18 @@ fn list_checks(
 }
 
 fn run_checks(server: &Server, checks: &[Check]) {
-    let mut connection = Connection::new(server.addr);
     let lines: Vec<&str> = checks.iter().map(|(line, ..)| line.as_str()).collect();
-    connection.0.send(&(lines.join("\r\n") + "\r\n"));
+    let replies = wait_for("no script times out", || {
+        let mut connection = Connection::new(server.addr);
+        connection.0.send(&(lines.join("\r\n") + "\r\n"));
+        let replies: Vec<String> = lines.iter().map(|_| connection.read_text()).collect();
+        Some(replies)
+            .filter(|replies| !replies.iter().any(|reply| reply.starts_with(SCRIPT_TIMEOUT)))
+    });
     for (position, (line, code, is_expected)) in checks.iter().enumerate() {
-        let reply = connection.read_text();
-        let is_not_for_scripts = line.contains("redis.pcall") && is_error(&reply, "from script");
-        let is_right = is_error(&reply, code) == *is_expected && !is_error(&reply, "wrong number");
+        let reply = &replies[position];
+        let is_not_for_scripts = line.contains("redis.pcall") && is_error(reply, "from script");
+        let is_right = is_error(reply, code) == *is_expected && !is_error(reply, "wrong number");
         assert!(is_right || is_not_for_scripts, "{reply} after {:#?}", &lines[..=position]);
     }
 }

@@ -14,6 +14,8 @@ use crate::common::{Cell, Dir, Node, free_ports, wait_for};
 
 /// The single password of all servers, which allows everything.
 const PASSWORD: &str = "single-password";
+/// Error of a script that a busy machine has delayed. The script has written nothing, and can be sent again.
+const SCRIPT_TIMEOUT: &str = "-ERR the script took too long";
 
 /// A node in cache mode or a cell of one server, with an access file, an audit log and a password.
 struct Server {
@@ -108,14 +110,19 @@ impl Connection {
     }
 
     fn call(&mut self, words: &[&[u8]]) -> Vec<Vec<u8>> {
-        self.send(words);
-        self.read()
+        wait_for("no script times out", || {
+            self.send(words);
+            let is_late = |part: &Vec<u8>| part.starts_with(SCRIPT_TIMEOUT.as_bytes());
+            Some(self.read()).filter(|reply| !reply.iter().any(is_late))
+        })
     }
 
     /// Sends an inline command, and returns the reply as text.
     fn say(&mut self, line: &str) -> String {
-        self.0.send(&format!("{line}\r\n"));
-        self.read_text()
+        wait_for("no script times out", || {
+            self.0.send(&format!("{line}\r\n"));
+            Some(self.read_text()).filter(|reply| !reply.starts_with(SCRIPT_TIMEOUT))
+        })
     }
 
     #[track_caller]

@@ -3,7 +3,7 @@
 use std::process::{Child, Stdio};
 
 use super::super::AccessFiles;
-use super::{Connection, Server, audit_lines, free_addr, wait_until_served};
+use super::{Connection, SCRIPT_TIMEOUT, Server, audit_lines, free_addr, wait_until_served};
 use crate::common::{Dir, binary, wait_for};
 
 fn check_scripts(admin: &mut Connection, reader: &mut Connection, writer: &mut Connection) {
@@ -17,11 +17,13 @@ fn check_scripts(admin: &mut Connection, reader: &mut Connection, writer: &mut C
     reader.expect_error(&format!("evalsha_ro {digest} 0 b/secret"), "NOPERM");
     admin.expect(&format!("evalsha {digest} 0 b/secret"), "1");
 
-    writer.expect("multi", "+OK");
-    for line in ["keys *", &format!("{set} b/queued"), "eval return 1 a/declared"] {
-        writer.expect(line, "+QUEUED");
-    }
-    let replies = writer.say("exec");
+    let replies = wait_for("no script times out", || {
+        writer.expect("multi", "+OK");
+        for line in ["keys *", &format!("{set} b/queued"), "eval return 1 a/declared"] {
+            writer.expect(line, "+QUEUED");
+        }
+        Some(writer.say("exec")).filter(|replies| !replies.contains(SCRIPT_TIMEOUT))
+    });
     assert!(replies.starts_with("a/undeclared -NOPERM "), "{replies}");
     admin.expect("exists b/undeclared b/queued", ":0");
 }
