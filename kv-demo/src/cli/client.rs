@@ -2,21 +2,18 @@
 //!
 //! Consul's variables are a fallback, but a shell often has them for a real Consul. Say that `CONSUL_HTTP_ADDR` is
 //! `consul:8500`, and a job runs `kv-demo lock` against the cell on this machine. The job must not move its lock to
-//! Consul, and Consul's token must not go to the cell. So the address counts only if it asks for TLS, and without TLS
+//! Consul, and Consul's token must not go to the cell. So Consul's address never chooses the server, and without TLS
 //! Consul's token goes only to the address that it is meant for.
 
 use std::error::Error;
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
-use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use kv_admin::connection;
 use kv_demo::config::text_file::expand_home;
 use kv_demo::config::{HTTP_TOKEN, SeedAddr, read_switch};
 use kv_demo::secret::Secret;
-use kv_demo::terminal::tell;
 use rumormill_lock::Tls;
 
 use super::values::{self, Scheme};
@@ -99,14 +96,6 @@ fn consul_addr(variable: Variables<'_>) -> (Option<String>, bool) {
     (addr, is_https || is_ssl == Some(true))
 }
 
-/// Returns the default address that Consul's variables give, if any. A token in `KV_DEMO_HTTP_TOKEN` is meant for the
-/// usual default address, and must not go elsewhere.
-pub(super) fn default_addr(variable: Variables<'_>) -> Option<String> {
-    let (Some(addr), true) = consul_addr(variable) else { return None };
-    let is_usable = variable(HTTP_TOKEN).is_none() && values::http_addr(&addr).is_ok();
-    is_usable.then(|| format!("https://{}", Scheme::split(&addr).1))
-}
-
 /// A value, with the flag or variable that gave it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Setting {
@@ -130,8 +119,6 @@ pub(crate) struct ClientSettings {
     uses_tls: bool,
     /// Whether one address begins with `http://` and another with `https://`.
     has_mixed_schemes: bool,
-    /// The address, if Consul's variables gave it.
-    consul_addr: Option<String>,
     /// Whether this process is a helper of `lock` or `run`.
     is_helper: bool,
     ca_file: Option<Setting>,
@@ -160,14 +147,10 @@ impl ClientSettings {
             is_client |= parser.get_arguments().any(|flag| flag.get_id() == CLIENT_KEY.long);
         }
         // Each of the arguments before `http` replaces that flag.
-        let find = |id| Some((id, raw_values(given, id)?));
         let ids = ["addr", "addrs", "config", "cell", "http"];
-        let (id, addrs) = ids.into_iter().filter(|_| is_client).find_map(find)?;
+        let addrs = ids.into_iter().filter(|_| is_client).find_map(|id| raw_values(given, id))?;
         let addrs: Vec<_> = addrs.iter().map(|addr| addr.to_string_lossy().into_owned()).collect();
-        let is_default =
-            given.value_source(id) == Some(ValueSource::DefaultValue) && variable(ADDR).is_none();
-        let consul_addr = default_addr(variable).filter(|_| is_default);
-        Some(Self { consul_addr, ..Self::for_addrs(&addrs, given, variable) })
+        Some(Self::for_addrs(&addrs, given, variable))
     }
 
     fn for_addrs(addrs: &[String], given: &ArgMatches, variable: Variables<'_>) -> Self {
@@ -195,7 +178,6 @@ impl ClientSettings {
         Self {
             uses_tls,
             has_mixed_schemes: has_scheme(Scheme::Https) && has_scheme(Scheme::Http),
-            consul_addr: None,
             is_helper: raw_values(given, "part").is_some(),
             ca_file: any(&CA_FILE),
             client_cert: any(&CLIENT_CERT),
@@ -224,9 +206,6 @@ impl ClientSettings {
             let tls = tls.unwrap_or_else(|_| Some(Tls::default()));
             connection::configure(tls, token.unwrap_or_default().map(Into::into));
             return Ok(());
-        }
-        if let Some(addr) = self.consul_addr.as_ref().filter(|_| io::stderr().is_terminal()) {
-            tell(format!("kv-demo: asking {addr}, as {CONSUL_ADDR} says"));
         }
         connection::configure(tls?, token?.map(Into::into));
         Ok(())
@@ -280,24 +259,5 @@ fn is_consul_addr(addrs: &[String], variable: Variables<'_>) -> bool {
         (Some(consul), false) => parse(&consul)
             .is_some_and(|consul| addrs.iter().filter_map(parse).any(|it| it == consul)),
         (None, false) => addrs.iter().all(|addr| parse(addr).is_some_and(is_local)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn consuls_address_is_the_default_only_with_tls_and_without_our_token() {
-        let default = |variables: &[(&str, &str)]| {
-            let find = |name: &str| variables.iter().find(|(known, _)| *known == name);
-            default_addr(&|name| find(name).map(|(_, value)| OsString::from(value)))
-        };
-        let url = Some("https://a:8501".to_owned());
-        assert_eq!(default(&[(CONSUL_ADDR, "https://a:8501/")]), url);
-        assert_eq!(default(&[(CONSUL_ADDR, "a:8501"), ("CONSUL_HTTP_SSL", "true")]), url);
-        assert_eq!(default(&[(CONSUL_ADDR, "a:8500")]), None);
-        assert_eq!(default(&[(CONSUL_ADDR, "https://a:8501"), (HTTP_TOKEN, "ours")]), None);
-        assert_eq!(default(&[(CONSUL_ADDR, "unix:///a"), ("CONSUL_HTTP_SSL", "true")]), None);
     }
 }

@@ -51,7 +51,7 @@ pub(crate) fn read(
 ) -> Result<Cli, ReadError> {
     let variable = |name: &str| variable(name).map(trimmed).filter(|value| !value.is_empty());
     let addr = variable(ADDR).map(|addr| addr.to_string_lossy().into_owned());
-    let addr = addr.or_else(|| client::default_addr(&variable)).map(|addr| &*addr.leak());
+    let addr = addr.map(|addr| &*addr.leak());
     let parser = parser(addr);
     let (given, missing) = match parser.clone().try_get_matches_from(&arguments) {
         Ok(given) => (given, None),

@@ -292,12 +292,11 @@ fn consuls_variables_are_a_fallback() {
     let node = pki.node("n1", "--http-tls-client-ca ca.pem");
     let plain =
         Node::start(&pki.0, "plain", &["--http-token-file", &pki.path("token"), "--require-token"]);
-    let addr = format!("localhost:{}", node.http.port());
+    let addr = format!("https://localhost:{}", node.http.port());
     let members = |more: &[(&str, &str)]| {
         let mut command = pki.command("members");
         command.envs([
-            ("CONSUL_HTTP_ADDR", &*addr),
-            ("CONSUL_HTTP_SSL", "true"),
+            ("KV_DEMO_ADDR", &*addr),
             ("CONSUL_CACERT", "ca.pem"),
             ("CONSUL_CLIENT_CERT", "n1.pem"),
             ("CONSUL_CLIENT_KEY", "n1.key"),
