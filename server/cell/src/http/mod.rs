@@ -293,7 +293,7 @@ pub fn serve_with(
             let clients = async {
                 match http_server::to_async(listener) {
                     Ok(listener) => {
-                        serve_listener(listener, extra.tls, routes, closing.clone()).await
+                        serve_listener(listener, extra.tls, routes, closing.clone()).await;
                     }
                     Err(error) => tracing::error!(%error, "cannot listen for HTTP clients"),
                 }

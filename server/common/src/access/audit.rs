@@ -11,10 +11,11 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::time::UNIX_EPOCH;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use rumormill_mio::wall_clock;
 
 use crate::escape::escape_with;
 
@@ -127,7 +128,7 @@ impl AuditLog {
     }
 
     pub(super) fn write(&self, record: &Record<'_>) {
-        let line = format_record(self.format, SystemTime::now(), record);
+        let line = format_record(self.format, wall_clock(), record);
         self.shared.update(|backlog| {
             if backlog.lines.len() + line.len() > BACKLOG_MAX {
                 backlog.lost += 1;
@@ -191,7 +192,7 @@ impl Writer {
                     "the audit log has lost lines: its disk is too slow or has failed"
                 );
                 let fields = [("outcome", "lost"), ("lines", &lost.to_string())];
-                lines.push_str(&format_line(self.format, SystemTime::now(), &fields));
+                lines.push_str(&format_line(self.format, wall_clock(), &fields));
             }
             lines.insert_str(0, separator);
             let written =
@@ -235,7 +236,7 @@ impl Writer {
     }
 }
 
-fn format_record(format: AuditFormat, time: SystemTime, record: &Record<'_>) -> String {
+fn format_record(format: AuditFormat, time: Duration, record: &Record<'_>) -> String {
     let outcome = match record.outcome {
         Outcome::Allowed => "allowed",
         Outcome::Denied => "denied",
@@ -265,9 +266,8 @@ fn truncate(text: &str) -> &str {
 }
 
 /// Formats a line. Both formats quote values as JSON strings, so that a client cannot forge a line with its key.
-fn format_line(format: AuditFormat, time: SystemTime, fields: &[(&str, &str)]) -> String {
-    // The formatter panics for a clock before 1970.
-    let time = humantime::format_rfc3339_micros(time.max(SystemTime::UNIX_EPOCH));
+fn format_line(format: AuditFormat, time: Duration, fields: &[(&str, &str)]) -> String {
+    let time = humantime::format_rfc3339_micros(UNIX_EPOCH + time);
     let mut line = match format {
         AuditFormat::Text => format!("{time}"),
         AuditFormat::Json => format!("{{\"timestamp\":\"{time}\""),
@@ -305,7 +305,7 @@ mod tests {
     }
 
     fn line(format: AuditFormat, key: &[u8]) -> String {
-        format_record(format, SystemTime::UNIX_EPOCH, &record(key))
+        format_record(format, Duration::ZERO, &record(key))
     }
 
     #[test]

@@ -110,7 +110,7 @@ impl Watcher {
             self.is_handled = true;
             match self.apply() {
                 Ok((tokens, revoked)) => {
-                    tracing::info!(tokens, revoked, "reloaded the access file")
+                    tracing::info!(tokens, revoked, "reloaded the access file");
                 }
                 Err(error) => tracing::error!("the previous tokens stay in force: {error}"),
             }

@@ -132,7 +132,7 @@ fn check_case(cell: &GuardedCell, grant: Grant, action: Action, key: &[u8], mask
         Action::Recurse => listed = Some(below.cloned().collect()),
         Action::Folders => listed = Some(below.map(folder).collect()),
         Action::Put => {
-            assert_eq!((status, expected.replace(key).is_some()), (200, before.contains_key(key)))
+            assert_eq!((status, expected.replace(key).is_some()), (200, before.contains_key(key)));
         }
         Action::Delete => expected.retain(|other| *other != key),
         Action::DeleteTree => expected.retain(|other| !other.starts_with(key)),

@@ -15,7 +15,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::Response;
 use http_body_util::{BodyExt as _, Limited};
-use rumormill_host::forward::{SendError, Upstream};
+use rumormill_host::forward::{RULES_REQUIRED, SendError, Upstream};
 use rumormill_host::guard::{
     CONSUL_TOKEN, WRONG_PASSWORD_DELAY, client_addr, is_asked_by_address, is_cross_site,
     on_wrong_password,
@@ -336,7 +336,9 @@ impl ForwardedRequest {
     /// Classifies an answer, and updates the server's status.
     fn judge(&self, server: SocketAddr, choice: &CellChoice, answer: Response) -> Attempt {
         let status = answer.status();
-        if is_refusal(status) && self.has_token() {
+        // This node has verified a named token, so the cell's refusal is no sign of guessing.
+        let is_named = self.head.headers.get(header::HOST).is_some_and(|it| it == RULES_REQUIRED);
+        if is_refusal(status) && self.has_token() && !is_named {
             // The cell counts wrong tokens by address, and knows only this node's. The delay is over: the cell has
             // already made the client wait.
             let _ = on_wrong_password(client_addr(&self.head));
