@@ -103,7 +103,7 @@ pub struct WanSetup {
 
 const fn redis_fix(error: &RedisPortError) -> &'static str {
     match error {
-        RedisPortError::Unguarded(_) => "--resp-password-file, or 127.0.0.1",
+        RedisPortError::Unguarded(_) => "--resp-password-file, --access-file, or 127.0.0.1",
         RedisPortError::System(_) => "choose another port, or an address of this machine",
     }
 }
@@ -170,7 +170,7 @@ pub enum CellError {
 const fn protecting_flag(error: &HttpPortError) -> &'static str {
     match error {
         HttpPortError::UnguardedWan(_) => "--encrypt-key-file",
-        _ => "--http-token-file",
+        _ => "--http-token-file or --access-file",
     }
 }
 

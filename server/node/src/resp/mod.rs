@@ -56,7 +56,7 @@ pub struct RespConfig {
 pub enum RespError {
     /// The address is not loopback and no password is set: anybody could read and change the store.
     #[error(
-        "--resp {addr}: without a password only this machine may reach the store: give --resp-password-file FILE, or listen on 127.0.0.1:{port}",
+        "--resp {addr}: without a password only this machine may reach the store: give --resp-password-file FILE or --access-file FILE, or listen on 127.0.0.1:{port}",
         port = addr.port()
     )]
     Unguarded {

@@ -64,7 +64,7 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
     if !state.access.has_rules() && is_open_to_others(addr, &state.token) {
         tracing::warn!(
             %addr,
-            "anybody who reaches this address can read and write the store: give --http-token-file, or leave HTTP on loopback"
+            "anybody who reaches this address can read and write the store: give --http-token-file or --access-file, or leave HTTP on loopback"
         );
     }
     let mut runtime = tokio::runtime::Builder::new_current_thread();
