@@ -63,6 +63,14 @@ groups:
         annotations:
           summary: The store on {{ $labels.instance }} is {{ $value | humanize1024 }}B large and refuses writes at 1 GiB
 
+      - alert: KvDemoAccessFileFailing
+        expr: rumormill_access_file_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has rejected its access file, so revoked tokens may still work there"
+          description: The log names the line to correct.
+
       - alert: KvDemoRedisFull
         # With another policy old keys are evicted instead.
         expr: rumormill_redis_bytes > on (job, instance) 0.9 * rumormill_redis_max_bytes{policy="noeviction"}

@@ -12,6 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kv_demo::members::{NodeClient, RequestError};
 use kv_demo::services::ask::{self, RENEW_EVERY, ServiceDefinition};
+use kv_demo::terminal::tell;
 #[cfg(target_os = "linux")]
 use nix::unistd::Pid;
 use thiserror::Error;
@@ -65,7 +66,11 @@ impl Run {
         ask::renew(&self.client, &self.service)?;
         let ended = self.run_registered(&signals);
         // The node may have stopped, or may have removed the service already.
-        let _ = ask::release(&self.client, self.service.id(), std::process::id());
+        if let Err(RequestError::Refused { reason }) =
+            ask::release(&self.client, self.service.id(), std::process::id())
+        {
+            tell(format!("kv-demo: the service was not deregistered: {reason}"));
+        }
         ended
     }
 
@@ -104,14 +109,26 @@ impl Run {
         let (flag, service) = (Arc::clone(&has_ended), self.service.clone());
         let client = self.client.clone();
         let renew = move || {
+            let mut last_refusal = None;
             loop {
                 std::thread::sleep(RENEW_EVERY);
                 let has_ended = lock(&flag);
                 if *has_ended {
                     return;
                 }
-                // Errors are ignored, since the node may be restarting.
-                let _ = ask::renew(&client, &service);
+                match ask::renew(&client, &service) {
+                    Ok(()) => last_refusal = None,
+                    Err(RequestError::Refused { reason })
+                        if last_refusal.as_ref() != Some(&reason) =>
+                    {
+                        tell(format!(
+                            "kv-demo: the service cannot be renewed, and will turn critical: {reason}"
+                        ));
+                        last_refusal = Some(reason);
+                    }
+                    // Other errors are ignored, since the node may be restarting.
+                    Err(_) => {}
+                }
             }
         };
         std::thread::Builder::new().name("renew".to_owned()).spawn(renew)?;

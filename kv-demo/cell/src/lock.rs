@@ -14,6 +14,7 @@ use kv_config::signals;
 use kv_config::terminal::tell;
 #[cfg(target_os = "linux")]
 use nix::unistd::Pid;
+use rumormill_lock::ClientError;
 use rumormill_lock::Standing;
 use rumormill_lock::blocking::{Client, Mode, Session};
 
@@ -142,7 +143,7 @@ impl LockedCommand {
         if session.standing() != Standing::Safe {
             return Err(LockError::Lost("no server answered in time, and the command did not run"));
         }
-        let is_deleted = self.watch_lock(client.clone(), token).map_err(LockError::System)?;
+        let state = self.watch_lock(client.clone(), token).map_err(LockError::System)?;
         let failed = |source| LockError::Command { command: self.command[0].clone(), source };
         let mut command = self.process(session);
         command.env(TOKEN, token.to_string()).env(KEY, &self.key);
@@ -157,9 +158,12 @@ impl LockedCommand {
                 }
                 return Ok(status);
             }
-            let why = if session.standing() != Standing::Safe {
+            let is_expiring = session.standing() != Standing::Safe;
+            let why = if is_expiring && state.is_token_refused.load(Ordering::SeqCst) {
+                "the servers no longer accept the token, and the command was ended"
+            } else if is_expiring {
                 "no server answered in time, and the command was ended"
-            } else if is_deleted.load(Ordering::SeqCst) {
+            } else if state.is_deleted.load(Ordering::SeqCst) {
                 "its key was deleted, and the command was ended"
             } else {
                 std::thread::sleep(POLL_INTERVAL);
@@ -186,19 +190,30 @@ impl LockedCommand {
     }
 
     /// Starts a thread that checks whether the lock is still held, until the returned value is dropped.
-    fn watch_lock(&self, client: Client, token: u64) -> io::Result<Arc<AtomicBool>> {
-        let is_deleted = Arc::new(AtomicBool::new(false));
-        let (wanted, key) = (Arc::downgrade(&is_deleted), self.key.clone());
+    fn watch_lock(&self, client: Client, token: u64) -> io::Result<Arc<LockState>> {
+        let state = Arc::<LockState>::default();
+        let (wanted, key) = (Arc::downgrade(&state), self.key.clone());
         let ask = move || {
-            while let Some(is_deleted) = wanted.upgrade() {
-                if matches!(client.is_held(&key, token), Ok(false)) {
-                    return is_deleted.store(true, Ordering::SeqCst);
+            while let Some(state) = wanted.upgrade() {
+                let is_held = client.is_held(&key, token);
+                if matches!(is_held, Ok(false)) {
+                    return state.is_deleted.store(true, Ordering::SeqCst);
                 }
-                drop(is_deleted);
+                let is_refused =
+                    matches!(is_held, Err(ClientError::Refused { status: 401 | 403, .. }));
+                state.is_token_refused.store(is_refused, Ordering::SeqCst);
+                drop(state);
                 std::thread::sleep(CHECK_INTERVAL);
             }
         };
         std::thread::Builder::new().name("watch".to_owned()).spawn(ask)?;
-        Ok(is_deleted)
+        Ok(state)
     }
+}
+
+/// The result of the latest check of a held lock.
+#[derive(Debug, Default)]
+struct LockState {
+    is_deleted: AtomicBool,
+    is_token_refused: AtomicBool,
 }

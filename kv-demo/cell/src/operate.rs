@@ -164,7 +164,11 @@ fn servers_with_leader(client: &Client) -> Result<Vec<Server>, OperateError> {
 
 /// Returns whether the cell has no leader.
 pub(crate) fn is_without_leader(client: &Client) -> bool {
-    servers_without_leader(client).is_some()
+    // Any token may ask for the leader. The list of servers would put a refusal into the audit log at each backup.
+    let names_leader =
+        |answer: &str| parse::<String>(answer).is_ok_and(|leader| !leader.is_empty());
+    let has_leader = client.look_at_each("status/leader").any(|answer| names_leader(&answer));
+    !has_leader && servers_without_leader(client).is_some()
 }
 
 /// Numbers of voting servers.

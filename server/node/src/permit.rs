@@ -1,6 +1,7 @@
 //! An HTTP request that has been admitted: its client's permissions, and its lines in the audit log.
 
 use axum::http::Method;
+use bytes::Bytes;
 use rumormill_host::access::{Caller, Denied, Need, Scope};
 
 /// What a change of the node's own checks or of an external node needs, because it affects services of any name.
@@ -26,6 +27,11 @@ impl Permit {
     pub(crate) fn require_any(&self, needs: &[Need<'_>]) -> Result<(), Denied> {
         let granted = needs.iter().find(|need| self.caller.may(**need));
         self.require(*granted.or(needs.last()).unwrap_or(&Need::Operate))
+    }
+
+    /// Returns the [readable parts](Caller::readable_prefixes) of the tree below `prefix`.
+    pub(crate) fn readable_prefixes(&self, prefix: &Bytes) -> Result<Vec<Bytes>, Denied> {
+        self.caller.readable_prefixes(&self.operation(), prefix)
     }
 
     /// Returns whether the client may look up the service of this name.

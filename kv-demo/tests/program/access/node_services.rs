@@ -78,6 +78,7 @@ fn an_id_does_not_lead_to_the_service_of_another_team() {
         (REGISTER, json!({"Name": "a-db", "ID": "two"})),
         (REGISTER, json!({"Name": "b-web", "Check": {"CheckID": "beat-one", "TTL": "1h"}})),
         (check, json!({"Name": "beat-one", "ServiceID": "two", "TTL": "1h"})),
+        (check, json!({"Name": "_node_maintenance", "ServiceID": "two", "TTL": "1h"})),
         (check, json!({"Name": "of-the-node", "TTL": "1h"})),
         ("PUT /v1/agent/maintenance?enable=true", json!({})),
     ] {
@@ -95,6 +96,7 @@ fn an_id_does_not_lead_to_the_service_of_another_team() {
             ["one", "six"].map(|id| ask("other", &line.replace("ID", id), ""));
         assert_eq!(forbidden, (404, unknown.1.replace("six", "one")), "{line}");
     }
+    assert!(ask("other", REGISTER, r#"{"Name": "b-web", "ID": "one"}"#).1.contains("other ids"));
     assert_eq!(state(), before);
 
     assert_eq!(ask("operate", check, r#"{"Name": "disk", "TTL": "1h"}"#).0, 200);

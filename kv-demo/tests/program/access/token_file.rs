@@ -49,10 +49,16 @@ fn a_wrong_file_keeps_the_previous_rules_and_its_line_is_logged() {
     let node = Node::start(&dir, "a", &files.flags());
     files.write(&[("writer", "write_keys = 'a/'")]);
     wait_for("the mistake is logged", || node.log().contains("line 4: `write_keys`").then_some(()));
-    assert_eq!(request(node.http, Some("metrics"), "GET /metrics", "").0, 200);
+    let metrics = || request(node.http, Some("metrics"), "GET /metrics", "").1;
+    assert!(metrics().contains("\nrumormill_access_file_failing 1\n"));
 
     let check = ["node", "--check", "--access-file", files.file.to_str().unwrap()];
     assert!(refusal(binary().args(check)).contains("access.toml, line 4"));
+
+    files.revoke("writer");
+    wait_for("the mended file is in force", || {
+        metrics().contains("\nrumormill_access_file_failing 0\n").then_some(())
+    });
 }
 
 #[test]

@@ -83,7 +83,7 @@ pub(super) fn check(
     let Some(secret) = request_secret(headers, is_safe_read) else {
         return refused(
             "Permission denied: send the token of this server as X-Consul-Token or Authorization: Bearer \
-             (the variable KV_DEMO_HTTP_TOKEN for kv-demo, CONSUL_HTTP_TOKEN for Consul's clients)",
+             (--token-file or KV_DEMO_HTTP_TOKEN for kv-demo, CONSUL_HTTP_TOKEN for Consul's clients)",
         );
     };
     let why = if access.has_rules() {

@@ -367,9 +367,10 @@ async fn write(request: ApiRequest<'_>, write: KeyWrite) -> Result<Response, Htt
     let (api, client, key) = (request.api, request.client, &request.argument);
     let KeyWrite { steps, ticket, waits, releases } = write;
     client.require_sessions(&api.handle, &steps).await?;
+    let is_recursive = steps.iter().any(|step| matches!(step, Op::DeleteTree(_)));
     let command = Command::Txn(steps);
     command.check()?;
-    client.record_change(core::slice::from_ref(key));
+    client.record_key_change(key, is_recursive);
     let outcome = api.handle.write(command, ticket.map(|it| client.scope_ticket(it))).await?;
     let write_result = match (write_result(&outcome)?, waits, releases) {
         (WriteResult::Queued, Some(wait), _) => {

@@ -32,6 +32,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     add_usage(&mut metrics, state.usage());
     let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
     metrics.add("packets_shed_total", help, api.cluster.datagrams_shed());
+    api.access.add_metrics(&mut metrics);
     redis_stats::add_metrics(&mut metrics, api).await?;
     let (help, version) = ("The program's version, as a label.", env!("CARGO_PKG_VERSION"));
     metrics.add_labelled("build_info", help, "version", [(version, 1)]);

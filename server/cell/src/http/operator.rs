@@ -2,6 +2,7 @@
 
 use axum::http::StatusCode;
 use axum::response::Response;
+use bytes::Bytes;
 use rumormill_host::consul::json;
 use rumormill_host::http_error::HttpError;
 use serde::Serialize;
@@ -61,7 +62,8 @@ async fn start_operation(
     request: ApiRequest<'_>,
     operation: Operation,
 ) -> Result<Response, HttpError> {
-    request.client.record_change(&[]);
+    let server = server_param(&request)?.map(|id| Bytes::from(format!("{:x}", id.0)));
+    request.client.record_change(server.as_slice());
     // Success means that the operation has started, not that it is complete.
     match request.api.handle.operate(operation).await {
         Ok(()) => Ok(boolean(true)),

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use rumormill_host::access::{Caller, Need, Prefixes, Rules, Scope};
+use rumormill_host::access::{Caller, Need, Rules, Scope};
 use rumormill_host::http_error::HttpError;
 
 /// The client of a request, together with the name of the request's route.
@@ -39,23 +39,9 @@ impl Permissions {
         self.may(Need::Read(Scope::Keys, key))
     }
 
-    /// Returns the parts of the tree below `prefix` that the client may read, as prefixes in ascending order that do
-    /// not overlap. Refuses the request if there is no such part.
-    ///
-    /// A list reads only these parts, instead of reading the whole tree and dropping keys. Otherwise the list's index,
-    /// its size limit or its duration would reveal hidden keys.
+    /// Returns the [readable parts](Caller::readable_prefixes) of the tree below `prefix`, or refuses the request.
     pub(super) fn readable_prefixes(&self, prefix: &Bytes) -> Result<Vec<Bytes>, HttpError> {
-        let need = Need::Read(Scope::Keys, prefix);
-        if let Some(rules) = self.caller.rules().filter(|rules| !rules.allow(need)) {
-            let granted = rules.read_keys.as_slice().iter().chain(rules.write_keys.as_slice());
-            let below = granted.filter(|granted| granted.as_bytes().starts_with(prefix));
-            let below = Prefixes::new(below.cloned().collect());
-            if !below.as_slice().is_empty() {
-                return Ok(below.as_slice().iter().cloned().map(Bytes::from).collect());
-            }
-        }
-        self.require(need)?;
-        Ok(vec![prefix.clone()])
+        Ok(self.caller.readable_prefixes(self.operation, prefix)?)
     }
 
     /// Returns whether the server has an audit log.
@@ -70,6 +56,15 @@ impl Permissions {
             self.caller.record_change(self.operation, None);
         }
         for key in keys {
+            self.caller.record_change(self.operation, Some(key));
+        }
+    }
+
+    /// Writes the line for a change of one key, or for the deletion of all keys that begin with `key`.
+    pub(super) fn record_key_change(&self, key: &[u8], is_recursive: bool) {
+        if is_recursive {
+            self.caller.record_change(&format!("{} (recursive)", self.operation), Some(key));
+        } else {
             self.caller.record_change(self.operation, Some(key));
         }
     }

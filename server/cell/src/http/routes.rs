@@ -55,8 +55,8 @@ const READS_SOME: Rule = Rule::Needs(Need::ReadSome(Scope::Keys));
 const WRITES_SOME: Rule = Rule::Needs(Need::WriteSome(Scope::Keys));
 const READS_ALL: Rule = Rule::Needs(Need::Read(Scope::Keys, b""));
 const WRITES_ALL: Rule = Rule::Needs(Need::Write(Scope::Keys, b""));
-/// A restore reads the cell's time from Redis' statistics.
-const STATUS_OR_READS_ALL: Rule = Rule::NeedsEither(Need::Status, Need::Read(Scope::Keys, b""));
+/// A restore reads the cell's time from Redis' statistics, and its refusal must not suggest `operate`.
+const STATUS_OR_READS_ALL: Rule = Rule::NeedsEither(Need::Read(Scope::Keys, b""), Need::Status);
 
 type PendingResponse<'a> = Pin<Box<dyn Future<Output = Result<Response, HttpError>> + Send + 'a>>;
 

@@ -127,13 +127,13 @@ impl TxnPlan {
         Ok(plan)
     }
 
-    /// Returns the key or prefix of each step that changes something.
-    fn changed_keys(&self) -> Vec<Bytes> {
-        let changed_key = |op: &Op| match need_of(op) {
-            Need::Write(_, key) => Some(Bytes::copy_from_slice(key)),
-            _ => None,
-        };
-        self.ops.iter().filter_map(changed_key).collect()
+    /// Writes a line to the audit log for each step that changes something.
+    fn record_changes(&self, client: &Permissions) {
+        for op in &self.ops {
+            if let Need::Write(_, key) = need_of(op) {
+                client.record_key_change(key, matches!(op, Op::DeleteTree(_)));
+            }
+        }
     }
 
     fn is_read_only(&self) -> bool {
@@ -320,9 +320,7 @@ pub(super) async fn handle(mut request: ApiRequest<'_>) -> Result<Response, Http
         return respond(&plan, &outcome).map(|response| staleness.add_to(response));
     }
     client.require_sessions(handle, &plan.ops).await?;
-    if client.is_audited() {
-        client.record_change(&plan.changed_keys());
-    }
+    plan.record_changes(client);
     let mut outcome = handle.write(command, ticket.map(|it| client.scope_ticket(it))).await?;
     if ticket.is_some() {
         hide_unreadable(&mut outcome, client);

@@ -19,6 +19,8 @@ use rumormill_mio::wall_clock;
 
 use crate::escape::escape_with;
 
+/// The path that stands for standard output.
+const STDOUT: &str = "-";
 /// Maximum size of the lines that wait for the disk, in bytes.
 const BACKLOG_MAX: usize = 16 << 20;
 /// Maximum length of a key or an operation in a line, in bytes. Clients choose both, so longer ones are truncated.
@@ -60,6 +62,7 @@ pub(super) struct Record<'a> {
 #[derive(Debug)]
 pub struct AuditLog {
     format: AuditFormat,
+    pub(super) is_stdout: bool,
     shared: Arc<Shared>,
 }
 
@@ -124,7 +127,7 @@ impl AuditLog {
         let shared = Arc::<Shared>::default();
         let writer = Writer { output, path: path.to_owned(), format, shared: Arc::clone(&shared) };
         std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run())?;
-        Ok(Self { format, shared })
+        Ok(Self { format, is_stdout: path == Path::new(STDOUT), shared })
     }
 
     pub(super) fn write(&self, record: &Record<'_>) {
@@ -161,7 +164,7 @@ impl Drop for AuditLog {
 }
 
 fn open_output(path: &Path) -> io::Result<Output> {
-    if path == Path::new("-") {
+    if path == Path::new(STDOUT) {
         return Ok(Box::new(io::stdout()));
     }
     let mut options = OpenOptions::new();

@@ -3,12 +3,13 @@
 use core::net::SocketAddr;
 use std::sync::Arc;
 
+use axum::body::Bytes;
 use axum::http::StatusCode;
 use thiserror::Error;
 
 use super::DEFAULT_NAME;
 use super::audit::{AuditLog, Outcome, Record};
-use super::rules::{Need, Rules, Scope};
+use super::rules::{Need, Prefixes, Rules, Scope};
 use super::tokens::Token;
 use crate::http_error::HttpError;
 
@@ -37,6 +38,14 @@ pub struct Caller {
 pub struct Denied {
     token: String,
     reason: &'static str,
+}
+
+impl Denied {
+    /// Replaces the reason, for a refusal in which the missing rule would mislead the client.
+    #[must_use]
+    pub fn because(self, reason: &'static str) -> Self {
+        Self { reason, ..self }
+    }
 }
 
 impl From<Denied> for HttpError {
@@ -112,6 +121,28 @@ impl Caller {
         };
         self.record(Outcome::Denied, operation, key);
         Err(self.denied(if self.is_revoked() { REVOKED } else { missing_rule(need) }))
+    }
+
+    /// Returns the parts of the tree of keys below `prefix` that the client may read, as prefixes in ascending order
+    /// that do not overlap.
+    ///
+    /// A list must read only these parts, instead of reading the whole tree and dropping keys. Otherwise the list's
+    /// index, its pages or its duration would reveal hidden keys.
+    ///
+    /// # Errors
+    ///
+    /// [`Denied`] if there is no such part. The refusal is written to the audit log.
+    pub fn readable_prefixes(&self, operation: &str, prefix: &Bytes) -> Result<Vec<Bytes>, Denied> {
+        let whole = Need::Read(Scope::Keys, prefix);
+        if let Some(rules) = self.rules().filter(|rules| !rules.allow(whole)) {
+            let granted = rules.read_keys.as_slice().iter().chain(rules.write_keys.as_slice());
+            let below = granted.filter(|granted| granted.as_bytes().starts_with(prefix));
+            let below = Prefixes::new(below.cloned().collect());
+            if !below.as_slice().is_empty() {
+                return Ok(below.as_slice().iter().cloned().map(Bytes::from).collect());
+            }
+        }
+        self.require(operation, whole).map(|()| vec![prefix.clone()])
     }
 
     /// Writes to the audit log that the client was allowed to change `key`, or to change the cluster. The `operation`

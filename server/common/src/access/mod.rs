@@ -37,6 +37,7 @@ pub use self::redis::RedisCaller;
 pub use self::reload::{AccessFile, AccessFileError, ReadText};
 pub use self::rules::{Need, Prefixes, Rules, Scope};
 use crate::guard::Password;
+use crate::metrics::Metrics;
 
 /// Name of the single token or password, which allows everything. Redis calls its only user so.
 pub const DEFAULT_NAME: &str = "default";
@@ -102,11 +103,18 @@ impl Access {
         }
     }
 
-    /// Returns how many tokens have been revoked so far. An event loop needs to look for
-    /// [revoked callers](Caller::is_revoked) only when this number has changed.
+    /// Adds the metric that shows a rejected access file. Without it, a revocation that has failed would go unnoticed.
+    pub fn add_metrics(&self, metrics: &mut Metrics) {
+        let is_failing = self.file.as_ref().is_some_and(|file| file.is_failing());
+        let help =
+            "1 while the access file cannot be loaded, and the previous tokens stay in force.";
+        metrics.add("access_file_failing", help, is_failing.into());
+    }
+
+    /// Returns whether the audit log goes to standard output, to which the server must then write nothing else.
     #[must_use]
-    pub fn revocations(&self) -> u64 {
-        self.file.as_ref().map_or(0, |file| file.tokens().revocations())
+    pub fn uses_stdout(&self) -> bool {
+        self.audit.as_ref().is_some_and(|audit| audit.is_stdout)
     }
 
     /// Reloads the access file and reopens the audit log, as `SIGHUP` asks. Both happen in the background.

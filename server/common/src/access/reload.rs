@@ -7,6 +7,7 @@ use core::time::Duration;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
 
 use thiserror::Error;
@@ -38,6 +39,7 @@ pub enum AccessFileError {
 #[derive(Debug)]
 pub struct AccessFile {
     tokens: Arc<Tokens>,
+    is_failing: Arc<AtomicBool>,
     /// Dropping the sender ends the thread that watches the file.
     reload_requests: SyncSender<()>,
 }
@@ -50,15 +52,20 @@ impl AccessFile {
     /// [`AccessFileError`]
     pub fn open(path: &Path, read: ReadText) -> Result<Self, AccessFileError> {
         let watcher = Watcher::new(path, read(path))?;
-        let tokens = Arc::clone(&watcher.tokens);
+        let (tokens, is_failing) = (Arc::clone(&watcher.tokens), Arc::clone(&watcher.is_failing));
         let (reload_requests, requests) = sync_channel(1);
         let thread = std::thread::Builder::new().name("access".to_owned());
         thread.spawn(move || watcher.run(read, &requests))?;
-        Ok(Self { tokens, reload_requests })
+        Ok(Self { tokens, is_failing, reload_requests })
     }
 
     pub(super) fn tokens(&self) -> &Tokens {
         &self.tokens
+    }
+
+    /// Returns whether the latest reload has failed, so that the tokens in force are not those of the file.
+    pub(super) fn is_failing(&self) -> bool {
+        self.is_failing.load(Ordering::Relaxed)
     }
 
     pub(super) fn request_reload(&self) {
@@ -73,6 +80,7 @@ type Reading = Result<String, String>;
 struct Watcher {
     path: PathBuf,
     tokens: Arc<Tokens>,
+    is_failing: Arc<AtomicBool>,
     latest: Reading,
     /// Whether the latest reading has been put in force, or its mistake has been logged.
     is_handled: bool,
@@ -83,6 +91,7 @@ impl Watcher {
         let watcher = Self {
             path: path.to_owned(),
             tokens: Arc::default(),
+            is_failing: Arc::default(),
             latest: reading,
             is_handled: true,
         };
@@ -108,7 +117,9 @@ impl Watcher {
         self.latest = reading;
         if is_requested || is_stable && !self.is_handled {
             self.is_handled = true;
-            match self.apply() {
+            let applied = self.apply();
+            self.is_failing.store(applied.is_err(), Ordering::Relaxed);
+            match applied {
                 Ok((tokens, revoked)) => {
                     tracing::info!(tokens, revoked, "reloaded the access file");
                 }
@@ -152,7 +163,6 @@ mod tests {
             watcher.on_reading(Ok(text.to_owned()), false);
             assert!(admits(&watcher, &token));
         }
-        assert_eq!(watcher.tokens.revocations(), 0);
         watcher.on_reading(Ok(String::new()), false);
         assert!(!admits(&watcher, &token), "the file has stayed empty");
     }

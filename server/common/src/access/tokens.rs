@@ -6,7 +6,7 @@
 //! A client whose entry only grants less can authenticate again at once.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use tokio::sync::Notify;
@@ -62,17 +62,12 @@ impl Token {
 #[derive(Debug, Default)]
 pub(super) struct Tokens {
     by_hash: RwLock<BTreeMap<Password, Arc<Token>>>,
-    revocations: AtomicU64,
 }
 
 impl Tokens {
     /// Looks up a token. The time of the lookup can reveal only parts of hashes, which do not lead to a token.
     pub(super) fn find(&self, hash: &Password) -> Option<Arc<Token>> {
         self.by_hash.read().unwrap_or_else(PoisonError::into_inner).get(hash).cloned()
-    }
-
-    pub(super) fn revocations(&self) -> u64 {
-        self.revocations.load(Ordering::SeqCst)
     }
 
     /// Puts `entries` in force in one step, so that a token that stays valid is never missing. Returns the number of
@@ -93,7 +88,6 @@ impl Tokens {
             by_hash.insert(hash, token);
         }
         previous.values().for_each(|token| token.revoke());
-        self.revocations.fetch_add(previous.len() as u64, Ordering::SeqCst);
         previous.len()
     }
 }
@@ -122,7 +116,7 @@ mod tests {
         };
         let ((), revoked) = tokio::join!(gone.wait_until_revoked(), reload);
 
-        assert_eq!((revoked, tokens.revocations()), (2, 2));
+        assert_eq!(revoked, 2);
         assert!(!same.is_revoked() && !wider.is_revoked());
         assert!(wider.rules().allow(Need::Write(Scope::Keys, b"b")));
         assert!(narrower.is_revoked() && !narrower.rules().allow(Need::ReadSome(Scope::Keys)));

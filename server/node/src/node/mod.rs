@@ -158,7 +158,7 @@ pub fn run_with_extra(
         http.map(|listener| serve_http(listener, state.clone())).transpose()?.unzip();
     let dns = storage.dns.as_ref().map(|config| serve_dns(config, extra, &state));
     handle_signals(handle, &state)?;
-    print_addresses(addr, http, resp, dns.transpose()?);
+    print_addresses(addr, http, resp, dns.transpose()?, extra.access.uses_stdout());
     // Without seeds there is no route from which to infer the right address.
     if setup.advertise.is_none() && setup.bind.ip().is_unspecified() && setup.seeds.is_empty() {
         tracing::info!(%addr, "advertising this address: set --advertise if other nodes connect through a VPN or NAT");
@@ -362,11 +362,15 @@ fn print_addresses(
     http: Option<String>,
     resp: Option<SocketAddr>,
     dns: Option<SocketAddr>,
+    is_stdout_taken: bool,
 ) {
     let http = http.map(|http| format!("HTTP on {http}\n")).unwrap_or_default();
     let resp = resp.map(|resp| format!("Redis clients on {resp}\n")).unwrap_or_default();
     let dns = dns.map(|dns| format!("DNS on {dns} (UDP and TCP)\n")).unwrap_or_default();
     let text = format!("gossip on {gossip} (UDP and TCP)\n{http}{resp}{dns}");
+    if is_stdout_taken {
+        return text.lines().for_each(|line| tracing::info!("{line}"));
+    }
     let mut out = io::stdout().lock();
     // A closed standard output must not stop the node.
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());

@@ -9,7 +9,7 @@ use std::thread;
 use serde_json::{Value, json};
 
 use super::{AccessFiles, TOKENS, request, secret};
-use crate::common::{Cell, Dir, binary, free_ports, refusal, wait_for};
+use crate::common::{Cell, Dir, Node, binary, free_ports, refusal, wait_for};
 
 /// A cell of one server that has a leader, an access file and an audit log.
 struct GuardedCell {
@@ -92,6 +92,8 @@ fn the_audit_log_has_each_change_and_each_refusal_but_no_secret() {
     cell.json("writer", "PUT /v1/txn", &txn(&[("set", "a/2"), ("get", "a/1"), ("delete", "a/3")]));
     assert_eq!(cell.ask("writer", "PUT /v1/txn", &txn(&[("set", "a/4"), ("set", "b/4")])).0, 403);
     assert_eq!(cell.status("admin", "GET /v1/kv/a/4"), 404);
+    cell.json("writer", "DELETE /v1/kv/a/old/?recurse", "");
+    cell.json("writer", "PUT /v1/txn", &txn(&[("delete-tree", "a/older/")]));
     assert_eq!(cell.status("other", &format!("PUT /v1/session/destroy/{session}")), 403);
     cell.json("writer", &format!("PUT /v1/session/destroy/{session}"), "");
     assert_eq!(cell.status("metrics", "POST /keys/use?key=4711"), 403);
@@ -117,10 +119,12 @@ fn the_audit_log_has_each_change_and_each_refusal_but_no_secret() {
             "allowed writer PUT /v1/txn a/2",
             "allowed writer PUT /v1/txn a/3",
             "denied writer PUT /v1/txn b/4",
+            "allowed writer DELETE /v1/kv (recursive) a/old/",
+            "allowed writer PUT /v1/txn (recursive) a/older/",
             "denied other PUT /v1/session/destroy -",
             "allowed writer PUT /v1/session/destroy a/lock",
             "denied metrics POST /keys/use -",
-            "allowed operate PUT /v1/operator/raft/voter -",
+            "allowed operate PUT /v1/operator/raft/voter 4711",
             "denied - DELETE /v1/kv a/1",
         ]
     );
@@ -196,6 +200,8 @@ fn a_backup_needs_all_keys_and_a_lock_only_its_own() {
     assert!(refusal(&mut command("reader", &backup)).contains("the empty prefix"));
     assert!(!file.exists());
     assert!(command("admin", &backup).output().unwrap().status.success());
+    let lines = cell.files.wait_for_audit(|line| line["outcome"] == "denied");
+    assert!(lines.iter().all(|line| line["operation"] != "GET /v1/operator/raft/configuration"));
 
     let program = env!("CARGO_BIN_EXE_kv-demo");
     let locked =
@@ -203,6 +209,43 @@ fn a_backup_needs_all_keys_and_a_lock_only_its_own() {
     assert!(locked.status.success(), "{locked:?}");
     let refused = refusal(&mut command("other", &["lock", "a/job", "--", program, "--version"]));
     assert!(refused.contains("write_keys"), "{refused}");
+
+    // The command revokes its own token, and must then be ended with the true reason.
+    #[cfg(unix)]
+    {
+        let script = format!(": > {}; exec sleep 600", cell.files.file.display());
+        let mut lock =
+            command("writer", &["lock", "--ttl", "10s", "a/job", "--", "sh", "-c", &script]);
+        let text = String::from_utf8(lock.output().unwrap().stderr).unwrap();
+        assert!(text.contains("no longer accept the token"), "{text}");
+    }
+}
+
+#[test]
+fn a_node_forwards_the_token_and_the_cell_applies_its_rules() {
+    let cell = GuardedCell::start("cell-behind-node");
+    let dir = Dir::new("node-before-cell");
+    let files = AccessFiles::new(&dir);
+    let addr = cell.cell.http.to_string();
+    let node = Node::start(&dir, "n1", &[&files.flags()[..], &["--cell", &addr]].concat());
+    let ask = |token, line: &str| request(node.http, Some(token), line, "");
+    cell.json("admin", "PUT /v1/kv/b/hidden", "");
+    for (line, allowed) in [
+        ("PUT /v1/kv/a/1", &["writer"][..]),
+        ("GET /v1/kv/a/1", &["reader", "writer"]),
+        ("GET /v1/kv/b%2Fhidden", &["other"]),
+        ("PUT /v1/session/create", &["writer", "other"]),
+        ("GET /v1/operator/raft/configuration", &["metrics", "operate"]),
+    ] {
+        assert_eq!(request(node.http, None, line, "").0, 401, "{line}");
+        for token in ["reader", "writer", "other", "metrics", "operate"] {
+            let expected = if allowed.contains(&token) { 200 } else { 403 };
+            assert_eq!(ask(token, line).0, expected, "{token}: {line}");
+        }
+    }
+    assert_eq!(ask("reader", "GET /v1/kv/a/../b/hidden").0, 404);
+    let (_, keys) = ask("reader", "GET /v1/kv/?keys");
+    assert!(keys.contains("a/1") && !keys.contains("hidden"), "{keys}");
 }
 
 #[test]

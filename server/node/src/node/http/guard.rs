@@ -6,7 +6,9 @@
 //! With DNS rebinding, any web page can make same-origin requests to the node; they carry the page's domain in `Host`.
 //! So browsers are trusted only if `Host` is an IP address or `localhost`, while programs may use any name.
 
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request, State};
 use axum::http::request::Parts;
@@ -19,10 +21,15 @@ use rumormill_host::guard::{
     is_local, on_wrong_password, request_secret,
 };
 use rumormill_host::http_error::HttpError;
+use tokio::time::timeout;
 
 use super::revocable_body::until_revoked;
 use super::route_table::{Route, Rule, find_route, path_key};
 use crate::permit::Permit;
+
+/// Time for which a forwarded change goes on after its token was revoked at this node, so that the cell can reload its
+/// access file too. Only the cell can take a waiting session out of a lock's queue, and only while the request is open.
+const CELL_RELOAD_GRACE: Duration = Duration::from_secs(1);
 
 /// Token required from other hosts. `None`: no authentication.
 pub(super) type Token = Option<Arc<Password>>;
@@ -78,7 +85,15 @@ async fn run_handler(
     if route.is_change || matches!(route.rule, Rule::Open) {
         return Ok(next.run(request).await);
     }
-    let response = permit.caller.unless_revoked(next.run(request)).await;
+    let mut handler = pin!(next.run(request));
+    let response = permit.caller.unless_revoked(&mut handler).await;
+    if response.is_err()
+        && matches!(route.rule, Rule::Cell)
+        && !permit.method.is_safe()
+        && let Ok(response) = timeout(CELL_RELOAD_GRACE, handler).await
+    {
+        return Ok(response);
+    }
     let response = response.inspect_err(|_| permit.record_refusal(None))?;
     if matches!(route.rule, Rule::Cell) {
         return Ok(response.map(|body| until_revoked(body, &permit.caller)));
@@ -119,8 +134,8 @@ impl Admission {
         }
         let clients = if self.requires_token { "all clients" } else { "other hosts and proxies" };
         ask_for_token(format!(
-            "this node requires a token from {clients}: send `Authorization: Bearer TOKEN`, or give the command the \
-             variable KV_DEMO_HTTP_TOKEN"
+            "this node requires a token from {clients}: send `Authorization: Bearer TOKEN`, or give the command \
+             --token-file or KV_DEMO_HTTP_TOKEN"
         ))
     }
 }

@@ -15,7 +15,7 @@ use axum::{Extension, Json, Router};
 use kv_store::plain::Version;
 use kv_store::{KEY_LEN_MAX, Listing, VALUE_LEN_MAX, WriteError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
-use rumormill_host::access::{Denied, Need, Prefixes, Scope};
+use rumormill_host::access::{Need, Scope};
 use rumormill_mio::Handle;
 
 use super::guard::{ReadAccess, WriteAccess};
@@ -132,21 +132,6 @@ async fn expire_cache(cache: Arc<Mutex<ListingCache>>) {
     }
 }
 
-/// Returns the prefixes of the keys below `prefix` that the client may read, in ascending order and without overlap.
-/// A listing visits only these prefixes, so neither the length of a page nor its last key depends on other keys.
-fn readable_prefixes(permit: &Permit, prefix: &Bytes) -> Result<Vec<Bytes>, Denied> {
-    let whole = Need::Read(Scope::Keys, prefix);
-    if let Some(rules) = permit.caller.rules().filter(|rules| !rules.allow(whole)) {
-        let granted = rules.read_keys.as_slice().iter().chain(rules.write_keys.as_slice());
-        let below = granted.filter(|granted| granted.as_bytes().starts_with(prefix));
-        let below = Prefixes::new(below.cloned().collect());
-        if !below.as_slice().is_empty() {
-            return Ok(below.as_slice().iter().cloned().map(Bytes::from).collect());
-        }
-    }
-    permit.require(whole).map(|()| vec![prefix.clone()])
-}
-
 /// Lists the keys that the client may read, percent-encoded as in paths.
 async fn list(
     State(handle): State<Handle<Command>>,
@@ -162,7 +147,7 @@ async fn list(
         limit => limit,
     };
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let (prefixes, shared_cache) = (readable_prefixes(&permit, &prefix)?, Arc::clone(&cache));
+    let (prefixes, shared_cache) = (permit.readable_prefixes(&prefix)?, Arc::clone(&cache));
     let keys = read_store(&handle, move |store_service| {
         let mut cache = lock(&shared_cache);
         cache.requests += 1;

@@ -169,6 +169,7 @@ async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, Ht
         metrics
     })
     .await?;
+    state.access.add_metrics(&mut metrics);
     let build_info = format!("build_info{{version=\"{VERSION}\"}}");
     metrics.add(&build_info, "Always 1; the label is the version of the program.", 1);
     let catalog = Arc::clone(&state.catalog.borrow());

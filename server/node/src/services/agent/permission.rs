@@ -12,6 +12,9 @@ use super::Registry;
 use crate::permit::{ALL_SERVICES, Permit, fold_service_name};
 use crate::services::definition::Definition;
 
+const ID_IS_TAKEN: &str = "may not use an id that belongs to the node or to a service outside `write_services`: give the \
+                           service and its checks other ids";
+
 impl Registry {
     /// Allows a change of the service `id`, and writes it to the audit log. Returns `None` both for an unknown service
     /// and for a service that the client may not see, so that the response does not reveal the service.
@@ -39,7 +42,8 @@ impl Registry {
         definition: &Definition,
     ) -> Result<(), Denied> {
         require_name(permit, &definition.name)?;
-        self.require_service(permit, &definition.id)?;
+        self.require_service(permit, &definition.id)
+            .map_err(|denied| denied.because(ID_IS_TAKEN))?;
         definition.checks.iter().try_for_each(|check| self.require_check(permit, &check.id))?;
         let replaced = self.services.get(&definition.id).map(|running| &running.service.name);
         for name in
@@ -54,7 +58,15 @@ impl Registry {
     /// receive the first one's heartbeats.
     pub(super) fn require_check(&self, permit: &Permit, check: &str) -> Result<(), Denied> {
         let mut owners = self.services.iter().filter(|(_, it)| it.check_tasks.contains_key(check));
-        owners.try_for_each(|(id, _)| self.require_service(permit, id))
+        // The node makes checks with these ids itself, and a client's check would hide them in lists.
+        let is_reserved = matches!(check, "serfHealth" | "_node_maintenance")
+            || check.starts_with("_service_maintenance:");
+        let allowed = if is_reserved {
+            permit.require_any(ALL_SERVICES)
+        } else {
+            owners.try_for_each(|(id, _)| self.require_service(permit, id))
+        };
+        allowed.map_err(|denied| denied.because(ID_IS_TAKEN))
     }
 
     /// Requires the permission for each name that is defined under `id`. A hidden definition counts, too, because it
