@@ -38,8 +38,8 @@ impl AccessArgs {
     /// Loads the access file and opens the audit log.
     pub(crate) fn open(&self, format: Option<LogFormat>) -> Outcome<Access> {
         let format = match format {
-            None | Some(LogFormat::Text) => AuditFormat::Text,
             Some(LogFormat::Json) => AuditFormat::Json,
+            _ => AuditFormat::Text,
         };
         let open_log = |path: &Path| {
             AuditLog::open(&expand_home(path), format).map_err(|error| {

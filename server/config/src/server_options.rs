@@ -50,6 +50,7 @@ pub enum LogLevel {
 /// Format of the lines of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 #[expect(missing_docs, reason = "`--help` would list a comment for each")]
+#[non_exhaustive]
 pub enum LogFormat {
     Text,
     Json,
