@@ -6,6 +6,7 @@ an access file whose client has a token of 1 000 prefixes. Short runs alternate 
 one ratio to the first server. Requests are pipelined, so that the server is the bottleneck and the rules weigh most.
 """
 
+import os
 import socket
 import statistics
 import time
@@ -14,8 +15,10 @@ from harness import AccessFile, Context, Node, Server, expect, main
 
 RULES = 1000
 KEY = f"team-{RULES // 2}/key"
-PIPELINE = 64
-RUN_S = 0.2
+PIPELINE = 256
+RUN_S = 0.1
+# The servers get the first core and the client the last one, because a process that changes its core adds noise.
+CORES = sorted(os.sched_getaffinity(0))
 
 
 def rate(server, port, greeting, request, reply_mark):
@@ -24,12 +27,16 @@ def rate(server, port, greeting, request, reply_mark):
         if greeting:
             connection.sendall(greeting)
             expect(connection.recv(64) == b"+OK\r\n", "the token is refused")
-        batch, batches, started = request * PIPELINE, 0, time.monotonic()
+        batch, replies = request * PIPELINE, bytearray(1 << 20)
+        batches, started = 0, time.monotonic()
         while (took := time.monotonic() - started) < RUN_S:
             connection.sendall(batch)
-            replies = b""
-            while replies.count(reply_mark) < PIPELINE:
-                replies += connection.recv(1 << 20)
+            received = complete = 0
+            while complete < PIPELINE:
+                # A mark may be split between two reads.
+                search_from = max(received - len(reply_mark) + 1, 0)
+                received += connection.recv_into(memoryview(replies)[received:])
+                complete += replies.count(reply_mark, search_from, received)
             batches += 1
         return batches * PIPELINE / took
 
@@ -47,11 +54,11 @@ def loads(server, name, token):
 
 
 def start(context, kind, label, flags, token):
-    server = kind(context.program, context.folder, label, *flags)
+    server = kind(context.program, context.folder, label, *flags, wrapper=["taskset", "--cpu-list", CORES[0]])
     server.headers = {"Authorization": f"Bearer {token}"}
     if kind is Server:
         server.data_dir = context.folder / label
-        server.flags += ["--fsync", "no"]
+        server.flags += ["--fsync", "everysec"]
     server.start()
     server.wait_ready()
     expect(server.cli("kv", "put", KEY, "the-value", "--token-file", context.folder / "team.token").ok, "no write")
@@ -64,6 +71,7 @@ def measure(context, kind):
     single = ["--http-token-file", access.token_file("team"), "--resp-password-file", access.token_file("team")]
     setups = [("none", "default", single), ("control", "default", single), ("rules", "team", access.flags)]
     servers = {label: loads(start(context, kind, label, flags, token), name, token) for label, name, flags in setups}
+    os.sched_setaffinity(0, CORES[-1:])
     for load in servers["none"]:
         rounds, labels = [], list(servers)
         for number in range(context.args.rounds):
@@ -82,9 +90,9 @@ def node(context: Context) -> None:
 
 
 def cell(context: Context) -> None:
-    """A cell of one server, without syncs."""
+    """A cell of one server, which syncs once a second."""
     measure(context, Server)
 
 
 if __name__ == "__main__":
-    main(node, cell, add_arguments=lambda parser: parser.add_argument("--rounds", type=int, default=30))
+    main(node, cell, add_arguments=lambda parser: parser.add_argument("--rounds", type=int, default=60))

@@ -110,6 +110,17 @@ pub fn check<'a, R>(
     }
 }
 
+/// Returns the only permission that a call needs, if the command reads or writes exactly one key. Most calls do, and this
+/// is faster for them than [`check`].
+#[must_use]
+pub fn only_need<'a, R>(command: &Command<R>, words: &'a [Bytes]) -> Option<Need<'a>> {
+    match command.rule {
+        Rule::ReadKeys => command.only_key(words).map(|key| Need::Read(key)),
+        Rule::WriteKeys => command.only_key(words).map(|key| Need::Write(key)),
+        _ => None,
+    }
+}
+
 /// Lists the permissions of a call for which the usage line does not suffice. Options are read by the command's own
 /// parser where they may come in any order, because a second parser could be made to overlook a key.
 fn list_needs(rule: Rule, kind: CommandKind, words: &[Bytes]) -> Result<Vec<Need<'_>>, Fault> {

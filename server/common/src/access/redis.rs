@@ -48,6 +48,7 @@ impl RuleCache {
     }
 
     /// Returns whether the snapshot grants access to a key. Returns false for any other kind of permission.
+    #[inline]
     fn grants(&mut self, need: RedisNeed<'_>) -> bool {
         let (key, is_read) = match need {
             RedisNeed::Read(key) => (key, true),
@@ -113,6 +114,9 @@ impl RedisCaller {
     pub fn authorize<R>(&mut self, command: &Command<R>, words: &[Bytes]) -> Result<(), Fault> {
         let Self { caller, cache: Some(cache), .. } = self else { return Ok(()) };
         let is_valid = !caller.is_revoked();
+        if is_valid && access::only_need(command, words).is_some_and(|need| cache.grants(need)) {
+            return Ok(());
+        }
         access::check(command, words, &mut |need| {
             if is_valid && cache.grants(need) {
                 return Ok(());

@@ -108,6 +108,12 @@ impl<R> Command<R> {
         fixed.iter().step_by(self.key_positions.step.max(1)).chain(found.into_iter().flatten())
     }
 
+    /// Returns the key of a command that always takes exactly one key.
+    pub(crate) fn only_key<'a>(&self, words: &'a [Bytes]) -> Option<&'a Bytes> {
+        let KeyPositions { first, last, has_movable, .. } = self.key_positions;
+        words.get(first).filter(|_| first > 0 && last == first.cast_signed() && !has_movable)
+    }
+
     /// Calls `visit` for each of the [keys](Self::keys). An invalid `numkeys` is an error here, so that a check of
     /// permissions never passes because it found no keys.
     pub(crate) fn visit_keys<'a>(
