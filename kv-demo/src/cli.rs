@@ -63,7 +63,7 @@ const HTTP_DEFAULT: &str = "127.0.0.1:30500";
 pub(crate) struct Cli {
     #[command(subcommand)]
     pub(crate) command: Command,
-    /// How the command connects, if it asks a server.
+    /// TLS settings and token of the command. `None` if the command sends no request to a server.
     #[arg(skip)]
     pub(crate) client: Option<client::ClientSettings>,
 }

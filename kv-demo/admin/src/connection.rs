@@ -1,4 +1,4 @@
-//! How the commands of this process connect to servers: with or without TLS, and with which token.
+//! The TLS settings and the token with which the commands of this process connect to servers.
 //!
 //! A process runs one command, so the settings hold for the whole process, as the variables do from which they may
 //! come. No request of a command can therefore forget TLS and send the token in clear.

@@ -113,7 +113,7 @@ impl Setting {
     }
 }
 
-/// How a command connects to its servers.
+/// The TLS settings and the token of a client command, as its flags and variables give them.
 #[derive(Debug, Default)]
 pub(crate) struct ClientSettings {
     uses_tls: bool,

@@ -35,8 +35,8 @@ pub(crate) struct OfferArgs {
     #[arg(long, requires = "services")]
     script_checks: bool,
     /// Address of a cell's server to which the node forwards requests of Consul's clients about keys, locks
-    /// and sessions. Servers that have joined the cluster are found without this. With https:// in front, the
-    /// node uses TLS for all servers of the cell
+    /// and sessions. Servers that have joined the cluster are found without this flag. If the address begins
+    /// with https://, the node uses TLS for all servers of the cell
     #[arg(long, value_name = "HOST:PORT", value_parser = values::http_url, env = "KV_DEMO_CELL")]
     cell: Option<(Option<Scheme>, SeedAddr)>,
     #[command(flatten)]

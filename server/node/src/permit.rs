@@ -4,7 +4,8 @@ use axum::http::Method;
 use bytes::Bytes;
 use rumormill_host::access::{Caller, Denied, Need, Scope};
 
-/// What a change of the node's own checks or of an external node needs, because it affects services of any name.
+/// Permissions of which one is needed to change the node's own checks or an external node. Such a change affects
+/// services of any name.
 pub(crate) const ALL_SERVICES: &[Need<'static>] =
     &[Need::Write(Scope::Services, b""), Need::Operate];
 

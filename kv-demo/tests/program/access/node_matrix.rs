@@ -21,7 +21,7 @@ const SERVICE: &str =
 const CHECK: &str = r#"{"Name": "disk", "ServiceID": "a-web", "TTL": "1h"}"#;
 const MACHINE: &str = r#"{"Node": "db", "Address": "192.0.2.1"}"#;
 
-/// What a route must do.
+/// The expected behaviour of a route.
 struct Expectation {
     /// Method and path, as in the node's table.
     route: &'static str,

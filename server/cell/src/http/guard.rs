@@ -1,7 +1,7 @@
 //! Authentication at the HTTP API.
 //!
-//! If the server has a token or an access file, every request must carry a token. Otherwise the port is on loopback,
-//! and open to local programs but not to web pages in local browsers.
+//! If the server has a token or an access file, every request must carry a token. Otherwise the port is on loopback.
+//! The port then admits local programs, but refuses web pages in local browsers.
 
 use core::net::SocketAddr;
 

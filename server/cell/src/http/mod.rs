@@ -8,7 +8,7 @@
 // | `page`, `probes`, `metrics` | the status page; `/healthz` and `/readyz`; `/metrics` |
 // | `dispatch`, `routes` | the way of a request to its handler; the table of routes with their rules |
 // | `guard` | authentication |
-// | `permissions`, `session_access` | what a client may do with keys; with sessions and tickets |
+// | `permissions`, `session_access` | permission checks for keys; access rules for sessions and tickets |
 // | `request`, `params`, `json_body` | a request, its query parameters and its body |
 // | `response`, `kv_pair` | common responses; keys as JSON |
 // | `blocking`, `topic_read` | blocking queries, and the index of a response |

@@ -1,4 +1,4 @@
-//! What the client of one request may do with keys, and the lines that its request writes to the audit log.
+//! The permission checks of one HTTP request, and the request's lines in the audit log.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Which tokens may use and see a session, and how the tickets of different tokens are kept apart.
+//! Access rules for sessions, and the separation of the tickets of different tokens.
 //!
 //! Suppose the token A creates a session and locks `a/leader` with it. The token B may read `a/` and write `b/`, so B
 //! sees the session's ID in the lock. B must not destroy or renew the session. B must not lock `b/x` with it either,

@@ -328,8 +328,8 @@ pub(super) async fn handle(mut request: ApiRequest<'_>) -> Result<Response, Http
     respond(&plan, &outcome)
 }
 
-/// Removes the records that the client may not read. A ticket can fetch the stored outcome of an earlier transaction,
-/// which may have run while the token had wider rules.
+/// Removes the records that the client may not read. A ticket can fetch the stored outcome of an earlier transaction.
+/// That transaction may have run while the token had wider rules.
 fn hide_unreadable(outcome: &mut Outcome, client: &Permissions) {
     let Outcome::Done(answers) = outcome else { return };
     for answer in answers {

@@ -10,7 +10,7 @@
 //!
 //! | module | content |
 //! |---|---|
-//! | `rules` | what a token may do, and what a request needs |
+//! | `rules` | the rules of a token, and the permissions that requests need |
 //! | `format` | the text of the access file |
 //! | `tokens` | the tokens in force, and their revocation |
 //! | `reload` | the access file on disk, reloaded when it changes |

@@ -1,4 +1,4 @@
-//! What a token may do, and what a request needs. Rules only grant, so whatever no rule grants is denied.
+//! The rules of a token, and the permissions that requests need. A request is denied unless a rule allows it.
 
 /// The kind of name to which a prefix applies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

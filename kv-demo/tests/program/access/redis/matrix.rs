@@ -6,7 +6,7 @@ use super::super::{TOKENS, secret};
 use super::{Connection, SCRIPT_TIMEOUT, Server};
 use crate::common::wait_for;
 
-/// What a call needs besides its keys.
+/// The permission that a call needs besides those for its keys.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Class {
     NoToken,

@@ -52,7 +52,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// this time. Checks are counted instead of seconds, so that a paused process does not blame its peers.
 const FAILED_CHECKS_MAX: u32 = 10;
 
-/// What a connection carries. The handshake binds the purpose, so a connection cannot be diverted to the other port.
+/// The kind of traffic on a connection. The handshake binds the purpose, so a connection cannot be diverted to the other port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {
     /// Messages from the dialer to another server of its cell.

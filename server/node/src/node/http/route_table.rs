@@ -10,7 +10,7 @@ use rumormill_host::http_error::HttpError;
 use super::v1_path;
 use crate::permit::{ALL_SERVICES, Permit, fold_service_name};
 
-/// What a request needs before it reaches its handler.
+/// The permission that a request needs before it reaches its handler.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Rule {
     /// Nothing, not even a token. Orchestrators' probes have none.
