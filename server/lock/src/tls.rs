@@ -76,7 +76,8 @@ impl Tls {
     }
 
     /// Presents the certificate chain and private key in these PEM files to servers that ask for a certificate. When
-    /// the files change, new connections use the new certificate.
+    /// the files change, new connections use the new certificate. If the new files cannot be used, the client goes on
+    /// presenting the previous certificate, and reports no error until a server refuses that certificate.
     ///
     /// # Errors
     ///
