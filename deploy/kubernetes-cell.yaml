@@ -1,4 +1,4 @@
-# A cell of three servers. docs/deploying.md has the two steps before `kubectl apply`: the image and the secrets.
+# A cell of three servers. docs/how-to/deploying.md has the two steps before `kubectl apply`: the image and the secrets.
 
 # For clients: the servers that know a leader.
 apiVersion: v1
@@ -122,5 +122,5 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          # Five times the limit of 1 GiB of data, and 1 GiB more: see docs/deploying.md.
+          # Five times the limit of 1 GiB of data, and 1 GiB more: see docs/how-to/deploying.md.
           requests: {storage: 6Gi}

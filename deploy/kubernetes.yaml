@@ -1,4 +1,4 @@
-# A cluster of three nodes. docs/deploying.md has the two steps before `kubectl apply`: the image and the secrets.
+# A cluster of three nodes. docs/how-to/deploying.md has the two steps before `kubectl apply`: the image and the secrets.
 
 # For clients: the nodes that have caught up.
 apiVersion: v1

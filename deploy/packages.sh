@@ -86,7 +86,7 @@ write_deb() { # ARCH FOLDER FILE
         is_static "$root/usr/bin/kv-demo" || echo "Depends: libc6, libgcc-s1"
         printf '%s\n' "Description: cluster membership, key-value store, service discovery and locks" \
             " One program, called rumormill or kv-demo, and its units for systemd. No unit" \
-            " is started: /usr/share/doc/rumormill/docs/deploying.md says how."
+            " is started: /usr/share/doc/rumormill/docs/how-to/deploying.md says how."
     } >"$root/DEBIAN/control"
     (cd "$root" && find usr -type f -print0 | LC_ALL=C sort -z | xargs -0 md5sum) >"$root/DEBIAN/md5sums"
     # No unit starts by itself, since each needs keys; and none restarts in an upgrade, since the members of a cluster

@@ -85,7 +85,7 @@ container=$(buildah "${store[@]}" from --quiet --add-host seed.test:198.51.100.1
 said() { # FIELD: a command that the image names, word by word
     buildah "${store[@]}" inspect --format "{{range .Docker.Config.$1}}{{println .}}{{end}}" "$container" | sed '/^$/d'
 }
-# Its user reads the keys as docs/deploying.md hands them over.
+# Its user reads the keys as docs/how-to/deploying.md hands them over.
 (umask 077; "$kv" keygen >"$work/keys")
 install --owner 65532 --mode 400 "$work/keys" "$work/container.keys"
 in_container() {

@@ -4,7 +4,7 @@
 - A *walk* types the commands of some sections as a reader would, in a network and a folder of its own.
 - ELSEWHERE names the test that runs a command, NOT_RUN the reason why none does.
 - Every `kv-demo` command, also one inside a sentence, must have subcommands and flags that the program knows.
-- docs/troubleshooting.md must explain each alert, each metric and each verdict of `doctor`, and no other.
+- docs/how-to/troubleshooting.md must explain each alert, each metric and each verdict of `doctor`, and no other.
 
 Needs user namespaces or root, iproute2, curl, dig, serf, and the program `sim` beside KV-DEMO. Without them it
 is skipped, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
@@ -38,35 +38,35 @@ WALKS_AT_ONCE = 4
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
     ("README.md", r"^cargo (test --workspace|run (--release )?-p kv-demo -- experiment|install cargo-fuzz)|cargo \+nightly fuzz|^mkdir -p fuzz/", ".ci/run"),
-    ("docs/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
-    ("docs/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
-    ("docs/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
-    ("docs/field-failures.md", r"-- fields", "runtime-sim/tests/fields.rs"),
-    ("docs/figures.md", r"^tests/(large_cell|store|crash).py|^\(cd lab/compare", ".ci/run"),
-    ("docs/figures.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
+    ("docs/how-to/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
+    ("docs/how-to/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
+    ("docs/how-to/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
+    ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
+    ("docs/benchmarks.md", r"^tests/(large_cell|store|crash).py|^\(cd lab/compare", ".ci/run"),
+    ("docs/benchmarks.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
     ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim mutants", ".ci/run"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
-    ("docs/operating.md#two-machines", r"^kv-demo (node|topology)|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
-    ("docs/redis.md", r"^kv-demo import", "tests/redis/import.py"),
+    ("docs/how-to/nodes.md#two-machines", r"^kv-demo (node|topology)|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
+    ("docs/how-to/migrating.md", r"^kv-demo import", "tests/redis/import.py"),
 ]
 
 # Page or section, pattern for its commands, and the reason.
 NOT_RUN = [
     ("README.md", r"^cargo install", "builds the program that all other commands run, a second time"),
     ("README.md", r"^cargo add", "needs the repository's public address; `.ci/run packages` uses its local one"),
-    ("docs/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
-    ("docs/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
-    ("docs/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
-    ("docs/figures.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
-    ("docs/figures.md", r"^tests/access_cost.py", "a benchmark: minutes of an idle machine"),
-    ("docs/figures.md", r"^lab/footprint/", "a measurement: minutes of builds in a workspace of its own"),
-    ("docs/figures.md", r"^awk ", "writes the input of a benchmark"),
+    ("docs/how-to/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
+    ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
+    ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
+    ("docs/benchmarks.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
+    ("docs/benchmarks.md", r"^tests/access_cost.py", "a benchmark: minutes of an idle machine"),
+    ("docs/benchmarks.md", r"^lab/footprint/", "a measurement: minutes of builds in a workspace of its own"),
+    ("docs/benchmarks.md", r"^awk ", "writes the input of a benchmark"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),
     ("docs/hacking.md", r"^lab/mutants/", "changes the sources, and builds the core dozens of times"),
     ("docs/hacking.md", r"suite.py", "needs a checkout of Valkey"),
     ("docs/hacking.md", r"^cargo bench", "a benchmark: minutes of an idle machine"),
-    ("docs/multicast.md", r"^cargo bench", "a benchmark: minutes of an idle machine"),
+    ("docs/how-to/multicast.md", r"^cargo bench", "a benchmark: minutes of an idle machine"),
 ]
 
 
@@ -272,14 +272,14 @@ def readme(m):
 @walk
 def cells(m):
     m.type("README.md#a-lock", replace={"sleep 10": "true"})
-    m.type("cells.md#start-a-cell", shows={"status": "leads"})
+    m.type("how-to/cells.md#start-a-cell", shows={"status": "leads"})
     m.write_script("backup.sh", "echo token $LOCK_TOKEN")
-    m.type("cells.md#run-something-under-a-lock", shows={"lock": r"token \d+"})
-    m.type([it for it in section("multicast.md") if "--cell" in it.text], shows={"chat": "hello"})
+    m.type("how-to/cells.md#run-something-under-a-lock", shows={"lock": r"token \d+"})
+    m.type([it for it in section("how-to/multicast.md") if "--cell" in it.text], shows={"chat": "hello"})
     m.run("curl -X PUT -d green http://127.0.0.1:8501/v1/kv/color", "true")
     m.run("curl 'http://127.0.0.1:8503/v1/kv/color?stale&raw'", "green")
 
-    backup, *recover = section("cells.md#when-a-majority-is-gone")
+    backup, *recover = section("how-to/cells.md#when-a-majority-is-gone")
     m.type([backup], replace={"backup": "backup --http 127.0.0.1:8503"})
     m.stop()
     # Without --lost it refuses, and says what it found.
@@ -289,7 +289,7 @@ def cells(m):
     m.run("curl 'http://127.0.0.1:8503/v1/kv/color?raw'", "green")
 
     m.start("kv-demo cell --expect 1 --data-dir kept")
-    m.type("cells.md#two-cells-by-accident", replace={"OTHER:8500": "127.0.0.1:8503"})
+    m.type("how-to/cells.md#two-cells-by-accident", replace={"OTHER:8500": "127.0.0.1:8503"})
     m.run("curl 'http://127.0.0.1:8500/v1/kv/color?raw'", "green")
 
 
@@ -297,12 +297,12 @@ def cells(m):
 def cell_by_http(m):
     m.start("kv-demo cell --expect 1 --data-dir a")
     m.run("curl -X PUT -d 1 http://127.0.0.1:8500/v1/kv/config/a", "true")
-    m.type("coord-http.md", shows={"?acquire": "true", "?release": "true"}, replace={"wait=60s": "wait=1s"})
+    m.type("reference/cell-http.md", shows={"?acquire": "true", "?release": "true"}, replace={"wait=60s": "wait=1s"})
 
 
 @walk
 def datacentres(m):
-    server, *clients = section("cells.md#several-datacentres")
+    server, *clients = section("how-to/cells.md#several-datacentres")
     m.run("(umask 077; kv-demo keygen > keys)")
     m.write_script("backup.sh", "echo token $LOCK_TOKEN")
     m.type([server])
@@ -318,7 +318,7 @@ def datacentres(m):
 def chubbygo(m):
     ports = [8900, 8901, 8902]
     Path("client_config.json").write_text(json.dumps({"client_address": [f"localhost:{port}" for port in ports]}))
-    server, client = section("chubbygo.md")
+    server, client = section("how-to/migrating.md#from-chubbygo-to-a-cell")
     for port in ports:
         others = [f"localhost:{other}" for other in ports if other != port]
         config = {"myport": f":{port}", "servers_address": others, "snapshotfilename": f"{port}.hdb"}
@@ -330,49 +330,49 @@ def chubbygo(m):
 
 @walk
 def elections(m):
-    m.type("elections.md#start-an-election", shows={"kv-demo leader": "epoch"})
+    m.type("how-to/elections.md#start-an-election", shows={"kv-demo leader": "epoch"})
     m.stop()
     m.start("kv-demo node --name ada")
-    m.type("elections.md#leader-election", shows={"leader": "ada"})
+    m.type("how-to/elections.md#leader-election", shows={"leader": "ada"})
 
 
 @walk
 def keys(m):
-    keygen, node = section("keys.md#encryption-keys")
+    keygen, node = section("how-to/encryption.md#encryption-keys")
     m.type([keygen])
     start_seed(m, "--encrypt-key-file cluster.keys")
     m.type([node], replace=BESIDE_SEED)
     m.run("kv-demo members", "seed +.*alive")
-    rotation = section("keys.md#change-the-key")
+    rotation = section("how-to/encryption.md#change-the-key")
     old, new = re.findall(r"\b[0-9a-f]{16}\b", m.type(rotation[:3]))
     m.type(rotation[3:], replace={r"use \w+": f"use {new}", r"remove \w+": f"remove {old}"})
     assert re.findall(r"\b[0-9a-f]{16}\b", m.run("kv-demo keys list")) == [new]
     m.stop()
 
     start_seed(m, "--label production")
-    m.type("keys.md#name-the-cluster", replace=BESIDE_SEED)
+    m.type("how-to/encryption.md#name-the-cluster", replace=BESIDE_SEED)
     m.run("kv-demo members", "seed +.*alive")
-    m.type("deploying.md#deploying")
+    m.type("how-to/deploying.md#deploying")
 
 
 @walk
 def access(m):
-    commands = section("access.md#set-up-tls-two-teams-and-a-monitoring-token")
+    commands = section("how-to/access.md#set-up-tls-two-teams-and-a-monitoring-token")
     shows = {"kv get": "Permission denied", "/metrics": "rumormill_"}
     m.type(commands, shows=shows, replace={"^kv-demo kv get": "! kv-demo kv get"})
     # Times and ports differ from run to run.
-    for line in read_sample("docs/access.md", "has recorded").splitlines():
+    for line in read_sample("docs/how-to/access.md", "has recorded").splitlines():
         m.run("cat audit.log", re.sub(r"\d+", r"\\d+", re.escape(line)))
 
 
 @walk
 def serf(m):
-    m.type("interop.md#with-serf", shows={"agent": "agent running", "serf members": r"ours +\S+ +alive"})
+    m.type("how-to/interop.md#with-serf", shows={"agent": "agent running", "serf members": r"ours +\S+ +alive"})
 
 
 @walk
 def chat(m):
-    ann, bob, job = [it for it in section("multicast.md#ordered-multicast") if "--cell" not in it.text]
+    ann, bob, job = [it for it in section("how-to/multicast.md#ordered-multicast") if "--cell" not in it.text]
     port = re.search(r"--join \S+:(\d+)", m.type([ann], shows={"ann": r"--join \S+:\d+"}))[1]
     m.type([bob], shows={"bob": "ann"}, replace={"PORT": port})
     m.write_script("job", "echo done")
@@ -384,30 +384,30 @@ def chat(m):
 
 @walk
 def services(m):
-    node, *questions = section("services.md#ask-by-dns")
+    node, *questions = section("how-to/services.md#ask-by-dns")
     m.type([node])
     Path("health").write_text("well")
     m.start("python3 -u -m http.server --bind 127.0.0.1 8080")
-    m.type("services.md#services", shows={"kv-demo services": "8080"})
+    m.type("how-to/services.md#services", shows={"kv-demo services": "8080"})
     m.type(questions, shows={"SRV": "8080", "+short web": r"\d+\.\d+\.\d+\.\d+"})
 
 
 @walk
 def operating(m):
-    m.type_each("operating.md#run-a-node")
-    m.type_each("operating.md#behind-nat")
-    m.type_each("operating.md#say-what-runs-where")
-    m.type_each("operating.md#the-store")
+    m.type_each("how-to/nodes.md#run-a-node")
+    m.type_each("how-to/nodes.md#behind-nat")
+    m.type_each("how-to/nodes.md#say-what-runs-where")
+    m.type_each("how-to/store.md#the-store")
     m.run("kv-demo node --data-dir /var/lib/kv-demo &")
     m.run("curl 'http://127.0.0.1:30500/add?key=color&val=green'")
-    m.type("operating.md#back-up-the-store")
+    m.type("how-to/store.md#back-up-the-store")
     m.stop()
 
     m.start("kv-demo node")
-    m.type("operating.md#read-and-write-keys", shows={"kv get": "green", "kv list": "config/color", "kv watch": "green"})
+    m.type("how-to/store.md#read-and-write-keys", shows={"kv get": "green", "kv list": "config/color", "kv watch": "green"})
     m.stop()
 
-    server, *clients = section("operating.md#http")
+    server, *clients = section("reference/node-http.md#http")
     Path("token").write_text("a-long-secret")
     m.type([server], replace={"/etc/kv-demo/": ""})
     m.type(clients, replace={r"\.\.\.": "a-long-secret"})
@@ -418,10 +418,10 @@ def members(m):
     start_seed(m)
     m.start("kv-demo node --name a --bind 192.0.2.1:7946 --tag role=web")
     m.start("kv-demo node --name c --bind 192.0.2.2:7946 --http 127.0.0.1:30502 --join 192.0.2.1")
-    m.type("operating.md#find-the-cluster")
-    m.type("operating.md#see-who-is-there", shows={"--watch": "seed", "--tag": "role=web", "doctor": "no problem"})
+    m.type("how-to/nodes.md#find-the-cluster")
+    m.type("how-to/nodes.md#see-who-is-there", shows={"--watch": "seed", "--tag": "role=web", "doctor": "no problem"})
     m.write_script("reload-proxy", "echo $SERF_EVENT > event")
-    m.type("operating.md#run-a-command-when-members-change")
+    m.type("how-to/nodes.md#run-a-command-when-members-change")
     m.run("cat event", "member-join")
 
 
@@ -430,7 +430,7 @@ def troubleshooting(m):
     start_seed(m)
     m.start("kv-demo node --bind 192.0.2.1:7946 --join seed.example.org --resp 127.0.0.1:6379 --dns 127.0.0.1:8600")
     m.start("kv-demo cell --expect 1 --data-dir a --bind 127.0.0.1:7201 --resp 127.0.0.1:6380")
-    m.type("troubleshooting.md", shows={"doctor": "no problem", "members": "seed", "status": "leads"})
+    m.type("how-to/troubleshooting.md", shows={"doctor": "no problem", "members": "seed", "status": "leads"})
     metrics = m.run("curl http://127.0.0.1:30500/metrics") + m.run("curl http://127.0.0.1:8500/metrics")
     compare("metrics", re.findall(r"^# TYPE rumormill_(\w+)", metrics, re.M))
 
@@ -505,14 +505,14 @@ def run_walk(name, folder):
 
 
 def read_keys(heading):
-    """Returns the code spans in the first column of the tables below a heading of docs/troubleshooting.md."""
-    text = (ROOT / "docs/troubleshooting.md").read_text().lower().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    """Returns the code spans in the first column of the tables below a heading of docs/how-to/troubleshooting.md."""
+    text = (ROOT / "docs/how-to/troubleshooting.md").read_text().lower().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return {key for cell in re.findall(r"^\|([^|]+)\|", text, re.M) for key in re.findall(r"`([^`]+)`", cell)}
 
 
 def compare(heading, names):
     names, keys = {name.lower() for name in names}, read_keys(heading)
-    assert names == keys, f"docs/troubleshooting.md, {heading}: missing {names - keys or None}, unknown {keys - names or None}"
+    assert names == keys, f"docs/how-to/troubleshooting.md, {heading}: missing {names - keys or None}, unknown {keys - names or None}"
 
 
 def check_alerts():
@@ -538,9 +538,9 @@ def check_verdicts():
     keys = read_keys("verdicts of doctor")
     patterns = {key: re.escape(key).replace("…", r"\S+") for key in keys}
     unknown = [key for key in keys if not re.search(patterns[key], doctor + faults)]
-    assert not unknown, f"docs/troubleshooting.md quotes what `doctor` does not say: {unknown}"
+    assert not unknown, f"docs/how-to/troubleshooting.md quotes what `doctor` does not say: {unknown}"
     missing = [text[-300:] for text in verdicts if not any(re.search(pattern, text) for pattern in patterns.values())]
-    assert not missing, "docs/troubleshooting.md lacks these verdicts:\n" + "\n---\n".join(missing)
+    assert not missing, "docs/how-to/troubleshooting.md lacks these verdicts:\n" + "\n---\n".join(missing)
 
 
 def check_flags():

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The key rotation of docs/keys.md works at nodes and cells, under load and across restarts."""
+"""The key rotation of docs/how-to/encryption.md works at nodes and cells, under load and across restarts."""
 
 import argparse
 import re

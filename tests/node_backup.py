@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The backup and the restore of the nodes' store, as `docs/operating.md` describes them."""
+"""The backup and the restore of the nodes' store, as `docs/how-to/store.md` describes them."""
 
 import json
 import shutil

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""A cluster of three that keeps its store in memory is upgraded as docs/operating.md says, under load: each node is
+"""A cluster of three that keeps its store in memory is upgraded as docs/how-to/upgrading.md says, under load: each node is
 restarted by its own command, and the next one when that one's /readyz answers 200. No write that was acknowledged may be
 lost, and no node may say that a key is not there which it had before it restarted.
 

@@ -62,7 +62,7 @@ step_linearizable() {
     check "$OUT/linear" --seconds 10 "$KV"
 }
 
-# A rolling restart as in docs/operating.md loses nothing under load.
+# A rolling restart as in docs/how-to/upgrading.md loses nothing under load.
 step_rolling() {
     needs_program
     check tests/rolling.py "$KV" --times "$(rolling_runs)"
@@ -78,7 +78,7 @@ step_datacenters() {
     check tests/datacenters.py "$KV"
 }
 
-# The walk of docs/operating.md works between two hosts, and the experiment over OpenSSH.
+# The walk of docs/how-to/nodes.md works between two hosts, and the experiment over OpenSSH.
 step_hosts() {
     needs_program
     check tests/two_hosts.sh "$KV"

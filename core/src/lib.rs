@@ -8,7 +8,7 @@
 //!
 //! The crate links for microcontrollers, but fits only large ones, and has not been run on any. It takes about half a
 //! megabyte of flash, a busy member can take megabytes of heap unless you lower its limits, and a join needs streams
-//! such as TCP. `docs/figures.md#footprint` in the repository has the measurements.
+//! such as TCP. `docs/benchmarks.md#footprint` in the repository has the measurements.
 //!
 //! # A whole member
 //!

@@ -1,6 +1,6 @@
 //! Limits and timeouts by the size of the cluster, in integers.
 //!
-//! memberlist computes these with floating-point logarithms (`docs/protocol.md#formulas`). Floats
+//! memberlist computes these with floating-point logarithms (`docs/reference/protocol.md#formulas`). Floats
 //! may differ between platforms, so this file computes the same values in fixed point. The tests
 //! hold every cluster size up to 2^20 against values that Go printed.
 

@@ -1,4 +1,4 @@
-//! The transmit-limited queue (SWIM §4.1, `docs/protocol.md#news`).
+//! The transmit-limited queue (SWIM §4.1, `docs/reference/protocol.md#news`).
 //!
 //! The least often sent entry goes first, then the longest, then the newest; each entry is sent a limited number of
 //! times. Copies for recipients that may be dead are counted separately: in memberlist they use up the limit, so that
@@ -454,7 +454,7 @@ mod tests {
         queue.check();
     }
 
-    /// The rule of `docs/protocol.md#news`, word by word, on a plain list.
+    /// The rule of `docs/reference/protocol.md#news`, word by word, on a plain list.
     #[derive(Default)]
     struct Oracle(Vec<(u32, usize, u64)>);
 

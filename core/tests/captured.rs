@@ -174,7 +174,7 @@ const fn kind_of(message: &StreamMessage<'_>) -> &'static str {
 }
 
 /// The message's bytes. Newer peers write Go's `int` with a sign where it has more than seven bits
-/// (`docs/protocol.md#messagepack`); all else is as we write it.
+/// (`docs/reference/protocol.md#messagepack`); all else is as we write it.
 fn again(message: &StreamMessage<'_>, signed: bool) -> Vec<u8> {
     match message {
         StreamMessage::Ping(ping) => encoded(|out| ping.encode(out)),

@@ -162,7 +162,7 @@ fn keys_rotate_under_traffic_and_nobody_is_suspected() {
     assert_eq!(cluster.node(0).live_members(), 1);
 }
 
-/// `docs/keys.md#encrypt-a-running-cluster`: keys first, then encrypting, then insisting; one node
+/// `docs/how-to/encryption.md#encrypt-a-running-cluster`: keys first, then encrypting, then insisting; one node
 /// at a time.
 #[test]
 fn a_running_cluster_changes_from_plaintext_to_encryption() {

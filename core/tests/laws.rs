@@ -1,6 +1,6 @@
 //! What a view makes of statements does not depend on how they come.
 //!
-//! The result is the same in every order, grouping and number of repetitions (`docs/protocol.md#precedence`), with two
+//! The result is the same in every order, grouping and number of repetitions (`docs/reference/protocol.md#precedence`), with two
 //! exceptions:
 //!
 //! - A suspected member is dead already for a node that saw an earlier incarnation go. `orders.rs` compares the states

@@ -1,4 +1,4 @@
-//! The byte vectors of `docs/protocol.md#test-vectors` and more: each decodes to the value it
+//! The byte vectors of `docs/reference/protocol.md#test-vectors` and more: each decodes to the value it
 //! stands for, and the value encodes to the same bytes.
 
 use rumormill::wire::envelope::Envelope;
@@ -240,7 +240,7 @@ fn a_whole_push_pull() {
     assert_eq!(exchange.node_count(), 2);
 }
 
-/// All that either generation of Go's codec accepts (`docs/protocol.md#messagepack`).
+/// All that either generation of Go's codec accepts (`docs/reference/protocol.md#messagepack`).
 #[test]
 fn foreign_forms_are_accepted() {
     let accepts = |text: &str, seq: u32, node: &[u8]| {

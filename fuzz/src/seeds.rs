@@ -46,7 +46,7 @@ pub fn packet() -> Vec<Seed> {
     seeds
 }
 
-/// What other codecs write (`docs/protocol.md#messagepack`), one family of forms each.
+/// What other codecs write (`docs/reference/protocol.md#messagepack`), one family of forms each.
 fn foreign() -> Vec<Seed> {
     let unknown =
         b"\x0b\x82\xa1X\x98\x01\xd4\x01\0\xcb\0\0\0\0\0\0\0\0\xc0\x81\xa1a\xc3\xca\0\0\0\0\

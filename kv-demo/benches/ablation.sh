@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# What each switch of mode `matching` buys: the tables of docs/figures.md, in virtual time, so that the same
+# What each switch of mode `matching` buys: the tables of docs/benchmarks.md, in virtual time, so that the same
 # build prints the same figures. Takes some minutes of one core.
 #
 # usage: ablation.sh PATH-TO-KV-DEMO [TOPOLOGY...]

@@ -1,4 +1,4 @@
-//! Reliable direct messages (`docs/protocol.md#direct-messages`): queued for each recipient, delivered in order and at
+//! Reliable direct messages (`docs/reference/protocol.md#direct-messages`): queued for each recipient, delivered in order and at
 //! most once, and either acknowledged or reported as failed.
 //!
 //! A sends three messages to B. A dials B and says hello, and B answers with the id of a new session. A writes the

@@ -1,4 +1,4 @@
-//! Schedule of the exchanges that repair differences between member tables (`docs/protocol.md#differences`).
+//! Schedule of the exchanges that repair differences between member tables (`docs/reference/protocol.md#differences`).
 //!
 //! Gossip carries some 200 statements a second to a node, whatever the size of the cluster. When thousands start or
 //! return at once, that is too few. An exchange carries any number, so after a large one a node goes on at each gossip

@@ -1,5 +1,5 @@
 //! Statements of a member about itself, checked before any of their content is used
-//! (`docs/protocol.md#hostile-statements`).
+//! (`docs/reference/protocol.md#hostile-statements`).
 
 use alloc::sync::Arc;
 
@@ -9,7 +9,7 @@ use crate::identity::{Incarnation, NAME_LEN_MAX, NodeName};
 use crate::wire::META_LEN_MAX;
 use crate::wire::message::{Alive, NodeAddr, Versions};
 
-/// A valid alive statement; see `docs/protocol.md#hostile-statements`.
+/// A valid alive statement; see `docs/reference/protocol.md#hostile-statements`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Claim<'a> {
     pub(crate) name: &'a [u8],
@@ -81,7 +81,7 @@ impl<'a> Claim<'a> {
 }
 
 /// Refuses zero or contradictory versions. A single record with such versions makes Go peers refuse every push/pull
-/// with any holder of the record (`docs/protocol.md#versions`), so it must never enter the table. The same holds for
+/// with any holder of the record (`docs/reference/protocol.md#versions`), so it must never enter the table. The same holds for
 /// records that [`can_exchange`] refuses.
 fn check_versions(versions: Versions) -> Result<(), BadClaim> {
     let [pmin, pmax, pcur] = versions.protocol();
@@ -93,7 +93,7 @@ fn check_versions(versions: Versions) -> Result<(), BadClaim> {
 }
 
 /// Returns whether two nodes can exchange state: each understands the versions that the other speaks
-/// (`docs/protocol.md#versions`). A single member that is incompatible with the local node makes every push/pull fail.
+/// (`docs/reference/protocol.md#versions`). A single member that is incompatible with the local node makes every push/pull fail.
 pub(super) fn can_exchange(one: Versions, other: Versions) -> bool {
     understands(one, other) && understands(other, one)
 }

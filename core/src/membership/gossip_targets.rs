@@ -1,4 +1,4 @@
-//! Selection of the targets of a gossip tick (as memberlist, `docs/protocol.md#gossip`).
+//! Selection of the targets of a gossip tick (as memberlist, `docs/reference/protocol.md#gossip`).
 
 use super::detection::ring::{Draw, Pool, Sampling, sample};
 use super::member::{MemberId, MemberState};

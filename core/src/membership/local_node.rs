@@ -49,7 +49,7 @@ impl LocalNode {
     }
 
     /// Port of a member that stated `port`. A node with protocol 1 uses its own port for all members
-    /// (`docs/protocol.md#versions`).
+    /// (`docs/reference/protocol.md#versions`).
     pub(crate) fn port_or_own(&self, params: &Params, port: u16) -> u16 {
         let is_shared = params.protocol_version < PORTS_SINCE;
         if port == 0 || is_shared { self.addr.port } else { port }

@@ -1,4 +1,4 @@
-//! Conflicts between two nodes that claim one name (`docs/protocol.md#one-name-two-nodes`).
+//! Conflicts between two nodes that claim one name (`docs/reference/protocol.md#one-name-two-nodes`).
 //!
 //! Members keep a name for its first owner, and drop statements of a second node under the same name. The second node
 //! gets no message about that: it only finds its name at another address in the lists of members. That address may be

@@ -1,6 +1,6 @@
 //! Precedence of statements about a member.
 //!
-//! Read SWIM §4.2 and `docs/protocol.md#precedence` first. The rules live here and nowhere else: `statements` acts on
+//! Read SWIM §4.2 and `docs/reference/protocol.md#precedence` first. The rules live here and nowhere else: `statements` acts on
 //! the verdicts.
 
 use core::time::Duration;
@@ -50,7 +50,7 @@ pub(crate) struct Reclaim {
     pub(crate) left_after: Duration,
 }
 
-/// Precedence of alive (`docs/protocol.md#precedence`).
+/// Precedence of alive (`docs/reference/protocol.md#precedence`).
 pub(super) fn judge_alive(
     known: Option<&Record>,
     subject: Subject,
@@ -135,7 +135,7 @@ pub(crate) enum AccusationVerdict {
     Amend,
 }
 
-/// Precedence of suspect (`docs/protocol.md#precedence`).
+/// Precedence of suspect (`docs/reference/protocol.md#precedence`).
 pub(super) fn judge_suspect(
     known: &Record,
     subject: Subject,
@@ -158,7 +158,7 @@ pub(super) fn judge_suspect(
     }
 }
 
-/// Precedence of dead and left (`docs/protocol.md#precedence`); `stated` is one of the two. A node that is leaving
+/// Precedence of dead and left (`docs/reference/protocol.md#precedence`); `stated` is one of the two. A node that is leaving
 /// accepts its own.
 pub(super) fn judge_dead(
     known: &Record,

@@ -1,6 +1,6 @@
 //! Anti-entropy of membership: the seeds to contact, and the rules for merging two clusters.
 //!
-//! The exchange itself is a stream (`docs/protocol.md#exchange-of-state`), driven by `node`.
+//! The exchange itself is a stream (`docs/reference/protocol.md#exchange-of-state`), driven by `node`.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -104,7 +104,7 @@ impl Seeds {
     }
 }
 
-/// Range of one protocol's versions among all members of an exchange (`docs/protocol.md#versions`).
+/// Range of one protocol's versions among all members of an exchange (`docs/reference/protocol.md#versions`).
 #[derive(Clone, Copy, Debug)]
 struct VersionRange {
     /// Lowest and highest version that every live member understands.

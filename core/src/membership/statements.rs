@@ -1,4 +1,4 @@
-//! Statements about members from the network, and their effects (`docs/protocol.md#precedence` and the sections after
+//! Statements about members from the network, and their effects (`docs/reference/protocol.md#precedence` and the sections after
 //! it).
 
 use alloc::sync::Arc;
@@ -240,7 +240,7 @@ impl Membership {
         self.mark_gone(cx, id, dead.incarnation, state, reporter);
     }
 
-    /// Applies a peer's view of a member, from a push/pull (`docs/protocol.md#exchange-of-state`). A member that is
+    /// Applies a peer's view of a member, from a push/pull (`docs/reference/protocol.md#exchange-of-state`). A member that is
     /// dead there becomes only suspect here, and so has a chance to refute.
     pub(super) fn merge_member(
         &mut self,

@@ -1,4 +1,4 @@
-//! The steps of an exchange of state (`docs/protocol.md#exchange-of-state`).
+//! The steps of an exchange of state (`docs/reference/protocol.md#exchange-of-state`).
 //!
 //! A peer's half concerns three parties: its members go to membership, and its user state to Serf and to the
 //! application. The application may also have to approve the exchange first.

@@ -1,4 +1,4 @@
-//! Handling of each message in a datagram (`docs/protocol.md#datagrams`, `#probes`).
+//! Handling of each message in a datagram (`docs/reference/protocol.md#datagrams`, `#probes`).
 
 use core::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Dispatch of the messages on streams (`docs/protocol.md#streams`).
+//! Dispatch of the messages on streams (`docs/reference/protocol.md#streams`).
 
 use core::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! Serf's join and leave intents (`docs/interop.md#with-serf`).
+//! Serf's join and leave intents (`docs/how-to/interop.md#with-serf`).
 
 use alloc::vec::Vec;
 use core::time::Duration;

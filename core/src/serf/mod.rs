@@ -1,4 +1,4 @@
-//! Messages of Serf's agents in user messages (`docs/interop.md#with-serf`): joining and leaving in [`intents`], and
+//! Messages of Serf's agents in user messages (`docs/how-to/interop.md#with-serf`): joining and leaving in [`intents`], and
 //! [`queries`], including those that change keys. Their encoding is in [`wire`](crate::wire).
 
 mod intents;

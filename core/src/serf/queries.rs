@@ -1,4 +1,4 @@
-//! Serf's queries: answers of this node, and relayed answers (`docs/interop.md#with-serf`).
+//! Serf's queries: answers of this node, and relayed answers (`docs/how-to/interop.md#with-serf`).
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Streams: opening, reading, writing and closing, within limits (`docs/protocol.md#streams`). Membership uses streams
+//! Streams: opening, reading, writing and closing, within limits (`docs/reference/protocol.md#streams`). Membership uses streams
 //! for exchanges of state and fallback probes, broadcast for payloads that exceed a datagram, and direct messages
 //! for their sessions.
 //!

@@ -1,4 +1,4 @@
-//! Messages by which two members find the difference between their tables (`docs/protocol.md#differences`).
+//! Messages by which two members find the difference between their tables (`docs/reference/protocol.md#differences`).
 //!
 //! A [`TableDigest`] follows an ack: the envelope's header with kind 10, flags 0 and channel 0, then four bytes.
 //!

@@ -1,4 +1,4 @@
-//! Keys, and the encrypted layer of datagrams and streams (`docs/protocol.md#encryption`).
+//! Keys, and the encrypted layer of datagrams and streams (`docs/reference/protocol.md#encryption`).
 //!
 //! ```text
 //! sealed := version u8 | nonce [12] | ciphertext | tag [16]

@@ -1,5 +1,5 @@
 //! memberlist's compression: LZW as in GIF, least significant bit first, 8-bit literals
-//! (`docs/protocol.md#compression`).
+//! (`docs/reference/protocol.md#compression`).
 //!
 //! Here are the limits; the two halves of the codec read and write what the crate weezl does.
 //! Our compressed bytes may differ from Go's behind the first table reset; both read both.

@@ -1,7 +1,7 @@
 //! Bytes to values and back: memberlist's packets and streams, and our envelope inside its user
 //! messages.
 //!
-//! Read `docs/protocol.md` first. Everything here is total (any input gives a value or a [`DecodeError`]), bounded (no
+//! Read `docs/reference/protocol.md` first. Everything here is total (any input gives a value or a [`DecodeError`]), bounded (no
 //! allocation and no loop follows a length merely claimed by a peer) and without policy: `membership` decides on
 //! beliefs, `node` on answers.
 //!

@@ -1,7 +1,7 @@
 //! The subset of MessagePack that memberlist's structs need.
 //!
 //! Output is limited to the forms written by memberlist's oldest peers: strings and byte strings of the raw family,
-//! shortest unsigned integers, maps with sorted keys (`docs/protocol.md#messagepack`). Input may have any form accepted
+//! shortest unsigned integers, maps with sorted keys (`docs/reference/protocol.md#messagepack`). Input may have any form accepted
 //! by either generation of its codec, except a message that is nil as a whole. A struct may arrive as a map in any key
 //! order or as an array in declaration order; unknown keys are skipped, a repeated key overrides, nil means zero.
 

@@ -1,4 +1,4 @@
-//! The layers of a datagram (`docs/protocol.md#datagrams`).
+//! The layers of a datagram (`docs/reference/protocol.md#datagrams`).
 //!
 //! ```text
 //! packet := [label] [enc] [crc] body
@@ -29,7 +29,7 @@ pub const LABEL_LEN_MAX: usize = 255;
 pub const PACKET_SIZES: (usize, usize) = (1_200, 65_507);
 
 /// Maximum number of parts in a compound that we send. The format holds 255, but memberlist up to 0.2.3 mis-slices 128
-/// and more (`docs/protocol.md#datagrams`).
+/// and more (`docs/reference/protocol.md#datagrams`).
 pub const PARTS_MAX: usize = 127;
 
 /// Bytes of a part beside its content.

@@ -1,4 +1,4 @@
-//! Messages of a session, which carries reliable direct messages (`docs/protocol.md#direct-messages`).
+//! Messages of a session, which carries reliable direct messages (`docs/reference/protocol.md#direct-messages`).
 //!
 //! Each begins with the envelope's header of six bytes, with kind 13 and channel 0. The flags name the message:
 //!

@@ -1,4 +1,4 @@
-//! Hostile ciphertexts and compressed bytes, in datagrams (`docs/protocol.md#hostile-datagrams`)
+//! Hostile ciphertexts and compressed bytes, in datagrams (`docs/reference/protocol.md#hostile-datagrams`)
 //! and on streams (`#hostile-streams`).
 
 use rumormill::wire::DecodeError;

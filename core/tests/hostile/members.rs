@@ -1,4 +1,4 @@
-//! Hostile statements about members (`docs/protocol.md#hostile-statements`).
+//! Hostile statements about members (`docs/reference/protocol.md#hostile-statements`).
 
 use std::time::Duration;
 

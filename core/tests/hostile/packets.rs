@@ -1,4 +1,4 @@
-//! Hostile datagrams (`docs/protocol.md#hostile-datagrams`).
+//! Hostile datagrams (`docs/reference/protocol.md#hostile-datagrams`).
 
 use std::net::SocketAddr;
 use std::time::Duration;

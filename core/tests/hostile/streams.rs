@@ -1,4 +1,4 @@
-//! Hostile streams (`docs/protocol.md#hostile-streams`).
+//! Hostile streams (`docs/reference/protocol.md#hostile-streams`).
 
 use std::net::SocketAddr;
 use std::time::Duration;

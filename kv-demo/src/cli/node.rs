@@ -480,7 +480,7 @@ pub(crate) mod tests {
 
     #[test]
     fn the_file_in_the_docs_is_read() {
-        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operating.md");
+        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/how-to/configuration.md");
         let docs = std::fs::read_to_string(docs).unwrap();
         let (_, file) = docs.split_once("\n```toml\n").unwrap();
         let path = std::env::temp_dir().join(format!("kv-demo-docs-{}", std::process::id()));

@@ -331,7 +331,7 @@ fn a_host_without_a_default_route_advertises_the_address_that_leads_to_its_seed(
     });
 }
 
-/// What docs/operating.md shows: kill one of three, and read why.
+/// What docs/how-to/nodes.md shows: kill one of three, and read why.
 #[test]
 fn a_killed_node_is_suspected_then_failed_and_the_causes_are_reported() {
     let dir = Dir::new("kill");

@@ -377,7 +377,7 @@ fn rolling_restart(dir: &Dir, steps: &[Vec<&str>]) {
     assert_eq!(stranger.members().live, 1);
 }
 
-/// The steps of `docs/keys.md#encrypt-a-running-cluster`.
+/// The steps of `docs/how-to/encryption.md#encrypt-a-running-cluster`.
 #[test]
 fn a_plain_cluster_becomes_an_encrypted_one_without_a_pause() {
     let dir = Dir::new("migration");
@@ -390,7 +390,7 @@ fn a_plain_cluster_becomes_an_encrypted_one_without_a_pause() {
     rolling_restart(&dir, &[Vec::new(), step("off", "off"), step("off", "on"), step("on", "on")]);
 }
 
-/// The steps of `docs/keys.md#name-a-running-cluster`, with keys: encryption depends on the label.
+/// The steps of `docs/how-to/encryption.md#name-a-running-cluster`, with keys: encryption depends on the label.
 #[test]
 fn a_running_cluster_gets_a_label_without_a_pause() {
     let dir = Dir::new("label");

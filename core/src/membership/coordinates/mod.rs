@@ -1,4 +1,4 @@
-//! Coordinates of this node and of others, taken from acks (`docs/protocol.md#coordinates`).
+//! Coordinates of this node and of others, taken from acks (`docs/reference/protocol.md#coordinates`).
 
 pub(crate) mod vivaldi;
 

@@ -1,4 +1,4 @@
-//! Local health of this node (Lifeguard §IV-A, `docs/protocol.md#local-health`).
+//! Local health of this node (Lifeguard §IV-A, `docs/reference/protocol.md#local-health`).
 //!
 //! A node that misses acks and nacks while other members get theirs in time is probably slow itself. A rising score
 //! makes the node wait longer before any accusation.

@@ -1,4 +1,4 @@
-//! Incoming pings, requests for indirect probes, and acks (`docs/protocol.md#probes`).
+//! Incoming pings, requests for indirect probes, and acks (`docs/reference/protocol.md#probes`).
 
 use core::net::SocketAddr;
 
@@ -17,7 +17,7 @@ use crate::wire::packet::{COMPOUND_OVERHEAD, PART_OVERHEAD, label_overhead};
 
 /// Maximum number of answers to one datagram, for members and for non-members. Non-members get at most eleven tenths of
 /// the bytes received, headers included, and no news, so that this node cannot amplify traffic to a forged source
-/// (`docs/protocol.md#hostile-datagrams`).
+/// (`docs/reference/protocol.md#hostile-datagrams`).
 pub(crate) const ANSWERS_MAX: usize = 4;
 const STRANGER_ANSWERS_MAX: usize = 1;
 
@@ -122,7 +122,7 @@ impl Membership {
 
     /// Address for the answer to a ping. A peer behind NAT names another address than its datagrams come from. The
     /// named address is trusted only if it has the sender's IP or belongs to a member: any other could be the victim of
-    /// an attack (`docs/protocol.md#hostile-datagrams`).
+    /// an attack (`docs/reference/protocol.md#hostile-datagrams`).
     fn reply_address(&self, from: SocketAddr, source: &Source<'_>) -> SocketAddr {
         let Some(wanted) = source.node_addr().filter(|wanted| !wanted.is_at(from)) else {
             return from;
@@ -158,7 +158,7 @@ impl Membership {
         };
         let timeout = cx.params.probe_timeout;
         // A nack after the whole timeout would reach the requester after the end of its probe, and count against its
-        // own health (`docs/protocol.md#probes`).
+        // own health (`docs/reference/protocol.md#probes`).
         let nack_at = ping.nack.then(|| cx.now + timeout * 4 / 5);
         let requester = Requester { addr: requester, seq: ping.seq, nack_at };
         let is_accepted = self.relays.ping(cx, target, Some(requester), timeout);

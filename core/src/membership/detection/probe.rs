@@ -1,4 +1,4 @@
-//! State of one probe of one member (SWIM §3.1, `docs/protocol.md#probes`).
+//! State of one probe of one member (SWIM §3.1, `docs/reference/protocol.md#probes`).
 //!
 //! ```text
 //! t0                 t0 + timeout            t0 + interval * (score + 1)

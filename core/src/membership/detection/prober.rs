@@ -1,4 +1,4 @@
-//! This node's own probes (`docs/protocol.md#probes`). One runs at a time, except after a mass failure: see
+//! This node's own probes (`docs/reference/protocol.md#probes`). One runs at a time, except after a mass failure: see
 //! [`witnesses`](super::witnesses).
 
 use core::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! Refutation of false statements about this node (`docs/protocol.md#refutation`), limited in rate.
+//! Refutation of false statements about this node (`docs/reference/protocol.md#refutation`), limited in rate.
 
 use core::time::Duration;
 

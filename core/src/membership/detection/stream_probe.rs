@@ -1,4 +1,4 @@
-//! The fallback probe (`docs/protocol.md#probes`): the same ping, over a stream.
+//! The fallback probe (`docs/reference/protocol.md#probes`): the same ping, over a stream.
 
 use crate::context::Context;
 use crate::event::StreamFailure;

@@ -1,4 +1,4 @@
-//! Timeout of a suspicion (SWIM §4.2, Lifeguard §IV-B, `docs/protocol.md#suspicion`).
+//! Timeout of a suspicion (SWIM §4.2, Lifeguard §IV-B, `docs/reference/protocol.md#suspicion`).
 //!
 //! A suspicion starts long and shrinks as independent accusers confirm it: a member missed by a single slow observer
 //! gets time, a member missed by all does not.

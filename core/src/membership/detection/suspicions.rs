@@ -1,4 +1,4 @@
-//! Suspicions of members, and declaring suspects dead at their timeout (`docs/protocol.md#suspicion`).
+//! Suspicions of members, and declaring suspects dead at their timeout (`docs/reference/protocol.md#suspicion`).
 
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::vec::Vec;

@@ -1,4 +1,4 @@
-//! Relays that are known to be alive, for times when most members are not (`docs/protocol.md#mass-failures`).
+//! Relays that are known to be alive, for times when most members are not (`docs/reference/protocol.md#mass-failures`).
 //!
 //! Lifeguard blames missing nacks on the local node. That is wrong when most members have died, because random relays
 //! are dead then too. Suppose that only A, B and C survive of a hundred members:

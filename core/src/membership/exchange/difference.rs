@@ -1,4 +1,4 @@
-//! Push/pulls that carry only the difference between two member tables (`docs/protocol.md#differences`).
+//! Push/pulls that carry only the difference between two member tables (`docs/reference/protocol.md#differences`).
 //!
 //! The request lists the initiator alone, with an inventory of all its live members; the answer lists the records that
 //! the inventory lacks or contradicts. Both are merged like any other list, so the same checks apply.

@@ -1,4 +1,4 @@
-//! This node's half of an exchange, and the merge of a peer's half (`docs/protocol.md#exchange-of-state`).
+//! This node's half of an exchange, and the merge of a peer's half (`docs/reference/protocol.md#exchange-of-state`).
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

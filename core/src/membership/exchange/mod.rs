@@ -1,4 +1,4 @@
-//! Exchanges of state over streams (`docs/protocol.md#exchange-of-state`): each side sends a *half*, with its members
+//! Exchanges of state over streams (`docs/reference/protocol.md#exchange-of-state`): each side sends a *half*, with its members
 //! and the application's state, and merges the other half.
 //!
 //! | file | contents |

@@ -1,5 +1,5 @@
 //! Sums over the live members of a table, kept up to date at each change, and the hash of a record that enters them
-//! (`docs/protocol.md#differences`).
+//! (`docs/reference/protocol.md#differences`).
 
 use core::net::IpAddr;
 

@@ -33,7 +33,7 @@ pub(crate) struct Retention {
 
 impl Table {
     /// Turns members other than `me` that have long been dead or left into tombstones, drops and reports the tombstones
-    /// that are too old or too many, then shuffles the probe order (`docs/protocol.md#gossip`).
+    /// that are too old or too many, then shuffles the probe order (`docs/reference/protocol.md#gossip`).
     pub(crate) fn reap_and_shuffle(
         &mut self,
         me: MemberId,

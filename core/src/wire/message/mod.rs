@@ -1,4 +1,4 @@
-//! memberlist's messages (`docs/protocol.md#messages`; its vectors are in the tests).
+//! memberlist's messages (`docs/reference/protocol.md#messages`; its vectors are in the tests).
 //!
 //! A message borrows from the packet that it was decoded from. Field names are ours; the keys on the wire are Go's.
 //! `decode` reads the body after the type byte and ignores any further bytes, as Go does in packets; `encode` also

@@ -25,7 +25,7 @@ pub const CAPABILITY_RELAYS: u16 = 0x40;
 /// An IP address and port exactly as stated by their owner.
 ///
 /// The 4-byte form and the 16-byte mapped form of an IPv4 address are different values, because Go compares bytes
-/// (`docs/protocol.md#addresses`): both are stored and forwarded verbatim, and only [`socket_addr`](Self::socket_addr)
+/// (`docs/reference/protocol.md#addresses`): both are stored and forwarded verbatim, and only [`socket_addr`](Self::socket_addr)
 /// makes them equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeAddr {

@@ -1,4 +1,4 @@
-//! The layers of a stream (`docs/protocol.md#streams`).
+//! The layers of a stream (`docs/reference/protocol.md#streams`).
 //!
 //! ```text
 //! dialling side:   [label] frame

@@ -2,7 +2,7 @@
 //! at random, spreading must take the time that first principles and an independent simulator say.
 //!
 //! The larger dimensions take minutes and are run by hand: `kv-demo experiment --suite thesis --delay
-//! thesis --piggyback off --phase random`; the closing figures stand in docs/published.md.
+//! thesis --piggyback off --phase random`; the closing figures stand in docs/validation.md.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

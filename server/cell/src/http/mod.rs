@@ -1,5 +1,5 @@
 //! The HTTP API: Consul's routes for sessions, keys and locks, and some extensions. It has a thread of its own, so that
-//! clients do not delay Raft. `docs/coord-http.md` is the reference for users.
+//! clients do not delay Raft. `docs/reference/cell-http.md` is the reference for users.
 
 // | module | content |
 // |---|---|

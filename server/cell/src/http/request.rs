@@ -86,7 +86,7 @@ impl ApiRequest<'_> {
 /// Returns the error for an unknown route.
 pub(super) fn not_a_route(head: &Parts) -> HttpError {
     let why = format!(
-        "{} {:?} is not a route of a cell: writes use PUT, reads use GET, and docs/coord-http.md lists all routes",
+        "{} {:?} is not a route of a cell: writes use PUT, reads use GET, and docs/reference/cell-http.md lists all routes",
         head.method,
         head.uri.path()
     );

@@ -164,7 +164,7 @@ pub(super) fn explain_unknown(head: &Parts) -> HttpError {
         | ["agent", "service" | "services" | "check" | "checks" | "health" | "maintenance"] => {
             "this is a server of a cell, which has keys, sessions and locks. Services and checks belong to the node on \
              their host: send this request to the --http port of `kv-demo node`, which also forwards keys and locks to \
-             the cell (docs/services.md)"
+             the cell (docs/how-to/services.md)"
         }
         _ => return not_a_route(head),
     };

@@ -372,12 +372,12 @@ mod tests {
 
     #[test]
     fn the_docs_name_each_key_that_is_no_flag() {
-        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/operating.md");
+        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/how-to/configuration.md");
         let docs = std::fs::read_to_string(docs).unwrap();
         let flags = <Overrides as clap::Args>::augment_args(clap::Command::new("node"));
         let is_flag = |key: &str| flags.get_arguments().any(|flag| flag.get_id() == key);
         for key in Overrides::KEYS.iter().filter(|key| !is_flag(key)) {
-            assert!(docs.contains(key), "docs/operating.md lacks `{key}`");
+            assert!(docs.contains(key), "docs/how-to/configuration.md lacks `{key}`");
         }
     }
 

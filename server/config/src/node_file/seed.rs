@@ -1,5 +1,5 @@
 //! Seeds, the members that a node joins: memberlist's forms of an address
-//! (`docs/operating.md#find-the-cluster`), and names of services.
+//! (`docs/how-to/nodes.md#find-the-cluster`), and names of services.
 
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};

@@ -35,7 +35,7 @@ fn is_id_next(before: &[&str], next: &str) -> bool {
 
 /// Returns the error for a path below `/v1` that is no route.
 pub(super) fn not_found() -> HttpError {
-    let why = "this node does not answer that: docs/services.md lists what it does, and the method of each request";
+    let why = "this node does not answer that: docs/how-to/services.md lists what it does, and the method of each request";
     HttpError::new(StatusCode::NOT_FOUND, why)
 }
 
