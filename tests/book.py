@@ -75,12 +75,11 @@ def check_search(book, profile):
 
 def main():
     require_programs("mdbook", "chromium", need="BROWSER")
-    with scratch_folder() as folder:
-        book = Path(folder).resolve() / "book"
-        build(book)
-        check_contents()
-        check_links(book)
-        check_search(book, Path(folder) / "profile")
+    folder = scratch_folder()
+    build(folder / "book")
+    check_contents()
+    check_links(folder / "book")
+    check_search(folder / "book", folder / "profile")
 
 
 if __name__ == "__main__":

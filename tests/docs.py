@@ -37,7 +37,8 @@ WALKS_AT_ONCE = 4
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (test --workspace|run (--release )?-p kv-demo -- experiment|install cargo-fuzz)|cargo \+nightly fuzz|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (test --workspace|run (--release )?-p kv-demo -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("docs/README.md", r"^mdbook build", "tests/book.py"),
     ("docs/how-to/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
     ("docs/how-to/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
     ("docs/how-to/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
@@ -263,10 +264,10 @@ def read_sample(page, command):
 
 @walk
 def readme(m):
-    printed = read_sample("README.md", "kv-demo members")
-    # Times and incarnations differ from run to run.
-    table = re.sub(r"(\\ |─)+", "[ ─]+", re.sub(r"(?<= )\d+(?=\\ s|\\\n|$)", r"\\d+", re.escape(printed)))
-    m.type("README.md#a-cluster", shows={"members": table, "/get": "green"})
+    first, second, put, *reads = section("README.md#run-nodes-on-two-machines")
+    m.type([first, put], replace={"one$": "one --bind 192.0.2.1:7946"})
+    m.type([second], replace={"$": " --bind 192.0.2.2:7946 --http 127.0.0.1:30502"})
+    m.type(reads, shows={"kv get": "^green", "members": "one.*alive.*two.*alive"}, replace={"$": " --http 127.0.0.1:30502"})
 
 
 @walk
@@ -469,10 +470,10 @@ def experiments(m):
 @walk
 def comparisons(m):
     """The README's sample must have the headings and the rows that the program prints. Its figures are not compared."""
-    words = re.findall(r"[a-zB]+", read_sample("README.md", "kv-demo compare"))
+    words = re.findall(r"[a-zB]+", read_sample("README.md", "kv-demo -- compare"))
     table = r"[^a-zB]+".join(words)
-    commands = [it for it in COMMANDS if it.text.startswith("kv-demo compare")]
-    small = {r"--nodes \d+": "--nodes 16", "compare$": "compare --nodes 4", "$": " --repeat 2 --broadcasts 1"}
+    commands = [it for it in COMMANDS if re.match(r"kv-demo compare|cargo run .* -- compare", it.text)]
+    small = {"^cargo run .* --": "kv-demo", r"--nodes \d+": "--nodes 16", "compare$": "compare --nodes 4", "$": " --repeat 2 --broadcasts 1"}
     for command in commands:
         m.type([command], shows={"compare": table if command.page == "README.md" else "Matching"}, replace=small)
     m.run("kv-demo report out/1 --html again.html && cmp out/1/report.html again.html", table)

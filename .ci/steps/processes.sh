@@ -98,6 +98,18 @@ step_docs() {
     check tests/docs.py "$KV"
 }
 
+# The manual builds as a book, whose links lead somewhere and whose search works.
+step_book() {
+    local version=0.5.2 prefix
+    prefix=$CACHE/mdbook-$version
+    if [ ! -x "$prefix/bin/mdbook" ] && command -v micromamba >/dev/null; then
+        micromamba create -y -q -p "$prefix" -c conda-forge "mdbook=$version" >/dev/null
+    elif [ ! -x "$prefix/bin/mdbook" ]; then
+        cargo install --locked --debug --root "$prefix" "mdbook@$version"
+    fi
+    PATH=$prefix/bin:$PATH check tests/book.py
+}
+
 # The package works on a clean Debian.
 step_debian() {
     needs_program

@@ -7,6 +7,14 @@ step_test() {
     cargo test --workspace ${KEEP_GOING:+--no-fail-fast}
 }
 
+# The README's command for the property tests selects those of the simulator and of the store.
+step_properties() {
+    needs build
+    cargo test --workspace --test it -- properties:: convergence:: --list >"$OUT/properties"
+    check grep -q '^properties::any_faults_that_end' "$OUT/properties"
+    check grep -q '^convergence::all_stores_are_equal' "$OUT/properties"
+}
+
 # The Rust tests pass that are ignored because they need a foreign program: Go, serf, redis-server or unshare.
 step_foreign_test() {
     local names name

@@ -3,8 +3,8 @@
 
 # Debian's packages, each after the program that shows whether it is installed. The scripts install their own clients.
 DEBIAN_PACKAGES=(
-    buildah:buildah curl:curl debootstrap:debootstrap dig:bind9-dnsutils faketime:faketime g++:g++ gcc:gcc go:golang-go
-    ip:iproute2 mkfs.ext4:e2fsprogs musl-gcc:musl-tools nft:nftables node:nodejs npm:npm openssl:openssl
+    buildah:buildah chromium:chromium curl:curl debootstrap:debootstrap dig:bind9-dnsutils faketime:faketime g++:g++ gcc:gcc
+    go:golang-go ip:iproute2 mkfs.ext4:e2fsprogs musl-gcc:musl-tools nft:nftables node:nodejs npm:npm openssl:openssl
     prometheus-alertmanager:prometheus-alertmanager promtool:prometheus python3:python3 redis-server:redis-server
     serf:serf shellcheck:shellcheck ssh:openssh-client sshd:openssh-server strace:strace systemd-analyze:systemd
     update-ca-certificates:ca-certificates valgrind:valgrind
