@@ -1,8 +1,10 @@
-//! Schedule of the exchanges that repair differences between member tables (`docs/reference/protocol.md#differences`).
+//! The schedule of the exchanges that repair differences between member tables
+//! (`docs/reference/protocol.md#differences`).
 //!
-//! Gossip carries some 200 statements a second to a node, whatever the size of the cluster. When thousands start or
-//! return at once, that is too few. An exchange carries any number, so after a large one a node goes on at each gossip
-//! tick, and knowledge doubles from round to round.
+//! Gossip brings a node about 200 membership updates per second, whatever the size of the cluster. That is too slow
+//! when thousands of members start or return at once. An *exchange* over a stream carries any number of updates. After
+//! an exchange that brought many changes, a node therefore starts another one at each of its next gossip ticks. The
+//! number of members that each node knows then doubles in every round. Otherwise the node backs off exponentially.
 
 use core::time::Duration;
 
@@ -10,31 +12,35 @@ use super::member::MemberId;
 use crate::time::Instant;
 use crate::wire::difference::TableDigest;
 
-/// Number of changes from which a list counts as bulk: gossip would need more than a tick to pass them on once.
+/// Minimum number of changes for which a merged member list counts as *bulk*. Gossip would need more than one tick to
+/// forward that many changes once.
 pub(crate) const BULK_MIN: usize = 32;
 
 /// Number of exchanges without a pause after a bulk of changes.
 const FAST_ROUNDS: u8 = 4;
 
-/// Longest pause in probe intervals. Tables can differ for good: if members refuse different newcomers, or are full.
+/// Maximum pause between exchanges, in probe intervals. The backoff is needed because tables can differ permanently,
+/// for example if they are full or if members refuse different newcomers.
 const PAUSE_MAX: u32 = 16;
 
 /// Longest pause in probe intervals after an exchange that changed the table.
 const PAUSE_AFTER_CHANGE_MAX: u32 = 4;
 
-/// A member whose table is known to differ.
+/// A member whose table is known to differ from ours, and with which we therefore start the next exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Partner {
     pub(crate) member: MemberId,
-    /// Digest of its table, if an ack brought that.
+    /// Digest of the member's table, if we received the digest with an ack.
     pub(crate) digest: Option<TableDigest>,
 }
 
-/// Partner and time of the next exchange. Peers can propose a partner, but only changes of the table shorten the pause.
+/// The partner and the time of the next exchange.
+///
+/// A peer can become the partner by reporting a difference. Only a real change of our table shortens the pause.
 #[derive(Debug, Default)]
 pub(crate) struct AntiEntropy {
     pub(crate) partner: Option<Partner>,
-    /// Remaining exchanges without a pause; with random members if there is no partner.
+    /// Number of exchanges that may still start without a pause. If there is no partner, they go to random members.
     fast_rounds: u8,
     /// Present pause in probe intervals.
     pause: u32,
@@ -47,7 +53,7 @@ impl AntiEntropy {
             && self.paused_until.is_none_or(|until| until <= now)
     }
 
-    /// Records the start of an exchange. The pause is that for a failure, until an answer shortens it.
+    /// Records the start of an exchange, and backs off as if it will fail. An answer with changes shortens the pause.
     pub(crate) fn on_started(&mut self, now: Instant, probe_interval: Duration) {
         let was_idle = self.paused_until.is_none_or(|at| at + probe_interval * PAUSE_MAX < now);
         let is_first = was_idle || self.fast_rounds > 0;
@@ -79,7 +85,7 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// Ticks of 200 ms at which exchanges begin, if tables always differ and exchanges bring these changes.
+    /// Returns the ticks (of 200 ms) at which exchanges begin, if the tables always differ.
     fn ticks_of_exchanges(changes: &[usize]) -> Vec<u32> {
         let member = Table::sample(1).0.find(b"0").unwrap();
         let partner = Some(Partner { member, digest: None });

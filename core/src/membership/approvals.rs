@@ -1,8 +1,11 @@
-//! Requests that wait for a verdict of the application, and takeovers of names that wait for a timeout.
+//! Joins and merges that wait for the application's approval, and name takeovers that wait for a timeout.
 //!
-//! memberlist calls its delegates synchronously (`AliveDelegate` and `MergeDelegate`). This node never calls the
-//! application, so a peer's statements wait here, in bounded numbers and for a bounded time, and are neither applied
-//! nor forwarded meanwhile.
+//! memberlist lets the application veto a new member (`AliveDelegate`) or a peer's member list (`MergeDelegate`) in a
+//! synchronous callback. This node never calls the application. It emits an event instead, and keeps the peer's message
+//! here until the application answers with a [`Verdict`]. Meanwhile the message is neither applied nor forwarded.
+//!
+//! A *takeover* is an alive message that claims the name of a dead or departed member for another address. It waits
+//! here until the previous owner has had time to refute the report of its death or departure.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -25,21 +28,22 @@ use crate::time::Instant;
 use crate::wire::message::{NodeAddr, NodeState};
 use crate::wire::stream::{Inbox, PushPull, StreamMessage};
 
-/// Timeout of a verdict. A missing verdict counts as a refusal.
+/// Time within which the application must answer a request for approval. A missing answer counts as a refusal.
 pub const ASK_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Maximum number of newcomers that wait for a verdict. Each holds its name and meta, 1 KiB at most.
 pub const ASKED_JOINS_MAX: usize = 1_024;
 
-/// Maximum number of member lists of joining peers that wait for a verdict: in all, and from one IP address. Lists of
-/// seeds that this node joins do not count.
+/// Maximum number of member lists from joining peers that wait for a verdict, as `(in total, per IP address)`.
+///
+/// The limits do not apply to lists that this node has fetched from its own seeds.
 const PENDING_MERGES_MAX: (usize, usize) = (16, 4);
 
 /// Maximum number of members listed in [`EventKind::AskMerge`].
 pub const ASK_MEMBERS_MAX: usize = 1_024;
 
-/// Time for which the application is not asked again about a refused newcomer with an unchanged statement: gossip
-/// repeats such statements many times.
+/// Time for which a refusal is remembered. Gossip repeats a newcomer's alive message many times, and the application
+/// should not be asked again for each copy.
 const REFUSED_FOR: Duration = Duration::from_secs(60);
 
 /// Maximum number of remembered refusals; the oldest are forgotten first.
@@ -119,14 +123,14 @@ impl Approvals {
         if self.joins.is_empty() && self.merges.is_empty() && self.takeovers.is_empty() {
             return None;
         }
-        // Joins all wait equally long, so the first asked is the first due.
+        // All joins have the same timeout, so the oldest request expires first.
         let joins = self.joins.values().next().map(|ask| ask.until);
         let merges = self.merges.values().map(|ask| ask.until);
         let takeovers = self.takeovers.values().map(|takeover| takeover.until);
         joins.into_iter().chain(merges).chain(takeovers).min()
     }
 
-    /// Hash of a newcomer's statement, without the incarnation, because that changes by itself.
+    /// Hashes a newcomer's alive message. The incarnation is left out, because it rises with every refutation.
     fn fingerprint(&self, claim: &Claim<'_>) -> u64 {
         let port = claim.addr.port.to_be_bytes();
         self.fingerprints.parts(&[claim.name, claim.addr.ip_bytes(), &port, claim.meta])
@@ -224,7 +228,7 @@ impl Approvals {
         };
         cx.emit(fact);
         streams.hold_bytes(inbox.len());
-        // The peer waits no longer than a stream may take.
+        // The peer gives up after the stream timeout, so a later verdict would be useless.
         let until = cx.now + cx.params.stream_timeout.min(ASK_TIMEOUT);
         self.merges.insert(ask, PendingMerge { exchange, inbox, until });
         Ok(())
@@ -266,7 +270,7 @@ impl Approvals {
 }
 
 impl Membership {
-    /// Lets the application judge a peer's list of members.
+    /// Asks the application to approve a peer's member list. Refuses the exchange if too many lists are waiting.
     pub(crate) fn ask_merge(
         &mut self,
         cx: &mut Context,
@@ -302,7 +306,7 @@ impl Membership {
         true
     }
 
-    /// Takes out the exchange that waits for a verdict under this id, with the peer's half.
+    /// Removes the exchange that waits for a verdict under this id, and returns it with the peer's message.
     pub(crate) fn take_pending_merge(
         &mut self,
         streams: &mut Streams,
@@ -326,7 +330,7 @@ impl Membership {
     }
 }
 
-/// First members of a peer's list, for the application. Invalid entries are left out, as in the merge.
+/// Converts the first members of a peer's list for the application. Skips invalid entries, as the merge does.
 fn remote_members(list: &PushPull<'_>, port_or_own: impl Fn(u16) -> u16) -> Vec<RemoteMember> {
     let member = |node: NodeState<'_>| {
         let alive = &node.alive;

@@ -1,5 +1,7 @@
-//! Statements of a member about itself, checked before any of their content is used
-//! (`docs/reference/protocol.md#hostile-statements`).
+//! Validation of alive messages (`docs/reference/protocol.md#hostile-statements`).
+//!
+//! In an alive message, a member announces its name, address, incarnation, metadata and protocol versions. A [`Claim`]
+//! is such a message after validation. No field of the message is used before that.
 
 use alloc::sync::Arc;
 
@@ -63,7 +65,7 @@ pub(crate) enum BadClaim {
 }
 
 impl<'a> Claim<'a> {
-    /// Checks an alive message of a peer. `own_port` stands in for a port of 0, as in memberlist's protocol 1.
+    /// Validates a peer's alive message. A port of 0 is replaced by `own_port`, as in memberlist's protocol version 1.
     pub(crate) fn check(alive: &'a Alive<'_>, own_port: u16) -> Result<Self, BadClaim> {
         if alive.node.is_empty() || alive.node.len() > NAME_LEN_MAX {
             return Err(BadClaim::Name);
@@ -80,9 +82,10 @@ impl<'a> Claim<'a> {
     }
 }
 
-/// Refuses zero or contradictory versions. A single record with such versions makes Go peers refuse every push/pull
-/// with any holder of the record (`docs/reference/protocol.md#versions`), so it must never enter the table. The same holds for
-/// records that [`can_exchange`] refuses.
+/// Rejects version ranges that are zero or contradictory (`docs/reference/protocol.md#versions`).
+///
+/// Such a record must never enter the table: Go's memberlist would refuse every push/pull with a node that lists it.
+/// The same is true of a record for which [`can_exchange`] returns `false`.
 fn check_versions(versions: Versions) -> Result<(), BadClaim> {
     let [pmin, pmax, pcur] = versions.protocol();
     let [dmin, dmax, dcur] = versions.delegate();
@@ -104,9 +107,10 @@ fn understands(listener: Versions, speaker: Versions) -> bool {
         && within(listener.delegate(), speaker.delegate())
 }
 
-/// Returns whether an accusation of this incarnation can be refuted. No member can exceed the highest incarnation, so a
-/// peer's accusation of that value could never be refuted. A member may announce that incarnation itself, to
-/// refute a suspicion at `u32::MAX - 1`.
+/// Returns whether a suspect or dead message with this incarnation can be refuted.
+///
+/// A refutation needs a higher incarnation, so an accusation at `u32::MAX` cannot be refuted. An alive message may
+/// still carry `u32::MAX`, to refute a suspicion at `u32::MAX - 1`.
 pub(super) fn is_refutable(incarnation: Incarnation) -> bool {
     incarnation.0 < u32::MAX
 }

@@ -1,4 +1,4 @@
-//! Selection of the targets of a gossip tick (as memberlist, `docs/reference/protocol.md#gossip`).
+//! Selects the members to which a gossip tick sends, as memberlist does (`docs/reference/protocol.md#gossip`).
 
 use super::detection::ring::{Draw, Pool, Sampling, sample};
 use super::member::{MemberId, MemberState};
@@ -24,8 +24,8 @@ pub(crate) fn gossip_targets(
     })
 }
 
-/// Returns whether a member is a gossip target. Dead members are for a while, so that a member declared dead by mistake
-/// can refute.
+/// Returns whether a member may be sent gossip. A dead member still gets gossip for a while, so that it can refute its
+/// death if it is in fact alive.
 fn is_gossip_target(record: &Record, params: &Params, now: Instant) -> bool {
     match record.state {
         MemberState::Alive | MemberState::Suspect => true,

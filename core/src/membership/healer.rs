@@ -1,8 +1,8 @@
-//! Search for lost peers: members that were declared dead, and seeds.
+//! Heals partitions by contacting *lost peers* (members that were declared dead) and seeds again.
 //!
-//! memberlist forgets its dead after a while and never dials them again, so that a longer partition stays for ever.
-//! Here a missing peer is asked for its state now and then. The cluster as a whole asks about six times a minute,
-//! however large (Ringpop's rate).
+//! memberlist forgets dead members after a while and never dials them again, so a long partition becomes permanent.
+//! This node remembers their addresses, and occasionally starts a push/pull with one of them. The whole cluster makes
+//! about six such attempts per minute, whatever its size. Ringpop uses the same rate.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -15,7 +15,7 @@ use crate::time::Instant;
 /// Maximum number of remembered lost peers. Beyond that, the oldest is dropped.
 pub(super) const LOST_MAX: usize = 128;
 
-/// Average number of members of a cluster that search in each interval.
+/// Average number of members in the whole cluster that contact a lost peer in each healing interval.
 const SEARCHERS: usize = 3;
 
 /// A peer that was believed dead.
@@ -65,8 +65,10 @@ impl Healer {
         *self = Self::default();
     }
 
-    /// Picks a missing peer to contact; `None` if it is not this node's turn, or no peer is missing. Peers lost more
-    /// than `keep` ago are given up.
+    /// Picks a lost peer or a seed that is not a live member, and forgets peers that were lost more than `keep` ago.
+    ///
+    /// Returns `None` if nobody is missing. In a large cluster it also returns `None` most of the time, at random, so
+    /// that only about [`SEARCHERS`] members make an attempt.
     pub(crate) fn pick(
         &mut self,
         now: Instant,
@@ -84,8 +86,9 @@ impl Healer {
         missing.get(rng.below(missing.len())).copied()
     }
 
-    /// Some seeds, for a node that is alone. Forged members may fill the list of lost peers, and a peer that moved is
-    /// not at its old address.
+    /// Returns a few seeds for a node that has no live peers.
+    ///
+    /// Such a node cannot rely on the lost peers alone. They may have moved, or forged members may have displaced them.
     pub(crate) fn some_seeds(&self, rng: &mut Rng) -> impl Iterator<Item = SocketAddr> + '_ {
         let first = rng.below(self.seeds.len());
         let some = SEARCHERS.min(self.seeds.len());

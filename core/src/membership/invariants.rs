@@ -1,4 +1,4 @@
-//! Invariants of membership.
+//! Consistency checks of the membership state, for debug builds, the simulator and the fuzzers.
 
 use super::Membership;
 use super::member::MemberState;
@@ -9,7 +9,7 @@ use crate::streams::Streams;
 const NAMES_LOOKED_UP: usize = 8;
 
 impl Membership {
-    /// Checks the state of membership against itself, and panics if it is inconsistent.
+    /// Panics if the membership state is inconsistent.
     pub(crate) fn check(&self, cx: &Context, streams: &Streams) {
         self.check_table(cx);
         self.updates.queue.check();
@@ -32,7 +32,7 @@ impl Membership {
     fn check_table(&self, cx: &Context) {
         let parts = self.table.records().div_ceil(NAMES_LOOKED_UP) as u64;
         let now = cx.now.as_micros();
-        // Times are often round numbers, of which the remainder alone would be the same.
+        // The time selects the names. Mix in higher bits, or round timestamps would always select the same names.
         self.table.check_in_part((now ^ now >> 10) % parts, parts);
     }
 }

@@ -1,4 +1,4 @@
-//! Leaving the cluster.
+//! Graceful leaving: the node gossips a leave message, and reports when that message has been sent often enough.
 
 use core::time::Duration;
 

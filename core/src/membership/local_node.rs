@@ -1,4 +1,8 @@
-//! The local node: its name, address, meta and tags.
+//! The local node's identity, and the alive messages that announce it.
+//!
+//! *Meta* is memberlist's per-member metadata. If the meta has room, Rumormill adds its own tag, the *advert*. The
+//! advert holds the node's capabilities and its *boot epoch*, a number that distinguishes one start (*boot*) of the
+//! process from the next.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -17,7 +21,7 @@ use crate::wire::message::{NodeAddr, NodeState, Ping, Source, Versions, WireStat
 use crate::wire::tags::{Advert, Place};
 use crate::wire::{META_LEN_MAX, PORTS_SINCE};
 
-/// Identity of the local node. Fields that change with each statement are in its record.
+/// Identity of the local node. Its incarnation, meta and state are kept in its record in the member table.
 #[derive(Debug)]
 pub(crate) struct LocalNode {
     pub(crate) id: MemberId,
@@ -39,7 +43,7 @@ impl LocalNode {
         ping.node.is_empty() || *ping.node == *self.name.as_bytes()
     }
 
-    /// Address and name to which answers to a ping go.
+    /// Returns the reply address and the sender's name that this node puts into its pings.
     pub(crate) fn source(&self) -> Source<'_> {
         Source {
             addr: self.addr.ip_bytes().into(),
@@ -48,7 +52,9 @@ impl LocalNode {
         }
     }
 
-    /// Port of a member that stated `port`. A node with protocol 1 uses its own port for all members
+    /// Returns the port at which to contact a member that advertises `port`.
+    ///
+    /// That is our own port if `port` is 0, or if we speak protocol version 1, in which all members share one port
     /// (`docs/reference/protocol.md#versions`).
     pub(crate) fn port_or_own(&self, params: &Params, port: u16) -> u16 {
         let is_shared = params.protocol_version < PORTS_SINCE;
@@ -88,13 +94,13 @@ impl Membership {
         }
     }
 
-    /// Announces this node's new place on the relay route.
+    /// Announces this node's new region and role among the members that relay broadcasts.
     pub(crate) fn advertise_place(&mut self, cx: &mut Context, place: Place) {
         let meta = self.my_record().meta().to_vec();
         self.advertise(cx, &meta, place);
     }
 
-    /// Announces a meta, with our own tag if it has room.
+    /// Announces `meta` with a new incarnation. The advert is added if there is room for it.
     fn advertise(&mut self, cx: &mut Context, meta: &[u8], place: Place) {
         let (tagged, versions) =
             advertised(meta, self.me.epoch, place, self.my_record().versions, &cx.params);
@@ -106,8 +112,9 @@ impl Membership {
         self.bump_incarnation(cx);
     }
 
-    /// Checks a statement about this node that this boot cannot have made. If the statement has this boot's epoch, an
-    /// earlier boot had the same epoch, and the ids of their broadcasts collide.
+    /// Checks whether an earlier boot used our boot epoch, given the incarnation and meta of a record from that boot.
+    ///
+    /// A reused epoch is reported, because the broadcast ids of the two boots collide.
     pub(super) fn check_epoch_of_earlier_boot(
         &mut self,
         cx: &mut Context,
@@ -120,8 +127,10 @@ impl Membership {
         }
     }
 
-    /// Checks an entry of a peer's list that is not alive. This boot has not caused an entry under its name that says
-    /// that it has left, or that has a higher incarnation than its own.
+    /// Checks a suspect, dead or left entry in a peer's member list for a reused boot epoch.
+    ///
+    /// An entry with our name stems from an earlier boot if its incarnation is higher than ours. So does an entry which
+    /// says that our current incarnation has left.
     pub(super) fn check_epoch_of_gone_entry(&mut self, cx: &mut Context, node: &NodeState<'_>) {
         if *node.alive.node != *self.me.name.as_bytes() || self.leaving.has_begun() {
             return;
@@ -171,7 +180,9 @@ pub(crate) fn own_record(now: Instant, identity: &Identity, params: &Params) -> 
     Record::alive(identity.name.clone(), &claim, now)
 }
 
-/// Outgoing meta and versions. Either the meta or the versions state this node's capabilities.
+/// Returns the meta and the version bytes to advertise.
+///
+/// Our capabilities go into the advert in the meta. If no advert can be added, they go into the version bytes.
 fn advertised(
     meta: &[u8],
     epoch: BootEpoch,

@@ -10,7 +10,9 @@ use crate::time::Instant;
 use crate::wire::message::{Versions, WireState};
 use crate::wire::tags::{Advert, Tags, takes_envelopes};
 
-/// A handle on a member that goes stale, rather than wrong, when the member is reaped.
+/// A generational index into the member table.
+///
+/// After its member is removed, the id finds no record, even if another member reuses the slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct MemberId {
     pub(super) index: u32,
@@ -18,7 +20,7 @@ pub(crate) struct MemberId {
 }
 
 impl MemberId {
-    /// A number for ordered maps: unique among members, past ones included.
+    /// Packs the id into an integer key, which differs from the key of every other present or past member.
     pub(super) const fn as_u64(self) -> u64 {
         (self.generation as u64) << 32 | self.index as u64
     }
@@ -107,17 +109,21 @@ pub struct Member<'a> {
     pub since: Instant,
     /// Last known incarnation.
     pub incarnation: Incarnation,
-    /// The application's bytes about the member. If empty or in Serf's tag form, our tag is included.
+    /// The member's metadata. Rumormill adds its own tag to metadata that is empty or in Serf's tag format.
     pub meta: &'a [u8],
     /// Protocol versions of the member.
     pub versions: Versions,
-    /// Boot epoch and capabilities, if the meta holds our tag. A member of ours whose meta has no room for the tag has
-    /// none: ask [`takes_envelopes`](Self::takes_envelopes) for its capabilities.
+    /// The boot epoch and the capabilities from Rumormill's own tag in the metadata.
+    ///
+    /// A Rumormill member has no such tag if its metadata leaves no room. To recognise Rumormill members, call
+    /// [`takes_envelopes`](Self::takes_envelopes) instead.
     pub advert: Option<Advert>,
     /// Reachability of the member from this node.
     pub reach: Reach,
-    /// Round trip of this node's probes of the member, smoothed by 7/8; `None` until measured at the present address in
-    /// the present boot. Includes delays of both runtimes.
+    /// Smoothed round-trip time of this node's probes of the member, including delays in both runtimes.
+    ///
+    /// Each sample has a weight of 1/8. The value is `None` before the first sample, and is reset when the member moves
+    /// or restarts.
     pub rtt: Option<Duration>,
 }
 
@@ -134,7 +140,7 @@ impl<'a> Member<'a> {
         Tags::of(self.meta)
     }
 
-    /// Returns whether the member runs Rumormill and understands messages of all channels; others understand channel 0.
+    /// Returns whether the member runs Rumormill, and so understands all channels. Other members only have channel 0.
     #[must_use]
     pub fn takes_envelopes(&self) -> bool {
         takes_envelopes(self.meta, self.versions)
@@ -176,7 +182,7 @@ impl From<Member<'_>> for OwnedMember {
     }
 }
 
-/// With the tags as texts.
+/// Prints the metadata as tags instead of raw bytes.
 impl fmt::Debug for OwnedMember {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Member")
@@ -208,7 +214,7 @@ impl<'a, I: Iterator<Item = Member<'a>>> Members<I> {
         Members(self.0.filter(move |member| member.tag(key) == Some(value)))
     }
 
-    /// Copies of the members in the order of their names: the same at all nodes.
+    /// Returns copies of the members, sorted by name. All nodes therefore list the same members in the same order.
     #[must_use]
     pub fn by_name(self) -> Vec<OwnedMember> {
         let mut members: Vec<_> = self.0.map(OwnedMember::from).collect();

@@ -1,8 +1,11 @@
 //! Membership: the members of the cluster, as seen by this node.
 //!
-//! Members state their identity, and accuse members that do not answer. [`statements`] checks incoming statements,
-//! [`precedence`] decides between contradictory ones, the [`table`] keeps the outcome, and [`updates`] sends it on.
-//! [`detection`] probes members and suspects those that do not answer.
+//! Members gossip *statements* about each other. An alive message announces a member's address and metadata. A suspect
+//! or dead message (an *accusation*) reports that a member does not answer.
+//!
+//! [`statements`] validates incoming statements, and [`precedence`] decides whether they override what we know. The
+//! [`table`] stores the result, and [`updates`] gossips it to other members. [`detection`] probes members, and suspects
+//! those that do not answer.
 //!
 //! [`Membership`] owns all of this. Other parts of the node may read its table, and only membership writes it.
 //!
@@ -16,7 +19,7 @@
 //! | `approvals` | joins and merges that await the application's verdict |
 //! | `gossip_targets` | the random members that get a gossip tick's datagrams |
 //! | `exchange` | exchanges of state over streams |
-//! | `anti_entropy` | when to ask whom for the difference between tables |
+//! | `anti_entropy` | the schedule of exchanges that repair differences between tables |
 //! | `push_pull`, `healer` | addresses to join; members to look for after a partition |
 //! | `invariants` | consistency checks |
 
@@ -68,7 +71,7 @@ use source_addresses::SourceAddresses;
 use table::{Record, Table};
 use updates::Updates;
 
-/// The member table, and everything that keeps the table right.
+/// The member table, together with the failure detector, gossip queue and exchanges that keep it up to date.
 #[derive(Debug)]
 pub(crate) struct Membership {
     me: LocalNode,

@@ -1,10 +1,13 @@
 //! Conflicts between two nodes that claim one name (`docs/reference/protocol.md#one-name-two-nodes`).
 //!
-//! Members keep a name for its first owner, and drop statements of a second node under the same name. The second node
-//! gets no message about that: it only finds its name at another address in the lists of members. That address may be
-//! its own from before a move or a restart, not yet found dead. So a node has lost its name only if a node at that
-//! address answers to the name, and other members confirm that address. Without an answer, this node repeats its
-//! address until it is accepted.
+//! Suppose that A is a member, and B starts with the same name at another address. The members keep the name for A, and
+//! silently drop B's alive messages. B only notices that a member list has its name at another address. That address
+//! could also be B's own from before a move or a restart. So B starts an *inquiry*:
+//!
+//! 1. B pings the other address, the *rival*, over a stream. Only a node with the same name answers.
+//! 2. If nobody answers, B repeats its alive message. The members accept it once they find the old address dead.
+//! 3. If A answers, B asks up to three other members, the *arbiters*, which address they have for the name.
+//! 4. If most arbiters have A's address, B has lost the name. B reports that, and stops announcing itself.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -24,7 +27,7 @@ use crate::wire::stream::{PushPull, StreamMessage};
 /// Number of members asked for the owner of this node's name.
 const ARBITERS_MAX: usize = 3;
 
-/// Maximum time that a join waits for the outcome, also where probes are rarer than in a local network.
+/// Maximum duration of an inquiry. A join waits for the outcome, so a long probe interval must not prolong the inquiry.
 const INQUIRY_MAX: Duration = Duration::from_secs(3);
 
 /// Minimum interval between two reports of name conflicts.
@@ -36,8 +39,8 @@ enum ClaimState {
     /// No evidence yet.
     #[default]
     New,
-    /// Presumed: this node was there first when a node of the same name joined and both were alone, or it was known to
-    /// members that it may have lost.
+    /// The name is probably ours. Either this node was alone and was there first when a node of the same name joined,
+    /// or the name was `Known` before this node moved or lost contact with the cluster.
     Settled,
     /// Other members know this node by its name.
     Known,
@@ -47,19 +50,18 @@ enum ClaimState {
 #[derive(Debug, Default)]
 pub(crate) struct NameClaim {
     state: ClaimState,
-    /// The address of the node that has the name instead.
+    /// The address of the node to which we have lost the name, if any.
     owner: Option<SocketAddr>,
-    /// Whether this node has begun to repeat its address.
+    /// Whether `insist_on_name` has already scheduled repetitions of our alive message.
     has_insisted: bool,
     inquiry: Option<Inquiry>,
-    /// Seeds that have answered during the inquiry.
+    /// Seeds that have answered during the inquiry. They are reported to the application when the inquiry ends.
     seeds: Vec<SocketAddr>,
     /// Time of the last reported name conflict.
     conflict_reported_at: Option<Instant>,
 }
 
-/// A conflict about the name of this node. First the rival, the other node of that name, is asked for an ack, then each
-/// of the arbiters: members that can say which of the two is known to them.
+/// A running inquiry into who owns this node's name. It pings the rival first, and then asks one arbiter at a time.
 #[derive(Debug)]
 struct Inquiry {
     rival: SocketAddr,
@@ -81,7 +83,7 @@ impl NameClaim {
         self.state == ClaimState::Known
     }
 
-    /// Returns whether this ping checks a rival.
+    /// Returns whether `ping` is the sequence number of the ping that our inquiry sent to the rival.
     pub(crate) fn is_inquiry_ping(&self, ping: SeqNo) -> bool {
         self.inquiry.as_ref().is_some_and(|inquiry| inquiry.ping == ping)
     }
@@ -110,7 +112,7 @@ impl Membership {
         }
         let addr = self.addr_of_own_name(cx, list);
         if addr == Some(self.me.addr.socket_addr()) {
-            // Otherwise this node may have connected to itself, at another of its addresses.
+            // The peer must be in its own list. If it is not, we may have dialled another address of our own.
             if self.live_addrs(cx, list).any(|(_, addr)| addr == peer) {
                 self.confirm_name();
             }
@@ -123,8 +125,9 @@ impl Membership {
         }
     }
 
-    /// Confirms this node's name if a difference lists it at this node's address. A rival needs a whole list, which
-    /// has arbiters.
+    /// Confirms this node's name if a partial member list (a difference) has the name at our address.
+    ///
+    /// A rival in such a list is ignored, because an inquiry needs the whole list to choose its arbiters.
     pub(super) fn check_own_name_in_difference(
         &mut self,
         cx: &mut Context,
@@ -158,7 +161,7 @@ impl Membership {
             return;
         }
         let Some(rival) = self.addr_of_own_name(cx, list) else { return };
-        // If two nodes ask each other at the same time, both must come to the same result.
+        // If two nodes of the same name join each other at the same time, the lower address wins on both sides.
         let is_first = !streams.is_exchanging_with(rival) || self.me.addr.socket_addr() < rival;
         if is_first && self.arbiters(cx, rival, list).is_empty() {
             self.name_claim.state = ClaimState::Settled;
@@ -202,7 +205,7 @@ impl Membership {
         }
     }
 
-    /// The addresses of the live members of a list, and whether each has this node's name.
+    /// Yields `(has_our_name, address)` for each live member in `list`.
     fn live_addrs(
         &self,
         cx: &Context,
@@ -220,7 +223,7 @@ impl Membership {
         self.live_addrs(cx, list).find(|&(is_ours, _)| is_ours).map(|(_, addr)| addr)
     }
 
-    /// Members that can say which node is known by this node's name.
+    /// Chooses the arbiters from `list`: live members other than this node and the rival.
     fn arbiters(&self, cx: &Context, rival: SocketAddr, list: &PushPull<'_>) -> Vec<SocketAddr> {
         let parties = [rival, self.me.addr.socket_addr()];
         let addrs = self.live_addrs(cx, list).map(|(_, addr)| addr);
@@ -239,7 +242,7 @@ impl Membership {
             return;
         }
         let arbiters = self.arbiters(cx, rival, list);
-        // If there are only these two nodes, one of them was there when the other came.
+        // Without arbiters, the node that was there first keeps the name. A `New` node is the one that came later.
         let is_alone = arbiters.is_empty();
         if is_alone && self.name_claim.state != ClaimState::New {
             self.regain_name(cx);
@@ -296,15 +299,16 @@ impl Membership {
     }
 
     fn lose_name(&mut self, cx: &mut Context, by: SocketAddr) {
-        // Each copy would cause another conflict.
+        // Stop gossiping our alive message, because every receiver would report another conflict.
         self.updates.remove(self.me.id);
         self.name_claim.owner = Some(by);
         cx.emit(EventKind::NameTaken { by });
     }
 
-    /// Repeats this node's address because no node answers at the address known for its name. If no node is there, the
-    /// members will detect that, and then accept the new address. This happens once, because the other node may live
-    /// where this node cannot reach it.
+    /// Schedules repetitions of our alive message, after the rival has failed to answer.
+    ///
+    /// If the rival is dead, the members will detect that and then accept our address. We schedule the repetitions
+    /// only once, because the rival may be alive and merely unreachable from here.
     fn insist_on_name(&mut self, cx: &Context) {
         if !core::mem::replace(&mut self.name_claim.has_insisted, true) {
             let pause = cx.params.usual_probe_interval();

@@ -1,8 +1,11 @@
-//! Plausibility of incarnations in statements.
+//! Rejects gossip with implausibly high incarnations.
 //!
-//! An incarnation counts up to 2^32 and never back. So a liar could state a value that the member itself cannot exceed,
-//! and silence it for good (memberlist #358). An incarnation must therefore lie within a window above the value of a
-//! clock. A higher value is believed only from the member itself.
+//! An incarnation is a 32-bit counter that never decreases. An attacker could declare a member dead at an incarnation
+//! near the maximum, and soon leave the member no higher value to refute with (memberlist #358).
+//!
+//! Each node therefore keeps a reference clock: its own first incarnation plus the seconds since its start. It accepts
+//! gossip only up to a fixed window above that clock. For a higher incarnation, the node *verifies* the report: it
+//! starts a push/pull with the member concerned, and accepts the incarnation from the member itself.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -16,33 +19,39 @@ use crate::identity::Incarnation;
 use crate::streams::Streams;
 use crate::time::Instant;
 
-/// Allowed distance of an incarnation above our own start value and the seconds since. A node refutes at most a few
-/// times per second. Known incarnations do not move the window, or a liar could move it step by step.
+/// Maximum amount by which an incarnation may exceed the reference clock.
+///
+/// The window is ample, because a node refutes at most a few times per second. Accepted incarnations do not move the
+/// window, since an attacker could then raise it step by step.
 const WINDOW: u32 = 1 << 16;
 
-/// Allowed distance above a known incarnation beyond the window, for members that count calendar seconds while this
-/// node counts from one. It leaves room for some refutations between two probes.
+/// Maximum accepted increase of a member's incarnation, once that incarnation is beyond the window.
+///
+/// A member is beyond the window if its incarnations start at Unix time while ours start at 1. The step allows for
+/// several refutations between two probes.
 const STEP: u32 = 64;
 
-/// Highest incarnation believed of an unknown member, or for a free name, before a question to that member. Wall-clock
-/// seconds reach the value in 2105; the range above is kept for refutations.
+/// Highest incarnation that is accepted without verification for an unknown member or a free name.
+///
+/// Unix time reaches this value in 2105. The values above it are reserved for refutations.
 const UNKNOWN_MAX: u32 = u32::MAX - (1 << 24);
 
-/// Minimum interval between checks of implausible statements about other members: each costs a full state exchange.
+/// Minimum interval between verifications that concern other members. Each one costs a full state exchange.
 const ASK_PAUSE: Duration = Duration::from_secs(10);
 
-/// Minimum interval between checks of implausible statements about this node. Shorter, because its last incarnation may
-/// be forgotten, and the node may count as dead.
+/// Minimum interval between verifications that concern this node.
+///
+/// These are more urgent: the cluster may consider this node dead at an incarnation that it forgot in a restart.
 const ASK_PAUSE_SELF: Duration = Duration::from_secs(2);
 
-/// Reference for incarnations, and the time of the last questions about implausible ones.
+/// The reference clock for incarnations, and the rate limits for verifications.
 #[derive(Debug)]
 pub(crate) struct Plausibility {
     started_at: Instant,
-    /// The incarnation of this node then.
+    /// This node's incarnation at `started_at`.
     first: Incarnation,
-    /// Time of the last question about this node. It is kept apart, so that questions about other members do not block
-    /// it.
+    /// Time of the last verification that concerned this node. It has its own rate limit, so that reports about other
+    /// members cannot delay it.
     asked_about_us: Option<Instant>,
     asked_about_others: Option<Instant>,
 }
@@ -52,14 +61,14 @@ impl Plausibility {
         Self { started_at, first, asked_about_us: None, asked_about_others: None }
     }
 
-    /// Incarnation that this node would have if it had counted seconds.
+    /// Returns the reference clock: our first incarnation plus the seconds since the start.
     fn clock(&self, now: Instant) -> Incarnation {
         let seconds = now.saturating_since(self.started_at).as_secs();
         let seconds = u32::try_from(seconds).unwrap_or(u32::MAX);
         Incarnation(self.first.0.saturating_add(seconds))
     }
 
-    /// Returns whether a question may be asked now, and counts the question.
+    /// Returns whether the rate limit allows a verification now, and if so records it.
     fn may_ask(&mut self, now: Instant, is_about_us: bool) -> bool {
         let (asked_at, pause) = if is_about_us {
             (&mut self.asked_about_us, ASK_PAUSE_SELF)
@@ -74,19 +83,19 @@ impl Plausibility {
     }
 }
 
-/// Source of a statement.
+/// The origin of a report about a member, which decides how far the report is trusted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Provenance {
-    /// From any peer, perhaps forged; in a datagram from this address, or in a peer's list.
+    /// The report may be forged. Holds the source address of its datagram, or `None` if it came in a member list.
     Hearsay(Option<SocketAddr>),
-    /// From an exchange that this node began: from the member in question at its address, or, about this node, from a
-    /// member that this node chose.
+    /// The report came in an exchange that we started, and describes either the peer that we dialled or this node.
     FirstHand,
 }
 
 impl Membership {
-    /// Returns whether a statement's incarnation is too high to be believed, and if so asks the member. `home` is the
-    /// stated address, if the statement says that the member is alive.
+    /// Returns whether the incarnation `stated` is too high to accept, and if so starts a verification.
+    ///
+    /// `home` is the member's address in an alive message, and `None` for other messages.
     pub(super) fn is_implausible(
         &mut self,
         cx: &mut Context,
@@ -115,14 +124,16 @@ impl Membership {
         true
     }
 
-    /// Highest incarnation of a known member that is believed of others.
+    /// Returns the highest incarnation of a known member that we accept from gossip.
     pub(super) fn horizon(&self, cx: &Context, record: &Record) -> Incarnation {
         let window = self.plausibility.clock(cx.now).0.saturating_add(WINDOW);
         Incarnation(window.max(record.incarnation.0.saturating_add(STEP)))
     }
 
-    /// Returns whether a name is free. The next owner may count from another start, and a member that moved while it
-    /// counted as dead cannot be asked at its old address.
+    /// Returns whether the member is gone and another address may take its name.
+    ///
+    /// The window does not apply to a free name. The next owner may start at any incarnation, and cannot be verified
+    /// at the old address.
     fn is_free(&self, cx: &Context, record: &Record) -> bool {
         if record.state.is_live() {
             return false;
@@ -132,7 +143,8 @@ impl Membership {
         judge_takeover(record, record.incarnation, reclaim, cx.now).is_none()
     }
 
-    /// Asks a member for its own state. About this node, asks the member that made the statement, or any other.
+    /// Starts a push/pull with member `id` to learn its real incarnation. If `id` is this node, the push/pull goes to
+    /// the `sender` of the report, or else to a random member.
     fn verify_member(
         &mut self,
         cx: &mut Context,
@@ -151,7 +163,7 @@ impl Membership {
         }
     }
 
-    /// Asks an unknown node at its stated address.
+    /// Starts a push/pull with an unknown node at the address from its alive message.
     fn verify_unknown_node(&mut self, cx: &mut Context, streams: &mut Streams, home: SocketAddr) {
         let may_be_there = cx.params.allows(home.ip()) && home != self.me.addr.socket_addr();
         if may_be_there && self.plausibility.may_ask(cx.now, false) {

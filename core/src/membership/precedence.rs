@@ -1,7 +1,8 @@
-//! Precedence of statements about a member.
+//! The rules that decide whether an alive, suspect or dead message overrides what we know about a member.
 //!
-//! Read SWIM §4.2 and `docs/reference/protocol.md#precedence` first. The rules live here and nowhere else: `statements` acts on
-//! the verdicts.
+//! The rules follow SWIM §4.2, and `docs/reference/protocol.md#precedence` lists them. A *statement* is any of the
+//! three messages, and an *accusation* is a suspect or dead message. The functions here only return a verdict, which
+//! the module `statements` carries out.
 
 use core::time::Duration;
 
@@ -11,7 +12,7 @@ use super::table::Record;
 use crate::identity::Incarnation;
 use crate::time::Instant;
 
-/// Subject of a statement.
+/// The member that a statement is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Subject {
     /// This node itself.
@@ -31,7 +32,8 @@ pub(crate) enum AliveVerdict {
     Update,
     /// A false statement about this node.
     Refute,
-    /// A takeover of a name whose owner left or died so recently that it may still refute that.
+    /// Another address claims the name of a member that left or died recently. The claim must wait, because that member
+    /// may still refute the report.
     Delayed {
         /// End of the delay.
         until: Instant,
@@ -43,14 +45,16 @@ pub(crate) enum AliveVerdict {
 /// Delays after which a name is free for another address.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Reclaim {
-    /// Delay after the member's death; `None`: never free.
+    /// Delay after the member's death. With `None`, the name stays reserved until the record becomes a tombstone.
     pub(crate) dead_after: Option<Duration>,
-    /// Delay after the member left. memberlist frees the name at once; but a leave message can be forged, followed by
-    /// an address, before the owner receives either.
+    /// Delay after the member has left.
+    ///
+    /// memberlist frees the name at once. An attacker can then forge a leave message and claim the name before the
+    /// owner has a chance to refute.
     pub(crate) left_after: Duration,
 }
 
-/// Precedence of alive (`docs/reference/protocol.md#precedence`).
+/// Decides what to do with an alive message (`docs/reference/protocol.md#precedence`).
 pub(super) fn judge_alive(
     known: Option<&Record>,
     subject: Subject,
@@ -59,7 +63,7 @@ pub(super) fn judge_alive(
     now: Instant,
 ) -> AliveVerdict {
     let Some(known) = known else {
-        // Once dead, a member of incarnation 0 could not come back by stating 0 again.
+        // Ignore incarnation 0. If such a member died, announcing 0 again could not bring it back.
         let real = claim.incarnation > Incarnation(0);
         return if real { AliveVerdict::Insert } else { AliveVerdict::Stale };
     };
@@ -68,8 +72,8 @@ pub(super) fn judge_alive(
         return verdict;
     }
     match subject {
-        // Also for a free name at another address, which may be where the member lived before. A new owner with a lower
-        // incarnation learns of the death and refutes it.
+        // Even a free name needs a higher incarnation, because the message may be an old one from the member's previous
+        // address. A new owner with a lower incarnation will learn of the death, and refute it with a higher one.
         Subject::Other if claim.incarnation > known.incarnation => AliveVerdict::Update,
         Subject::Other => AliveVerdict::Stale,
         Subject::Me if claim.incarnation < known.incarnation || repeats(known, claim) => {
@@ -82,8 +86,9 @@ pub(super) fn judge_alive(
 /// Smallest step of time.
 const MOMENT: Duration = Duration::from_micros(1);
 
-/// Verdict on another address that claims the name of a known member; `None` if the name is free, as that of a buried
-/// member always is.
+/// Decides what to do when another address claims the name of a known member.
+///
+/// Returns `None` if the name is free. The name of a tombstone (a member that has long been gone) is always free.
 pub(super) fn judge_takeover(
     known: &Record,
     claimed: Incarnation,
@@ -99,8 +104,8 @@ pub(super) fn judge_takeover(
             Some(AliveVerdict::Delayed { until: known.since + reclaim.left_after })
         }
         MemberState::Left => None,
-        // A member that moved and learns of its death answers with a higher incarnation. A statement without one is
-        // stale.
+        // A member that has moved refutes its death with a higher incarnation, so such a claim is kept until the name
+        // is free. A claim without a higher incarnation is treated as a conflict.
         MemberState::Dead => match reclaim.dead_after {
             Some(after) if gone_for > after => None,
             Some(after) if claimed > known.incarnation => {
@@ -112,7 +117,7 @@ pub(super) fn judge_takeover(
     }
 }
 
-/// Returns whether the statement is this node's own one coming back.
+/// Returns whether `claim` is merely an echo of this node's current alive message.
 fn repeats(known: &Record, claim: &Claim<'_>) -> bool {
     claim.incarnation == known.incarnation
         && *claim.meta == *known.meta()
@@ -124,18 +129,18 @@ fn repeats(known: &Record, claim: &Claim<'_>) -> bool {
 pub(crate) enum AccusationVerdict {
     /// Nothing new.
     Stale,
-    /// A suspicion runs already: a further accuser.
+    /// The member is already suspected, and the accusation confirms that suspicion.
     Confirm,
     /// The accusation is about this node.
     Refute,
     /// The accusation is accepted.
     Accept,
-    /// The member is gone already, and its record takes the accusation's incarnation and reason. Otherwise a delayed
-    /// alive statement from in between would revive it.
+    /// The member is already dead or has left, but its record must get the accusation's incarnation and state.
+    /// Otherwise a delayed alive message with an incarnation between the two would revive the member.
     Amend,
 }
 
-/// Precedence of suspect (`docs/reference/protocol.md#precedence`).
+/// Decides what to do with a suspect message (`docs/reference/protocol.md#precedence`).
 pub(super) fn judge_suspect(
     known: &Record,
     subject: Subject,
@@ -158,8 +163,9 @@ pub(super) fn judge_suspect(
     }
 }
 
-/// Precedence of dead and left (`docs/reference/protocol.md#precedence`); `stated` is one of the two. A node that is leaving
-/// accepts its own.
+/// Decides what to do with a dead or leave message (`docs/reference/protocol.md#precedence`).
+///
+/// `stated` is `Dead` or `Left`. A node that is leaving does not refute such a message about itself.
 pub(super) fn judge_dead(
     known: &Record,
     subject: Subject,
@@ -169,7 +175,7 @@ pub(super) fn judge_dead(
     if incarnation < known.incarnation {
         return AccusationVerdict::Stale;
     }
-    // A member's own word that it left outranks the verdict of others on the same incarnation.
+    // At the same incarnation, the member's own leave message overrides a report of its death.
     let outranks = incarnation > known.incarnation
         || (known.state, stated) == (MemberState::Dead, MemberState::Left);
     match (known.state, subject) {
@@ -221,8 +227,8 @@ mod tests {
         judge_alive(Some(known), subject, &claim, reclaim, now)
     }
 
-    /// The table as a picture: rows = what is known, columns = what is said at an incarnation
-    /// below, equal to and above the known one. `.` stale, `!` believed, `+` confirms, `^` amends.
+    /// Draws the rules as a table. Each row is a known state. Each column is a message, at an incarnation below, equal
+    /// to and above the known one. The symbols are `.` for stale, `!` for accepted, `+` for confirms and `^` for amends.
     #[test]
     fn precedence_is_the_table_of_the_protocol_page() {
         let mut picture = String::new();
@@ -301,7 +307,7 @@ mod tests {
             assert_eq!(verdict(MemberState::Suspect), AliveVerdict::Conflict);
             let left = if incarnation > 5 { AliveVerdict::Update } else { AliveVerdict::Stale };
             assert_eq!(verdict(MemberState::Left), left);
-            // Ten seconds dead is not longer than ten seconds.
+            // The name is free only after more than ten seconds, not at exactly ten.
             let until = Instant::ZERO + Duration::from_secs(10) + MOMENT;
             let held = AliveVerdict::Delayed { until };
             let dead = if incarnation > 5 { held } else { AliveVerdict::Conflict };

@@ -1,6 +1,7 @@
-//! Anti-entropy of membership: the seeds to contact, and the rules for merging two clusters.
+//! The retry schedule for seeds, and the check of protocol versions before two member lists are merged.
 //!
-//! The exchange itself is a stream (`docs/reference/protocol.md#exchange-of-state`), driven by `node`.
+//! A *seed* is an address through which the application asked to join. The node joins by a push/pull with the seed,
+//! which the module `exchange` carries out (`docs/reference/protocol.md#exchange-of-state`).
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -87,7 +88,7 @@ impl Seeds {
         let seed = self.seeds.iter_mut().find(|seed| seed.addr == addr)?;
         let doubled = first.saturating_mul(1_u32.checked_shl(seed.attempts).unwrap_or(u32::MAX));
         seed.attempts = seed.attempts.saturating_add(1);
-        // A quarter of jitter, so that nodes that start together do not retry together.
+        // Subtract up to 25 % of jitter, so that nodes that start together do not retry together.
         let pause = doubled.min(max);
         let pause = pause - rng.below_duration(pause / 4);
         seed.state = SeedState::Due(now + pause);
@@ -128,8 +129,10 @@ impl VersionRange {
     }
 }
 
-/// Returns whether every member on both sides speaks versions that every live one understands. A record without version
-/// bytes counts as speaking version 0.
+/// Returns whether our table and the `remote` list have compatible protocol versions.
+///
+/// Every alive member must understand the version that each member speaks. A record without version bytes counts as
+/// speaking version 0.
 pub(crate) fn versions_agree<'a>(
     table: &Table,
     remote: impl Iterator<Item = NodeState<'a>>,

@@ -1,13 +1,15 @@
 //! Source addresses of members that do not send from their advertised address.
 //!
-//! A member behind NAT, with several addresses or with a changing address, may send from another address than the
-//! advertised one. Messages without a sender's name must count as that member's, so that links find their other ends.
-//! Only a ping proves that a member sends from an address: the answer to a ping to the known address comes from there,
-//! and no other node knows the number of the ping. A node that only claims a name is treated as a stranger.
+//! A member that is behind NAT, or has several interfaces, may send from an address other than its advertised one. Many
+//! broadcast messages carry no sender name, so the receiver must map such a source address to the member.
 //!
-//! Each probe supplies this proof anyway. To be faster, a node states its name for a while after a new link, and on
-//! request: a node that gets messages of the overlay from an unknown address asks there for a name. A member that
-//! states its name from an unknown address gets an extra ping.
+//! A name in a datagram proves nothing, because anybody could send it. The proof is a ping. Suppose that B advertises
+//! address X but sends from Y. When A pings X, the ack comes from Y. Only B knows the sequence number of that ping, so
+//! A now attributes datagrams from Y to B.
+//!
+//! Regular probes find these addresses eventually, but there is a faster way. When A receives a broadcast message from
+//! the unknown address Y, it asks Y for its name. B replies with its name, and A pings X at once. B also sends its name
+//! unasked for a while after it has gained a new broadcast neighbour.
 
 use alloc::collections::BTreeMap;
 use core::net::SocketAddr;
@@ -35,14 +37,14 @@ impl SourceAddresses {
         self.from.insert(member, from);
     }
 
-    /// Notes that the member sends from its known address, or is gone.
+    /// Removes the member's source address, because the member is gone or sends from its advertised address.
     pub(crate) fn forget(&mut self, member: MemberId) {
         if let Some(from) = self.from.remove(&member) {
             self.at.remove(&from);
         }
     }
 
-    /// The known address of the member that sends from an address; the same address if there is no such member.
+    /// Maps a source address to the advertised address of the member that sends from it. Returns `from` if there is none.
     pub(super) fn resolve(&self, table: &Table, from: SocketAddr) -> SocketAddr {
         let member = self.at.get(&from).and_then(|&id| table.get(id));
         let member = member.filter(|record| !record.is_tombstone());
@@ -56,7 +58,7 @@ impl SourceAddresses {
             self.learn(member, from);
         } else {
             self.forget(member);
-            // Another member that seemed to send from here does not.
+            // This address belongs to `member`, so drop any mapping of it to another member.
             if let Some(&other) = self.at.get(&from) {
                 self.forget(other);
             }
@@ -76,7 +78,7 @@ impl Membership {
         self.source_addresses.resolve(&self.table, from)
     }
 
-    /// Asks an unknown address that sent overlay messages for its member's name.
+    /// Asks the sender of a broadcast message for its name, if the source address belongs to no known member.
     pub(crate) fn query_unknown_source(&self, cx: &mut Context, from: SocketAddr) {
         let is_known = self.table.find_member_at(self.resolve_source(from)).is_some();
         if cx.params.has_overlay() && !is_known {
@@ -84,7 +86,7 @@ impl Membership {
         }
     }
 
-    /// Pings the member of this name, unless it is known to send from here. Returns `true` if it was pinged.
+    /// Pings the member called `name`, to verify that it sends from `from`. Returns whether a ping was sent.
     pub(crate) fn verify_source(
         &mut self,
         cx: &mut Context,
@@ -99,7 +101,7 @@ impl Membership {
         if record.is_tombstone() || is_known || self.relays.is_verifying_source(target) {
             return false;
         }
-        // Probes are answered after their timeout, too, so links may be as long.
+        // On a slow link the ack can take longer than the probe timeout, so wait twice as long.
         let within = 2 * cx.params.probe_timeout;
         self.relays.ping(cx, target, None, within)
     }

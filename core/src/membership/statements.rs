@@ -1,5 +1,8 @@
-//! Statements about members from the network, and their effects (`docs/reference/protocol.md#precedence` and the sections after
-//! it).
+//! Applies incoming alive, suspect and dead messages to the member table (`docs/reference/protocol.md#precedence`).
+//!
+//! Such a message is called a *statement*. A *claim* is a validated alive message, and an *accusation* is a suspect or
+//! dead message. Each handler validates its message, and asks the module `precedence` whether it overrides what we
+//! know. If so, the handler updates the table, queues the change for gossip, and emits an event.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -31,7 +34,7 @@ use crate::wire::message::{
 struct MetaChange {
     before: Arc<[u8]>,
     meta: Arc<[u8]>,
-    /// Boot epochs in our tag before and after, if present.
+    /// The boot epochs in the old and the new meta. A boot epoch identifies one start of a Rumormill process.
     epochs: [Option<BootEpoch>; 2],
 }
 
@@ -48,7 +51,7 @@ impl MetaChange {
         old != new
     }
 
-    /// Returns whether the member runs Rumormill, before and after, and states a new boot.
+    /// Returns whether the old and the new meta both have a boot epoch, and the epochs differ.
     fn is_restart(&self) -> bool {
         self.is_new_boot() && self.epochs.iter().all(Option::is_some)
     }
@@ -88,7 +91,8 @@ impl Membership {
         }
         let home = Some(claim.addr.socket_addr());
         if !self.is_implausible(cx, streams, claim.name, claim.incarnation, home, provenance) {
-            // A list may be our own, from another address of ours.
+            // Our own alive message in a datagram shows that others know us by our name. A member list does not show
+            // that, because we may have fetched the list from ourselves at another address.
             if from.is_some() && claim.addr == self.me.addr && claim.name == self.me.name.as_bytes()
             {
                 self.confirm_name();
@@ -97,8 +101,9 @@ impl Membership {
         }
     }
 
-    /// Returns whether a message contains no more than is known of a live member. Most gossip is such a repetition, and
-    /// skips the checks that news needs.
+    /// Returns whether `part` is an alive message that tells us nothing new about a live member.
+    ///
+    /// Most gossip consists of such repetitions, so this fast path saves decoding and validating them in full.
     pub(crate) fn is_old_news(&self, cx: &Context, from: SocketAddr, part: &[u8]) -> bool {
         PlainAlive::find(part).is_some_and(|alive| self.is_known(cx, &alive))
             && cx.params.allows(from.ip())
@@ -129,7 +134,7 @@ impl Membership {
         cx.params.allows(claim.addr.socket_addr().ip())
     }
 
-    /// Applies a claim, or reacts otherwise: refutes, delays, asks or reports it.
+    /// Applies a validated alive message, unless it must be refuted, delayed, approved first, or reported as a conflict.
     pub(super) fn apply_claim(
         &mut self,
         cx: &mut Context,
@@ -142,7 +147,7 @@ impl Membership {
         if subject == Subject::Me && self.leaving.has_begun() {
             return;
         }
-        // Such a claim about ourselves is not dropped but refuted, because Go peers believe it.
+        // Drop a claim with incompatible versions. If it is about us, we must refute it, because Go peers accept it.
         if subject == Subject::Other && !can_exchange(self.my_record().versions, claim.versions) {
             cx.stats.claims_refused += 1;
             return;
@@ -178,17 +183,17 @@ impl Membership {
         let record = known.and_then(|id| Some((id, self.table.get(id)?)));
         let moved = record.filter(|(_, record)| record.addr != claim.addr);
         let dead_after = cx.params.reclaim_after;
-        // The times are computed for takeovers only: they take a logarithm, and most claims are none.
+        // Skip the computation unless the address has changed: it needs a logarithm, and most claims keep the address.
         let Some((id, record)) = moved else {
             return Reclaim { dead_after, left_after: Duration::ZERO };
         };
-        // A claim from the dead member's own host is most likely genuine: a restart at another port. So the duration of
-        // the suspicion counts for the time to contradict the death.
+        // A claim from the dead member's own host is probably a restart on another port. In that case, the time for
+        // which the member was suspected counts towards the delay.
         let is_own_host = record.addr.ip_bytes() == claim.addr.ip_bytes();
         let suspected = if is_own_host { self.suspicions.lasted(id) } else { Duration::ZERO };
         Reclaim {
             dead_after: dead_after.map(|after| after.saturating_sub(suspected)),
-            // A member that is wrongly said to have left has as long to contradict as a suspect has.
+            // A member gets as much time to refute a forged leave message as to refute a suspicion.
             left_after: self.suspicion_bounds(cx).min,
         }
     }
@@ -201,7 +206,7 @@ impl Membership {
         suspect: &Accusation<'_>,
     ) {
         self.note_witness(from);
-        // A further accuser counts only if known, so an unknown accuser matters for the first accusation alone.
+        // An unknown accuser can start a suspicion but cannot confirm one, so it matters only if the member is alive.
         let matters = |state| state == MemberState::Alive;
         let Some((id, accuser)) = self.resolve_accusation(cx, streams, from, suspect, matters)
         else {
@@ -210,8 +215,9 @@ impl Membership {
         self.suspect_member(cx, id, suspect.incarnation, accuser);
     }
 
-    /// Handles a dead message. `is_answer`: the same datagram has the ack of our probe, so its sender can receive from
-    /// this node.
+    /// Handles a dead message.
+    ///
+    /// `is_answer` is true if the same datagram acknowledges one of our probes, which proves that we can reach the sender.
     pub(crate) fn on_dead(
         &mut self,
         cx: &mut Context,
@@ -278,9 +284,11 @@ impl Membership {
         }
     }
 
-    /// The accused member and the accuser's name; `None` if the accused is unknown or the message
-    /// makes no sense. An unknown accuser's name is copied only for a later incarnation, or if it
-    /// `matters` in the accused's present state.
+    /// Validates an accusation, and returns the accused member and the accuser's name.
+    ///
+    /// Returns `None` if the accusation is invalid or the accused member is unknown. The name of an unknown accuser has
+    /// to be allocated, so such an accusation is also dropped if it can have no effect. It can have an effect if its
+    /// incarnation is higher, or if `matters` returns true for the accused member's state.
     fn resolve_accusation(
         &mut self,
         cx: &mut Context,
@@ -367,7 +375,7 @@ impl Membership {
             self.suspicions.forget(id);
         }
         if moved && let Some(seq) = self.prober.seq_of(id) {
-            // The running probe asks at the old address.
+            // The running probe went to the old address, so its failure would prove nothing.
             self.end_probe(cx, streams, seq);
         }
         if changed.is_some() || !has_same_versions {
@@ -395,7 +403,7 @@ impl Membership {
         }
     }
 
-    /// Marks a member as dead or left, on this node's own verdict or a peer's.
+    /// Marks a member as dead or left, after our own suspicion has expired or a peer has reported it.
     pub(super) fn mark_gone(
         &mut self,
         cx: &mut Context,
@@ -451,8 +459,8 @@ impl Membership {
         update: Update,
     ) {
         let Some(record) = self.table.get(id) else { return };
-        // Any incarnation is plausible for the next owner of a free name, but an accusation must not put the name out
-        // of that owner's reach.
+        // The earlier plausibility check allows almost any incarnation for a free name. Apply the strict limit here, or
+        // a forged accusation could raise the incarnation so far that the next owner of the name cannot exceed it.
         if incarnation > self.horizon(cx, record) {
             cx.stats.implausible_incarnations += 1;
             return;

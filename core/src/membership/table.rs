@@ -1,4 +1,11 @@
-//! The one owner of members: a slab, an index by name, an index by address, counters.
+//! The member table, which owns the record of every known member.
+//!
+//! Records are stored in the numbered *slots* of a slab, and are indexed by name and by address. The table also keeps
+//! the probe order, the running suspicions and some counters. A member that has long been dead stays as a *tombstone*,
+//! which is no longer probed or counted.
+//!
+//! To save memory in simulations, tables can share their records copy-on-write. A shared record is *hidden* from a
+//! table until its node learns of that member.
 
 mod record;
 mod round_trips;
@@ -42,16 +49,16 @@ pub(crate) struct Table {
     by_name: Arc<HashTable<u32>>,
     by_addr: Arc<HashTable<u32>>,
     round_trips: RoundTrips,
-    /// Suspicions by slot: exactly of the members in state suspect.
+    /// The running suspicions, by slot. A member has an entry if and only if it is a suspect.
     suspicions: BTreeMap<u32, Suspicion>,
     name_hash: Keyed,
     addr_hash: KeyedAddr,
     live: usize,
     /// Highest value that `live` has had. It decides how many tombstones are kept.
     live_peak: usize,
-    /// Sums over all records but the one in `edited`.
+    /// The digest and the counts of live members, excluding the record in `edited`.
     summary: Summary,
-    /// Slot of the record that was last handed out for a change.
+    /// Slot of the record that `get_mut` returned last. The caller may have changed that record.
     edited: Option<u32>,
     members_max: usize,
     /// Incremented whenever a member's liveness, address or statement changes.
@@ -72,12 +79,14 @@ impl Order<'_> {
     }
 }
 
-/// The table is full, in all or for an address.
+/// The error when the table is full, or when too many members share one address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct NoRoom;
 
-/// Maximum number of members at one address. An honest address has one live name and perhaps a few dead ones; each
-/// further name makes the search for every message from there longer.
+/// Maximum number of members at one address.
+///
+/// Normally an address has one live member and perhaps a few dead ones. Each further member slows down the lookup for
+/// every message from that address.
 pub(super) const MEMBERS_PER_ADDR_MAX: usize = 16;
 
 impl Table {
@@ -109,7 +118,8 @@ impl Table {
         table
     }
 
-    /// An empty table that will share each record of this one, once the same statement is inserted.
+    /// Creates a table that appears empty, but holds our records as hidden ones. Inserting an equal record later
+    /// reveals the shared record instead of storing a copy.
     pub(crate) fn clone_hidden(&self, members_max: usize) -> Self {
         Self {
             slots: self.slots.clone_hidden(),
@@ -121,7 +131,7 @@ impl Table {
         }
     }
 
-    /// Sums over the live members.
+    /// Returns the digest and the capability counts of the live members.
     pub(crate) fn summary(&self) -> Summary {
         let mut summary = self.summary;
         if let Some(index) = self.edited {
@@ -130,7 +140,9 @@ impl Table {
         summary
     }
 
-    /// Takes a record out of the sums until the next one is edited, so that no caller has to report its change.
+    /// Subtracts a record from the summary before the record is changed.
+    ///
+    /// The record is added back when another record is edited, so callers need not report when they are done.
     fn begin_edit(&mut self, index: u32) {
         if self.edited != Some(index) {
             self.summary = self.summary();
@@ -154,12 +166,12 @@ impl Table {
         self.live
     }
 
-    /// Version of the table. It changes whenever a member comes, goes, moves, or changes its statements about itself.
+    /// Returns a counter that increases whenever a member joins, goes away, moves, or changes its meta or versions.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
-    /// Notes a change of a member's statements about itself.
+    /// Increments the table's version. Call this after changing a member's meta or protocol versions.
     pub(super) fn note_change(&mut self) {
         self.version += 1;
     }
@@ -168,8 +180,10 @@ impl Table {
         self.slots.get(id)
     }
 
-    /// Mutable record, for fields without an index or a counter; all other fields have setters below. Call this only
-    /// for changes, because the sharing of the record ends.
+    /// Returns a record for modification. Change the address and the state only through their setters, which maintain
+    /// the indexes and counters.
+    ///
+    /// Do not call this just to read, because it copies the record's page if that page is shared.
     pub(crate) fn get_mut(&mut self, id: MemberId) -> Option<&mut Record> {
         self.get(id)?;
         self.begin_edit(id.index);
@@ -196,13 +210,13 @@ impl Table {
         self.by_name.find(self.name_hash.bytes(name), is_named).copied()
     }
 
-    /// Member at an address. A live member precedes dead ones; among equals, the first known member counts.
+    /// Returns the member at an address. If there are several, live members win, and then the lowest slot.
     pub(crate) fn find_addr(&self, addr: SocketAddr) -> Option<MemberId> {
         self.find_record_at(addr).map(|(id, _)| id)
     }
 
     pub(super) fn find_record_at(&self, addr: SocketAddr) -> Option<(MemberId, &Record)> {
-        // On the path of every ping: an iterator's `min_by_key` takes 4 % more instructions.
+        // This runs for every ping. The loop is written out because `min_by_key` takes 4 % more instructions.
         let mut found: Option<(bool, u32, &Record)> = None;
         for &index in self.by_addr.iter_hash(self.addr_hash.hash(addr)) {
             let record = self.record(index);
@@ -260,7 +274,7 @@ impl Table {
         Ok(id)
     }
 
-    /// Puts a new member's record into a slot and the indexes, unless a hidden record states the same.
+    /// Stores and indexes a new member's record. If an equal hidden record exists, that record is revealed instead.
     fn store(&mut self, record: Record) -> MemberId {
         if let Some(hidden) = self.slot_of(record.name.as_bytes()) {
             self.slots.reveal(hidden);
@@ -281,7 +295,7 @@ impl Table {
         self.order.push(index);
     }
 
-    /// Brings a member into a state other than suspect; a suspicion ends with it.
+    /// Sets a member's state, and ends any suspicion of it. To make the member a suspect, call `suspect` instead.
     pub(crate) fn set_state(&mut self, id: MemberId, state: MemberState, now: Instant) {
         debug_assert!(state != MemberState::Suspect, "a suspect has a suspicion");
         let Some(record) = self.get_mut(id) else { return };
@@ -428,7 +442,7 @@ impl Table {
         }
     }
 
-    /// Members `0` to `size - 1` at the ports of their numbers, for tests.
+    /// Creates a test table of `size` members. Member `i` has the name `i` and the port `i`.
     #[cfg(test)]
     pub(crate) fn sample(size: u16) -> (Self, Rng) {
         let mut rng = Rng::child([5; 32], crate::rng::RngStream::Membership);
@@ -445,8 +459,10 @@ impl Table {
         self.check_in_part(0, 1);
     }
 
-    /// Checks the counters and indexes against the records, but only one in `parts` of the names: a search for every
-    /// member of a large table takes longer than all work of the node since the last check.
+    /// Checks the counters and indexes against the records.
+    ///
+    /// The name index is checked only for slots whose number is `part` modulo `parts`. Looking up every name of a large
+    /// table would take longer than the node's real work.
     pub(crate) fn check_in_part(&self, part: u64, parts: u64) {
         let (mut records, mut live, mut buried, mut suspects) = (0, 0, 0, 0);
         for (id, record) in self.iter() {
@@ -482,8 +498,9 @@ impl Table {
     }
 }
 
-/// Makes room for more elements, a 32nd at a time: doubling would leave up to half of a large table empty. An element
-/// is moved some thirty times in its life, little beside the cost of its arrival.
+/// Grows a full vector by 1/32 of its length, because doubling would leave up to half of a large table unused.
+///
+/// Each element is then copied about thirty times, which is cheap compared with processing a new member.
 fn grow_gently<T>(list: &mut Vec<T>) {
     if list.len() == list.capacity() {
         list.reserve_exact(list.len() / 32 + 4);

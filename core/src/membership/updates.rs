@@ -1,4 +1,8 @@
-//! Queue of membership updates to gossip.
+//! The queue of alive, suspect and dead messages (*updates*) that wait to be gossiped.
+//!
+//! The queue holds at most one update per member. When thousands of members change at once, gossip cannot keep up. If
+//! all live members can repair their tables by exchanging differences over streams, the node therefore *sheds* (drops)
+//! the surplus updates, and relies on those exchanges.
 
 use alloc::vec::Vec;
 
@@ -16,12 +20,15 @@ use crate::wire::msgpack::Blob;
 use crate::wire::packet::{PART_OVERHEAD, PacketWriter};
 use crate::wire::{Full, Sink, encoded_len};
 
-/// Maximum number of bytes of waiting membership updates. Each member has at most one, of at most about 900 bytes; this
-/// is room for some hundred thousand ordinary updates.
+/// Maximum total size of the queued updates, in bytes.
+///
+/// One update has at most about 900 bytes. The limit leaves room for over a hundred thousand updates of typical size.
 const UPDATES_BYTES_MAX: usize = 16 << 20;
 
-/// Maximum number of waiting updates if all members exchange differences. An update that far behind would wait for
-/// seconds, and a longer queue would fill all datagrams for minutes after a mass start.
+/// Maximum number of queued updates while shedding is allowed.
+///
+/// An update further back would wait for seconds. After a mass start, a longer queue would fill all datagrams for
+/// minutes.
 const BACKLOG_MAX: usize = 64;
 
 /// A queued membership message. The member's fields are read at send time. They cannot be stale, because a newer
@@ -89,7 +96,7 @@ pub(crate) struct Updates {
 #[derive(Debug, Default)]
 struct Batch {
     changes: usize,
-    /// Updates that are gossiped unless the list turns out to be bulk; fewer than [`BULK_MIN`].
+    /// Updates that are held back until the merge ends. They are shed if the list causes [`BULK_MIN`] changes or more.
     held: Vec<Update>,
 }
 
@@ -127,14 +134,14 @@ impl Membership {
         let may_shed = self.table.summary().gossip_only == 0 && cx.params.exchanges_differences();
         let Self { updates, table, .. } = self;
         if may_shed && update.member() == self.me.id {
-            // No other node can make up for a refutation.
+            // Never shed or delay our own updates, because only this node can refute a suspicion of itself.
             return updates.add_urgent(cx, table, update);
         }
         if let Some(batch) = &mut updates.batch {
             batch.changes += 1;
             batch.held.retain(|held| held.member() != update.member());
             if may_shed {
-                // An older update would be sent with the fields of the new one.
+                // Remove the member's queued update. Its fields are read at send time, so it would mix old and new.
                 updates.queue.remove(update.member().as_u64());
                 batch.held.push(update);
                 if batch.changes >= BULK_MIN {
@@ -155,11 +162,11 @@ impl Membership {
         self.updates.batch = Some(Batch::default());
     }
 
-    /// Ends the merge of a list. A few changes are gossiped; a bulk of them starts fast exchanges of differences.
+    /// Ends the merge of a member list. Queues the held updates, and starts fast exchanges if there were many changes.
     pub(super) fn end_batch(&mut self, cx: &mut Context) {
         let Batch { changes, held } = self.updates.batch.take().unwrap_or_default();
         for update in held {
-            // A tombstone may have made room for a later record of the list.
+            // The member may be gone: its tombstone can be evicted to make room for a later record of the same list.
             if self.table.get(update.member()).is_some() {
                 self.queue_update(cx, update);
             }

@@ -1,4 +1,7 @@
-//! Coordinates of this node and of others, taken from acks (`docs/reference/protocol.md#coordinates`).
+//! The network coordinates of this node and of other members (`docs/reference/protocol.md#coordinates`).
+//!
+//! The distance between two coordinates estimates the round-trip time between their members. Each member sends its
+//! coordinate as the payload of its acks. The prober stores that coordinate, and adjusts its own by the measured time.
 
 pub(crate) mod vivaldi;
 
@@ -33,7 +36,7 @@ pub(crate) struct Coordinates {
     by_member: BTreeMap<MemberId, PeerCoordinate>,
 }
 
-/// A coordinate that a member stated outside an ack.
+/// A member's coordinate that arrived in a message other than an ack.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct CoordinateSample {
     pub(crate) member: MemberId,
@@ -76,7 +79,7 @@ impl Coordinates {
         is_valid
     }
 
-    /// Stores a member's coordinate. Returns its last round trips.
+    /// Stores a member's coordinate, and returns the recent round-trip times to that member.
     pub(crate) fn store_coordinate(
         &mut self,
         member: MemberId,
@@ -116,7 +119,8 @@ impl Coordinates {
         }
     }
 
-    /// Handles the payload of an ack. Returns `false` if it is the application's rather than a coordinate.
+    /// Handles the payload of an ack. Returns `false` if the payload is not a coordinate, and so belongs to the
+    /// application.
     pub(super) fn on_ack(
         &mut self,
         cx: &mut Context,

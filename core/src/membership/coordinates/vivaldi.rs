@@ -1,12 +1,15 @@
-//! Network coordinates: estimates of the round trip between any two members without a probe.
+//! Network coordinates, which estimate the round-trip time between any two members without a probe.
 //!
-//! This is Vivaldi (Dabek et al., SIGCOMM 2004) with the parameters of Serf's agents, which take part: each node moves
-//! a little after each probe, as if a spring as long as the round trip lay between the two. The *height* is the part of
-//! each path between a node and the network. The *adjustment* makes up for differences that no position explains.
+//! The algorithm is Vivaldi (Dabek et al., SIGCOMM 2004). It uses Serf's parameters, so Serf agents can take part.
+//! Imagine a spring between two nodes, whose rest length is their measured round-trip time. After each probe, the
+//! spring moves the probing node a little. Besides a position, a coordinate has two more terms:
 //!
-//! Coordinates are numbers with fractions, as on the wire. Only sums, products, quotients and square roots are taken,
-//! defined to the last bit by IEEE 754 and so equal on all platforms. Decisions use [`Coordinate::distance`], in whole
-//! microseconds.
+//! - The *height* models the node's access link, whose latency is part of every path to the node.
+//! - The *adjustment* corrects the error that remains because real latencies do not fit a Euclidean space.
+//!
+//! Coordinates are floats, as on the wire. The code only adds, multiplies, divides and takes square roots. IEEE 754
+//! defines these operations exactly, so all platforms get the same results. Protocol decisions use
+//! [`Coordinate::distance`], which is rounded to microseconds.
 
 use core::time::Duration;
 
@@ -29,10 +32,10 @@ const SECONDS_MIN: f64 = 1e-6;
 /// Initial and maximum error estimate.
 const ERROR_MAX: f64 = 1.5;
 
-/// Largest share by which one probe changes the error estimate.
+/// Maximum weight of one probe in the moving average of the error estimate.
 const ERROR_SHARE: f64 = 0.25;
 
-/// Largest share of the difference between measured and expected round trip by which a node moves.
+/// Maximum fraction of the prediction error (measured minus expected round-trip time) by which one probe moves a node.
 const MOVE_SHARE: f64 = 0.25;
 
 /// The smallest height in seconds.
@@ -44,14 +47,15 @@ const ADJUSTMENT_WINDOW: usize = 20;
 /// Number of round trips to a member in the median filter.
 const MEDIAN_OF: usize = 3;
 
-/// Number of remembered round trips. Their minimum is the length of the path without queueing.
+/// Number of round-trip times kept per member. Their minimum estimates the latency without queueing delay.
 const LEAST_OF: usize = 12;
 
-/// At this distance from the origin in seconds, a node is drawn back by one second.
+/// Scale of the pull towards the origin, in seconds. A node at distance `d` is pulled back by `(d / GRAVITY)^2`.
 const GRAVITY: f64 = 150.0;
 
-/// Position of a member in a space of round trips; see [`Node::coordinate_of`](crate::Node::coordinate_of). All numbers
-/// are finite and within their ranges.
+/// The network coordinate of a member; see [`Node::coordinate_of`](crate::Node::coordinate_of).
+///
+/// The distance between two coordinates estimates the round-trip time. All components are finite and within range.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Coordinate {
     position: [f64; DIMENSIONS],
@@ -65,8 +69,10 @@ impl Coordinate {
     const ORIGIN: Self =
         Self { position: [0.0; DIMENSIONS], height: HEIGHT_MIN, adjustment: 0.0, error: ERROR_MAX };
 
-    /// Creates a coordinate from its parts: seconds, except for the error, a share. `None` if a part is not finite, is
-    /// farther out than 10 s, or is a negative height or error.
+    /// Creates a coordinate from its components. `error` is a ratio, and all other components are in seconds.
+    ///
+    /// Returns `None` if a component is not finite, if a time exceeds 10 s in magnitude, if `height` is negative, or if
+    /// `error` is outside 0 to 1.5.
     #[must_use]
     pub fn new(
         position: [f64; DIMENSIONS],
@@ -79,7 +85,7 @@ impl Coordinate {
     }
 
     fn is_valid(&self) -> bool {
-        // NaN is in no range.
+        // `contains` is false for NaN, so these checks reject NaN too.
         let is_within = |seconds: &f64| (-SECONDS_MAX..=SECONDS_MAX).contains(seconds);
         self.position.iter().all(is_within)
             && is_within(&self.adjustment)
@@ -93,7 +99,7 @@ impl Coordinate {
         &self.position
     }
 
-    /// Position in whole microseconds, for decisions.
+    /// Returns the position in whole microseconds, so that protocol decisions can use integer arithmetic.
     pub(crate) fn micros(&self) -> [i64; DIMENSIONS] {
         #[allow(clippy::cast_possible_truncation, reason = "nobody is farther out than 10 s")]
         self.position.map(|seconds| (seconds * 1e6) as i64)
@@ -117,8 +123,9 @@ impl Coordinate {
         self.error
     }
 
-    /// The round trip to expect between two members, in whole microseconds: the same from both ends and
-    /// on every platform.
+    /// Returns the estimated round-trip time between two members, rounded to microseconds.
+    ///
+    /// The result is symmetric, and is the same on every platform.
     #[must_use]
     pub fn distance(&self, other: &Self) -> Duration {
         #[allow(
@@ -149,12 +156,12 @@ impl Coordinate {
         let mut vector = self.vector_from(other);
         let mut distance = length(&vector);
         if distance > SECONDS_MIN {
-            // At short distances the height would change by many times the measurement, so limit it to the movement of
-            // the position.
+            // The height changes in proportion to height / distance, which is huge for close nodes. Cap the
+            // factor, so that the height never changes more than the position does.
             let share = ((self.height + other.height) / distance).min(1.0);
             self.height = (self.height + seconds * share).max(HEIGHT_MIN);
         } else {
-            // Two nodes at the same position separate in any direction.
+            // The two nodes have the same position, so pick a random direction.
             vector = core::array::from_fn(|_| f64::from(rng.next_u32().cast_signed()));
             distance = length(&vector).max(1.0);
         }
@@ -169,7 +176,7 @@ impl Coordinate {
 pub(crate) struct RecentRoundTrips(SmallVec<[u32; LEAST_OF]>);
 
 impl RecentRoundTrips {
-    /// Median of the last round trips and a new one: a single slow answer moves no node.
+    /// Records `rtt`, and returns the median of the latest samples. The median filters out a single slow answer.
     pub(super) fn median_with(&mut self, rtt: Duration) -> Duration {
         if self.0.len() == LEAST_OF {
             self.0.remove(0);
@@ -181,7 +188,7 @@ impl RecentRoundTrips {
         Duration::from_micros(sorted[sorted.len() / 2].into())
     }
 
-    /// Shortest of the last round trips: longer values come from slow hosts, not from the path.
+    /// Returns the minimum of the recent samples. Longer samples include delays in the hosts, not only in the network.
     pub(crate) fn least(&self) -> Option<Duration> {
         self.0.iter().min().map(|&micros| Duration::from_micros(micros.into()))
     }
@@ -224,7 +231,7 @@ impl Vivaldi {
         self.next = (self.next + 1) % ADJUSTMENT_WINDOW;
         own.adjustment = self.residuals.iter().sum::<f64>() / (2 * ADJUSTMENT_WINDOW) as f64;
 
-        // Only distances count, so all nodes together could drift away.
+        // The springs only constrain distances, so the whole cluster could drift. Pull it towards the origin.
         let pull = own.seconds_to(&Coordinate::ORIGIN) / GRAVITY;
         own.apply_force(-pull * pull, &Coordinate::ORIGIN, rng);
         let is_valid = own.is_valid();
@@ -239,8 +246,7 @@ fn length(vector: &[f64; DIMENSIONS]) -> f64 {
     square_root(vector.iter().map(|part| part * part).sum())
 }
 
-/// Square root, rounded as in IEEE 754: the core library has none without std. Numbers too small for full precision
-/// count as 0.
+/// Computes a square root with the rounding of IEEE 754, because `f64::sqrt` needs `std`. Subnormal inputs yield 0.
 fn square_root(square: f64) -> f64 {
     const DIGITS: u32 = f64::MANTISSA_DIGITS - 1;
     const BIAS: i64 = 1_023;
@@ -251,10 +257,10 @@ fn square_root(square: f64) -> f64 {
     let bits = square.to_bits();
     let digits = bits & ((1 << DIGITS) - 1) | 1 << DIGITS;
     let exponent = (bits >> DIGITS).cast_signed() - BIAS - i64::from(DIGITS);
-    // An even exponent can be halved, and with so many zeros the root has one binary digit more than fit.
+    // Append enough zero bits to make the exponent even, and to give the root one bit more than a mantissa holds.
     let zeros = 54 + (exponent & 1);
     let root = (u128::from(digits) << zeros).isqrt();
-    // That digit rounds. There is no tie: an odd root has an odd square, and this one ends with zeros.
+    // Round by the extra bit. A tie would need an exact, odd root. Its square would be odd, but ours ends in zeros.
     let rounded = root.div_ceil(2) as f64;
     let power = (exponent - zeros) / 2 + 1;
     rounded * f64::from_bits((power + BIAS).cast_unsigned() << DIGITS)
@@ -316,8 +322,7 @@ mod tests {
         assert_eq!(node.coordinate, Coordinate::ORIGIN);
     }
 
-    /// By which share the distances of all pairs are wrong, in the middle and at the end, after so many
-    /// probes of each.
+    /// Simulates probes, and returns the median and the tail of the relative error over all pairs of nodes.
     fn errors(places: &[(f64, f64, f64)], probes: usize, seed: u8) -> (f64, f64) {
         let rtt = |a: usize, b: usize| {
             let ((ax, ay, ah), (bx, by, bh)) = (places[a], places[b]);

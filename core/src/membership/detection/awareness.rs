@@ -26,7 +26,7 @@ impl Awareness {
         self.score = self.score.saturating_add_signed(delta).min(self.max - 1);
     }
 
-    /// `interval`, stretched by the score.
+    /// Multiplies `interval` by the score plus one.
     pub(crate) fn scale(self, interval: Duration) -> Duration {
         interval.saturating_mul(self.score + 1)
     }

@@ -1,13 +1,13 @@
 //! Failure detection (SWIM §3-4, Lifeguard): probes, and the suspicion of members that do not answer.
 //!
-//! The `prober` sends a [`probe`] at a time, to the next member in the [`ring`]. Without an answer the member is
-//! suspected, and declared dead unless it refutes that within a time.
+//! The `prober` runs one [`probe`] at a time, and takes the targets in round-robin order from the [`ring`]. A member
+//! that does not answer becomes a suspect. The suspect is declared dead unless it refutes the suspicion in time.
 //!
 //! | module | holds |
 //! |---|---|
 //! | `pings` | incoming pings and acks |
 //! | `stream_probe` | the fallback probe over a stream |
-//! | `relays` | probes for other members |
+//! | `relays` | indirect probes that this node runs for other members |
 //! | `awareness` | the local health score: a slow node accuses later |
 //! | `witnesses` | relays that are known to be alive, and extra probes, after most members have died |
 //! | `suspicion`, `suspicions` | the timeout of one suspicion; all suspicions and their expiry |

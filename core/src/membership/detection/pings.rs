@@ -1,4 +1,7 @@
-//! Incoming pings, requests for indirect probes, and acks (`docs/reference/protocol.md#probes`).
+//! Handlers for incoming pings, requests for indirect probes, and acks (`docs/reference/protocol.md#probes`).
+//!
+//! The source address of a datagram can be forged. The handlers therefore limit the number, size and destination of
+//! their replies, so that nobody can use this node for a reflection attack.
 
 use core::net::SocketAddr;
 
@@ -15,27 +18,28 @@ use crate::wire::encoded_len;
 use crate::wire::message::{Ack, IndirectPing, MessageType, NodeAddr, Ping, Source};
 use crate::wire::packet::{COMPOUND_OVERHEAD, PART_OVERHEAD, label_overhead};
 
-/// Maximum number of answers to one datagram, for members and for non-members. Non-members get at most eleven tenths of
-/// the bytes received, headers included, and no news, so that this node cannot amplify traffic to a forged source
-/// (`docs/reference/protocol.md#hostile-datagrams`).
+/// Maximum number of replies to one datagram from a member.
+///
+/// A non-member gets a single reply, without piggybacked gossip. That reply is at most 10 % longer than the request,
+/// headers included (`docs/reference/protocol.md#hostile-datagrams`).
 pub(crate) const ANSWERS_MAX: usize = 4;
 const STRANGER_ANSWERS_MAX: usize = 1;
 
 /// Bytes of an IPv4 and a UDP header.
 const HEADERS_LEN: usize = 28;
 
-/// Answers caused by one datagram so far.
+/// State that is collected while the messages of one datagram are handled, such as the number of replies so far.
 #[derive(Debug)]
 pub(crate) struct Answers {
     pub(crate) datagram_len: usize,
     pub(crate) given: usize,
-    /// The datagram has the ack of our own probe, so its sender can receive from this node.
+    /// Whether the datagram acknowledges one of our probes. That proves that its sender receives our datagrams.
     pub(crate) has_our_ack: bool,
-    /// Target of that probe, unless a relay may have sent the ack.
+    /// The target of the acknowledged probe. `None` once the probe is indirect, because a relay may have sent the ack.
     pub(crate) acked_by: Option<MemberId>,
     /// Digest of the sender's member table.
     pub(crate) digest: Option<TableDigest>,
-    /// The datagram has messages that are understood only if their sender is known.
+    /// Whether the datagram contains a message that we can only process if we know which member sent it.
     pub(crate) needs_sender: bool,
 }
 
@@ -59,13 +63,15 @@ impl Membership {
         }
     }
 
-    /// The member at the address that an answer goes to.
+    /// Looks up the member at the reply address `to`.
     fn find_asker(&self, to: SocketAddr) -> Asker {
         Asker { member: self.table.find_addr(to), version: self.table.version() }
     }
 
-    /// Returns whether a datagram from the address of a tombstone is long enough to be answered with the news of its
-    /// death too: the sender counts as a non-member, and must get hardly more than it sent.
+    /// Returns whether the ack may also tell the sender that we consider it dead.
+    ///
+    /// This concerns a sender that has been dead for so long that its record is a tombstone. Such a sender counts as a
+    /// non-member, so the ack and the dead message together must stay within the amplification limit.
     fn may_report_death(
         &self,
         cx: &Context,
@@ -99,8 +105,9 @@ impl Membership {
         wire_len(ack + more) * 10 <= wire_len(answers.datagram_len) * 11
     }
 
-    /// Returns whether a datagram may cause one more answer. An honest datagram has one request; one with hundreds of
-    /// pings is an attempt to flood a forged source address.
+    /// Returns whether we may send one more reply to this datagram, and counts the reply.
+    ///
+    /// An honest datagram contains one request. A datagram with hundreds of pings is an attempt to flood a forged source.
     fn may_answer(
         &self,
         cx: &mut Context,
@@ -120,9 +127,11 @@ impl Membership {
         may
     }
 
-    /// Address for the answer to a ping. A peer behind NAT names another address than its datagrams come from. The
-    /// named address is trusted only if it has the sender's IP or belongs to a member: any other could be the victim of
-    /// an attack (`docs/reference/protocol.md#hostile-datagrams`).
+    /// Returns the address to which the reply to a ping is sent.
+    ///
+    /// A ping contains a reply address, which differs from the datagram's source if the peer is behind NAT. We use the
+    /// reply address only if it has the source's IP or belongs to a member. Any other address could be the victim of a
+    /// reflection attack (`docs/reference/protocol.md#hostile-datagrams`).
     fn reply_address(&self, from: SocketAddr, source: &Source<'_>) -> SocketAddr {
         let Some(wanted) = source.node_addr().filter(|wanted| !wanted.is_at(from)) else {
             return from;
@@ -147,7 +156,7 @@ impl Membership {
         }
         let target = self.relay_target(cx, ping);
         if target == Some(self.me.id) {
-            // memberlist pings itself through the network, with the same outcome.
+            // We are the target, so acknowledge directly. memberlist pings itself over the network instead.
             let (to, seq) = (requester, ping.seq);
             cx.intend(Intent::Ack { to, asker, seq, reports_death: false });
             return;
@@ -157,8 +166,8 @@ impl Membership {
             return;
         };
         let timeout = cx.params.probe_timeout;
-        // A nack after the whole timeout would reach the requester after the end of its probe, and count against its
-        // own health (`docs/reference/protocol.md#probes`).
+        // Send the nack before the timeout. Otherwise it would arrive after the requester's probe has ended, and the
+        // requester would blame its own health for the missing nack (`docs/reference/protocol.md#probes`).
         let nack_at = ping.nack.then(|| cx.now + timeout * 4 / 5);
         let requester = Requester { addr: requester, seq: ping.seq, nack_at };
         let is_accepted = self.relays.ping(cx, target, Some(requester), timeout);

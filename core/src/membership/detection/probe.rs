@@ -6,7 +6,14 @@
 //!        ack: done     and dial it: ack: done   but the stream did: datagrams are lost
 //! ```
 //!
-//! A probe knows no clock and sends nothing; `node` asks for the next action.
+//! The node first pings the target directly. Without an ack, it asks k other members (the *relays*) to ping the target,
+//! and also pings the target over a stream. A relay that gets no ack sends a nack. `score` is Lifeguard's local health
+//! score, which gives a slow node more time.
+//!
+//! When many members have died, the node prefers relays that it knows to be alive, called *witnesses*. Their nacks
+//! *corroborate* a failure: they show that the target is at fault, not this node.
+//!
+//! A [`Probe`] neither reads a clock nor sends anything. The prober calls [`Probe::due`] to get the next action.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -23,22 +30,22 @@ use crate::time::Instant;
 pub(crate) struct Probe {
     pub(crate) target: MemberId,
     pub(crate) seq: SeqNo,
-    /// The incarnation that a failure will accuse.
+    /// The target's incarnation at the start of the probe. If the probe fails, this incarnation is suspected.
     pub(crate) incarnation: Incarnation,
     started_at: Instant,
     direct_until: Instant,
     until: Instant,
     /// End of the probe if its failure is corroborated: one interval after its start, whatever the health score.
     unscaled_until: Instant,
-    /// Whether the probe was begun by a corroborated failure, and not by a tick.
+    /// Whether the probe was started after a corroborated failure, in addition to the periodic probes.
     pub(super) is_extra: bool,
     /// Number of relays that are [witnesses](super::witnesses).
     witnesses: usize,
     phase: ProbePhase,
     relays: SmallVec<[AskedRelay; 4]>,
-    /// Unknown source addresses of nacks.
+    /// Source addresses of nacks that match no member. They are kept so that each source counts only once.
     unknown_nack_sources: SmallVec<[SocketAddr; 4]>,
-    /// The same ping over a stream, as long as it is under way.
+    /// The stream of the fallback ping, if one was opened.
     pub(crate) stream: Option<StreamId>,
     /// Whether the member answered over the stream.
     answered_on_stream: bool,
@@ -124,15 +131,17 @@ impl Probe {
         self.phase == ProbePhase::Direct
     }
 
-    /// Round trip measured by an ack that arrives now; `None` if a relay may have caused the ack, or after the timeout.
+    /// Returns the round-trip time for an ack that arrives at `now`.
+    ///
+    /// Returns `None` if the time is unreliable: the ack is late, may come from a relay, or was delayed by a local pause.
     pub(super) fn round_trip(&self, now: Instant) -> Option<Duration> {
         let in_time = now < self.direct_until && !self.interrupted;
         let direct = self.phase == ProbePhase::Direct && in_time;
         direct.then(|| now.saturating_since(self.started_at))
     }
 
-    /// Records an ack over the stream. It counts only when the probe ends: until then a datagram may still arrive,
-    /// which proves more.
+    /// Records an ack that came over the stream. The probe keeps running, because a datagram ack may still arrive and
+    /// show that datagrams get through too.
     pub(crate) fn on_stream_ack(&mut self) {
         self.answered_on_stream = true;
     }
@@ -172,8 +181,8 @@ impl Probe {
         self.relays.push(AskedRelay { member, nack });
     }
 
-    /// Records how many of the relays are witnesses. Their nacks may take a second `interval`, because they arrive
-    /// after the first one where round trips are long.
+    /// Records how many of the relays are witnesses. If there are any, the probe lasts at least two intervals, because
+    /// on a slow network their nacks arrive after the first interval.
     pub(super) fn expect_witnesses(&mut self, witnesses: usize, interval: Duration) {
         self.witnesses = witnesses;
         if witnesses > 0 {
@@ -181,14 +190,17 @@ impl Probe {
         }
     }
 
-    /// Returns whether witnesses were asked, and at least half as many nacks have arrived. The local node is then not
-    /// to blame for a failure. Demanding all nacks would let a little packet loss hide a mass failure.
+    /// Returns whether enough nacks have arrived to show that the local node is not the cause of a failure.
+    ///
+    /// That takes at least one nack for every two witnesses. If all nacks were required, a little packet loss could
+    /// hide a mass failure.
     pub(super) fn is_corroborated(&self) -> bool {
         self.witnesses > 0 && 2 * self.relays_in(NackState::Received).count() >= self.witnesses
     }
 
-    /// Ends a corroborated probe after the usual interval, since a node that gets nacks needs no extra time for acks.
-    /// After a pause of the local process the probe keeps its time, because an ack may wait in the socket behind a nack.
+    /// Shortens a corroborated probe to one interval. A node that receives nacks is not slow, and needs no extra time.
+    ///
+    /// A probe that a local pause has interrupted is not shortened, because its ack may still be in the socket buffer.
     pub(super) fn shorten_if_corroborated(&mut self, now: Instant) {
         if self.is_corroborated() && !self.interrupted {
             self.until = self.until.min(self.unscaled_until.max(now));
@@ -215,8 +227,10 @@ impl Probe {
         self.relays.len()
     }
 
-    /// Counts a nack, once per relay that was asked. A nack from an unknown address comes from a relay with another
-    /// source address, since only relays know the number, and counts for any of them.
+    /// Counts a nack, at most once per relay. `from` is the sending member, or the source address if it is unknown.
+    ///
+    /// Only the relays know the probe's sequence number. A nack from an unknown address must therefore come from a
+    /// relay, for example through NAT. We credit it to the first relay whose nack is missing.
     pub(crate) fn on_nack(&mut self, from: Result<MemberId, SocketAddr>) {
         let is_expected = |relay: &&mut AskedRelay| relay.nack == NackState::Expected;
         let mut expected = self.relays.iter_mut().filter(is_expected);
@@ -230,8 +244,11 @@ impl Probe {
         self.unknown_nack_sources.extend(from.err());
     }
 
-    /// Change of the local health score after a failure: the number of missing nacks, or one where no relay could send
-    /// any. A corroborated failure shows the node's health as an ack does.
+    /// Returns the amount to add to the local health score after this probe has failed.
+    ///
+    /// - A corroborated failure gives -1, like a successful probe.
+    /// - If no relay supports nacks, the result is 1.
+    /// - Otherwise the result is the number of missing nacks.
     pub(super) fn failure_delta(&self) -> i32 {
         if self.is_corroborated() {
             return -1;

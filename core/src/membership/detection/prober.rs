@@ -1,5 +1,7 @@
-//! This node's own probes (`docs/reference/protocol.md#probes`). One runs at a time, except after a mass failure: see
-//! [`witnesses`](super::witnesses).
+//! Starts this node's probes, and handles their acks, nacks and timeouts (`docs/reference/protocol.md#probes`).
+//!
+//! Normally one *regular* probe runs at a time. After a mass failure, the node also runs *extra* probes to find the
+//! dead members faster. It then prefers relays that are known to be alive: see [`witnesses`](super::witnesses).
 
 use core::net::SocketAddr;
 
@@ -36,8 +38,8 @@ pub(crate) struct Prober {
     probes: SmallVec<[Probe; 1]>,
     witnesses: Witnesses,
     pub(crate) awareness: Awareness,
-    /// The local process was paused, and no probe begun since has been answered: incoming news may be as old as the
-    /// pause.
+    /// Whether we may still be reading datagrams that queued up during a pause of the local process. The flag is
+    /// cleared when a probe that began after the pause is acknowledged.
     pub(crate) is_catching_up: bool,
 }
 
@@ -56,12 +58,12 @@ impl Prober {
         self.probes.iter().map(Probe::deadline).min()
     }
 
-    /// The running probe whose ping has this number.
+    /// Returns the running probe with this sequence number.
     pub(crate) fn find(&mut self, seq: SeqNo) -> Option<&mut Probe> {
         self.probes.iter_mut().find(|probe| probe.seq == seq)
     }
 
-    /// Number of the ping of the running probe of a member.
+    /// Returns the sequence number of the running probe of `member`, if there is one.
     pub(crate) fn seq_of(&self, member: MemberId) -> Option<SeqNo> {
         self.probes.iter().find(|probe| probe.target == member).map(|probe| probe.seq)
     }
@@ -109,7 +111,7 @@ impl Prober {
     fn on_failed(&mut self, probe: &Probe, params: &Params) {
         self.awareness.apply(probe.failure_delta());
         self.witnesses.on_probe_failed();
-        // Witnesses correct the health score, so a node without a score behaves as in plain SWIM.
+        // Witnesses exist to correct the health score. If the score is disabled, behave as plain SWIM does.
         if params.awareness_max > 1 && probe.are_most_relays_silent() {
             self.witnesses.on_silent_relays(probe.silent_relays());
         }
@@ -244,7 +246,7 @@ impl Membership {
         }
     }
 
-    /// Notes the sender of an accusation, an ack or a nack as a witness, while witnesses are collected.
+    /// Records the sender of a suspect message, an ack or a nack as a witness, if we are collecting witnesses.
     pub(in crate::membership) fn note_witness(&mut self, from: SocketAddr) {
         if self.prober.witnesses.is_collecting()
             && let Some(member) = self.table.find_member_at(self.resolve_source(from))

@@ -1,9 +1,11 @@
-//! Reachability of each member by datagrams and by streams. Behind a firewall that passes only a single kind, a cluster
-//! looks healthy and cannot exchange state, or runs on its slow path (memberlist #264).
+//! Tracks whether each member is reachable by datagrams (UDP) and by streams (TCP).
 //!
-//! Probes test datagrams, and every use of a stream tests streams. A single failed stream proves nothing: the member
-//! may have been overloaded. From then on each probe of the member also uses a stream, until an answer clears the
-//! failure or a second failure confirms it.
+//! A firewall may pass only one of the two, which is easy to overlook (memberlist #264). If streams are blocked, the
+//! cluster looks healthy but cannot exchange state. If datagrams are blocked, every probe needs its fallback stream.
+//!
+//! Probes test datagrams, and each outgoing stream tests streams. One failed stream proves nothing, because the member
+//! may have been overloaded. After a failure, each probe of that member therefore also opens a stream. An answer clears
+//! the failure, and a second failure confirms it.
 
 use alloc::collections::BTreeMap;
 use core::net::SocketAddr;
@@ -42,7 +44,7 @@ impl TransportFailures {
     }
 }
 
-/// Members with reachability problems. Few have any, so records have no field for them.
+/// The members with reachability problems. Such members are rare, so a map is cheaper than a field in each record.
 #[derive(Debug, Default)]
 pub(crate) struct Reachability(BTreeMap<MemberId, TransportFailures>);
 
@@ -113,7 +115,7 @@ impl Reachability {
         // Behind NAT a node may not reach itself.
         let member = table.find_member_at(peer).filter(|&member| member != me);
         let Some(member) = member else { return };
-        // A suspect may be dead: that is for the probes to find.
+        // Count failures only for alive members. A suspect may be dead, which says nothing about a firewall.
         if table.get(member).is_some_and(|record| record.state == MemberState::Alive) {
             self.change_and_report(cx, table, member, |failures| {
                 failures.stream_failures = failures.stream_failures.saturating_add(1);

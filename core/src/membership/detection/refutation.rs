@@ -1,4 +1,7 @@
-//! Refutation of false statements about this node (`docs/reference/protocol.md#refutation`), limited in rate.
+//! Refutes false reports about this node (`docs/reference/protocol.md#refutation`).
+//!
+//! An *accusation* is a suspect or dead message. A node refutes an accusation against itself by gossiping an alive
+//! message with a higher incarnation. Refutations are rate-limited, so that accusations cannot flood the cluster.
 
 use core::time::Duration;
 
@@ -11,25 +14,24 @@ use crate::time::Instant;
 /// Initial pause between refutations on a node without gossip ticks.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// Time of the last refutation, and the accusations since.
+/// The rate limiter for refutations.
 ///
-/// The first accusation is refuted at once. Accusations within a gossip interval after that wait, and are refuted
-/// together; then the pause doubles, up to half of the shortest suspicion, so that even the last refutation is in time.
-/// A peer that accuses this node a thousand times per second costs the cluster a single statement in a while.
+/// The first accusation is refuted at once, and starts a pause of one gossip interval. Accusations that arrive during
+/// the pause share one refutation at its end, and the next pause is twice as long. A pause lasts at most half of the
+/// minimum suspicion timeout, so a delayed refutation still arrives in time.
 #[derive(Debug, Default)]
 pub(crate) struct Refutations {
     quiet_until: Option<Instant>,
     pause: Duration,
     /// Highest accused incarnation during the pause, with the accuser.
     accused: Option<(Incarnation, Option<NodeName>)>,
-    /// Until when a refutation is not repeated.
+    /// The earliest time at which `repeat_refutation` may send again.
     unrepeated_until: Option<Instant>,
-    /// Repetitions of a statement, while other members know this node at another address and do not accept the new
-    /// address yet.
+    /// The schedule for repeating our alive message while other members still know this node at an old address.
     repeats: Option<RepeatSchedule>,
 }
 
-/// A statement that is repeated until accepted or expired.
+/// The schedule on which this node repeats its alive message, until the message is accepted or `until` has passed.
 #[derive(Clone, Copy, Debug)]
 struct RepeatSchedule {
     next: Instant,
@@ -100,7 +102,7 @@ impl Membership {
             return;
         }
         let highest = self.my_record().incarnation.max(accused);
-        // `accused` is below the highest number, so only our own counter could have no successor.
+        // Accusations at `u32::MAX` are rejected on arrival, so this overflows only if our own incarnation is there.
         let Some(next) = highest.0.checked_add(1) else { return };
         cx.stats.refutations += 1;
         self.prober.awareness.apply(1);
@@ -108,10 +110,13 @@ impl Membership {
         cx.emit(EventKind::Refuted { accuser, incarnation: Incarnation(next) });
     }
 
-    /// Repeats the refutation for a member that believes this node dead in an old incarnation. Where most members do
-    /// not believe such a high incarnation (see `plausibility`), none passes the refutation on. Repetitions are as rare
-    /// as refutations of floods, and happen only if the member has just acked a probe: for a member out of reach they
-    /// would never end.
+    /// Repeats our last refutation, because a member still considers an older incarnation of this node dead.
+    ///
+    /// That happens if most members reject our incarnation as too high (see `plausibility`), and so do not forward
+    /// the refutation. We repeat it at most once per half of the minimum suspicion timeout.
+    ///
+    /// Call this only if the member has just acknowledged a probe. For a member that cannot receive our datagrams, the
+    /// repetitions would never end.
     pub(in crate::membership) fn repeat_refutation(&mut self, cx: &mut Context) {
         let quiet = self.refutations.unrepeated_until.is_some_and(|until| cx.now < until);
         if quiet || self.leaving.has_begun() {

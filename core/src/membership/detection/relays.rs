@@ -1,4 +1,7 @@
-//! Pings besides this node's own probes: mostly indirect probes on behalf of other members.
+//! Pending pings that are not this node's own probes.
+//!
+//! Most are SWIM's indirect probes: another member (the *requester*) has asked this node to ping a target and to relay
+//! the ack. The node also sends such a ping on its own, to learn from which source address a member answers.
 
 use alloc::collections::VecDeque;
 use core::net::SocketAddr;
@@ -16,10 +19,10 @@ const RELAYS_MAX: usize = 256;
 /// An unanswered ping on behalf of another member, or to learn a source address.
 #[derive(Debug)]
 pub(crate) struct PendingRelay {
-    /// The number of our own ping.
+    /// Sequence number of the ping that this node sent to the target.
     seq: SeqNo,
     pub(crate) target: MemberId,
-    /// Member that asked for the probe; `None`: this node wants to learn the target's source address.
+    /// The member that requested the probe. `None` if this node only wants to learn the target's source address.
     pub(crate) requester: Option<Requester>,
     until: Instant,
 }
@@ -28,7 +31,7 @@ pub(crate) struct PendingRelay {
 #[derive(Debug)]
 pub(crate) struct Requester {
     pub(crate) addr: SocketAddr,
-    /// Number by which the requester knows the answer.
+    /// Sequence number of the request, which our ack or nack must echo.
     pub(crate) seq: SeqNo,
     /// Time of the nack to the requester; `None` if sent already or not wanted.
     pub(crate) nack_at: Option<Instant>,

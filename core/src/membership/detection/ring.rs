@@ -20,14 +20,17 @@ pub(crate) struct Round {
 pub(crate) enum Next {
     /// Probe this member.
     Target(MemberId),
-    /// The round is over: reap and shuffle, then ask again.
+    /// The round is over. The caller must remove long-dead members, shuffle the order, and call `next` again.
     Wrap,
     /// No member can be probed.
     Nobody,
 }
 
 impl Round {
-    /// Next live member except `me`. Walks over the table at most once: `checked` counts across the calls of a search.
+    /// Advances to the next live member other than `me`.
+    ///
+    /// Start with `checked` at 0, and pass the same counter again after [`Next::Wrap`]. The counter ends the search
+    /// after one pass over the table.
     pub(crate) fn next(&mut self, table: &Table, me: MemberId, checked: &mut usize) -> Next {
         loop {
             if *checked >= table.len() {
@@ -52,8 +55,8 @@ impl Round {
 pub(crate) enum Sampling {
     /// Finds `k` members whenever `k` are eligible.
     Exhaustive,
-    /// `3n` draws with replacement, as in memberlist up to 0.5.4 and in the thesis: in a list of two, a given member is
-    /// missed in 1/64 of the cases.
+    /// Makes up to `3n` random draws with replacement from `n` members, as memberlist does up to version 0.5.4.
+    /// This can miss an eligible member: in a list of two, the probability is 1/64.
     Draws,
 }
 
@@ -197,7 +200,7 @@ mod tests {
                 sample(3, table.order(), &table, Sampling::Draws, &mut rng, |_, _| true).len() < 2
             })
             .count();
-        // One given member is missed in 1/64 of the cases, and there are two.
+        // Each of the two members is missed with a probability of 1/64.
         assert!((1_800..2_200).contains(&missed), "{missed} of 64000, expected 2000");
     }
 

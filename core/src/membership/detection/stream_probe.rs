@@ -1,4 +1,7 @@
-//! The fallback probe (`docs/reference/protocol.md#probes`): the same ping, over a stream.
+//! The fallback probe (`docs/reference/protocol.md#probes`).
+//!
+//! If a member does not acknowledge a datagram ping, the node repeats the ping over a stream. A member whose datagrams
+//! are blocked is then not declared dead.
 
 use crate::context::Context;
 use crate::event::StreamFailure;
@@ -11,8 +14,7 @@ use crate::wire::stream::{StreamError, StreamMessage};
 use crate::wire::{STREAM_PING_SINCE, encoded};
 
 impl Membership {
-    /// Probes a member over a stream, if it answers such probes. The stream's time is the rest of
-    /// the probe's.
+    /// Pings a member over a stream, if its protocol version supports that. `until` is the deadline of the probe.
     pub(super) fn ping_by_stream(
         &self,
         cx: &mut Context,
@@ -24,7 +26,7 @@ impl Membership {
         self.dial_ping(cx, streams, target, seq, Role::Ping { seq }, until)
     }
 
-    /// Tests over a stream whether streams to a member work, after a failure. The timeout is that of a probe.
+    /// Pings a member over a stream after an earlier stream to it has failed. The timeout is one probe interval.
     pub(super) fn check_streams(&self, cx: &mut Context, streams: &mut Streams, target: MemberId) {
         let seq = cx.pings.next();
         let until = cx.now + cx.params.usual_probe_interval();

@@ -1,7 +1,8 @@
 //! Timeout of a suspicion (SWIM §4.2, Lifeguard §IV-B, `docs/reference/protocol.md#suspicion`).
 //!
-//! A suspicion starts long and shrinks as independent accusers confirm it: a member missed by a single slow observer
-//! gets time, a member missed by all does not.
+//! A suspect is declared dead unless it refutes the suspicion before the timeout. The timeout starts at its maximum,
+//! and shrinks with each other member (*accuser*) that confirms the suspicion. A healthy member that one slow node
+//! suspects thus has plenty of time to refute, while a member that nobody can reach is declared dead quickly.
 
 use core::time::Duration;
 
@@ -25,7 +26,7 @@ pub(crate) struct Suspicion {
     confirmations: u32,
 }
 
-/// The bounds of a suspicion in a cluster of a given size.
+/// The minimum and maximum timeout of a suspicion, and the number of confirmations that lead to the minimum.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bounds {
     pub(crate) min: Duration,
@@ -34,8 +35,9 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
-    /// The bounds of a suspicion that begins now in a cluster of the given size. With fewer members than expected
-    /// confirmations, the shortest time holds from the start.
+    /// Computes the bounds for a cluster of `members` members.
+    ///
+    /// If the cluster is too small to supply the expected confirmations, the minimum timeout applies from the start.
     pub(crate) fn new(params: &Params, members: usize) -> Self {
         let expected = params.suspicion_mult.saturating_sub(2);
         let others = u32::try_from(members.saturating_sub(2)).unwrap_or(u32::MAX);
@@ -104,7 +106,7 @@ impl Suspicion {
         &self.accusers
     }
 
-    /// Returns whether the timeout passed with fewer confirmations than expected: the observer may be at fault.
+    /// Returns whether fewer members than expected have confirmed the suspicion, which suggests that this node is slow.
     pub(super) fn lacks_confirmations(&self) -> bool {
         self.confirmations < self.expected
     }

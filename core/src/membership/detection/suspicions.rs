@@ -1,4 +1,5 @@
-//! Suspicions of members, and declaring suspects dead at their timeout (`docs/reference/protocol.md#suspicion`).
+//! Starts and confirms suspicions, and declares a suspect dead when its suspicion times out
+//! (`docs/reference/protocol.md#suspicion`).
 
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::vec::Vec;
@@ -21,7 +22,7 @@ use crate::time::Instant;
 pub(crate) struct Suspicions {
     /// May include old deadlines, of suspicions that have ended or were shortened.
     deadlines: BinaryHeap<Reverse<(Instant, MemberId)>>,
-    /// Duration of the suspicion of each dead member.
+    /// For each dead member, the time for which it was suspected before it was declared dead.
     lasted: BTreeMap<MemberId, Duration>,
 }
 
@@ -45,7 +46,7 @@ impl Suspicions {
         }
     }
 
-    /// Next suspect after its timeout.
+    /// Returns the next suspect whose timeout has expired, and discards obsolete deadlines on the way.
     fn pop_due(&mut self, table: &Table, now: Instant) -> Option<MemberId> {
         while self.deadline().is_some_and(|at| at <= now) {
             let Reverse((_, id)) = self.deadlines.pop()?;
@@ -56,7 +57,7 @@ impl Suspicions {
         None
     }
 
-    /// Extends all suspicions by the `lost` time, and at least until `earliest`.
+    /// Extends all suspicions by `lost`, the length of a local pause. No suspicion then expires before `earliest`.
     pub(crate) fn postpone(&mut self, table: &mut Table, lost: Duration, earliest: Instant) {
         let suspects: Vec<_> = table.suspicions().map(|(id, _)| id).collect();
         for id in suspects {
@@ -108,7 +109,8 @@ impl Membership {
             AccusationVerdict::Stale => {}
             AccusationVerdict::Refute => self.refute(cx, incarnation, Some(accuser)),
             AccusationVerdict::Confirm => self.confirm_suspicion(cx, id, accuser),
-            // Dead is how the suspicion would end. Peers are told only of the suspicion, which the member can refute.
+            // The member is already gone, so we record it as dead at the new incarnation. We gossip only the
+            // suspicion, which the member can refute if it is alive.
             AccusationVerdict::Amend => {
                 let update = Update::Suspect { member: id, from: accuser };
                 self.amend_gone(cx, id, incarnation, MemberState::Dead, update);
@@ -151,11 +153,13 @@ impl Membership {
         }
     }
 
-    /// Shortens a suspicion, because another member has declared the suspect dead. Does nothing after a pause of the
-    /// local process, when the verdict may be stale.
+    /// Shortens a suspicion, because another member has already declared the suspect dead.
     ///
-    /// The shortest timeout lets gossip carry an accusation to the suspect, and a refutation back. Only the second half
-    /// is left here, but no less than the timeout of the smallest cluster.
+    /// The minimum timeout allows for gossip to carry the accusation to the suspect, and the refutation back. Here only
+    /// the way back remains, so half of the minimum is enough. We never leave less than the minimum timeout of the
+    /// smallest cluster.
+    ///
+    /// Does nothing right after a pause of the local process, because the other member's report may be stale.
     pub(in crate::membership) fn shorten_suspicion(&mut self, cx: &Context, id: MemberId) {
         let rest = (self.suspicion_bounds(cx).min / 2).max(Bounds::new(&cx.params, 1).min);
         let Some(suspicion) = self.table.suspicion_mut(id) else { return };

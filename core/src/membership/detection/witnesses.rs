@@ -1,4 +1,6 @@
-//! Relays that are known to be alive, for times when most members are not (`docs/reference/protocol.md#mass-failures`).
+//! Fast failure detection after most members have died (`docs/reference/protocol.md#mass-failures`).
+//!
+//! A *relay* is a member that is asked for an indirect probe. It sends a nack if the target does not answer.
 //!
 //! Lifeguard blames missing nacks on the local node. That is wrong when most members have died, because random relays
 //! are dead then too. Suppose that only A, B and C survive of a hundred members:
@@ -17,11 +19,12 @@ use alloc::vec::Vec;
 
 use crate::membership::member::MemberId;
 
-/// Maximum number of witnesses. There are many more than a probe asks, so that the choice of relays stays random.
+/// Maximum number of witnesses. One probe uses far fewer, so its choice of relays is still random.
 const WITNESSES_MAX: usize = 16;
 
-/// Number of answered probes in a row after which a node drops its witnesses. While a third of the members is dead,
-/// such a series begins with one probe in 650.
+/// Number of consecutive successful probes after which a node drops its witnesses.
+///
+/// While a third of the members is dead, the chance of such a run is about 1 in 650.
 const ANSWERS_UNTIL_CALM: u8 = 16;
 
 /// Members that this node has recently received a message from. The list is empty in a healthy cluster.
@@ -29,7 +32,7 @@ const ANSWERS_UNTIL_CALM: u8 = 16;
 pub(crate) struct Witnesses {
     /// The witnesses, oldest first.
     members: Vec<MemberId>,
-    /// Answered probes that are still needed to end the collection; 0 while nothing is collected.
+    /// Number of successful probes that are still needed before we stop collecting witnesses. 0 if not collecting.
     answers_needed: u8,
 }
 
@@ -43,8 +46,10 @@ impl Witnesses {
         &self.members
     }
 
-    /// Adds a witness, and drops the oldest one at the limit. A known witness keeps its position: otherwise the nacks of
-    /// members that cannot reach the targets would displace the members that can.
+    /// Adds a witness, and evicts the oldest one if the list is full.
+    ///
+    /// A known witness is not moved to the end. Members that cannot reach our targets send the most nacks, and would
+    /// otherwise push the other witnesses out.
     pub(super) fn add(&mut self, member: MemberId) {
         if self.members.contains(&member) {
             return;
@@ -64,7 +69,7 @@ impl Witnesses {
         }
     }
 
-    /// Prolongs the collection, if there is one.
+    /// Restarts the count of successful probes, if we are collecting witnesses.
     pub(super) const fn on_probe_failed(&mut self) {
         if self.is_collecting() {
             self.answers_needed = ANSWERS_UNTIL_CALM;

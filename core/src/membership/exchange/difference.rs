@@ -1,7 +1,13 @@
 //! Push/pulls that carry only the difference between two member tables (`docs/reference/protocol.md#differences`).
 //!
-//! The request lists the initiator alone, with an inventory of all its live members; the answer lists the records that
-//! the inventory lacks or contradicts. Both are merged like any other list, so the same checks apply.
+//! Suppose that A probes B, and B's ack carries a *digest* (a hash of B's table) that differs from A's own:
+//!
+//! 1. A opens a stream to B. It sends its own record and an *inventory*, which is a short fingerprint of each live
+//!    member in A's table.
+//! 2. B answers with the records that are missing from the inventory or differ from it.
+//! 3. If the inventory shows that A knows something that B does not, B picks A as the partner of its next exchange.
+//!
+//! Request and answer are merged like any other member list, so the same checks apply.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -27,8 +33,9 @@ impl Membership {
         record.takes_differences() && cx.params.exchanges_differences()
     }
 
-    /// Handles the digest that came with the ack of this node's own probe. No other digest counts, because only the
-    /// probed member knows the number of the ping.
+    /// Compares our table with the digest that came with the ack of one of our probes.
+    ///
+    /// Digests in other datagrams are ignored. An ack is hard to forge, because it must echo the sequence number.
     pub(crate) fn on_table_digest(&mut self, member: MemberId, digest: TableDigest) {
         let differs = digest != self.table.summary().digest;
         self.anti_entropy.partner = differs.then_some(Partner { member, digest: Some(digest) });
@@ -45,7 +52,7 @@ impl Membership {
             id != me && record.state == MemberState::Alive && record.takes_differences()
         };
         let member = match self.anti_entropy.partner.take() {
-            // Gossip has been faster.
+            // Gossip has made the tables equal in the meantime.
             Some(partner) if partner.digest == Some(self.table.summary().digest) => return,
             Some(Partner { member, .. }) => Some(member),
             None => {
@@ -90,7 +97,8 @@ impl Membership {
 
     /// Returns whether the request for a difference is to be merged.
     pub(crate) fn should_merge_difference(&self, cx: &Context, request: &PushPull<'_>) -> bool {
-        // A conflict keeps tables different. Only periodic exchanges report it again and again.
+        // A name conflict makes two tables differ permanently. To avoid reporting it at every exchange, we merge a
+        // conflicting record only in periodic exchanges, which are those that carry application state.
         has_state(request)
             || !request.nodes().next().is_some_and(|node| self.is_conflicting(cx, &node))
     }
@@ -119,9 +127,11 @@ impl Membership {
         self.table.find(&request.nodes().next()?.alive.node)
     }
 
-    /// Returns the members to list in the answer to an inventory, and whether the inventory has a statement that this
-    /// table lacks. The records of both ends are always listed. From its own record the initiator learns that its name
-    /// is known here, or that it is suspected.
+    /// Compares a peer's inventory with our table.
+    ///
+    /// Returns the members to list in the answer, and whether the peer has a record that we lack. The answer always
+    /// lists this node and the initiator. From its own record, the initiator learns whether we know it by its name,
+    /// and whether we suspect it.
     fn compare(
         &self,
         cx: &mut Context,
@@ -129,7 +139,7 @@ impl Membership {
         initiator: Option<MemberId>,
     ) -> (Vec<MemberId>, bool) {
         let fingerprints = inventory.fingerprints().take(cx.params.members_max);
-        // The peer chooses the keys, so their positions must be unpredictable.
+        // The peer chooses the keys of this hash table. A secret in the hash prevents hash flooding.
         let secret = cx.rngs.push_pull.next_u64();
         let position = |name_key: u32| mix(secret ^ u64::from(name_key));
         let mut theirs = HashTable::<Fingerprint>::with_capacity(fingerprints.len());

@@ -1,4 +1,8 @@
-//! This node's half of an exchange, and the merge of a peer's half (`docs/reference/protocol.md#exchange-of-state`).
+//! Composes and merges the messages of a push/pull exchange (`docs/reference/protocol.md#exchange-of-state`).
+//!
+//! Each side sends one message, called its *half*, with a list of members and the application's state. A *whole list*
+//! has all members, whereas a *difference* has only the records in which the two tables differ. Members that have long
+//! been dead (*tombstones*) are listed only if the peer may need them.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -23,11 +27,13 @@ use crate::wire::stream::{PushPull, StreamError, USER_STATE_MAX};
 use crate::wire::tags::takes_envelopes;
 use crate::wire::{Full, Sink, encoded, sections};
 
-/// Maximum number of members that are told of a suspicion because of one difference. After a partition, differences
-/// accuse whole sides again and again.
+/// Maximum number of members that we suspect and notify because one difference lists them as dead.
+///
+/// After a partition, every difference lists the whole other side as dead.
 const DIFFERENCE_ACCUSATIONS_MAX: usize = 2 * BULK_MIN;
 
-/// Maximum number of members that are told of a suspicion because of one whole list; leaves room in the outbox.
+/// Maximum number of suspects that we notify because one whole list has them as dead. The limit leaves an eighth of the
+/// outbox for other datagrams.
 const LIST_ACCUSATIONS_MAX: usize = DATAGRAMS_MAX * 7 / 8;
 
 impl Membership {
@@ -46,8 +52,8 @@ impl Membership {
         };
         let Some(member) = self.table.find_addr(exchange.peer) else { return };
         let Some(record) = self.table.get(member) else { return };
-        // A join starts with an unknown peer. State that either side withheld for that reason is exchanged now that
-        // both know each other.
+        // When a join starts, neither side knows whether the other runs Rumormill, so it may withhold its application
+        // state. Both know by now, so a second exchange can carry that state.
         let held_back = sent == UserState::Nothing && !self.channel_states.by_channel.is_empty();
         let peer_held_back = !their_state.starts_with(&sections::MAGIC);
         let has_more_state = record.takes_envelopes() && (held_back || peer_held_back);
@@ -59,9 +65,10 @@ impl Membership {
         }
     }
 
-    /// Checks an address for this node's name. With a `ping`, only a node of the same name answers. Without, the list
-    /// of members there is requested, only to find the name: no list is sent, and nothing of the answer is applied.
-    /// Returns `false` if no stream can be opened now.
+    /// Opens a stream to find out which node owns this node's name. Returns `false` if no stream can be opened now.
+    ///
+    /// With `ping`, it sends a ping addressed to our own name, which only a node of that name answers. Without `ping`,
+    /// it sends an empty push/pull to get the peer's member list. That list is searched for the name, but not merged.
     pub(in crate::membership) fn query_name_owner(
         &self,
         cx: &mut Context,
@@ -95,7 +102,7 @@ impl Membership {
         }
     }
 
-    /// Returns the tombstones that a peer's half contradicts, to be reported to the peer.
+    /// Returns our tombstones of members that the peer still lists as live, so that our answer can correct the peer.
     pub(super) fn contradicted_tombstones(&self, theirs: &PushPull<'_>) -> BTreeSet<MemberId> {
         let buried = |node: NodeState<'_>| {
             let id = self.table.find(&node.alive.node)?;
@@ -105,8 +112,10 @@ impl Membership {
         theirs.nodes().filter(|node| node.state.is_live()).filter_map(buried).collect()
     }
 
-    /// Returns the tombstones that the initiator of an exchange sends: all if two parts of a cluster may hold
-    /// tombstones of each other, otherwise none.
+    /// Returns the tombstones to include in an exchange that this node starts.
+    ///
+    /// When a partition heals, each side may hold tombstones of the other side's members. All tombstones are then
+    /// sent, so that those members can refute their deaths. Other exchanges include none.
     pub(super) fn tombstones_for(&self, purpose: ExchangePurpose) -> BTreeSet<MemberId> {
         match purpose {
             ExchangePurpose::Heal | ExchangePurpose::RestOfJoin => {
@@ -118,7 +127,7 @@ impl Membership {
         }
     }
 
-    /// Composes one half of an exchange: the members, and the application's state if a peer takes both.
+    /// Composes a half with the whole member list, the given tombstones, and the application's state in this `form`.
     pub(super) fn push_pull(
         &mut self,
         cx: &mut Context,
@@ -132,7 +141,8 @@ impl Membership {
         self.compose_half(cx, join, &members, &[], form)
     }
 
-    /// Composes a half with these members, and an encoded inventory or nothing before the application's state.
+    /// Composes a half that consists of `members`, the encoded `inventory` (which may be empty), and the application's
+    /// state. The state is left out if it would make the message too long.
     pub(super) fn compose_half(
         &mut self,
         cx: &mut Context,
@@ -159,11 +169,11 @@ impl Membership {
         if !core::mem::replace(&mut self.channel_states.is_oversize_reported, true) {
             cx.emit(EventKind::StateTooLong { len: state.len(), max: room });
         }
-        // A peer would refuse the whole exchange for the state, and membership matters more.
+        // The peer would reject the oversized message, including the member list. Send the list alone.
         without_state(self, 0)
     }
 
-    /// Writes the header and the records of a half; omits this node if its name belongs to another.
+    /// Writes the header and the records of a half. Omits our own record if we have lost our name to another node.
     fn put_members(
         &self,
         bytes: &mut Vec<u8>,
@@ -203,7 +213,7 @@ impl Membership {
     ) -> bool {
         let joins = match exchange.side {
             Side::Peer => list.join,
-            // A seed cannot choose whether our application is asked.
+            // Go by our own purpose, not by the peer's `join` flag, so that a seed cannot bypass the approval.
             Side::Us { purpose, .. } => {
                 matches!(purpose, ExchangePurpose::Join { .. } | ExchangePurpose::Heal)
             }
@@ -293,7 +303,8 @@ impl Membership {
         let mut accusations =
             if is_difference { DIFFERENCE_ACCUSATIONS_MAX } else { LIST_ACCUSATIONS_MAX };
         let gives_notice = cx.params.exchanges_differences();
-        // A conflict keeps tables different. Only periodic exchanges report it again and again.
+        // A name conflict makes two tables differ permanently. To avoid reporting it at every exchange, we merge a
+        // conflicting record only in periodic exchanges, which are those that carry application state.
         let skips_conflicts = is_difference && list.user_state.is_empty();
         for node in list.nodes() {
             if skips_conflicts && node.state == WireState::ALIVE && self.is_conflicting(cx, &node) {
@@ -308,11 +319,13 @@ impl Membership {
         }
     }
 
-    /// Applies a record of a member that is dead in a peer's list. If it is alive here, it becomes a suspect and is
-    /// told so directly, because gossip may shed the accusation. That uses up one of the `accusations`.
+    /// Merges a record that the peer lists as dead.
     ///
-    /// The sender of a difference is a live member, so its verdict counts like all confirmations. The sender of a whole
-    /// list may have been cut off.
+    /// If we consider the member alive, it becomes a suspect. We notify the suspect directly, because an overloaded
+    /// gossip queue may drop the suspect message. `accusations` is the number of notifications that are still allowed.
+    ///
+    /// A difference comes from a live member, so we trust it enough to shorten the suspicion. A whole list may come
+    /// from a node that was partitioned from the cluster, so the suspicion keeps its normal timeout.
     fn merge_verdict(
         &mut self,
         cx: &mut Context,
@@ -325,7 +338,7 @@ impl Membership {
         let Some(id) = self.table.find(&node.alive.node) else { return };
         let was_suspect = self.table.is_suspect_at(id, node.alive.incarnation);
         if is_difference && *accusations == 0 && !was_suspect && id != self.me.id {
-            // A later exchange brings the verdict again, or the refutation.
+            // Skip the record. A later exchange will report the death again, unless the member has refuted it.
             return;
         }
         self.merge_member(cx, streams, node, provenance);
@@ -341,7 +354,8 @@ impl Membership {
         }
     }
 
-    /// Source of a member's record in a list.
+    /// Classifies a record in a peer's list. The record is first-hand if we started the exchange and the record
+    /// describes the peer or this node.
     fn provenance(
         &self,
         cx: &Context,
@@ -359,8 +373,10 @@ impl Membership {
     }
 }
 
-/// Form in which the initiator of an exchange understands our state. The form follows from its own state, or, for a
-/// joining node that did not know us, from the adverts of its listed members.
+/// Returns the format in which the initiator of an exchange can parse our application state.
+///
+/// The initiator understands per-channel sections if it sent sections itself. A joining node sends no state, so in
+/// that case we check whether all members in its list run Rumormill.
 pub(super) fn state_form_of(exchange: &PushPull<'_>) -> UserState {
     let takes_envelopes = |NodeState { alive, .. }: NodeState<'_>| {
         let versions = Versions::from_wire(&alive.vsn);

@@ -1,5 +1,8 @@
-//! Exchanges of state over streams (`docs/reference/protocol.md#exchange-of-state`): each side sends a *half*, with its members
-//! and the application's state, and merges the other half.
+//! Push/pull exchanges of state over streams (`docs/reference/protocol.md#exchange-of-state`).
+//!
+//! Each side sends one message, called its *half*, with its member list and the application's state. Each side then
+//! merges the half that it received. A node starts an exchange to join through a seed, to heal a partition, and
+//! periodically to repair what gossip has missed.
 //!
 //! | file | contents |
 //! |---|---|
@@ -31,7 +34,7 @@ use crate::streams::{Ending, ExchangePurpose, FailedStream, Role, Streams, UserS
 pub(crate) struct StateExchange {
     pub(crate) peer: SocketAddr,
     side: Side,
-    /// The stream of a peer that waits for our half, which is sent after the verdict.
+    /// The stream on which the peer waits for our half. We send the half once the application has approved the merge.
     waiting: Option<StreamId>,
 }
 
@@ -58,7 +61,7 @@ impl StateExchange {
         Self { peer, side: Side::Us { purpose, sent }, waiting: None }
     }
 
-    /// The seed that this node joins by the exchange.
+    /// Returns the seed's address if this node started the exchange in order to join.
     pub(crate) const fn seed(&self) -> Option<SocketAddr> {
         match self.side {
             Side::Us { purpose: ExchangePurpose::Join { seed }, .. } => Some(seed),
@@ -112,7 +115,8 @@ impl Membership {
         self.seeds.len()
     }
 
-    /// Looks for a lost member at its old address, and for the seeds if this node is alone.
+    /// Tries to heal a partition by contacting a dead member or a missing seed. A node that is alone also contacts
+    /// several of its seeds.
     pub(crate) fn heal_partitions(&mut self, cx: &mut Context, streams: &mut Streams) {
         let is_live = |addr| {
             let member = self.table.find_addr(addr).and_then(|id| self.table.get(id));
@@ -141,8 +145,10 @@ impl Membership {
         }
     }
 
-    /// Exchanges the application's state with a random member, and the members: only their difference if possible. A
-    /// node whose name may be another's needs a whole list.
+    /// Starts the periodic exchange with a random member.
+    ///
+    /// If possible, only the difference between the member tables is exchanged. A node whose name is not yet confirmed
+    /// requests the whole list, because it needs that list to resolve a name conflict.
     pub(crate) fn exchange_state_periodically(&self, cx: &mut Context, streams: &mut Streams) {
         let Some(member) = self.draw_alive_member(cx) else { return };
         let is_able =
@@ -173,7 +179,7 @@ impl Membership {
         draw.first().copied()
     }
 
-    /// Starts a push/pull with a member, to get its own statement.
+    /// Starts a push/pull with a member, to get the member's record first-hand.
     pub(super) fn pull_state_from(
         &self,
         cx: &mut Context,
@@ -242,7 +248,7 @@ impl Membership {
 
     // ── Outcomes of streams ─────────────────────────────────────────────────────────────────────
 
-    /// Records that a stream of this node to an address was answered, so that streams get through to there.
+    /// Records that `peer` has answered on a stream that we opened, which proves that it is reachable by streams.
     pub(crate) fn on_stream_answered(&mut self, cx: &mut Context, peer: SocketAddr) {
         self.reachability.on_stream_answered(cx, &self.table, peer);
     }
@@ -269,8 +275,8 @@ impl Membership {
     ) {
         let failure = stream.failure;
         let is_network = matches!(failure, StreamFailure::Connection | StreamFailure::TimedOut);
-        // If a probe's stream fails too, the member may be dead, and streams need not be at fault. And at an address
-        // known for our name, there is mostly no node.
+        // Not every failure suggests a firewall. A fallback ping also fails if the member is dead. A name query usually
+        // goes to an old address of ours, where no node listens.
         if is_network && !matches!(stream.role, Role::Serve | Role::Ping { .. } | Role::NameQuery) {
             let (table, me) = (&self.table, self.me.id);
             self.reachability.on_stream_failed(cx, table, me, stream.peer);

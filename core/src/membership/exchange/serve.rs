@@ -1,4 +1,4 @@
-//! Requests of peers on streams that they opened.
+//! Answers the pings and push/pull requests that peers send over streams.
 
 use super::StateExchange;
 use super::lists::state_form_of;
@@ -10,7 +10,7 @@ use crate::wire::encoded;
 use crate::wire::message::{Ack, Ping};
 use crate::wire::stream::{PushPull, StreamError};
 
-/// Answer to a refused peer.
+/// The error text that a peer receives if its merge is refused.
 const REFUSAL: &str = "the merge was refused";
 
 impl Membership {
@@ -27,12 +27,12 @@ impl Membership {
             return Ok(());
         }
         if self.leaving.has_begun() && *ping.source.node == *self.me.name.as_bytes() {
-            // Our successor under this name asks whether we are still here.
+            // A new node with our name is checking whether the name is in use. We are leaving, so stay silent.
             streams.close(cx, id);
             return Ok(());
         }
         if self.name_claim.is_inquiry_ping(ping.seq) {
-            // This node has connected to itself, at an address known for its name.
+            // This is our own ping, sent to find a node with our name. The address in question is therefore ours.
             self.confirm_name();
             streams.close(cx, id);
             return Ok(());
@@ -53,8 +53,9 @@ impl Membership {
         streams.write_answer(cx, id, half)
     }
 
-    /// Sends our half of an approved exchange, if a peer began it. Fails if the peer no longer waits: that peer does not
-    /// consider itself joined, and will come again.
+    /// Sends our half after the application has approved an exchange that a peer started.
+    ///
+    /// Fails if the peer has closed the stream meanwhile. That peer does not consider itself joined, and will retry.
     pub(crate) fn answer_approved_exchange(
         &mut self,
         cx: &mut Context,
@@ -69,7 +70,7 @@ impl Membership {
         }
     }
 
-    /// Tells the peer that the application, or this node in its place, refuses the exchange.
+    /// Tells the peer that the exchange is refused, if the peer is still waiting for our answer.
     pub(crate) fn refuse_exchange(
         &self,
         cx: &mut Context,

@@ -1,4 +1,8 @@
-//! Record of one member in the table.
+//! The record of one member in the member table.
+//!
+//! A Rumormill member adds its own tag, the *advert*, to its metadata (*meta*). The advert lists the protocol extensions
+//! that the member supports. One of them is the *envelope*, Rumormill's header inside a memberlist user message. The
+//! others concern the ways in which broadcasts (*rumours*) travel: along fixed *links* to neighbours, or through relays.
 
 use alloc::boxed::Box;
 
@@ -19,7 +23,8 @@ use crate::wire::tags::{
 #[derive(Clone, Debug)]
 pub(crate) struct Record {
     pub(crate) name: NodeName,
-    /// The first 16 bits of the name's positions in both rings of the floor: a hash that all nodes agree on.
+    /// A hash of the name that is equal on all nodes. It consists of the top 16 bits of the member's position in each
+    /// of the two hash rings from which broadcast neighbours are chosen.
     pub(crate) name_key: u32,
     pub(crate) addr: NodeAddr,
     meta: Box<[u8]>,
@@ -28,24 +33,24 @@ pub(crate) struct Record {
     pub(crate) state: MemberState,
     pub(crate) since: Instant,
     flags: Flags,
-    /// Generation of the slot, from the table.
+    /// Generation of the slot that holds this record. The table sets it on insertion.
     pub(super) generation: u32,
 }
 
-/// Flags in a byte.
+/// The tombstone bit, and bits cached from the advert so that the meta need not be parsed for each message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Flags(u8);
 
 impl Flags {
-    /// Capability from the member's tag, cached so that the meta need not be parsed for each message.
+    /// The member understands envelopes.
     const TAKES_ENVELOPES: u8 = 1;
     /// The record is a tombstone: the member has been gone for so long that the cluster no longer counts it.
     const TOMBSTONE: u8 = 2;
-    /// Capability from the member's tag, cached too.
+    /// The member sends rumours along links.
     const FOLLOWS_LINKS: u8 = 4;
-    /// Capability from the member's tag, cached too.
+    /// The member can exchange differences between member tables.
     const TAKES_DIFFERENCES: u8 = 8;
-    /// Capability and place from the member's tag, cached too.
+    /// This bit and the next two describe the member's role in relaying broadcasts.
     const IS_REMOTE: u8 = 0x20;
     const RELAYS: u8 = 0x40;
     const IS_ANCHOR: u8 = 0x80;
@@ -60,7 +65,7 @@ impl Flags {
 }
 
 impl Record {
-    /// Record of a newcomer by its own statement, alive since `now`.
+    /// Creates the record of a new member from its alive message.
     pub(crate) fn alive(name: NodeName, claim: &Claim<'_>, now: Instant) -> Self {
         let prefix = |ring| (ring_position(ring, name.as_bytes()) >> 112) as u32;
         let mut record = Self {
@@ -103,18 +108,18 @@ impl Record {
         self.flags.set(Flags::TAKES_DIFFERENCES, capabilities & CAPABILITY_DIFFERENCES != 0);
     }
 
-    /// The first 16 bits of the member's position in ring 0 or 1 of the floor.
+    /// Returns the top 16 bits of the member's position in hash ring 0 or 1.
     pub(crate) const fn ring_prefix(&self, ring: usize) -> u16 {
         let bytes = self.name_key.to_be_bytes();
         u16::from_be_bytes([bytes[2 * ring], bytes[2 * ring + 1]])
     }
 
-    /// Our tag in the member's meta, parsed at each call.
+    /// Parses the advert from the member's meta. The result is not cached.
     pub(crate) fn advert(&self) -> Option<Advert> {
         Advert::find(&self.meta)
     }
 
-    /// Returns whether both records hold the same statement about the same member, regardless of time.
+    /// Returns whether both records have the same name, address, incarnation, versions and meta.
     pub(crate) fn states_the_same(&self, other: &Self) -> bool {
         let statement = |record: &Self| (record.addr, record.incarnation, record.versions);
         self.name == other.name && statement(self) == statement(other) && self.meta == other.meta
@@ -130,7 +135,7 @@ impl Record {
             meta: &self.meta,
             versions: self.versions,
             advert: self.advert(),
-            // The record has no such fields: the node adds the values.
+            // The record does not store these two values. `Membership::view` fills them in.
             reach: Reach::default(),
             rtt: None,
         }
@@ -165,12 +170,12 @@ impl Record {
             || self.has_version_capability(CAPABILITY_DIFFERENCES)
     }
 
-    /// Code of the zone that the member names.
+    /// Returns the numeric code of the member's zone, if it advertises a zone.
     pub(crate) fn zone(&self) -> Option<u64> {
         self.advert().map(|advert| advert.zone).filter(|&code| code != 0)
     }
 
-    /// Returns whether a `zone` is given, and the member names another.
+    /// Returns whether the member advertises a zone other than `zone`. Returns `false` if either zone is missing.
     pub(crate) fn is_outside(&self, zone: Option<Zone>) -> bool {
         zone.is_some() && self.zone().is_some_and(|code| code != Zone::code(zone))
     }
@@ -188,13 +193,14 @@ impl Record {
         self.flags.has(Flags::IS_REMOTE)
     }
 
-    /// The member's place on the relay route, parsed at each call. A member without our tag is in region 0.
+    /// Parses the member's region and relay role from its advert. A member without an advert is in region 0.
     pub(crate) fn place(&self) -> Place {
         self.advert().map_or_else(Place::default, |advert| Place::of(advert.capabilities))
     }
 
-    /// Returns whether a member of ours sends rumours to random members: one in mode `classic`, or of a version without
-    /// the capability to follow links.
+    /// Returns whether the member runs Rumormill but gossips rumours to random members instead of along links.
+    ///
+    /// That is the case in mode `classic`, and in releases that do not support links.
     pub(crate) fn is_unlinked(&self) -> bool {
         self.takes_envelopes() && !self.follows_links()
     }

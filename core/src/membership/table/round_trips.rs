@@ -1,5 +1,7 @@
-//! Round trips to members. They are apart from the records: every probe changes a round trip and nothing else, and
-//! would end the sharing of a page each time.
+//! The smoothed round-trip time to each member.
+//!
+//! These times are stored outside the member records. Simulated nodes share pages of records copy-on-write, so a time
+//! inside a record would make every probe copy a page.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -10,8 +12,7 @@ use core::time::Duration;
 pub(crate) struct Rtt(u32);
 
 impl Rtt {
-    /// Takes a measurement into account: an eighth of the difference, rounded, as TCP's estimate
-    /// does (RFC 6298 §2).
+    /// Adds a sample to the moving average with a weight of 1/8, as TCP does (RFC 6298 §2).
     pub(crate) fn measure(&mut self, sample: Duration) {
         let sample = u32::try_from(sample.as_micros()).unwrap_or(u32::MAX).max(1);
         let smoothed = match self.0 {
@@ -26,10 +27,10 @@ impl Rtt {
     }
 }
 
-/// Members in a piece.
+/// Number of members whose round-trip times share one allocation, called a piece.
 const PIECE_LEN: usize = 64;
 
-/// Round trips by slot, in pieces allocated at the first measurement.
+/// Round-trip times, indexed by the member's slot in the table. Each piece is allocated when it is first written.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RoundTrips(Vec<Option<Box<[Rtt; PIECE_LEN]>>>);
 

@@ -1,7 +1,7 @@
-//! Storage of records in pages, which tables share until one of them changes a page.
+//! The slab that stores member records, in copy-on-write pages.
 //!
-//! Nodes that know each other from the start differ in little. Each pays for the pages that it changed,
-//! not for all members.
+//! The nodes of a simulation have almost identical member tables. They share the pages, so each node needs memory only
+//! for the pages that it has changed.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -10,8 +10,7 @@ use core::array;
 use super::Record;
 use crate::membership::member::MemberId;
 
-/// Number of records in a page. A longer page costs more to copy for a single change, a shorter page has more overhead:
-/// 24 bytes beside its records.
+/// Number of records in a page. Larger pages are more expensive to copy, but each page has 24 bytes of overhead.
 const PAGE_LEN: usize = 32;
 
 /// Slot for a record. The generation distinguishes successive records of the slot.
@@ -39,7 +38,7 @@ pub(crate) struct Slots {
     pages: Vec<Arc<[Slot; PAGE_LEN]>>,
     /// Number of slots ever taken; all later ones are free.
     used: usize,
-    /// A bit for each slot whose record is shared with other tables, but not known to this one yet.
+    /// One bit per slot. A set bit hides a shared record, because this node has not learned of the member yet.
     hidden: Vec<u64>,
 }
 

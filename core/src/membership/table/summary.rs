@@ -1,18 +1,20 @@
-//! Sums over the live members of a table, kept up to date at each change, and the hash of a record that enters them
-//! (`docs/reference/protocol.md#differences`).
+//! Running totals over the live members of a member table (`docs/reference/protocol.md#differences`).
+//!
+//! One total is the *digest*, the sum of the hashes of all live records. Two nodes compare their digests to find out
+//! whether their tables differ. The other totals count members by the protocol extensions that they support.
 
 use core::net::IpAddr;
 
 use super::Record;
 use crate::wire::difference::{Fingerprint, TableDigest};
 
-/// Sums over live members.
+/// The digest of the live members, and their counts by capability.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) digest: TableDigest,
     /// Number of members that exchange no differences, and so depend on gossip.
     pub(crate) gossip_only: usize,
-    /// Number of members that do not understand our envelope.
+    /// Number of plain memberlist or Serf members, which do not understand Rumormill's message envelope.
     pub(crate) plain: usize,
     /// Number of members that send rumours along links.
     pub(crate) linked: usize,
@@ -44,9 +46,13 @@ impl Record {
         Fingerprint { name_key: self.name_key, checksum: u16::from_be_bytes([high, low]) }
     }
 
-    /// Hash of name, incarnation and address. Alive and suspect hash alike: suspicions spread by gossip alone, since
-    /// every node that takes one from a list counts as a further accuser. An exchange hashes all records at both ends,
-    /// so this is much cheaper than SipHash; a forged collision hides no more than the forged record.
+    /// Hashes the member's name, incarnation and address.
+    ///
+    /// The state is left out, so that a suspicion causes no exchange. Suspicions should spread only by gossip, because
+    /// each node that merges one from a member list counts as another accuser.
+    ///
+    /// Both sides of an exchange hash all their records, so the function is much cheaper than `SipHash`. An attacker
+    /// gains little from a collision, which only hides the forged record itself.
     #[allow(clippy::cast_possible_truncation, reason = "takes parts of numbers")]
     fn hash(&self, salt: u64) -> u32 {
         let ip = match self.addr.socket_addr().ip() {

@@ -1,9 +1,11 @@
-//! Tombstones: records of members that have been gone for longer than gossip goes to the dead.
+//! Tombstones: the records of members that died or left so long ago that they no longer receive gossip.
 //!
-//! memberlist forgets such members and their last incarnation: a member that was off the network for longer brings
-//! stale news of a dead member, and revives it everywhere. Here the record stays, and with it the precedence over older
-//! statements. A tombstone is not probed, gets no gossip, and does not count as part of the cluster; exchanges of state
-//! mention it only to members concerned.
+//! memberlist forgets such a member, including its last incarnation. Suppose that A dies while B is disconnected. When
+//! B returns, it still lists A as alive, and so revives A in the whole cluster. We keep A's record as a tombstone, whose
+//! incarnation shows that B's entry is stale.
+//!
+//! A tombstone is not probed, and does not count towards the cluster size. A push/pull includes it only to correct a
+//! peer that lists the member as live, or to heal a partition.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -17,23 +19,26 @@ use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::message::NodeAddr;
 
-/// Bounds on the maximum number of tombstones. In between, the maximum is the highest number of live members that
-/// the table has had. The present number would not do: a cluster that shrinks would drop tombstones just when it needs
-/// the most. The upper bound holds against a peer that invents members.
+/// Lower and upper bound of the limit on the number of tombstones.
+///
+/// Between these bounds, the limit is the peak number of live members. With the current number, a shrinking cluster
+/// would drop tombstones just when it needs them most. The upper bound protects against a peer that invents members.
 const TOMBSTONES_MAX: (usize, usize) = (32, 1_024);
 
 /// Retention of dead members and of those that left.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Retention {
-    /// Time as part of the cluster.
+    /// Time after its death for which a member still counts as part of the cluster. It then becomes a tombstone.
     pub(crate) gossip: Duration,
-    /// Time as a tombstone, counted from the death.
+    /// Time after the member's death at which its tombstone is removed.
     pub(crate) tombstones: Duration,
 }
 
 impl Table {
-    /// Turns members other than `me` that have long been dead or left into tombstones, drops and reports the tombstones
-    /// that are too old or too many, then shuffles the probe order (`docs/reference/protocol.md#gossip`).
+    /// Cleans up at the end of a probe round, and shuffles the probe order (`docs/reference/protocol.md#gossip`).
+    ///
+    /// Members other than `me` that have been gone for longer than `keep.gossip` become tombstones. Expired and surplus
+    /// tombstones are removed, and `reaped` is called for each of them.
     pub(crate) fn reap_and_shuffle(
         &mut self,
         me: MemberId,
