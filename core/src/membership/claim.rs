@@ -96,7 +96,8 @@ fn check_versions(versions: Versions) -> Result<(), BadClaim> {
 }
 
 /// Returns whether two nodes can exchange state: each understands the versions that the other speaks
-/// (`docs/reference/protocol.md#versions`). A single member that is incompatible with the local node makes every push/pull fail.
+/// (`docs/reference/protocol.md#versions`). A single member that is incompatible with the local node makes every
+/// push/pull fail.
 pub(super) fn can_exchange(one: Versions, other: Versions) -> bool {
     understands(one, other) && understands(other, one)
 }

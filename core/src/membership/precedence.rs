@@ -228,7 +228,8 @@ mod tests {
     }
 
     /// Draws the rules as a table. Each row is a known state. Each column is a message, at an incarnation below, equal
-    /// to and above the known one. The symbols are `.` for stale, `!` for accepted, `+` for confirms and `^` for amends.
+    /// to and above the known one. The symbols are `.` for stale, `!` for accepted, `+` for confirms and `^` for
+    /// amends.
     #[test]
     fn precedence_is_the_table_of_the_protocol_page() {
         let mut picture = String::new();

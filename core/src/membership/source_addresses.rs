@@ -44,7 +44,8 @@ impl SourceAddresses {
         }
     }
 
-    /// Maps a source address to the advertised address of the member that sends from it. Returns `from` if there is none.
+    /// Maps a source address to the advertised address of the member that sends from it. Returns `from` if there is
+    /// none.
     pub(super) fn resolve(&self, table: &Table, from: SocketAddr) -> SocketAddr {
         let member = self.at.get(&from).and_then(|&id| table.get(id));
         let member = member.filter(|record| !record.is_tombstone());

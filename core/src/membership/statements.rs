@@ -134,7 +134,8 @@ impl Membership {
         cx.params.allows(claim.addr.socket_addr().ip())
     }
 
-    /// Applies a validated alive message, unless it must be refuted, delayed, approved first, or reported as a conflict.
+    /// Applies a validated alive message, unless it must be refuted, delayed, approved first, or reported as a
+    /// conflict.
     pub(super) fn apply_claim(
         &mut self,
         cx: &mut Context,
@@ -217,7 +218,8 @@ impl Membership {
 
     /// Handles a dead message.
     ///
-    /// `is_answer` is true if the same datagram acknowledges one of our probes, which proves that we can reach the sender.
+    /// `is_answer` is true if the same datagram acknowledges one of our probes, which proves that we can reach the
+    /// sender.
     pub(crate) fn on_dead(
         &mut self,
         cx: &mut Context,
@@ -246,8 +248,8 @@ impl Membership {
         self.mark_gone(cx, id, dead.incarnation, state, reporter);
     }
 
-    /// Applies a peer's view of a member, from a push/pull (`docs/reference/protocol.md#exchange-of-state`). A member that is
-    /// dead there becomes only suspect here, and so has a chance to refute.
+    /// Applies a peer's view of a member, from a push/pull (`docs/reference/protocol.md#exchange-of-state`). A member
+    /// that is dead there becomes only suspect here, and so has a chance to refute.
     pub(super) fn merge_member(
         &mut self,
         cx: &mut Context,

@@ -1,4 +1,4 @@
-//! Read access for programs.
+//! The read-only methods of [`Node`]: members, coordinates, counters and queue sizes.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -13,13 +13,15 @@ use crate::membership::member::{Member, Members};
 use crate::stats::Stats;
 
 impl Node {
-    /// All known members, including dead ones and this node, in the order of their discovery.
-    /// `members().live().with("role", "web")` are the live members with this [tag](Member::tag).
+    /// Returns all known members, including dead ones and this node.
+    ///
+    /// The result can be filtered. For example, `members().live().with("role", "web")` yields the live members whose
+    /// [tag](Member::tag) `role` is `web`. Members appear roughly in the order of their discovery.
     pub fn members(&self) -> Members<impl Iterator<Item = Member<'_>> + '_> {
         Members(self.membership.table().iter().map(|(id, record)| self.membership.view(id, record)))
     }
 
-    /// All members at an address, seldom more than one, without a search through all members.
+    /// Returns the members at an address, using an index. There is rarely more than one.
     pub fn members_at(&self, addr: SocketAddr) -> Members<impl Iterator<Item = Member<'_>> + '_> {
         Members(
             self.membership.table().at(addr).map(|(id, record)| self.membership.view(id, record)),
@@ -32,11 +34,13 @@ impl Node {
         self.membership.table().live()
     }
 
-    /// Version of the member list. It changes whenever a member comes, goes, moves, or changes its statements about
-    /// itself, including this node. While it is the same, the list need not be read again.
+    /// Returns a number that changes whenever the member list does.
+    ///
+    /// The number changes when any member, including this node, joins, goes away, moves or changes its metadata. While
+    /// the number stays the same, you need not read the list again.
     #[must_use]
     pub fn members_version(&self) -> u64 {
-        // Both numbers only grow. A changed statement of this node gets a new incarnation.
+        // Both terms only grow. Every change of our own record raises our incarnation, and so changes the sum.
         self.membership.table().version() + u64::from(self.membership.my_record().incarnation.0)
     }
 
@@ -53,15 +57,16 @@ impl Node {
         self.membership.my_record().view()
     }
 
-    /// Own coordinate of this node; `None` without [`Config::coordinates`](crate::Config::coordinates).
+    /// Returns this node's network coordinate; `None` if [`Config::coordinates`](crate::Config::coordinates) is off.
     #[must_use]
     pub fn coordinate(&self) -> Option<&Coordinate> {
         self.cx.params.coordinates.then(|| self.membership.coordinates().own())
     }
 
-    /// Last known coordinate of a member; `None` if its acks carry none. Of more than 4 096 members, the last ones that
-    /// answered are known. The round trip between any two is the [`distance`](Coordinate::distance) between their
-    /// coordinates.
+    /// Returns the last known network coordinate of a member; `None` if the member's acks carry no coordinate.
+    ///
+    /// The node keeps coordinates for the 4 096 members that answered most recently. To estimate the round-trip time
+    /// between two members, take the [`distance`](Coordinate::distance) between their coordinates.
     #[must_use]
     pub fn coordinate_of(&self, name: &[u8]) -> Option<&Coordinate> {
         let own = self.coordinate()?;
@@ -72,15 +77,17 @@ impl Node {
         self.membership.coordinates().of(member)
     }
 
-    /// Expected round trip to a member, by the coordinates of both; `None` without coordinates. The measured value is
-    /// [`Member::rtt`](crate::Member::rtt).
+    /// Estimates the round-trip time to a member from network coordinates; `None` if a coordinate is missing.
+    ///
+    /// For the measured time, see [`Member::rtt`](crate::Member::rtt).
     #[must_use]
     pub fn rtt(&self, name: &[u8]) -> Option<Duration> {
         Some(self.coordinate()?.distance(self.coordinate_of(name)?))
     }
 
-    /// The local health score: 0 is healthy, up to `awareness_max - 1`. It stretches the probe
-    /// interval.
+    /// Returns Lifeguard's local health score, from 0 (healthy) to `awareness_max - 1`.
+    ///
+    /// A probe may take `score + 1` probe intervals, so a slow node waits longer before it suspects a member.
     #[must_use]
     pub fn health(&self) -> u32 {
         self.membership.health()
@@ -113,21 +120,23 @@ impl Node {
     /// }
     /// ```
     ///
-    /// A node joins with its first call of [`join`](Self::join), or when it first learns of another member, whichever
-    /// comes first. A broadcast that arrives late because of a partition is no replay. Ask at any time after the event.
+    /// The time of the join is the first call of [`join`](Self::join), or the moment when the node first learns of
+    /// another member, whichever comes first. A broadcast that merely arrives late because of a partition is not a
+    /// replay. You can call this method at any time after the event.
     ///
-    /// The answer rests on the age that each copy states, so the clocks of the hosts need not agree. `true` is certain,
-    /// unless a member lies. These replays get `false`:
+    /// Each broadcast carries its age, so the hosts' clocks need not agree. A result of `true` is always right, unless
+    /// a member lies about the age. The method wrongly returns `false` for these replays:
     ///
     /// - A broadcast that was started just before the join. The age leaves out the time on links, in socket buffers and
     ///   in the origin's [backlog](Self::is_backlogged), and up to a millisecond for each hop.
-    /// - A bare message, which states no age: see [`RumorId::Content`].
-    /// - A broadcast that arrives more than 65 s after the join, because ages end there. By default, no payload is kept
-    ///   for that long.
-    /// - Broadcasts of further origins, once [`members_max`](crate::Config::members_max) boots of origins have had a
-    ///   replay.
+    /// - A plain memberlist message, which carries no age: see [`RumorId::Content`].
+    /// - A broadcast that arrives more than 65 s after the join, because the age field cannot hold more. By default, no
+    ///   payload is kept for that long.
+    /// - A broadcast from a new origin, once the node has recorded replays from
+    ///   [`members_max`](crate::Config::members_max) origins. Each restart of an origin counts separately.
     ///
-    /// So this is no exactly-once delivery. For that, store the [`RumorId`] together with the effect of the command.
+    /// This method therefore does not give you exactly-once delivery. For that, store the [`RumorId`] together with the
+    /// effect of the command.
     #[must_use]
     pub fn is_replayed(&self, id: &RumorId) -> bool {
         self.broadcast.is_replayed(id)
@@ -145,14 +154,17 @@ impl Node {
         self.membership.updates_waiting()
     }
 
-    /// Bytes of the rumours that wait to be sent, rest before they are repeated, or are repeated to plain
-    /// members: each at most [`Config::rumor_queue_bytes_max`](crate::Config::rumor_queue_bytes_max).
+    /// Returns the total size in bytes of the three queues of rumours.
+    ///
+    /// One queue holds rumours that are ready to be sent. The second holds rumours whose retransmission is delayed, and
+    /// the third holds rumours for plain memberlist members. Each queue is limited to
+    /// [`Config::rumor_queue_bytes_max`](crate::Config::rumor_queue_bytes_max).
     #[must_use]
     pub fn rumor_bytes_waiting(&self) -> usize {
         self.broadcast.bytes_waiting()
     }
 
-    /// Bytes of the payloads that are kept for members that ask for them.
+    /// Returns the total size in bytes of the payloads that are cached so that other members can request them.
     #[must_use]
     pub fn payload_bytes_kept(&self) -> usize {
         self.broadcast.bytes_kept()
@@ -189,16 +201,18 @@ impl Node {
         self.streams.len()
     }
 
-    /// Returns whether writers should wait before they [`broadcast`](Self::broadcast) more, because the cluster does not
-    /// take this node's broadcasts as fast as they come.
+    /// Returns whether this node is broadcasting faster than the cluster can receive. If so, wait before you call
+    /// [`broadcast`](Self::broadcast) again.
     ///
-    /// The answer changes only within calls of this node, so ask again after each time that you have polled its output.
-    /// `broadcast` accepts payloads all the same, and queues up to
-    /// [`ExtraConfig::relay_bytes_max`](crate::ExtraConfig::relay_bytes_max) of them. It drops any further ones, and the
-    /// other members report those as [missed](crate::EventKind::RumorsMissed).
+    /// The result changes only during calls to this node, so check again each time you have polled its output.
     ///
-    /// Only the relay route has acknowledgements from which it could tell. So the answer is `false` in the modes that
-    /// gossip at ticks, with listed links, and while a member of an earlier release is present.
+    /// `broadcast` does not fail while the node is backlogged. It queues up to
+    /// [`ExtraConfig::relay_bytes_max`](crate::ExtraConfig::relay_bytes_max) bytes, and drops further payloads. The
+    /// other members report the dropped payloads as [missed](crate::EventKind::RumorsMissed).
+    ///
+    /// This backpressure needs acknowledgements, which only the relay route has. The result is therefore always `false`
+    /// in the modes that gossip at ticks, with a configured list of links, and while a member of an earlier release is
+    /// present.
     #[must_use]
     pub fn is_backlogged(&self) -> bool {
         self.broadcast.is_backlogged()
@@ -211,16 +225,20 @@ impl Node {
         self.broadcast.relay_figures().bytes
     }
 
-    /// Bytes of the largest payload that [`broadcast`](Self::broadcast) takes now. With
-    /// [`Config::quick`](crate::Config::quick) that is 5 MiB, but 256 KiB while a member of ours does not relay: one of
-    /// an earlier release, in mode `classic`, or with listed links only.
+    /// Returns the maximum payload size in bytes that [`broadcast`](Self::broadcast) currently accepts.
+    ///
+    /// With [`Config::quick`](crate::Config::quick), the maximum is 5 MiB. It drops to 256 KiB while any Rumormill
+    /// member does not relay broadcasts. A member does not relay if it runs an earlier release, is in mode `classic`,
+    /// or uses only a configured list of links.
     #[must_use]
     pub fn broadcast_len_max(&self) -> usize {
         self.broadcast.rumor_payload_max(&self.cx, &self.membership)
     }
 
-    /// The plain memberlist members that this node brings rumours of channel 0 to, in the mode
-    /// `matching`, as of its last gossip tick: each has two such proxies, where there are two of ours.
+    /// Returns the plain memberlist members for which this node acts as a proxy, as of its last gossip tick.
+    ///
+    /// In mode `matching`, each plain member receives the rumours of channel 0 through two Rumormill members, its
+    /// proxies. It has a single proxy if the cluster has only one Rumormill member.
     pub fn stands_in_for(&self) -> impl Iterator<Item = &NodeName> {
         let records = self
             .broadcast
@@ -230,8 +248,10 @@ impl Node {
         records.map(|record| &record.name)
     }
 
-    /// Addresses of this node's links in the modes that have links: those of its list, and in the mode `matching` also
-    /// ring neighbours and near members. Some may have no member at present.
+    /// Returns the addresses of this node's links, which are the neighbours to which it forwards broadcasts.
+    ///
+    /// The links are the configured addresses and, in mode `matching`, ring neighbours and nearby members. A link may
+    /// be an address at which there is currently no member.
     pub fn links(&self) -> impl Iterator<Item = SocketAddr> + '_ {
         self.broadcast.link_addrs()
     }

@@ -1,5 +1,8 @@
-//! From an intent to bytes. Datagrams with both membership updates and rumours are written here; [`Broadcast`](crate::broadcast::Broadcast)
-//! writes those that are its own.
+//! Encodes outgoing datagrams at the moment when the program polls for them.
+//!
+//! The parts of the node do not queue bytes. They queue an [`Intent`], such as "ping this member". This module turns
+//! the intent into a datagram, and fills the spare room with the latest gossip: membership updates first, and then
+//! broadcasts (*rumours*). [`Broadcast`](crate::broadcast::Broadcast) encodes the datagrams of its own protocols.
 
 use core::net::SocketAddr;
 
@@ -52,7 +55,7 @@ impl Node {
                 let is_current = asker.version == self.membership.table().version();
                 let asker =
                     if is_current { asker.member } else { self.membership.table().find_addr(to) };
-                // Non-members get no news, and so no payload either.
+                // The ack to a non-member must stay small to prevent amplification, so it has no payload.
                 self.compose_answer(to, asker, reports_death, buf, |node, is_member, out| {
                     let payload = node.membership.coordinates().payload(&node.cx.params);
                     let payload = if is_member { payload } else { &[] };
@@ -100,7 +103,7 @@ impl Node {
         }
     }
 
-    /// Writes a user message for a single member, without its type byte.
+    /// Writes a user message for a single member. `message` must not include the type byte, which is added here.
     fn compose_message(
         &mut self,
         cause: Cause,
@@ -120,8 +123,10 @@ impl Node {
         self.cx.finish(addr, &mut writer)
     }
 
-    /// Writes a probe. For a suspect, the accusation is included, so that it can refute at once (Lifeguard §IV-C), and
-    /// no other news: the datagram should arrive.
+    /// Writes the ping of a probe.
+    ///
+    /// A ping to a suspect includes the suspect message, so that the member can refute at once (Lifeguard §IV-C). It
+    /// includes no other gossip, because a small datagram is more likely to arrive.
     fn compose_ping(&mut self, target: MemberId, seq: SeqNo, buf: &mut [u8]) -> Option<Output> {
         self.cx.datagram.begin(Cause::Probe);
         let record = self.membership.table().get(target)?;
@@ -140,7 +145,7 @@ impl Node {
         self.cx.finish(addr, &mut writer)
     }
 
-    /// Writes the accusation of a member that is still suspected, for that member.
+    /// Writes a datagram that tells a suspect of the suspicion. Returns `None` if the member is no longer suspected.
     fn compose_accusation(&mut self, suspect: MemberId, buf: &mut [u8]) -> Option<Output> {
         self.cx.datagram.begin(Cause::Tick);
         let record = self
@@ -180,7 +185,7 @@ impl Node {
         })
     }
 
-    /// Writes a message to a member, with as much news beside it as fits. memberlist sends these without a checksum.
+    /// Writes a message to a member, and piggybacks as much gossip as fits. As in memberlist, there is no checksum.
     fn compose_to_member(
         &mut self,
         to: MemberId,
@@ -199,9 +204,11 @@ impl Node {
         self.cx.finish(addr, &mut writer)
     }
 
-    /// Writes an answer to an address. News is added only for members: non-members get no more than they sent. A member
-    /// that this node considers dead or left is informed, because it might never learn of that otherwise: all other
-    /// members have stopped their gossip to it.
+    /// Writes an ack or a nack.
+    ///
+    /// Gossip is piggybacked only for members, so that a non-member gets little more than it sent. If we consider the
+    /// recipient dead or departed, we add a dead message. The recipient might otherwise never find out, because the
+    /// other members have stopped gossiping to it.
     fn compose_answer(
         &mut self,
         to: SocketAddr,
@@ -220,14 +227,14 @@ impl Node {
             let left = record.state == MemberState::Left;
             let verdict =
                 accusation_of(record, if left { &record.name } else { &self.membership.me().name });
-            // The verdict is piggybacked only if there is room.
+            // The dead message is optional, so ignore the error if it does not fit.
             let _ = writer.part(|out| verdict.encode(MessageType::DEAD, out));
         }
         let is_comparing =
             |record: &Record| self.membership.exchanges_differences_with(&self.cx, record);
         if self.cx.datagram.cause == Cause::Ack && member.is_some_and(is_comparing) {
             let digest = self.membership.table().summary().digest;
-            // Without room, the next probe compares the tables.
+            // The digest of our member table is optional too. If it does not fit, a later probe compares the tables.
             let _ = writer
                 .part(|out| out.put(&[MessageType::USER.0]).and_then(|()| digest.encode(out)));
         }
@@ -256,7 +263,7 @@ impl Node {
         if self.cx.params.rumor_piggyback { Load::Both } else { Load::Updates }
     }
 
-    /// Fills a datagram with news: members first, then rumours.
+    /// Fills the rest of a datagram with gossip: membership updates first, then rumours.
     fn fill(&mut self, writer: &mut PacketWriter<'_>, load: Load, recipient: Recipient) {
         let has_updates = self.membership.updates_waiting() > 0;
         let is_tick = self.cx.datagram.cause == Cause::Tick;

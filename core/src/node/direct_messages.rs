@@ -1,4 +1,7 @@
-//! Reliable direct messages: the calls of the application, and the steps that concern more than one part.
+//! The methods of [`Node`] for reliable messages to a single member.
+//!
+//! The queues and sessions are in [`Direct`]. This module connects them to the member table, the streams and the
+//! events.
 
 use super::Node;
 use super::user_messages::find_recipient;
@@ -43,15 +46,15 @@ impl Node {
     /// }
     /// ```
     ///
-    /// Members of memberlist and of release 0.1.3 get one stream for each message, one after the other. They do not
-    /// learn the sender's name, and they send no acknowledgement: a message counts as delivered when the member closes
-    /// the stream, which a member that refuses the message may do, too.
+    /// Members that run memberlist or release 0.1.3 get one stream per message, one message at a time. They do not
+    /// learn the sender's name, and they send no acknowledgement. A message counts as delivered when such a member
+    /// closes the stream, although the member may have rejected the message.
     ///
     /// # Errors
     ///
-    /// [`SendError`]; nothing was queued. After [`SendError::BuffersFull`], try again when messages have been
-    /// acknowledged: the member has 8 MiB queued, or all members together
-    /// [`stream_buffers_max`](crate::Config::stream_buffers_max). Each message counts 128 bytes more than its payload.
+    /// Returns a [`SendError`] if the message was not queued. [`SendError::BuffersFull`] means that 8 MiB are queued
+    /// for this member, or [`stream_buffers_max`](crate::Config::stream_buffers_max) for all members together. Try
+    /// again after earlier messages have been acknowledged. Each message counts as its payload plus 128 bytes.
     pub fn send_reliable(
         &mut self,
         now: Instant,
@@ -63,9 +66,11 @@ impl Node {
         self.enqueue_message(to, channel, payload)
     }
 
-    /// Returns whether the outcome of a message for `to` is still open. Once this is false, the message was
-    /// acknowledged, unless its [`EventKind::MessageFailed`](crate::EventKind::MessageFailed) has been polled. The
-    /// messages for one member end in order, so a runtime needs to ask only about the oldest.
+    /// Returns whether a message to `to` is still waiting for its outcome.
+    ///
+    /// Once this returns `false`, the message was acknowledged, unless you have already polled an
+    /// [`EventKind::MessageFailed`](crate::EventKind::MessageFailed) for it. The messages to one member complete in
+    /// order, so a runtime only needs to check the oldest one.
     #[must_use]
     pub fn is_message_pending(&self, to: &NodeName, id: MessageId) -> bool {
         self.direct.is_pending(to, id)
@@ -78,10 +83,11 @@ impl Node {
         self.direct.queued_bytes(to)
     }
 
-    /// Pauses or resumes the events about reliable messages, both received and failed ones. A runtime pauses them while
-    /// its application is behind, and senders then wait for their acknowledgements. A pause of
-    /// [`stream_timeout`](crate::Config::stream_timeout) makes their messages fail. Messages from members of memberlist
-    /// and of release 0.1.3 cannot be paused.
+    /// Pauses or resumes the events about received and failed reliable messages.
+    ///
+    /// A runtime uses this for backpressure while its application is behind. A paused node acknowledges no further
+    /// messages, so the senders have to wait. If the pause lasts for [`stream_timeout`](crate::Config::stream_timeout),
+    /// their messages fail. Messages from members that run memberlist or release 0.1.3 cannot be paused.
     pub const fn set_messages_paused(&mut self, is_paused: bool) {
         self.direct.set_paused(is_paused);
     }
@@ -92,7 +98,8 @@ impl Node {
         channel: Channel,
         payload: &[u8],
     ) -> Result<MessageId, SendError> {
-        // An application that sends each failed message again must not keep the node from leaving.
+        // Reject messages once the deadline for leaving has passed. Otherwise an application that resends every failed
+        // message would keep the node from ever leaving.
         let leaving = self.membership.leaving();
         if leaving.is_done() || leaving.deadline().is_some_and(|at| at <= self.cx.now) {
             return Err(SendError::Left);
@@ -108,8 +115,9 @@ impl Node {
         self.direct.enqueue(&mut self.cx, (id, record), channel, payload)
     }
 
-    /// Returns the next event. Reliable messages and their failures follow all other events, one at a time, so that
-    /// the event queue cannot drop them.
+    /// Returns the next event.
+    ///
+    /// An event about a reliable message is created only when the event queue is empty, so an overflow cannot drop it.
     pub(super) fn next_event(&mut self) -> Option<Event> {
         let Self { cx, membership, streams, direct, .. } = self;
         cx.events.pop(cx.now).or_else(|| {

@@ -1,7 +1,8 @@
-//! The steps of an exchange of state (`docs/reference/protocol.md#exchange-of-state`).
+//! Drives a push/pull exchange of state (`docs/reference/protocol.md#exchange-of-state`).
 //!
-//! A peer's half concerns three parties: its members go to membership, and its user state to Serf and to the
-//! application. The application may also have to approve the exchange first.
+//! Each side of an exchange sends one message, called its *half*. The node passes the member list in the peer's half to
+//! membership, and the user state to Serf and to the application. If the application wants to approve merges, the node
+//! first holds the half back until the application has given its *verdict*.
 
 use alloc::string::{String, ToString};
 use core::net::SocketAddr;
@@ -23,7 +24,7 @@ use crate::wire::stream::{PushPull, StreamError, StreamMessage};
 const REFUSAL_LEN_MAX: usize = 256;
 
 impl Node {
-    /// Handles the half of a seed or another member. Returns `Some` if it has to wait for a verdict.
+    /// Handles the answer in an exchange that we started. Returns the exchange if it must wait for a verdict.
     pub(super) fn on_answer(
         &mut self,
         id: StreamId,
@@ -49,14 +50,15 @@ impl Node {
         Err(error)
     }
 
-    /// Handles the half of a peer that began an exchange. Returns `Some` if it has to wait for a verdict.
+    /// Handles the request in an exchange that a peer started. Returns the exchange if it must wait for a verdict.
     pub(super) fn serve_push_pull(
         &mut self,
         id: StreamId,
         peer: SocketAddr,
         mut exchange: PushPull<'_>,
     ) -> Result<Option<StateExchange>, StreamError> {
-        // A join is never a difference, so that it cannot bypass the application's verdict.
+        // A request with an inventory asks only for the records that differ, and needs no approval. Never treat a join
+        // that way, or the peer could bypass the application's verdict.
         match Inventory::split(if exchange.join { &[] } else { exchange.user_state }) {
             Ok((None, _)) => {}
             Ok((Some(inventory), state)) => {
@@ -72,13 +74,13 @@ impl Node {
         if self.membership.must_ask(&self.cx, ours, &exchange)
             && versions_agree(self.membership.table(), exchange.nodes())
         {
-            // Our half waits for the verdict. memberlist's is sent before its delegate is asked, so that a refused peer
-            // has the list all the same, and believes that it joined.
+            // Withhold our half until the verdict. memberlist answers before it asks its delegate, so a peer that it
+            // refuses still gets the member list and believes that it has joined.
             self.streams.await_verdict(&self.cx, id, ASK_TIMEOUT);
             return Ok(Some(ours));
         }
-        // Our view is sent as it was before the peer's half was applied, even if that half is then refused: memberlist
-        // does the same, and the initiator decides for itself.
+        // As in memberlist, we answer before we merge, and even if the merge then fails. The initiator makes its own
+        // decision about merging our half.
         self.membership.answer_with_ours(&mut self.cx, &mut self.streams, id, &exchange)?;
         let merged = self.finish_exchange(StateExchange::served(peer), &exchange);
         merged.inspect_err(|_| self.cx.stats.streams_failed += 1)?;
@@ -107,7 +109,7 @@ impl Node {
         Ok(())
     }
 
-    /// Applies a peer's half of an exchange, or gives it back if the application is to be asked.
+    /// Merges a peer's half. If the application must approve the merge first, returns the exchange instead.
     fn merge_or_hold(
         &mut self,
         exchange: StateExchange,
@@ -145,7 +147,7 @@ impl Node {
     /// Applies a peer's half of an exchange, all or nothing.
     fn merge(&mut self, exchange: StateExchange, list: &PushPull<'_>) -> Result<(), StreamError> {
         let states = self.membership.merge_list(&mut self.cx, &mut self.streams, exchange, list)?;
-        // The content may require an answer, which goes to members only.
+        // Serf's state may require a reply, which is sent only to members. So the members had to be merged first.
         self.on_serf_message(list.user_state);
         for (channel, bytes) in states {
             let bytes = Bytes::copy_from_slice(bytes);
@@ -195,7 +197,7 @@ impl Node {
         }
     }
 
-    /// Refuses requests without an answer in time, and applies delayed takeovers.
+    /// Refuses the joins and merges that the application has not approved in time, and applies due name takeovers.
     pub(super) fn run_approvals(&mut self) {
         for id in self.membership.overdue_asks(&self.cx) {
             self.cx.stats.asks_expired += 1;

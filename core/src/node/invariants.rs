@@ -1,13 +1,15 @@
-//! Invariants of a drained node. Debug builds check them at every drain, and so do the simulator and the fuzzers.
+//! Consistency checks of the whole node.
+//!
+//! Debug builds run them whenever `poll_output` has no more output. The simulator and the fuzzers run them too.
 
 use super::Node;
 
 impl Node {
-    /// Checks the whole state against itself.
+    /// Checks that the node's internal state is consistent.
     ///
     /// # Panics
     ///
-    /// If anything is inconsistent: a bug of ours, whatever peers sent.
+    /// Panics on any inconsistency. That is always a bug in this crate, because no input from peers may cause one.
     pub fn check_invariants(&self) {
         self.membership.check(&self.cx, &self.streams);
         self.broadcast.check();

@@ -8,8 +8,9 @@ use core::fmt::Write as _;
 use super::Node;
 
 impl Node {
-    /// Figures in the text format of Prometheus, to be served as `text/plain; version=0.0.4`. None has a label for each
-    /// member: a hundred members would make ten thousand of them.
+    /// Returns the node's metrics in the text format of Prometheus. Serve them as `text/plain; version=0.0.4`.
+    ///
+    /// No metric has a label per member, because a cluster of 100 nodes would then export 10 000 series for it.
     #[must_use]
     pub fn figures(&self) -> String {
         let mut out = String::new();
@@ -73,7 +74,7 @@ impl Node {
     fn add_relay_gauges(&self, out: &mut String) {
         let relay = self.broadcast.relay_figures();
         let gauges = [
-            // These two names are older than the relay route, and dashboards use them.
+            // `hubs` and `is_hub` no longer describe the design, but existing dashboards depend on these names.
             ("hubs", "Regions of the cluster; a message enters each once.", relay.regions as u64),
             ("is_hub", "Always 0, because all members relay.", 0),
             ("relay_bytes", "Memory for messages on the relay route.", relay.bytes as u64),

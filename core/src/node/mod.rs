@@ -1,7 +1,8 @@
-//! The node: its entry points, and the order in which it calls its parts.
+//! [`Node`], the state machine of one cluster member, and its public entry points.
 //!
-//! The parts own all protocol state, and their fields are private. Each gets the [`Context`] as `cx`, and those other
-//! parts that it may use:
+//! The protocol state is divided into five *parts* with private fields. The node passes each input to the parts in a
+//! fixed order. A part receives the [`Context`] (time, parameters, randomness and output queues) as `cx`, and any other
+//! part that it uses as a further argument:
 //!
 //! | part | holds | reads | writes to |
 //! |---|---|---|---|
@@ -11,7 +12,7 @@
 //! | [`Serf`] | Serf's clock and queries | membership | |
 //! | [`Direct`] | queues and sessions of reliable direct messages | membership | streams |
 //!
-//! A part that needs any other change returns it, and the node carries it out.
+//! If a part needs to change anything else, it returns that change to the node, which applies it.
 //!
 //! | module | holds |
 //! |---|---|
@@ -85,17 +86,19 @@ pub struct Node {
 struct InitialMembers {
     table: Table,
     me: MemberId,
-    /// The generator for membership, already advanced by building the table.
+    /// The random number generator for membership. Building the table has already drawn from it.
     rng: Rng,
 }
 
 impl Node {
-    /// Creates a node that knows nobody yet. The [`Params`] have been checked, but the [`Identity`] is taken as it is:
-    /// give each start a new [`BootEpoch`](crate::BootEpoch), and an [address](Identity::addr) that others can reach.
+    /// Creates a node that knows no other member yet.
     ///
-    /// **`rng_seed` must come from the operating system, anew for each node and each start.** The nonces of encryption
-    /// follow from the seed. Two nodes or two starts with the same seed and key repeat nonces, so that an eavesdropper
-    /// can decrypt messages and forge others. A fixed seed is for simulations only, which it makes repeatable.
+    /// The [`Identity`] is not validated. You must give each start a new [`BootEpoch`](crate::BootEpoch), and an
+    /// [address](Identity::addr) that other members can reach.
+    ///
+    /// **`rng_seed` must come from the operating system, anew for each node and each start.** The encryption nonces are
+    /// derived from the seed. Two nodes or two starts with the same seed and key repeat nonces, which lets an
+    /// eavesdropper decrypt and forge messages. Use a fixed seed only to make a simulation repeatable.
     #[must_use]
     pub fn new(now: Instant, identity: Identity, params: Params, rng_seed: [u8; 32]) -> Self {
         let table = Table::new(rng_seed, params.members_max);
@@ -122,7 +125,7 @@ impl Node {
         node
     }
 
-    /// Creates a node with these members and without any messages yet.
+    /// Creates a node with the given member table, without announcing the node or emitting an event.
     fn begin(
         now: Instant,
         identity: Identity,
@@ -150,13 +153,13 @@ impl Node {
         }
     }
 
-    /// A datagram has arrived at the gossip port.
+    /// Handles a datagram that has arrived at the gossip port.
     ///
     /// # Errors
     ///
-    /// [`PacketError`] if the datagram was refused as a whole and nothing was applied: a bad outer layer, or a single
-    /// bad message. A bad message beside good ones is skipped and counted. The caller may ignore the error; it is
-    /// counted too.
+    /// Returns a [`PacketError`] if the whole datagram was rejected, in which case nothing was applied. That happens if
+    /// an outer layer such as the encryption is invalid, or if the datagram's only message is malformed. In a compound
+    /// datagram, a malformed message is just skipped. The node counts both cases, so you may ignore the error.
     pub fn handle_packet(
         &mut self,
         now: Instant,
@@ -167,20 +170,24 @@ impl Node {
         self.on_packet(from, packet)
     }
 
-    /// A peer has opened a stream to us. `None`: as many are open as may be, hang up.
+    /// Registers a stream that a peer has opened, and returns its id.
+    ///
+    /// Returns `None` if too many streams are open. You must then close the connection.
     pub fn handle_accept(&mut self, now: Instant, from: SocketAddr) -> Option<StreamId> {
         self.enter(now);
         self.direct.make_room(&mut self.cx, &mut self.streams, from);
         self.streams.accept(&mut self.cx, from)
     }
 
-    /// Something happened on a stream.
+    /// Handles an event on a stream, such as received bytes or a completed write.
     ///
     /// # Errors
     ///
-    /// [`StreamError`] if the peer's bytes were refused; the stream is then closed by an [`Output::Close`] and nothing
-    /// of the message was applied. [`StreamError::UnknownStream`] if the stream is not open, as for inputs that cross
-    /// our own close: ignore it.
+    /// Returns a [`StreamError`] if the peer's bytes were rejected. No part of the message was applied, and an
+    /// [`Output::Close`] for the stream will follow.
+    ///
+    /// [`StreamError::UnknownStream`] means that the stream is not open. That is normal if the node has just closed the
+    /// stream, so you can ignore this error.
     pub fn handle_stream(
         &mut self,
         now: Instant,
@@ -191,60 +198,72 @@ impl Node {
         self.on_stream(stream, input)
     }
 
-    /// Time has passed. Call it when the deadline of [`Output::Timer`] comes, or at any time.
+    /// Runs the timers that are due. Call this at the deadline from [`Output::Timer`]. Additional calls do no harm.
     pub fn handle_tick(&mut self, now: Instant) {
         self.enter(now);
         self.run_timers();
     }
 
-    /// Joins the cluster through these members. Each is tried again, with growing pauses, until it answers. At most
-    /// [`SEEDS_MAX`](crate::SEEDS_MAX) are kept; further addresses are skipped and counted.
-    /// [`EventKind::SeedReached`](crate::EventKind::SeedReached) reports an answer, and before that
-    /// [`EventKind::NameTaken`](crate::EventKind::NameTaken) if another member has this node's name.
+    /// Starts to join the cluster through these seed addresses.
     ///
-    /// This node's own address is called only while the node is alone: another node may have it by now. Nothing is
-    /// told of such calls.
+    /// The node retries each seed with exponential backoff until it answers. It keeps at most
+    /// [`SEEDS_MAX`](crate::SEEDS_MAX) seeds, and skips and counts any further ones.
+    ///
+    /// [`EventKind::SeedReached`](crate::EventKind::SeedReached) reports that a seed has answered. If another member
+    /// has this node's name, [`EventKind::NameTaken`](crate::EventKind::NameTaken) comes first.
+    ///
+    /// The list may include this node's own address. The node dials that address only while it is alone, in case
+    /// another node has the address by then. Such attempts produce no events.
     pub fn join(&mut self, now: Instant, seeds: &[SocketAddr]) {
         self.enter(now);
         self.broadcast.on_join(&self.cx);
         self.membership.join(&mut self.cx, &mut self.streams, seeds);
     }
 
-    /// Gives up on addresses that were given to [`join`](Self::join) and have not answered. An
-    /// attempt under way goes on, and is not repeated.
+    /// Stops retrying seeds that were passed to [`join`](Self::join) and have not answered.
+    ///
+    /// An attempt that is already running is not cancelled.
     pub fn forget_seeds(&mut self, seeds: &[SocketAddr]) {
         for &seed in seeds {
             self.membership.forget_seed(seed);
         }
     }
 
-    /// Forgets a member that is dead or has left, before its time: the name is free, and no node looks for the member
-    /// at its old address. Returns `false` if this node knows no such member. Other members keep their records.
+    /// Removes a dead or departed member now, instead of waiting for its record to expire.
+    ///
+    /// The member's name becomes free here, and this node stops trying to reach the member's old address. Other members
+    /// keep their records. Returns `false` if the member is unknown or still live.
     pub fn forget(&mut self, now: Instant, name: &NodeName) -> bool {
         self.enter(now);
         self.membership.forget_member(&mut self.cx, name)
     }
 
-    /// Leaves the cluster. The node goes on answering; [`EventKind::LeaveDone`](crate::EventKind::LeaveDone) reports
-    /// that the leave message has been sent often enough, and that the cluster has acknowledged this node's relayed
-    /// broadcasts; it waits 5 s at most for both, and counts the broadcasts that are still unsent in
-    /// [`Stats::rumors_dropped`](crate::Stats::rumors_dropped). Leaving cannot be undone. A node whose name [is
-    /// taken](crate::EventKind::NameTaken) sends no leave message, because that would make the name's owner leave. With
-    /// [`serf_intents`](crate::Config::serf_intents), Serf's leave intent goes first.
+    /// Starts to leave the cluster. This cannot be undone.
     ///
-    /// The node also waits for its queued reliable messages, and reports the rest as failed before `LeaveDone`.
+    /// Keep driving the node until it emits [`EventKind::LeaveDone`](crate::EventKind::LeaveDone). Meanwhile the node
+    /// still answers its peers, and waits up to 5 s for the following:
+    ///
+    /// - The leave message has been gossiped often enough.
+    /// - The cluster has acknowledged this node's relayed broadcasts. Broadcasts that remain unsent are counted in
+    ///   [`Stats::rumors_dropped`](crate::Stats::rumors_dropped).
+    /// - The queued reliable messages have been acknowledged. Any others are reported as failed before `LeaveDone`.
+    ///
+    /// With [`serf_intents`](crate::Config::serf_intents), the node first broadcasts Serf's leave intent. A node whose
+    /// name [is taken](crate::EventKind::NameTaken) sends no leave message, because the cluster would apply the message
+    /// to the name's owner.
     pub fn leave(&mut self, now: Instant) {
         self.enter(now);
         self.start_leave();
     }
 
-    /// Changes this node's meta as seen by other members: up to 512 bytes of any form. If empty or in Serf's tag form,
-    /// our own tag is added if there is room; any other meta is sent unchanged. [`set_tags`](Self::set_tags) writes
-    /// that form.
+    /// Replaces the metadata that other members see for this node, with up to 512 bytes in any format.
+    ///
+    /// If the metadata is empty or in Serf's tag format, the node adds a tag of its own, provided that there is room.
+    /// Other metadata is sent unchanged. To write Serf's tag format, use [`set_tags`](Self::set_tags).
     ///
     /// # Errors
     ///
-    /// [`MetaError`]; nothing changed.
+    /// Returns a [`MetaError`] if the metadata is too long or the node is leaving. The old metadata then stays.
     pub fn set_meta(&mut self, now: Instant, meta: &[u8]) -> Result<(), MetaError> {
         self.enter(now);
         self.membership.set_meta(&mut self.cx, meta)
@@ -253,17 +272,18 @@ impl Node {
     /// Changes the advertised address of this node, and announces the change. Members that know the node as alive
     /// accept the new address only after finding the old one dead.
     ///
-    /// A new stream shows its local address. If that differs, call this before you pass on
-    /// [`StreamInput::Connected`]: then the node states the right address
-    /// there.
+    /// A runtime may notice the change from the local address of a new stream. In that case, call this method before
+    /// you pass [`StreamInput::Connected`] to the node, so that the request on that stream has the new address.
     pub fn set_addr(&mut self, now: Instant, addr: SocketAddr) {
         self.enter(now);
         warn_if_unspecified(addr);
         self.membership.set_addr(&mut self.cx, addr);
     }
 
-    /// Changes this node's tags as seen by other members, such as the services that run beside it. The tags are Serf's:
-    /// its agents list ours, and [`Member::tag`](crate::Member::tag) reads theirs.
+    /// Replaces the tags that other members see for this node, for example to announce the services on its host.
+    ///
+    /// The tags use Serf's format. Serf agents can read this node's tags, and [`Member::tag`](crate::Member::tag) can
+    /// read the tags of Serf agents.
     ///
     /// ```
     /// # use rumormill::{BootEpoch, Config, Identity, Incarnation, Instant, Node, NodeName, Params};
@@ -278,12 +298,14 @@ impl Node {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     ///
-    /// The tags replace all earlier ones and any meta of [`set_meta`](Self::set_meta), because both use the same 512
-    /// bytes. Each tag takes two bytes more than its texts, or up to six with a text of 32 bytes or more.
+    /// The tags replace all earlier tags and any metadata from [`set_meta`](Self::set_meta), because both use the same
+    /// 512 bytes. A tag takes the length of its key and value plus two bytes. If the key or the value has 32 bytes or
+    /// more, the overhead is up to six bytes.
     ///
     /// # Errors
     ///
-    /// [`MetaError`]; nothing changed.
+    /// Returns a [`MetaError`] if the tags are too long, a key is reserved, or the node is leaving. The old tags then
+    /// stay.
     pub fn set_tags<K: AsRef<str>, V: AsRef<str>>(
         &mut self,
         now: Instant,
@@ -293,8 +315,9 @@ impl Node {
         self.set_meta(now, &meta)
     }
 
-    /// Sets the state sent in push/pulls for a channel; empty removes the state. Peers that advertise our envelope get
-    /// all channels, other peers get channel 0 alone.
+    /// Sets the application state that push/pulls carry for a channel. An empty `state` removes it.
+    ///
+    /// Rumormill peers receive the states of all channels. Plain memberlist peers receive only that of channel 0.
     ///
     /// All states together, with the list of members, have to fit the limit of peers: 20 MiB, or less by
     /// [`stream_message_max`](crate::Config::stream_message_max) and
@@ -304,15 +327,17 @@ impl Node {
         self.membership.set_channel_state(channel, state);
     }
 
-    /// Sets the payload of acks for direct probes by members, reported there as
-    /// [`EventKind::Probed`](crate::EventKind::Probed); empty removes the payload. Acks over streams and relayed acks
-    /// carry none, as with memberlist's `PingDelegate`. The payload replaces this node's
-    /// [`coordinate`](Self::coordinate), so that other members do not learn it; leave the payload empty in a cluster of
-    /// Serf agents.
+    /// Sets the payload that this node adds to its acks for direct probes. An empty `payload` removes it.
+    ///
+    /// The probing member receives the payload in [`EventKind::Probed`](crate::EventKind::Probed). As with memberlist's
+    /// `PingDelegate`, relayed acks and acks over streams carry no payload.
+    ///
+    /// The payload takes the place of this node's [`coordinate`](Self::coordinate), so other members no longer learn
+    /// the coordinate. Do not set a payload in a cluster with Serf agents, which expect the coordinate.
     ///
     /// # Errors
     ///
-    /// [`AckPayloadTooLong`] beyond [`ACK_PAYLOAD_MAX`]; nothing changed.
+    /// Returns [`AckPayloadTooLong`] if the payload exceeds [`ACK_PAYLOAD_MAX`]. The old payload then stays.
     pub fn set_ack_payload(&mut self, payload: Bytes) -> Result<(), AckPayloadTooLong> {
         if payload.len() > ACK_PAYLOAD_MAX {
             return Err(AckPayloadTooLong { len: payload.len() });
@@ -321,8 +346,10 @@ impl Node {
         Ok(())
     }
 
-    /// Starts a rumour for all other members. This node's application does not receive the payload, not even after a
-    /// restart. Before [`EventKind::SeedReached`](crate::EventKind::SeedReached) the node knows no other member.
+    /// Broadcasts a payload to all other members. Such a broadcast is called a rumour.
+    ///
+    /// This node's own application never receives the payload, not even after a restart. Note that a joining node knows
+    /// no other member until [`EventKind::SeedReached`](crate::EventKind::SeedReached).
     ///
     /// `Ok` means that the rumour is queued, not that a member has it. [Who receives a
     /// broadcast](crate#who-receives-a-broadcast) says what holds for members that join later, restart or are cut off.
@@ -332,7 +359,7 @@ impl Node {
     ///
     /// # Errors
     ///
-    /// [`BroadcastError`]; nothing changed.
+    /// Returns a [`BroadcastError`] if the payload was not queued.
     pub fn broadcast(
         &mut self,
         now: Instant,
@@ -350,14 +377,17 @@ impl Node {
         )
     }
 
-    /// Like [`broadcast`](Self::broadcast), but replaces older rumours with the same channel and key that still wait
-    /// here, in either form. A frequently changing value then costs no more than its newest version (memberlist's
-    /// `Broadcast.Invalidates`). Other members do not know the key and pass on every rumour they got. The key is a
-    /// number: the application numbers or hashes its subjects, and nothing of variable length has to be kept.
+    /// Like [`broadcast`](Self::broadcast), but replaces any queued rumour of this node with the same channel and key.
+    ///
+    /// Use this for a value that changes often, so that only its newest version takes bandwidth. It corresponds to
+    /// memberlist's `Broadcast.Invalidates`. The key is not sent, so other members still forward every version that
+    /// they have received.
+    ///
+    /// The key is an integer, so that the node need not store keys of variable length. Number or hash your own keys.
     ///
     /// # Errors
     ///
-    /// [`BroadcastError`]; nothing changed.
+    /// Returns a [`BroadcastError`] if the payload was not queued. Older rumours then stay queued.
     pub fn broadcast_keyed(
         &mut self,
         now: Instant,
@@ -376,20 +406,21 @@ impl Node {
         )
     }
 
-    /// Stops sending a rumour from this node, regardless of its origin. Returns `false` if the rumour does not wait to
-    /// be sent. Searches all waiting rumours.
+    /// Removes a rumour from this node's send queues, whichever member started it.
+    ///
+    /// Returns `false` if the rumour is not queued. The time taken is linear in the number of queued rumours.
     pub fn withdraw(&mut self, id: &RumorId) -> bool {
         self.broadcast.withdraw(&mut self.cx, id)
     }
 
     /// Sends a message to one member.
     ///
-    /// A best-effort message is one datagram. A reliable message is queued, and is acknowledged or reported as failed: see
-    /// [`send_reliable`](Self::send_reliable).
+    /// A best-effort message is one datagram. A reliable message is queued, and is acknowledged or reported as failed:
+    /// see [`send_reliable`](Self::send_reliable).
     ///
     /// # Errors
     ///
-    /// [`SendError`]; nothing was sent.
+    /// Returns a [`SendError`] if the message was not sent.
     pub fn send(
         &mut self,
         now: Instant,
@@ -410,8 +441,10 @@ impl Node {
         self.on_verdict(ask, verdict)
     }
 
-    /// Reports the result of a [`EventKind::AskKeyChange`](crate::EventKind::AskKeyChange) to the operator: success, or
-    /// the reason of the failure in a line. Returns `false` if the request has expired.
+    /// Reports the result of an [`EventKind::AskKeyChange`](crate::EventKind::AskKeyChange) to the Serf operator who
+    /// requested the change.
+    ///
+    /// On failure, pass the reason as one line of text. Returns `false` if the request has expired.
     pub fn answer_key_change(
         &mut self,
         now: Instant,
@@ -422,9 +455,10 @@ impl Node {
         self.serf.on_key_outcome(&mut self.cx, &self.membership, ask, outcome)
     }
 
-    /// Replaces the parameters of a running node. Periodic actions with a changed interval start again; running work
-    /// ends under the old values. Limits on memory keep their initial values, and the keys are those of
-    /// [`keyring_mut`](Self::keyring_mut).
+    /// Replaces the parameters of a running node.
+    ///
+    /// A periodic action is rescheduled if its interval changes. Work in progress finishes with the old values. Memory
+    /// limits keep their initial values. Keys do not change either: use [`keyring_mut`](Self::keyring_mut) for those.
     ///
     /// Broadcast trees and pending requests for payloads stay. A link is dropped only if the new parameters do not want
     /// it. Only a change to or from [`Mode::Matching`](crate::Mode::Matching) discards all links and trees.
@@ -442,8 +476,9 @@ impl Node {
         &self.cx.packing.keyring
     }
 
-    /// Keyring, for installing, using and removing keys. From now on, outgoing messages are encrypted with the primary
-    /// key, and incoming messages are decrypted with any key.
+    /// Returns the keyring for modification, so that you can install, select and remove keys.
+    ///
+    /// Changes apply at once. The node encrypts with the primary key, and decrypts with any installed key.
     pub const fn keyring_mut(&mut self) -> &mut Keyring {
         &mut self.cx.packing.keyring
     }
@@ -452,7 +487,7 @@ impl Node {
     ///
     /// # Panics
     ///
-    /// If `buf` is shorter than [`Params::packet_size_max`]: the embedder's mistake.
+    /// Panics if `buf` is shorter than [`Params::packet_size_max`].
     pub fn poll_output(&mut self, buf: &mut [u8]) -> Output {
         assert!(
             buf.len() >= self.cx.params.packet_size_max(),
@@ -470,7 +505,7 @@ impl Node {
         if let Some(event) = self.next_event() {
             return Output::Event(event);
         }
-        // Last, so that the messages that the application has sent in answer to the events share a batch.
+        // Flush after the events, so that all replies which the application sent to those events share one batch.
         if self.direct.flush(&mut self.cx, &self.membership, &mut self.streams) {
             return self.poll_output(buf);
         }

@@ -1,4 +1,4 @@
-//! Handling of each message in a datagram (`docs/reference/protocol.md#datagrams`, `#probes`).
+//! Unpacks an incoming datagram, and dispatches each of its messages (`docs/reference/protocol.md#datagrams`).
 
 use core::net::SocketAddr;
 
@@ -34,8 +34,8 @@ impl Node {
     }
 
     fn apply_packet(&mut self, from: SocketAddr, packet: &[u8]) -> Result<(), PacketError> {
-        // The opener is taken out, so that messages may borrow from its buffers while the node
-        // changes.
+        // The decoded messages borrow from the opener's buffers. Move the opener out of `self`, so that the handlers
+        // can still borrow the node mutably.
         let mut opener = core::mem::take(&mut self.cx.packing.opener);
         let result = self.apply_opened(from, packet, &mut opener);
         self.cx.packing.opener = opener;
@@ -71,7 +71,7 @@ impl Node {
             }
         }
         self.cx.stats.parts_cut_off += parts.cut_off() as u64;
-        // Compared last, when the news in the datagram has been applied.
+        // Compare the digests of the member tables last, because the datagram's gossip may have changed our table.
         if let Some((member, digest)) = answers.acked_by.zip(answers.digest) {
             self.membership.on_table_digest(member, digest);
         }
@@ -81,10 +81,11 @@ impl Node {
         Ok(())
     }
 
-    // Inlined into the loop over all messages, the function would prepare data of all kinds for each datagram.
+    // If this function were inlined into the loop, the setup for every message type would run for each datagram.
     #[inline(never)]
     fn on_message(&mut self, from: SocketAddr, message: &Message<'_>, answers: &mut Answers) {
-        // Pings state their own return address.
+        // Ping handlers get the raw source address, because they reply to it. `resolve_source` maps the source of a
+        // member behind NAT to the member's advertised address.
         match message {
             Message::Ping(ping) => self.membership.on_ping(&mut self.cx, from, ping, answers),
             Message::IndirectPing(ping) => {
@@ -176,7 +177,7 @@ impl Node {
         }
     }
 
-    /// Handles a message of the discovery of nearby members. Returns `false` if the message was refused.
+    /// Handles a message by which members find low-latency neighbours. Returns `false` if the message was rejected.
     fn on_nearby(&mut self, from: SocketAddr, nearby: &Nearby<'_>) -> bool {
         let Some(sender) = self.broadcast.admit_nearby(&mut self.cx, &self.membership, from) else {
             return false;

@@ -1,21 +1,23 @@
 //! Recovery of a node from a pause: its process was suspended, its machine slept, or its scheduler was starved.
 //!
-//! No answer could arrive meanwhile. By the clock alone, the node would declare all members dead on waking. So all
-//! timeouts are extended by the lost time, and the node's health score rises for a while.
+//! A paused node cannot read answers. If it simply went by the clock on waking, all its timeouts would expire and it
+//! would declare healthy members dead. The node therefore takes three steps:
 //!
-//! The node's view and the datagrams in its socket are stale too. Suspects have refuted or been declared dead long ago,
-//! and other members no longer gossip that. So the node asks a member for the whole state, and suspicions last until
-//! the answer can arrive. Reports of deaths may be as old as the pause: they only raise a suspicion until a probe begun
-//! after the pause is answered, because that answer comes behind all waiting datagrams.
+//! 1. It extends all timeouts by the length of the pause, and raises its local health score.
+//! 2. After a long pause, it starts a push/pull, because it has missed gossip that nobody will repeat. Running
+//!    suspicions are extended until the answer can arrive.
+//! 3. It treats incoming dead messages as mere suspicions, because they may have waited in the socket since the pause
+//!    began. That ends when a new probe is acknowledged, since that ack queues behind all the old datagrams.
 
 use core::time::Duration;
 
 use super::Node;
 
 impl Node {
-    /// Handles a pause. The last call was `lost` ago, and the process may have been paused since then, not only since
-    /// the missed deadline. So timeouts are extended by all of that time, and none expires before pending input is
-    /// read.
+    /// Handles a pause of the process. `lost` is the time since the previous call to the node.
+    ///
+    /// The pause may have begun right after that call, well before the missed deadline. Timeouts are therefore extended
+    /// by all of `lost`, so that none expires before the pending input has been read.
     pub(super) fn recover_from_pause(&mut self, lost: Duration) {
         self.cx.stats.pauses += 1;
         if self.membership.is_stale_after(&self.cx, lost) {

@@ -1,4 +1,6 @@
-//! Nodes that know each other from the start: simulated worlds skip the time in which a cluster forms.
+//! Constructors for large simulations, whose nodes share one list of members.
+//!
+//! Sharing saves memory, and lets a simulation skip the time that a cluster needs to form.
 
 use super::InitialMembers;
 use crate::Node;
@@ -9,19 +11,19 @@ use crate::membership::table::Table;
 use crate::rng::{Rng, RngStream};
 use crate::time::Instant;
 
-/// Members of a cluster by their own statements, for [`Node::among`] and [`Node::sharing`]. Clones are cheap and equal.
+/// A fixed list of members that nodes can share, for [`Node::among`] and [`Node::sharing`]. Cloning it is cheap.
 #[derive(Clone, Debug)]
 pub struct Roster(Table);
 
 impl Roster {
     /// Creates the roster of a cluster's initial members, alive since `now`.
     ///
-    /// `rng_seed` decides nothing but where members lie in tables. All nodes of the roster share that
-    /// secret, so a roster for real nodes needs one from the operating system.
+    /// `rng_seed` only keys the hash functions of the member table, which all nodes of the roster share. For nodes on a
+    /// real network, take the seed from the operating system, so that peers cannot provoke hash collisions.
     ///
     /// # Panics
     ///
-    /// If two have the same name, or more than 16 the same address.
+    /// Panics if two members have the same name, or if more than 16 members have the same address.
     #[must_use]
     pub fn new<'a>(
         now: Instant,
@@ -53,15 +55,17 @@ impl Roster {
 }
 
 impl Node {
-    /// Creates a member of a roster that knows all other members, as if from long ago: no announcements are sent, and
-    /// no events are reported about them. Otherwise like [`new`](Self::new). The order of probes is random.
+    /// Creates a node that already knows all members of `roster`, as if the cluster had formed long ago.
     ///
-    /// All of the roster count as members, even if they are more than
-    /// [`members_max`](crate::Config::members_max); then nobody else is let in.
+    /// Unlike with [`new`](Self::new), the node does not announce itself, and emits no events for these members. It
+    /// probes them in random order.
+    ///
+    /// The roster may be larger than [`members_max`](crate::Config::members_max). The node then keeps all members of
+    /// the roster, but admits no others.
     ///
     /// # Panics
     ///
-    /// If the roster does not have the node with the same identity and parameters.
+    /// Panics unless the roster contains this node with the same identity and parameters.
     #[must_use]
     pub fn among(
         now: Instant,
@@ -80,8 +84,10 @@ impl Node {
         Self::begin(now, identity, params, rng_seed, InitialMembers { table, me, rng })
     }
 
-    /// Creates a node that knows nobody yet, like [`new`](Self::new), but stores no copy of a member that it comes to
-    /// know as the roster has it. Nodes of a simulated world then need 4 bytes for each member, not 180.
+    /// Creates a node that knows no other member yet, like [`new`](Self::new), but shares its records with `roster`.
+    ///
+    /// When the node learns of a member exactly as the roster describes it, the node uses the roster's record instead
+    /// of storing a copy. A simulated node then needs 4 bytes per member instead of 180.
     ///
     /// Unlike with `new`, such members are listed in the order of the roster, and their
     /// [`since`](crate::Member::since) is the roster's time.
@@ -134,7 +140,7 @@ mod tests {
         identities.into_iter().map(node).collect()
     }
 
-    /// Whom a node sends its first datagram.
+    /// Returns the destination of the node's first datagram.
     fn first_addressee(node: &mut Node) -> SocketAddr {
         let mut buf = vec![0; 1_400];
         loop {

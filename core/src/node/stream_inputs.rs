@@ -1,4 +1,4 @@
-//! Dispatch of the messages on streams (`docs/reference/protocol.md#streams`).
+//! Handles input on streams, and dispatches each complete message (`docs/reference/protocol.md#streams`).
 
 use core::net::SocketAddr;
 
@@ -92,7 +92,7 @@ impl Node {
         Ok(())
     }
 
-    /// Handles a peer's request. Returns `Some` if an exchange has to wait for a verdict.
+    /// Handles a peer's request. Returns `Some` for a push/pull that must wait for the application's approval.
     fn serve(
         &mut self,
         id: StreamId,
@@ -114,7 +114,7 @@ impl Node {
         Ok(None)
     }
 
-    /// Answers a probe, or begins the session that the ping asks for.
+    /// Handles a ping on a stream, which is either a fallback probe or the start of a session for direct messages.
     fn serve_ping(
         &mut self,
         id: StreamId,

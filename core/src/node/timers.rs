@@ -1,7 +1,7 @@
-//! Periodic actions and deadlines.
+//! The node's timers: the periodic actions (*ticks*), and the deadlines of its protocols.
 //!
-//! There is no table of timers that could disagree with the state: every part knows its own deadline, and the next
-//! deadline is their minimum.
+//! Each component computes its deadline from its own state, and the node's next deadline is the earliest of them. There
+//! is no separate table of timers, which could get out of step with that state.
 
 use core::time::Duration;
 
@@ -79,8 +79,7 @@ fn advance(tick: &mut Option<Instant>, interval: Option<Duration>, now: Instant)
     *tick = tick.zip(interval).map(|(at, interval)| next_tick(at, interval, now));
 }
 
-/// The first multiple of `interval` after `at` that lies after `now`: ticks that were missed are
-/// skipped, and the phase is kept.
+/// Returns the first time `at + n * interval` that is later than `now`. Missed ticks are thus skipped without drift.
 fn next_tick(at: Instant, interval: Duration, now: Instant) -> Instant {
     let missed = now.saturating_since(at).as_micros() / interval.as_micros().max(1);
     let steps = u32::try_from(missed + 1).unwrap_or(u32::MAX);
@@ -109,18 +108,18 @@ enum Timer {
 }
 
 impl Node {
-    // As a separate call, this would write the whole list into memory, for a single number.
+    // Inlining lets `deadline` compute the minimum without building the array in memory.
     #[inline(always)]
     fn deadlines(&self) -> [(Timer, Option<Instant>); 16] {
         let (membership, broadcast) = (self.membership.deadlines(), self.broadcast.deadlines());
         [
-            // A probe often ends at the instant of the next tick. The end comes first, so that the
-            // tick can begin another.
+            // Timers fire in this order. A probe often ends exactly at the next probe tick. It must end first, or the
+            // tick could not start a new probe.
             (Timer::Probe, membership.probe),
             (Timer::ProbeTick, self.ticks.probe),
             (Timer::Relays, membership.relays),
             (Timer::Suspicions, membership.suspicions),
-            // The refutation comes first, so that a gossip tick at the same instant takes it along.
+            // Refute before the gossip tick, so that a tick at the same instant already carries the refutation.
             (Timer::Refutation, membership.refutation),
             (Timer::Gossip, self.ticks.gossip),
             (Timer::Overlay, broadcast.overlay),
@@ -140,8 +139,7 @@ impl Node {
         Instant::first(self.deadlines().into_iter().map(|(_, at)| at))
     }
 
-    /// Fires everything that is due, once each: an action never makes itself due again at the
-    /// same instant.
+    /// Fires each timer that is due. One pass is enough, because no action makes itself due again at the same instant.
     pub(super) fn run_timers(&mut self) {
         for (timer, at) in self.deadlines() {
             if at.is_some_and(|at| at <= self.cx.now) {
@@ -188,7 +186,7 @@ impl Node {
             self.membership.advertise_place(&mut self.cx, place);
         }
         self.broadcast.release_delayed_rumors(&mut self.cx, &self.membership);
-        // Membership updates always go to random members. Rumours share those datagrams if they go there too.
+        // Membership updates always go to random members. If rumours do too, they share the same datagrams.
         let is_shared = Strategy::of_node(&self.cx.params) == Strategy::Random;
         if self.membership.updates_waiting() > 0 || is_shared && self.broadcast.has_queued_rumors()
         {

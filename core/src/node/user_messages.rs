@@ -1,4 +1,8 @@
-//! User messages: rumours, direct messages to single members, and Serf's messages among both.
+//! Sends and receives application payloads, which travel in memberlist's user messages.
+//!
+//! A payload is either a *rumour*, which is broadcast to all members, or a direct message to one member. Rumormill
+//! wraps payloads in an *envelope* that specifies their kind and channel. A *bare* message has no envelope, and belongs
+//! to channel 0. Plain memberlist members send only bare messages, and so do Serf agents.
 
 use core::net::SocketAddr;
 
@@ -18,7 +22,7 @@ use crate::wire::envelope::Envelope;
 use crate::wire::relay::Piece;
 use crate::wire::{encoded, serf};
 
-/// Topic key of this node's Serf intents, so that a new intent replaces the previous one.
+/// The key under which this node broadcasts Serf's join and leave intents. A new intent thus replaces a queued one.
 const INTENT_TOPIC: u64 = 0;
 
 impl Node {
@@ -107,7 +111,8 @@ impl Node {
 
     // ── Serf ────────────────────────────────────────────────────────────────────────────────────
 
-    /// Handles a user message or a state that may be Serf's. Other content is no error: it belongs to the application.
+    /// Passes a user message or push/pull state to Serf. Bytes in another format belong to the application, and are
+    /// ignored here.
     pub(super) fn on_serf_message(&mut self, bytes: &[u8]) {
         if !self.cx.params.serf_intents {
             return;
@@ -152,8 +157,10 @@ impl Node {
         }
     }
 
-    /// Takes the next step of leaving, if one is due. memberlist's leave message follows when Serf's intent has been
-    /// sent as often as required, or has no recipient.
+    /// Takes the next step of leaving, if one is due.
+    ///
+    /// The node first broadcasts Serf's leave intent. It sends memberlist's leave message once the intent has been
+    /// transmitted often enough, or no other member is left. It finishes when its pending messages are done.
     pub(super) fn continue_leaving(&mut self) {
         let is_waiting = |key| self.broadcast.is_waiting(key) && self.membership.table().live() > 1;
         if self.serf.end_leave_intent(self.cx.now, is_waiting) {

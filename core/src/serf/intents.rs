@@ -1,4 +1,8 @@
 //! Serf's join and leave intents (`docs/how-to/interop.md#with-serf`).
+//!
+//! Serf agents keep their own status for each member, on top of memberlist's. A member changes that status by
+//! broadcasting an *intent* with a Lamport time, and the intent with the highest time wins. Without a leave intent, the
+//! agents would list a node that left gracefully as failed.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -14,8 +18,10 @@ use crate::wire::serf::{put_join_intent, put_leave_intent, read_times};
 /// Maximum time to wait until Serf's leave intent has been sent, before memberlist's leave message follows.
 const INTENT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Distance of a join intent above all known times. Agents add 1 to the time of a leaver with each of their exchanges,
-/// and each remembers another time.
+/// Amount by which the Lamport time of a join intent exceeds the highest time that we know.
+///
+/// An increment of 1 is not enough. Agents add 1 to a departed member's time with each push/pull, so some of them hold
+/// a higher time than the one that we have seen.
 const LEAP: u64 = 16;
 
 /// Serf's clock, and the intents of this node.
@@ -36,7 +42,7 @@ struct OwnIntent {
 }
 
 impl Intents {
-    /// The latest time that an agent may know.
+    /// Returns the highest Lamport time that we have received or used.
     fn latest(&self) -> u64 {
         self.ltime.max(self.joined)
     }
@@ -52,8 +58,10 @@ impl Serf {
         self.intents.leave.is_some()
     }
 
-    /// Advances the clock by the times in a message or a state. Returns `true` if they include a status of this node
-    /// that is newer than its last join intent: from before this node came back, or forged.
+    /// Advances the Lamport clock to the times in a Serf message or push/pull state.
+    ///
+    /// Returns `true` if the bytes hold a status for this node that is newer than its last join intent. Such a status
+    /// is forged or predates a restart, and the caller must override it with a new join intent.
     pub(crate) fn observe_times(&mut self, membership: &Membership, bytes: &[u8]) -> bool {
         let Ok(Some(times)) = read_times(bytes, membership.me().name.as_bytes()) else {
             return false;
@@ -90,8 +98,9 @@ impl Serf {
         self.intents.leave = Some(OwnIntent { key, until: now + INTENT_TIMEOUT });
     }
 
-    /// Ends the leave intent once its rumour no longer `is_waiting`, or at the timeout. Returns `true` if the intent has
-    /// ended with this call.
+    /// Stops waiting for the leave intent once `is_waiting` returns false for its broadcast, or the timeout has passed.
+    ///
+    /// Returns `true` if the wait has ended in this call.
     pub(crate) fn end_leave_intent(
         &mut self,
         now: Instant,

@@ -1,5 +1,8 @@
-//! Messages of Serf's agents in user messages (`docs/how-to/interop.md#with-serf`): joining and leaving in [`intents`], and
-//! [`queries`], including those that change keys. Their encoding is in [`wire`](crate::wire).
+//! Interoperation with Serf agents (`docs/how-to/interop.md#with-serf`).
+//!
+//! Serf runs its own protocol inside memberlist's user messages. [`intents`] announces this node's joining and leaving
+//! in that protocol. [`queries`] answers Serf's queries, including those that manage encryption keys. The message
+//! formats are in [`wire`](crate::wire).
 
 mod intents;
 mod queries;

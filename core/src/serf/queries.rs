@@ -1,4 +1,8 @@
-//! Serf's queries: answers of this node, and relayed answers (`docs/how-to/interop.md#with-serf`).
+//! Answers Serf's queries, and relays the answers of other members (`docs/how-to/interop.md#with-serf`).
+//!
+//! An agent broadcasts a query, and each member answers that agent directly. The query may also request copies of each
+//! answer through other members, in case the direct answer is lost. This node acknowledges queries, and answers those
+//! that list or change encryption keys. The application decides on each key change.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::net::SocketAddr;
@@ -19,8 +23,9 @@ use crate::wire::encoded;
 use crate::wire::keyring::KeyError;
 use crate::wire::serf_query::{Answer, KeyOrder, Query, Relay, put_key_answer};
 
-/// Maximum number of answers sent per second, copies and relayed answers included. A single short query makes all
-/// members answer, so thousands of queries could aim a whole cluster at one member.
+/// Maximum number of answers sent per second, including copies and relayed answers.
+///
+/// One short query makes every member answer. Without a limit, forged queries could make the cluster flood one member.
 const ANSWERS_PER_SECOND: u32 = 64;
 
 /// Maximum number of relayed copies of an answer, whatever the query asks for.
@@ -29,10 +34,11 @@ const COPIES_MAX: usize = 5;
 /// Upper bound on a query's timeout. Serf's own is 3.2 s for up to 9 members, and 3.2 s more for each factor of ten.
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// The protocol version since which agents pass answers on.
+/// The first protocol version in which agents relay answers.
 const RELAY_SINCE: u8 = 5;
 
-/// Maximum number of key changes that wait for the application. Operators take one step after the other.
+/// Maximum number of key changes that wait for the application. A few suffice, since operators rotate keys step by
+/// step.
 const CHANGES_MAX: usize = 4;
 
 /// Maximum number of remembered key changes, so that a late copy of a query does not repeat its change.
@@ -61,7 +67,7 @@ struct PendingQuery {
 }
 
 impl Queries {
-    /// Notes a change of keys; `false` if it was asked for before.
+    /// Records a query about keys. Returns `false` if the same query has been seen before.
     fn is_new(&mut self, pending: &PendingQuery) -> bool {
         let id = (pending.ltime, pending.id);
         if self.known.contains(&id) {
@@ -119,7 +125,7 @@ impl Serf {
         let now = cx.now;
         self.queries.changes.retain(|_, change| change.until > now);
         if !cx.packing.is_sealed(&cx.params) {
-            // Anybody who reaches the port could have asked, and could read the answer.
+            // Without mandatory encryption, anybody could have sent the query, and could read keys in the answer.
             self.answer_key_query(
                 cx,
                 membership,
@@ -216,7 +222,7 @@ impl Serf {
             &mut cx.rngs.membership,
             |id, record| {
                 let is_other = id != me && id != to && record.state == MemberState::Alive;
-                // Members of ours relay answers only with `serf_intents`, a setting not visible from here.
+                // Choose only Serf agents. A Rumormill member relays only with `serf_intents`, which we cannot see.
                 let passes_on = !record.takes_envelopes();
                 is_other && passes_on && record.versions.protocol_max() >= RELAY_SINCE
             },
@@ -244,7 +250,9 @@ impl Serf {
         true
     }
 
-    /// Sends an answer to a live member's address, and to no other: a query could name anybody's.
+    /// Sends an answer to `to` if a live member has that address, and returns the member.
+    ///
+    /// Other addresses are refused, because a forged query could direct the answers at any host.
     fn send_answer(
         &mut self,
         cx: &mut Context,

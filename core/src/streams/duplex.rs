@@ -1,7 +1,9 @@
 //! Streams that stay open and carry frames in both directions at once. Direct messages use them.
 //!
-//! The first request and its answer look like those of any other stream. Each later frame follows its length in four
-//! bytes, because an inbox does not tell where its message ends. The owner of a duplex stream keeps its deadlines.
+//! A duplex stream starts with an ordinary request and answer. After that, each message is a *frame* with a four-byte
+//! length prefix. The prefix is needed because the parser ([`Inbox`]) does not report where a message ends.
+//!
+//! [`Streams`] does not time out duplex streams. The code that uses such a stream must enforce its own deadlines.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -16,7 +18,7 @@ impl Framing {
     const BETWEEN_FRAMES: Self = Self::Length { value: 0, read: 0 };
 }
 
-/// Whether a frame is compressed if the node compresses at all.
+/// Whether a frame follows the node's compression setting, or is never compressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Compression {
     AsConfigured,
@@ -58,7 +60,7 @@ impl Streams {
         self.open.get(&id).is_some_and(|stream| stream.phase == Phase::Writing)
     }
 
-    /// Returns whether the runtime has got all bytes that were written to the stream.
+    /// Returns whether all outgoing bytes of the stream have been handed to the runtime.
     pub(crate) fn is_flushed(&self, id: StreamId) -> bool {
         self.open.get(&id).is_some_and(|it| it.written + it.in_flight == it.outgoing.len())
     }

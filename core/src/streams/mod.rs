@@ -1,10 +1,12 @@
-//! Streams: opening, reading, writing and closing, within limits (`docs/reference/protocol.md#streams`). Membership uses streams
-//! for exchanges of state and fallback probes, broadcast for payloads that exceed a datagram, and direct messages
-//! for their sessions.
+//! The node's streams, such as TCP connections, with their buffers and limits (`docs/reference/protocol.md#streams`).
+//!
+//! The node opens no sockets itself. It asks its runtime to connect, write and close, and the runtime reports back with
+//! a [`StreamInput`]. Streams carry push/pull exchanges, fallback probes, broadcasts that exceed a datagram, and
+//! reliable direct messages. Most streams carry one request and its answer, and pass through these phases:
 //!
 //! ```text
 //! we dial:    Connecting ─► Writing ─► Waiting ─► merged, closed
-//! they dial:  Reading ─► (Judging ─►) Writing ─► closed
+//! they dial:  Reading ─► (AwaitingVerdict ─►) Writing ─► closed
 //! ```
 //!
 //! | file | contents |
@@ -13,8 +15,8 @@
 //! | `open` | the table of open streams, with their buffers |
 //! | `duplex` | streams that stay open and carry frames in both directions |
 //!
-//! A stream is kept here from the request to open it until its `Close`; inputs for a closed stream are refused as
-//! unknown.
+//! `AwaitingVerdict` occurs only if the application must approve the peer's push/pull. A closed stream is forgotten at
+//! once, so later input for it is rejected as unknown.
 
 mod duplex;
 mod open;
@@ -43,7 +45,7 @@ pub(crate) use duplex::Compression;
 pub(crate) use open::{ExchangePurpose, Role, Streams, UserState};
 use open::{Phase, served_share};
 
-/// Minimum interval between reports of peers whose requests are not for this cluster.
+/// Minimum interval between two events that report a peer with the wrong label or encryption.
 const STRANGER_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 /// An event on a stream.
@@ -51,14 +53,14 @@ const STRANGER_REPORT_INTERVAL: Duration = Duration::from_secs(10);
 pub enum StreamInput<'a> {
     /// The stream that we asked for is open.
     Connected,
-    /// Bytes came, in pieces of any size.
+    /// Bytes were received. They may be split into chunks at any point.
     Bytes(&'a [u8]),
     /// The network has taken the bytes of the last [`Output::Write`](crate::Output::Write).
     Written,
     /// The peer will send no more. We may still write.
     Closed,
-    /// The stream could not be opened, or broke. It is gone: no [`Output::Close`](crate::Output::Close)
-    /// follows.
+    /// The stream could not be opened, or has broken. The node forgets the stream without emitting an
+    /// [`Output::Close`](crate::Output::Close).
     Failed,
 }
 
@@ -67,13 +69,14 @@ pub enum StreamInput<'a> {
 pub(crate) enum StreamOutcome {
     /// Nothing is left to do.
     Handled,
-    /// The stream of an exchange is open, and waits for this node's half.
+    /// The stream for a push/pull has connected. The node must now write its request.
     ExchangeOpened { peer: SocketAddr, purpose: ExchangePurpose, sent: UserState },
     /// A whole message has arrived; [`Streams::take_message`] returns it.
     MessageComplete,
     /// The network reported the stream as broken.
     Broken(Option<FailedStream>),
-    /// The peer's bytes were refused. The stream has failed, unless a refusal is being written to it.
+    /// The peer's bytes were rejected. The second field is `None` if the stream is unknown, or stays open to send an
+    /// error message.
     Refused(StreamError, Option<FailedStream>),
 }
 
@@ -86,7 +89,9 @@ pub(crate) struct FailedStream {
 }
 
 impl Streams {
-    /// Sends a rumour to a member over a stream of its own. Nothing acknowledges it: repair makes up for a loss.
+    /// Sends a broadcast payload to a member over a new stream.
+    ///
+    /// The member sends no acknowledgement. If the stream fails, the broadcast protocol repairs the loss later.
     pub(crate) fn send_reliably(
         &mut self,
         cx: &mut Context,
@@ -150,15 +155,15 @@ impl Streams {
                     Ending::Gone,
                 ));
             }
-            // Bytes after a request do not matter, nor does the early end of a peer that only
-            // reads.
+            // Ignore other inputs, such as extra bytes after a request, or a half-close while we write the answer.
             (_, _) => {}
         }
         StreamOutcome::Handled
     }
 
-    /// Takes a complete message out of a stream, with the stream's peer and role. The message can then borrow from the
-    /// inbox while the node changes.
+    /// Takes the inbox with a complete message out of a stream, and returns it with the stream's peer and role.
+    ///
+    /// The decoded message borrows from the inbox. Moving the inbox out lets its handler mutate the node.
     pub(crate) fn take_message(&mut self, id: StreamId) -> Option<(SocketAddr, Role, Inbox)> {
         let stream = self.open.get_mut(&id)?;
         let inbox = core::mem::replace(&mut stream.inbox, Inbox::for_response(0));
@@ -170,7 +175,7 @@ impl Streams {
     pub(crate) fn await_verdict(&mut self, cx: &Context, id: StreamId, timeout: Duration) {
         let Some(stream) = self.open.get_mut(&id) else { return };
         stream.phase = Phase::AwaitingVerdict;
-        // The verdict comes before that, or counts as a refusal.
+        // Allow the full time for the verdict, plus the usual time for writing the answer.
         stream.deadline = cx.now + timeout + cx.params.stream_timeout;
     }
 
@@ -205,7 +210,7 @@ impl Streams {
         Ok(())
     }
 
-    /// Checks whether `more` bytes may be held for a stream of this role; the error is the limit.
+    /// Checks that `more` bytes fit into the buffer limit for a stream of this role. Returns that limit as the error.
     pub(crate) fn check_buffers(
         &self,
         cx: &mut Context,
@@ -239,15 +244,17 @@ impl Streams {
             Ok(()) => stream.inbox.push(bytes, protection),
             Err(max) => Err(StreamError::BuffersFull { max }),
         };
-        // The inbox may have become shorter: layers are taken off.
+        // Recompute the total, because the inbox can also shrink, for example when it decrypts a message.
         self.buffered = self.buffered - before + stream.inbox.len();
         progress
     }
 
     // ── Ending ──────────────────────────────────────────────────────────────────────────────────
 
-    /// Tells a peer that its request was not understood, where memberlist does: when the failure
-    /// lies before the message's type is known and is not about the label.
+    /// Rejects the bytes that a peer has sent.
+    ///
+    /// As in memberlist, the peer gets an error message if its request could not be decrypted or decompressed. In all
+    /// other cases the stream is just closed, and is returned as failed.
     pub(crate) fn refuse(
         &mut self,
         cx: &mut Context,
@@ -273,8 +280,9 @@ impl Streams {
         None
     }
 
-    /// Tells the application of a refused request. An operator of both clusters would otherwise look for the cause at
-    /// the other end only.
+    /// Emits a rate-limited event about a request with the wrong label or encryption.
+    ///
+    /// Without the event, only the requesting node would show a sign of the misconfiguration.
     fn report_stranger(&mut self, cx: &mut Context, id: StreamId, reason: StreamError) {
         let is_strange = matches!(
             reason,
@@ -300,7 +308,7 @@ impl Streams {
         }
     }
 
-    /// Ends a stream as failed. The caller passes the result on to membership, unless a peer opened the stream.
+    /// Removes a failed stream. If this node opened the stream, the caller must pass the result to membership.
     pub(crate) fn fail(
         &mut self,
         cx: &mut Context,
@@ -317,14 +325,14 @@ impl Streams {
     }
 }
 
-/// Whether the embedder still holds the stream.
+/// Whether the runtime must still be told to close a failed stream (`Close`), or has already dropped it (`Gone`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
     Close,
     Gone,
 }
 
-/// Maximum length of a message that peers take over a stream, if their limits are ours.
+/// Returns the maximum length of a message that a peer accepts over a stream, assuming that it has our limits.
 pub(crate) fn stream_room(cx: &Context) -> usize {
     let params = &cx.params;
     let bytes_max = params.stream_message_max.min(served_share(params.stream_buffers_max));

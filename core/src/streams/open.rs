@@ -1,4 +1,7 @@
-//! The streams that are open, and how they are read and written.
+//! The table of open streams, with each stream's purpose, phase, buffers and deadline.
+//!
+//! The node does no I/O. To write, it hands its runtime one chunk of the outgoing buffer at a time, and waits until the
+//! runtime reports that chunk as written. All streams share a limit on their number and a limit on buffered bytes.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -22,7 +25,7 @@ pub(super) struct Stream {
     pub(super) outgoing: Vec<u8>,
     /// Bytes of `outgoing` that the network has taken.
     pub(super) written: usize,
-    /// Bytes handed out and not yet taken.
+    /// Length of the chunk that the runtime has been given but has not yet reported as written.
     pub(super) in_flight: usize,
     pub(super) deadline: Instant,
     /// `Some` for a duplex stream, whose `deadline` is not used.
@@ -34,7 +37,7 @@ impl Stream {
         self.framing.is_none().then_some(self.deadline)
     }
 
-    /// Moves the deadline for the next phase. A probe keeps the deadline of the whole probe.
+    /// Sets the deadline for the next phase. Pings and name queries keep the fixed deadline that they started with.
     fn extend(&mut self, deadline: Instant) {
         if !matches!(self.role, Role::Ping { .. } | Role::Check { .. } | Role::NameQuery) {
             self.deadline = deadline;
@@ -42,19 +45,20 @@ impl Stream {
     }
 }
 
+/// The purpose of a stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
     /// We began an exchange of state.
     PushPull { purpose: ExchangePurpose, sent: UserState },
     /// We deliver a message.
     Message,
-    /// We probe a member that no datagram reached.
+    /// We send a fallback ping to a member that has not answered our datagram.
     Ping { seq: SeqNo },
-    /// We test streams to a member after one has failed.
+    /// We ping a member to check whether streams reach it, after an earlier stream has failed.
     Check { seq: SeqNo },
-    /// We ask a member about our own name.
+    /// We ask a peer which node owns our name, to resolve a name conflict.
     NameQuery,
-    /// A peer opened it.
+    /// A peer opened the stream, and we answer its request.
     Serve,
 }
 
@@ -63,14 +67,14 @@ pub(crate) enum Role {
 pub(crate) enum ExchangePurpose {
     /// To join a cluster through a seed.
     Join { seed: SocketAddr },
-    /// To bring the data held back during a join, when the seed has turned out to be a member of ours. For its
-    /// application, this is part of the join.
+    /// To finish a join with a second exchange. It carries the application state that the first exchange withheld, or
+    /// the refutations that the first exchange caused. The peer's application sees it as a join.
     RestOfJoin,
     /// To reconnect to a peer that was believed dead, merging two parts of a cluster.
     Heal,
     /// To repair updates that gossip missed.
     AntiEntropy,
-    /// The same, with only the records that differ.
+    /// To repair missed updates by exchanging only the records that differ.
     Difference,
 }
 
@@ -86,29 +90,29 @@ pub(super) enum Phase {
     Writing,
     Waiting,
     Reading,
-    /// The peer's half is here, and our application is asked about it.
+    /// The peer's push/pull request has arrived, and waits for the approval of our application.
     AwaitingVerdict,
 }
 
 /// Position of the reader in a duplex stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Framing {
-    /// In the answer to the first request, which has no length.
+    /// In the answer to the first request, which has no length prefix.
     FirstAnswer,
-    /// In the length of a frame, of which `read` bytes have arrived.
+    /// In the length prefix of a frame. `read` of its four bytes have arrived.
     Length { value: u32, read: u8 },
     /// In a frame, of which `left` bytes are missing.
     Frame { left: usize },
 }
 
-/// In which form the application's state goes to a peer.
+/// The format in which a push/pull carries the application's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum UserState {
-    /// Per channel: the peer advertises our envelope.
+    /// One section per channel, for a peer that runs Rumormill.
     Sections,
-    /// The state of channel 0 as it is: the peer does not.
+    /// The raw state of channel 0, for a plain memberlist peer.
     Blob,
-    /// No state: the peer is unknown yet, and may not understand our sections.
+    /// No state, for example because we do not know yet which format the peer understands.
     Nothing,
 }
 
@@ -119,7 +123,7 @@ pub(crate) struct Streams {
     next_id: u64,
     /// Bytes in all inboxes and all that wait to be written.
     pub(super) buffered: usize,
-    /// Bytes of received messages that wait elsewhere for a verdict. They count towards the limit of the buffers.
+    /// Bytes of member lists that wait for the application's approval. They count towards the buffer limit.
     pub(super) held: usize,
     /// Bytes of direct messages that the application has yet to poll. They count towards the limit, too.
     pub(super) undelivered: usize,
@@ -189,7 +193,7 @@ impl Streams {
         self.open.iter().find(|(_, stream)| is_overdue(stream)).map(|(&id, _)| id)
     }
 
-    /// Returns whether only the streams are left that are kept for this node's own exchanges and probes.
+    /// Returns whether peers may open no more streams. The remaining streams are reserved for our exchanges and probes.
     pub(crate) fn is_full(&self, cx: &Context) -> bool {
         self.open.len() >= served_share(cx.params.streams_max)
     }
@@ -328,8 +332,9 @@ impl Streams {
     }
 }
 
-/// The part of a limit that streams which peers opened may use up. An eighth is kept for our own:
-/// a flood must not keep us from joining.
+/// Returns the share of a limit that incoming streams may use.
+///
+/// An eighth is reserved for outgoing streams, so that a flood of connections cannot keep this node from joining.
 pub(super) const fn served_share(limit: usize) -> usize {
     limit - limit / 8
 }

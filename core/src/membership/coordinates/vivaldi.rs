@@ -322,7 +322,7 @@ mod tests {
         assert_eq!(node.coordinate, Coordinate::ORIGIN);
     }
 
-    /// Simulates probes, and returns the median and the tail of the relative error over all pairs of nodes.
+    /// Simulates probes, and returns the median and the 90th percentile of the relative error over all pairs.
     fn errors(places: &[(f64, f64, f64)], probes: usize, seed: u8) -> (f64, f64) {
         let rtt = |a: usize, b: usize| {
             let ((ax, ay, ah), (bx, by, bh)) = (places[a], places[b]);
@@ -416,8 +416,8 @@ mod tests {
     }
 
     proptest! {
-        // Each case is a cluster with thousands of probes. The bounds are statistical, and a rare layout misses them, so
-        // the cases are always the same.
+        // Each case is a cluster with thousands of probes. The bounds are statistical, and a rare layout misses them,
+        // so the cases are always the same.
         #![proptest_config(ProptestConfig {
             rng_seed: proptest::test_runner::RngSeed::Fixed(1),
             ..ProptestConfig::with_cases(16)

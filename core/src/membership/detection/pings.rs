@@ -107,7 +107,8 @@ impl Membership {
 
     /// Returns whether we may send one more reply to this datagram, and counts the reply.
     ///
-    /// An honest datagram contains one request. A datagram with hundreds of pings is an attempt to flood a forged source.
+    /// An honest datagram contains one request. A datagram with hundreds of pings is an attempt to flood a forged
+    /// source.
     fn may_answer(
         &self,
         cx: &mut Context,

@@ -133,7 +133,8 @@ impl Probe {
 
     /// Returns the round-trip time for an ack that arrives at `now`.
     ///
-    /// Returns `None` if the time is unreliable: the ack is late, may come from a relay, or was delayed by a local pause.
+    /// Returns `None` if the time is unreliable: the ack is late, may come from a relay, or was delayed by a local
+    /// pause.
     pub(super) fn round_trip(&self, now: Instant) -> Option<Duration> {
         let in_time = now < self.direct_until && !self.interrupted;
         let direct = self.phase == ProbePhase::Direct && in_time;

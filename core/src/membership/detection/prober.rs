@@ -139,7 +139,8 @@ fn sends_nacks(relay: &Record) -> bool {
 }
 
 impl Membership {
-    /// Begins the next regular probe. If the last one is still running, because this node is slow, this tick is skipped.
+    /// Begins the next regular probe. If the last one is still running, because this node is slow, this tick is
+    /// skipped.
     pub(crate) fn probe_next_member(&mut self, cx: &mut Context, streams: &mut Streams) {
         if self.prober.probes.iter().all(|probe| probe.is_extra) {
             self.begin_probe(cx, streams, false);

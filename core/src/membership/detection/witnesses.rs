@@ -12,8 +12,8 @@
 //!    its score, and begins an extra probe at once.
 //!
 //! Each corroborated failure starts one extra probe, and an ack starts none. A node therefore settles at about one
-//! answered probe per interval, and all survivors together probe no more often than the whole cluster did before. A node
-//! that receives nothing has no witnesses, and slows down as Lifeguard prescribes.
+//! answered probe per interval, and all survivors together probe no more often than the whole cluster did before. A
+//! node that receives nothing has no witnesses, and slows down as Lifeguard prescribes.
 
 use alloc::vec::Vec;
 

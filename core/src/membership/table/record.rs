@@ -1,8 +1,9 @@
 //! The record of one member in the member table.
 //!
-//! A Rumormill member adds its own tag, the *advert*, to its metadata (*meta*). The advert lists the protocol extensions
-//! that the member supports. One of them is the *envelope*, Rumormill's header inside a memberlist user message. The
-//! others concern the ways in which broadcasts (*rumours*) travel: along fixed *links* to neighbours, or through relays.
+//! A Rumormill member adds its own tag, the *advert*, to its metadata (*meta*). The advert lists the protocol
+//! extensions that the member supports. One of them is the *envelope*, Rumormill's header inside a memberlist user
+//! message. The others concern the ways in which broadcasts (*rumours*) travel: along fixed *links* to neighbours, or
+//! through relays.
 
 use alloc::boxed::Box;
 

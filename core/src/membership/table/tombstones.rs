@@ -1,8 +1,8 @@
 //! Tombstones: the records of members that died or left so long ago that they no longer receive gossip.
 //!
 //! memberlist forgets such a member, including its last incarnation. Suppose that A dies while B is disconnected. When
-//! B returns, it still lists A as alive, and so revives A in the whole cluster. We keep A's record as a tombstone, whose
-//! incarnation shows that B's entry is stale.
+//! B returns, it still lists A as alive, and so revives A in the whole cluster. We keep A's record as a tombstone,
+//! whose incarnation shows that B's entry is stale.
 //!
 //! A tombstone is not probed, and does not count towards the cluster size. A push/pull includes it only to correct a
 //! peer that lists the member as live, or to heal a partition.
