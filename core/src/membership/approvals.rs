@@ -294,7 +294,7 @@ impl Membership {
     ) -> bool {
         let Some(ask) = self.approvals.take_join(id) else { return false };
         match verdict {
-            // Judge the claim again: other statements about the name may have arrived since.
+            // Apply the precedence rules again, because the member's record may have changed while we waited.
             Verdict::Accept => {
                 self.apply_claim(cx, streams, &ask.claim.as_claim(), Approval::Given);
             }

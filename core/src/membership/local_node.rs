@@ -28,7 +28,7 @@ pub(crate) struct LocalNode {
     pub(crate) name: NodeName,
     pub(crate) addr: NodeAddr,
     pub(crate) epoch: BootEpoch,
-    /// The highest known incarnation of an earlier boot that had the same epoch by mistake.
+    /// The highest incarnation that we have seen from an earlier boot which wrongly used the same epoch as this one.
     pub(crate) earlier_incarnation: Option<Incarnation>,
 }
 

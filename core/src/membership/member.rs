@@ -147,13 +147,13 @@ impl<'a> Member<'a> {
     }
 }
 
-/// Owned copy of a [`Member`] at the time of the query, with the most used fields.
+/// An owned snapshot of the most commonly used fields of a [`Member`].
 #[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OwnedMember {
     /// Name of the member.
     pub name: NodeName,
-    /// Gossip address of the member. Services may listen elsewhere: state their ports in tags.
+    /// Gossip address of the member. To announce the ports of its other services, a member should use tags.
     pub addr: SocketAddr,
     /// State of the member: alive or suspect.
     pub state: MemberState,

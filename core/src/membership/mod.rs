@@ -175,7 +175,7 @@ impl Membership {
         Member { reach: self.reachability.reach(id), rtt: self.table.rtt(id), ..record.view() }
     }
 
-    /// Sets the application's payload of acks, which replaces the coordinate there.
+    /// Sets the application's payload for outgoing acks. The payload is sent instead of our coordinate.
     pub(crate) fn set_ack_payload(&mut self, payload: Bytes) {
         self.coordinates.ack_payload = payload;
     }

@@ -67,7 +67,7 @@ struct Inquiry {
     rival: SocketAddr,
     ping: SeqNo,
     arbiters: Vec<SocketAddr>,
-    /// Number of arbiters that attribute the name to the rival, minus those that do not.
+    /// The tally of votes: +1 for each arbiter that has the rival's address for our name, and -1 for any other answer.
     balance: i32,
     until: Instant,
 }
@@ -88,7 +88,7 @@ impl NameClaim {
         self.inquiry.as_ref().is_some_and(|inquiry| inquiry.ping == ping)
     }
 
-    /// Weakens the claim: after a partition, members that knew this node may know another node by its name.
+    /// Downgrades `Known` to `Settled`. While we were out of contact, the members may have given our name away.
     pub(crate) fn weaken(&mut self) {
         if self.state == ClaimState::Known {
             self.state = ClaimState::Settled;
@@ -97,8 +97,9 @@ impl NameClaim {
 }
 
 impl Membership {
-    /// Checks this node's name in the member list that a peer has answered with. `is_join`: the application waits for
-    /// the outcome.
+    /// Checks our name in the member list with which a peer answered, and starts an inquiry if there is a rival.
+    ///
+    /// `is_join` is true if the exchange is a join, for whose outcome the application is waiting.
     pub(super) fn check_own_name_in_answer(
         &mut self,
         cx: &mut Context,
@@ -317,7 +318,7 @@ impl Membership {
         }
     }
 
-    /// Reports that a seed has answered, as soon as it is clear whether this node's name is taken.
+    /// Reports to the application that a seed has answered. If an inquiry is running, the report waits for its end.
     pub(super) fn seed_answered(&mut self, cx: &mut Context, seed: SocketAddr) {
         self.name_claim.seeds.push(seed);
         if self.name_claim.inquiry.is_none() {

@@ -69,7 +69,7 @@ pub(crate) enum Approval {
 impl Membership {
     // ── Statements from the wire ────────────────────────────────────────────────────────────────
 
-    /// Handles an alive message. `from` is the sender of the datagram, if it came in one.
+    /// Handles an alive message. `from` is the source of its datagram, or `None` if it came in a member list.
     pub(crate) fn on_alive(
         &mut self,
         cx: &mut Context,

@@ -129,7 +129,7 @@ impl Updates {
 }
 
 impl Membership {
-    /// Queues a statement for gossip. While any live member depends on gossip alone, nothing is shed.
+    /// Queues an update for gossip. Updates are shed only if every live member can exchange differences.
     pub(super) fn queue_update(&mut self, cx: &mut Context, update: Update) {
         let may_shed = self.table.summary().gossip_only == 0 && cx.params.exchanges_differences();
         let Self { updates, table, .. } = self;

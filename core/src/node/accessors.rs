@@ -105,8 +105,10 @@ impl Node {
         &self.cx.params
     }
 
-    /// Returns whether a received broadcast is a replay: it was started before this node joined. An earlier boot of
-    /// this node may have received the same broadcast, so skip a replay if its command must not run twice.
+    /// Returns whether a received broadcast is a replay, meaning that it was started before this node joined.
+    ///
+    /// This node may already have received such a broadcast before a restart. Skip replays if the payload is a command
+    /// that must not run twice.
     ///
     /// ```
     /// use rumormill::{Event, EventKind, Node};
@@ -127,8 +129,9 @@ impl Node {
     /// Each broadcast carries its age, so the hosts' clocks need not agree. A result of `true` is always right, unless
     /// a member lies about the age. The method wrongly returns `false` for these replays:
     ///
-    /// - A broadcast that was started just before the join. The age leaves out the time on links, in socket buffers and
-    ///   in the origin's [backlog](Self::is_backlogged), and up to a millisecond for each hop.
+    /// - A broadcast that was started just before the join. Its age is underestimated, because the age excludes time on
+    ///   the network, in socket buffers and in the origin's [backlog](Self::is_backlogged). Each hop also loses up to a
+    ///   millisecond.
     /// - A plain memberlist message, which carries no age: see [`RumorId::Content`].
     /// - A broadcast that arrives more than 65 s after the join, because the age field cannot hold more. By default, no
     ///   payload is kept for that long.
@@ -183,7 +186,7 @@ impl Node {
         self.streams.buffered()
     }
 
-    /// Number of events that wait to be polled, without [`EventKind::Resync`](crate::EventKind::Resync).
+    /// Number of events that wait to be polled, not counting [`EventKind::Resync`](crate::EventKind::Resync).
     #[must_use]
     pub fn events_waiting(&self) -> usize {
         self.cx.events.len()

@@ -17,11 +17,12 @@ impl Node {
     /// Queues a reliable message for one member, like [`send`](Self::send) with
     /// [`Delivery::Reliable`](crate::Delivery::Reliable), and returns its id.
     ///
-    /// The messages for one member share a stream, and arrive in order and at most once, also if the stream breaks and
-    /// is dialled again. The recipient gets [`EventKind::Message`](crate::EventKind::Message) with this node's name,
-    /// and acknowledges the message when its runtime has polled that event. For each message that is not acknowledged,
-    /// this node reports [`EventKind::MessageFailed`](crate::EventKind::MessageFailed). Later messages go on after a
-    /// failure, and may overtake a failed message that arrives after all.
+    /// The messages for one member share a stream. They arrive in order and at most once, even if the stream breaks and
+    /// is reopened. The recipient gets an [`EventKind::Message`](crate::EventKind::Message) with this node's name, and
+    /// acknowledges the message when its runtime has polled that event.
+    ///
+    /// If a message is not acknowledged, this node emits [`EventKind::MessageFailed`](crate::EventKind::MessageFailed)
+    /// and continues with the later messages. The failed message may still arrive, possibly after those.
     ///
     /// ```
     /// use rumormill::{Channel, Event, EventKind, Instant, MessageId, Node, NodeName, SendError};

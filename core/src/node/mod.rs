@@ -319,10 +319,10 @@ impl Node {
     ///
     /// Rumormill peers receive the states of all channels. Plain memberlist peers receive only that of channel 0.
     ///
-    /// All states together, with the list of members, have to fit the limit of peers: 20 MiB, or less by
-    /// [`stream_message_max`](crate::Config::stream_message_max) and
-    /// [`stream_buffers_max`](crate::Config::stream_buffers_max). Otherwise the list is sent alone, and
-    /// [`EventKind::StateTooLong`](crate::EventKind::StateTooLong) reports that.
+    /// The states and the member list together must fit into one message that peers accept. The limit is 20 MiB, or
+    /// less if [`stream_message_max`](crate::Config::stream_message_max) or
+    /// [`stream_buffers_max`](crate::Config::stream_buffers_max) is lower. If they do not fit, the node sends only the
+    /// member list, and emits [`EventKind::StateTooLong`](crate::EventKind::StateTooLong).
     pub fn set_channel_state(&mut self, channel: Channel, state: Bytes) {
         self.membership.set_channel_state(channel, state);
     }

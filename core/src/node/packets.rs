@@ -63,7 +63,7 @@ impl Node {
             if self.membership.is_old_news(&self.cx, from, part) {
                 continue;
             }
-            // Matched by reference: a message is large, and should not be moved again.
+            // Match by reference, because `Message` is large and moving it would be slow.
             match &Message::decode(part) {
                 Ok(message) => self.on_message(from, message, &mut answers),
                 Err(error) if alone => return Err((*error).into()),

@@ -89,8 +89,8 @@ impl Node {
     /// When the node learns of a member exactly as the roster describes it, the node uses the roster's record instead
     /// of storing a copy. A simulated node then needs 4 bytes per member instead of 180.
     ///
-    /// Unlike with `new`, such members are listed in the order of the roster, and their
-    /// [`since`](crate::Member::since) is the roster's time.
+    /// Members whose records are shared are listed in the roster's order, not in the order of discovery. Their
+    /// [`since`](crate::Member::since) is the time at which the roster was created.
     #[must_use]
     pub fn sharing(
         now: Instant,

@@ -55,7 +55,7 @@ pub enum StreamInput<'a> {
     Connected,
     /// Bytes were received. They may be split into chunks at any point.
     Bytes(&'a [u8]),
-    /// The network has taken the bytes of the last [`Output::Write`](crate::Output::Write).
+    /// The bytes of the last [`Output::Write`](crate::Output::Write) have been written to the socket.
     Written,
     /// The peer will send no more. We may still write.
     Closed,

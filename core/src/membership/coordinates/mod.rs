@@ -150,7 +150,7 @@ impl Coordinates {
         self.by_member.iter().map(|(&member, place)| (member, &place.coordinate))
     }
 
-    /// The members with a measured round trip, each with that round trip and its coordinate.
+    /// Yields the id, minimum round-trip time and coordinate of each member whose round-trip time we have measured.
     pub(crate) fn measured(&self) -> impl Iterator<Item = (MemberId, Duration, &Coordinate)> {
         self.by_member.iter().filter_map(|(&member, place)| {
             let rtt = place.round_trips.least()?;

@@ -35,7 +35,7 @@ pub(crate) struct Probe {
     started_at: Instant,
     direct_until: Instant,
     until: Instant,
-    /// End of the probe if its failure is corroborated: one interval after its start, whatever the health score.
+    /// The deadline that applies once a failure is corroborated: one interval after the start, ignoring the score.
     unscaled_until: Instant,
     /// Whether the probe was started after a corroborated failure, in addition to the periodic probes.
     pub(super) is_extra: bool,

@@ -277,7 +277,7 @@ impl Membership {
         let is_ours = record.takes_envelopes();
         let is_coordinate = self.coordinates.on_ack(cx, probe.target, &ack.payload, rtt);
         if let Some(name) = name {
-            // A Rumormill application neither sets nor expects a coordinate as payload.
+            // A coordinate from a Rumormill member is internal, so do not pass it to the application as a payload.
             let payload: &[u8] = if is_ours && is_coordinate { &[] } else { &ack.payload };
             cx.emit(EventKind::Probed { name, rtt, payload: Bytes::copy_from_slice(payload) });
         }

@@ -6,10 +6,10 @@ use crate::membership::member::MemberId;
 use crate::membership::table::{Order, Record, Table};
 use crate::rng::Rng;
 
-/// A few members, such as the targets of a tick or the relays of a probe.
+/// A random selection of a few members, such as the targets of a gossip tick or the relays of a probe.
 pub(crate) type Draw = SmallVec<[MemberId; 8]>;
 
-/// SWIM's round-robin: every live member once per round, the order shuffled between rounds.
+/// The position in SWIM's round-robin probe order. Each live member is probed once per round.
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     next: usize,

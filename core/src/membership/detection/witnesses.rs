@@ -5,11 +5,13 @@
 //! Lifeguard blames missing nacks on the local node. That is wrong when most members have died, because random relays
 //! are dead then too. Suppose that only A, B and C survive of a hundred members:
 //!
-//! 1. A probes the dead X and asks three random relays, which are dead as well. No nack arrives, so A's health score
-//!    rises. From now on A notes the members that send it accusations, acks or nacks: its *witnesses*.
-//! 2. B gossips a suspicion of its own to A. When the dead Y does not answer A's next probe, A asks B to probe Y.
-//! 3. B sends a nack. So A can send and receive, and Y is silent towards B too: the failure is *corroborated*. A lowers
-//!    its score, and begins an extra probe at once.
+//! 1. A probes X, which is dead. A then asks three random relays, which are dead as well. No nack arrives, so A's
+//!    health score rises. A now starts to record the members that send it suspect messages, acks or nacks. These
+//!    members are A's *witnesses*.
+//! 2. B gossips a suspect message to A, and so becomes a witness. A next probes Y, which is also dead. This time, A
+//!    chooses B as a relay.
+//! 3. B sends a nack. The nack shows that A's network works, and that B cannot reach Y either. We say that the failure
+//!    is *corroborated*. A lowers its score, and starts an extra probe at once.
 //!
 //! Each corroborated failure starts one extra probe, and an ack starts none. A node therefore settles at about one
 //! answered probe per interval, and all survivors together probe no more often than the whole cluster did before. A

@@ -57,8 +57,8 @@ impl Membership {
         let held_back = sent == UserState::Nothing && !self.channel_states.by_channel.is_empty();
         let peer_held_back = !their_state.starts_with(&sections::MAGIC);
         let has_more_state = record.takes_envelopes() && (held_back || peer_held_back);
-        // Two nodes that considered each other dead learned that in this exchange and have refuted it. The next
-        // exchange carries the refutations.
+        // If each node considered the other dead, both have just found out and refuted it. The second exchange carries
+        // their refutations.
         let is_apart = !record.state.is_live();
         if has_more_state || is_apart {
             self.push_pull_with(cx, streams, member, ExchangePurpose::RestOfJoin);

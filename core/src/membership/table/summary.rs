@@ -12,7 +12,7 @@ use crate::wire::difference::{Fingerprint, TableDigest};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
     pub(crate) digest: TableDigest,
-    /// Number of members that exchange no differences, and so depend on gossip.
+    /// Number of members that cannot exchange table differences, and so depend on gossip.
     pub(crate) gossip_only: usize,
     /// Number of plain memberlist or Serf members, which do not understand Rumormill's message envelope.
     pub(crate) plain: usize,
