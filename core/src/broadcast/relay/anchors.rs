@@ -1,4 +1,11 @@
-//! The anchors of the cluster's regions, with their round trips from this node.
+//! The list of anchors, and this node's round-trip time to each.
+//!
+//! The relay route groups nearby members into numbered *regions*, so that a broadcast crosses each long path only once.
+//! Each region has one *anchor*, a member that serves as a landmark. A node pings the anchors, and joins the region of
+//! the nearest anchor within a *radius*. If there is none, the node may become an anchor itself (see `regions.rs`).
+//!
+//! When two anchors conflict, the one whose name sorts first has *precedence*. A *zone* is a label that the operator
+//! gives a member, such as its data centre. A node prefers an anchor in its own zone.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -10,33 +17,41 @@ use crate::membership::table::Table;
 use crate::time::Instant;
 use crate::wire::tags::Place;
 
-/// Maximum number of anchors, and so of an origin's copies for other regions. The first in the order of names count.
+/// Maximum number of anchors. This also bounds the copies that an origin sends to other regions. If more members claim
+/// to be anchors, those whose names sort last are ignored.
 pub(super) const ANCHORS_MAX: usize = 64;
 
-/// Round trip within which a member belongs to an anchor's region: the data centres of a city, but not the next city.
+/// Round-trip time to an anchor within which a member joins its region. It covers about one city.
 pub(super) const RADIUS: Duration = Duration::from_millis(8);
 
-/// Round trip within which one of two anchors resigns. It is below [`RADIUS`], so that the member does not stand for
-/// election again.
+/// Round-trip time between two anchors within which the one without precedence resigns.
+///
+/// The value is below [`RADIUS`], so the former anchor joins the other's region and does not stand for election again.
 const RESIGN_WITHIN: Duration = Duration::from_millis(6);
 
-/// Number of anchors from which the radius grows, and the number of further anchors for each doubling. Otherwise every
-/// member of a scattered cluster would be an anchor. The first anchor of each named zone does not count.
+/// Number of anchors at which the radius first doubles. It doubles again with every `ANCHORS_PER_DOUBLING` anchors.
+///
+/// With a fixed radius, every member of a widely scattered cluster would become an anchor. The first anchor of each zone
+/// is not counted.
 const RADIUS_GROWS_FROM: usize = 24;
 const ANCHORS_PER_DOUBLING: usize = 4;
 
-/// Number of anchors from which a zone elects none if another zone has one nearby. The rest is left for regions.
+/// Number of anchors from which a node accepts a nearby anchor of another zone, instead of standing for election. This
+/// reserves the remaining anchors for distant regions.
 const ZONE_ANCHORS_MAX: usize = 40;
 
-/// Minimum gain for which a member changes its anchor, besides half of the round trip.
+/// Hysteresis for changing regions. A node moves only if the round-trip time to its anchor exceeds twice that to the
+/// nearest anchor by more than this margin.
 const NEARER_BY: Duration = Duration::from_millis(2);
 
-/// Timeout of a ping, and the number of pings that each anchor gets. The shortest round trip counts, because a single one
-/// may have waited in a queue. An anchor that answers none is out of reach.
+/// Timeout of a ping to an anchor.
+///
+/// A new anchor gets `PINGS_MAX` pings. The shortest round-trip time is used, because a single ping may have waited in a
+/// queue. An anchor that answers none of the pings is treated as unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 const PINGS_MAX: u8 = 3;
 
-/// Maximum number of first pings per tick.
+/// Maximum number of pings to new anchors per gossip tick.
 const PINGS_PER_TICK: usize = 4;
 
 /// Another member that advertises itself as an anchor.
@@ -44,13 +59,13 @@ const PINGS_PER_TICK: usize = 4;
 struct Anchor {
     member: MemberId,
     region: u8,
-    /// Whether its name sorts before this node's.
+    /// Whether the anchor's name sorts before this node's name.
     has_precedence: bool,
-    /// Whether it names another zone than this node does.
+    /// Whether the anchor advertises a different zone than this node.
     is_in_other_zone: bool,
     /// Shortest measured round trip.
     rtt: Option<Duration>,
-    /// Number of first pings, and the time at which the last of them expires.
+    /// Number of initial pings sent to the anchor, up to `PINGS_MAX`.
     pings: u8,
     ping_expires_at: Instant,
 }
@@ -59,9 +74,9 @@ struct Anchor {
 #[derive(Debug, Default)]
 pub(super) struct Anchors {
     anchors: Vec<Anchor>,
-    /// Index of the anchor that was last measured again.
+    /// Index of the anchor that got the last repeated ping. Repeated pings go round-robin.
     turn: usize,
-    /// Number of different zones that the anchors name.
+    /// Number of distinct zones among the anchors.
     zones: usize,
 }
 
@@ -105,8 +120,10 @@ impl Anchors {
         self.anchors.iter().find(|anchor| anchor.member == member)
     }
 
-    /// Returns the anchors to ping at this tick: some new ones, and with `repeats` one more in turn, because a
-    /// first measurement may have been too long.
+    /// Returns the anchors to ping at this tick.
+    ///
+    /// These are the new anchors whose next ping is due. If `repeats` is true, one more anchor is pinged round-robin,
+    /// because congestion may have inflated its earlier measurements.
     pub(super) fn poll_pings(&mut self, now: Instant, repeats: bool) -> Vec<MemberId> {
         let is_due =
             |anchor: &&mut Anchor| anchor.pings < PINGS_MAX && now >= anchor.ping_expires_at;
@@ -122,7 +139,7 @@ impl Anchors {
         targets
     }
 
-    /// Records a round trip. Returns whether it is the shortest so far to an anchor.
+    /// Records a round-trip time. Returns `true` if `member` is an anchor and the time is its shortest so far.
     pub(super) fn measure(&mut self, member: MemberId, rtt: Duration) -> bool {
         let anchor = self.anchors.iter_mut().find(|anchor| anchor.member == member);
         let Some(anchor) = anchor.filter(|anchor| anchor.rtt.is_none_or(|known| rtt < known))
@@ -153,15 +170,21 @@ impl Anchors {
             .min_by_key(|&(anchor, rtt)| (anchor.is_in_other_zone, rtt))
     }
 
-    /// Returns whether an anchor is near enough for this node to stay in its region.
+    /// Returns whether there is an anchor whose region this node can join, so that it need not stand for election.
     pub(super) fn has_near_anchor(&self) -> bool {
         let is_crowded = self.anchors.len() >= ZONE_ANCHORS_MAX;
         self.nearest().is_some_and(|(anchor, _)| !anchor.is_in_other_zone || is_crowded)
     }
 
-    /// Returns the place to take. This node stays in its `current` region unless that has no anchor within the radius,
-    /// or another anchor is clearly nearer, or only another is in this node's zone. `None` while the choice is open, or
-    /// while two anchors claim the region's number.
+    /// Chooses this node's region.
+    ///
+    /// The node stays in its `current` region, unless one of the following holds:
+    ///
+    /// - The region has no anchor within the radius.
+    /// - Another anchor is clearly nearer.
+    /// - The current anchor is in another zone, and an anchor of this node's zone is within the radius.
+    ///
+    /// Returns `None` if no anchor is within the radius, or if two anchors claim the number of the chosen region.
     pub(super) fn choose_place(&self, current: u8) -> Option<Place> {
         let (nearest, nearest_rtt) = self.nearest()?;
         let present = self.anchors.iter().filter(|anchor| anchor.region == current);
@@ -192,7 +215,8 @@ impl Anchors {
         self.claims(region, |anchor| anchor.has_precedence) > 0
     }
 
-    /// Returns whether another anchor may be elected: there is room, and no anchor may still turn out to be near.
+    /// Returns whether this node may become an anchor. The number of anchors must be below the limit, and every anchor
+    /// must have answered a ping or timed out, because an unmeasured anchor might be nearby.
     pub(super) fn has_vacancy(&self, now: Instant) -> bool {
         let is_pending = |anchor: &Anchor| {
             anchor.rtt.is_none() && (anchor.pings < PINGS_MAX || now < anchor.ping_expires_at)
@@ -200,7 +224,8 @@ impl Anchors {
         self.anchors.len() < ANCHORS_MAX && !self.anchors.iter().any(is_pending)
     }
 
-    /// Returns whether anchors with precedence make this node superfluous as an anchor.
+    /// Returns whether this node must resign as an anchor. It must if an anchor with precedence is nearby in the same
+    /// zone, or if anchors with precedence already reach the limit.
     pub(super) fn supersede_me(&self) -> bool {
         let earlier = || self.anchors.iter().filter(|anchor| anchor.has_precedence);
         let is_near = |anchor: &Anchor| {

@@ -1,4 +1,7 @@
-//! Recent complete broadcasts, kept for members that have missed them.
+//! A cache of recent broadcasts on the relay route, from which this node answers members that missed them.
+//!
+//! Broadcasts are stored by *position*, which consists of a *feed* (one boot of one origin) and a *serial* (the number
+//! within that feed). An *offer* tells another member which range of a feed's serials this node has.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -10,20 +13,21 @@ use crate::broadcast::rumor::Rumor;
 use crate::time::Instant;
 use crate::wire::relay::{MissingRange, Offer, Position};
 
-/// Number of times that a node relays the pieces of a broadcast again after it has the whole broadcast.
+/// Maximum number of times that a node relays a broadcast again after it has received all of it. The limit stops
+/// replayed datagrams from triggering unlimited copies.
 const REPEATS_MAX: usize = 8;
 
 #[derive(Debug)]
 struct ArchivedRumor {
     rumor: Arc<Rumor>,
-    /// Time at which the origin sent the last piece. Ages count from here and not from the arrival, because late
-    /// joiners would otherwise hand a broadcast on for ever.
+    /// Time at which the origin sent the last piece. The entry expires relative to this time. If it expired relative to
+    /// its arrival, a series of joining members could keep the broadcast alive forever.
     started_at: Instant,
-    /// Bytes of the payload that this node has relayed again since it had all of them.
+    /// Payload bytes that this node has relayed again since the broadcast was complete.
     repeated: usize,
 }
 
-/// Broadcasts by position, bounded by bytes and age; the first to arrive is forgotten first.
+/// Recent broadcasts by position, limited by total size and by age. Entries are evicted in the order of arrival.
 #[derive(Debug, Default)]
 pub(super) struct Archive {
     rumors: BTreeMap<Position, ArchivedRumor>,
@@ -31,7 +35,7 @@ pub(super) struct Archive {
     bytes: usize,
     /// Number of entries at the end of `order` that [`take_new`](Self::take_new) has not returned.
     new: usize,
-    /// The feed with which the next offers begin, when not all fit one message.
+    /// The feed at which the next list of offers starts. Feeds rotate, because they may not all fit one message.
     next_offered: u64,
 }
 
@@ -92,7 +96,7 @@ impl Archive {
         }
     }
 
-    /// Returns the latest broadcasts that have arrived since the last call, with at most `bytes_max` in all.
+    /// Returns the newest broadcasts that were inserted since the last call, up to a total of `bytes_max`.
     pub(super) fn take_new(&mut self, mut bytes_max: usize) -> Vec<Arc<Rumor>> {
         let latest = self.order.iter().rev().take(core::mem::take(&mut self.new));
         let mut rumors = Vec::new();
@@ -106,7 +110,8 @@ impl Archive {
         rumors
     }
 
-    /// Returns offers for at most `max` feeds whose last broadcast was started after `then`. Feeds take turns.
+    /// Returns offers for up to `max` feeds whose last broadcast started after `then`. The next call continues with the
+    /// following feeds.
     pub(super) fn offers(&mut self, now: Instant, then: Instant, max: usize) -> Vec<Offer> {
         let first_turn = self.next_offered;
         let mut offers = Vec::new();
@@ -136,7 +141,7 @@ impl Archive {
         offers
     }
 
-    /// Returns the kept bytes of a range that a member asks for, one fragment for each broadcast.
+    /// Returns the archived bytes within a requested range, as one fragment per broadcast.
     pub(super) fn find(&self, feed: u64, range: MissingRange) -> impl Iterator<Item = Fragment> {
         let end = range.serial.saturating_add(range.count);
         let found = self

@@ -1,8 +1,11 @@
-//! This node's own broadcasts until they are sent, and the window that lets them out.
+//! The queue of this node's own broadcasts on the relay route, and the window that limits their rate.
 //!
-//! The pacer protects this node's uplink, but each piece also costs every other member a copy. So an origin has only a
-//! *window* of bytes in flight, counted until the whole cluster has acknowledged them. The window shrinks when a piece
-//! has waited in a queue anywhere, and grows otherwise. What does not fit waits here, and tells writers to wait, too.
+//! A broadcast is sent in *pieces* that each fit a datagram. Every piece also loads the other members, which must receive
+//! and relay it. The sender of a broadcast (its *origin*) therefore limits its bytes in flight to a *window*. A piece is
+//! in flight until the whole cluster has acknowledged it.
+//!
+//! The window shrinks when an ack reports congestion at any relay, and grows otherwise. Broadcasts that do not fit the
+//! window wait in the backlog. A long backlog applies backpressure to the application's writers.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -17,22 +20,25 @@ use crate::hash::mix;
 use crate::time::Instant;
 use crate::wire::relay::Position;
 
-/// The window of an origin that has seen no congestion. A payload of 200 kB leaves without waiting for an ack.
+/// Initial size of the window in bytes. It is large enough to send a payload of 200 kB without waiting for an ack.
 const WINDOW_INITIAL: usize = 256 << 10;
 
-/// Limits of the window. The smallest one still lets two pieces out at a time, so that one lost ack does not idle it.
+/// Minimum size of the window in bytes. It allows two pieces in flight, so that one lost ack does not stall the origin.
 const WINDOW_MIN: usize = 1_600;
 const WINDOW_MAX: usize = 4 << 20;
 
-/// Time after a cut during which the window grows slowly. Without further cuts the window also doubles at this
-/// interval, up to the initial window.
+/// Time after a reduction of the window during which the window grows slowly.
+///
+/// While the backlog is empty, a reduced window also doubles at this interval, up to its initial size.
 const CAUTION_FOR: Duration = Duration::from_secs(1);
 
-/// Writers should wait once a window of bytes waits, or this many. That is enough to keep the window full.
+/// Backlog size in bytes at which writers should wait, unless the window is smaller. This suffices to keep the window full.
 const WAITING_BYTES_MAX: usize = 64 << 10;
 
-/// An origin's own copies for the whole cluster may take an eighth of its uplink. It can save up this many bytes for them,
-/// and at most the bytes of this time.
+/// Maximum burst, in bytes, of the token bucket for direct copies.
+///
+/// An origin saves a hop if it sends a piece directly to every region, instead of delegating the piece to one relay. Such
+/// copies may use an eighth of its uplink. The burst is also limited to the bytes that it can send in `DIRECT_TIME_MAX`.
 const DIRECT_BYTES_MAX: usize = 48 << 10;
 const DIRECT_TIME_MAX: Duration = Duration::from_millis(40);
 
@@ -45,16 +51,16 @@ struct Current {
     sent: usize,
 }
 
-/// The next piece of this node's own feed.
+/// The next piece to send of this node's own broadcasts.
 #[derive(Debug)]
 pub(super) struct OwnPiece {
     pub(super) fragment: Fragment,
     pub(super) position: Position,
-    /// The broadcast, if the piece is its last.
+    /// The whole broadcast, if this is its last piece.
     pub(super) completes: Option<Arc<Rumor>>,
 }
 
-/// The broadcasts of this node that wait, and the bytes of those in flight.
+/// This node's unsent broadcasts, and the state of its window.
 #[derive(Debug)]
 pub(super) struct Backlog {
     queue: VecDeque<Arc<Rumor>>,
@@ -63,12 +69,12 @@ pub(super) struct Backlog {
     bytes: usize,
     next: Position,
     window: usize,
-    /// The limit of the window. Other members must have room for all that is in flight.
+    /// Upper limit of the window. It ensures that other members have enough memory for all bytes in flight.
     window_max: usize,
     in_flight: usize,
     cut_at: Option<Instant>,
     relaxed_at: Instant,
-    /// Bytes that this node may spend on serving the cluster itself, as of that time.
+    /// The token bucket for direct copies: the available bytes, and the time of the last refill.
     direct: (usize, Instant),
 }
 
@@ -116,8 +122,9 @@ impl Backlog {
         self.bytes > 0 && self.in_flight < self.window
     }
 
-    /// Queues a broadcast. Returns `false` if the broadcast is dropped, because more than `bytes_max` would wait. A
-    /// dropped broadcast uses up a serial, so that the other members notice the hole and report it.
+    /// Queues a broadcast. Returns `false` and drops the broadcast if the backlog would exceed `bytes_max`.
+    ///
+    /// A dropped broadcast still consumes a serial number, so that other members detect the gap and report the loss.
     pub(super) fn push(&mut self, rumor: Arc<Rumor>, bytes_max: usize) -> bool {
         let bytes = self.bytes + rumor_cost(&rumor);
         if bytes > bytes_max && self.bytes > 0 {
@@ -146,7 +153,7 @@ impl Backlog {
         self.queue.iter().chain(current).any(|rumor| is_sought(rumor))
     }
 
-    /// Returns whether the broadcast at a position is this node's, and has been sent in part.
+    /// Returns whether `position` identifies the broadcast that this node is in the middle of sending.
     pub(super) fn is_sending(&self, position: Position) -> bool {
         self.current.as_ref().is_some_and(|current| current.position == position)
     }
@@ -160,7 +167,7 @@ impl Backlog {
         position
     }
 
-    /// Cuts off the next piece, which is in flight until [`on_done`](Self::on_done).
+    /// Takes the next piece. The piece counts against the window until [`on_done`](Self::on_done) is called.
     pub(super) fn pop_piece(&mut self, cx: &Context) -> Option<OwnPiece> {
         let Current { rumor, position, sent } = match self.current.take() {
             Some(current) => current,
@@ -172,7 +179,7 @@ impl Backlog {
             self.bytes -= rumor_cost(&rumor);
             return None;
         };
-        // Equally long pieces spread the work of their relays evenly.
+        // The pieces get equal lengths, so that their relays share the load evenly.
         let rest = rumor.payload.len() - sent;
         let pieces = rest.div_ceil(cx.datagram_room(whole.overhead()).max(1));
         let end = sent + rest.div_ceil(pieces.max(1));
@@ -187,8 +194,9 @@ impl Backlog {
         Some(OwnPiece { fragment, position, completes: Some(rumor) })
     }
 
-    /// Spends `bytes` on copies that this node sends itself, if it has saved as many. `bytes_in` returns the bytes that
-    /// the pacer allows in a span of time.
+    /// Takes `bytes` from the token bucket for direct copies. Returns `false` if the bucket holds too few.
+    ///
+    /// `bytes_in` must return the number of bytes that this node can send in a given time.
     pub(super) fn spend_direct(
         &mut self,
         now: Instant,
@@ -203,11 +211,11 @@ impl Backlog {
         rest.is_some()
     }
 
-    /// Adapts the window to a piece that the whole cluster has.
+    /// Releases a piece that the whole cluster has acknowledged, and adjusts the window.
     pub(super) fn on_done(&mut self, now: Instant, duty: &Duty) {
         let was_full = self.in_flight >= self.window;
         if duty.is_congested {
-            // Pieces from before the last cut say nothing about its effect.
+            // A piece that was sent before the last reduction cannot show whether that reduction was enough.
             if self.cut_at.is_none_or(|at| duty.began_at >= at) {
                 self.window = (self.window.min(self.in_flight) / 4 * 3).max(WINDOW_MIN);
                 (self.cut_at, self.relaxed_at) = (Some(now), now);
@@ -220,7 +228,7 @@ impl Backlog {
         self.in_flight -= duty.len;
     }
 
-    /// Widens a window that has not been cut for a while and is not in use. The route calls this at each gossip tick.
+    /// Lets a reduced window recover while the backlog is empty. Call this at each gossip tick.
     pub(super) fn relax(&mut self, now: Instant) {
         let initial = WINDOW_INITIAL.min(self.window_max);
         if self.window < initial && self.bytes == 0 && now >= self.relaxed_at + CAUTION_FOR {

@@ -1,4 +1,6 @@
-//! The datagrams of the relay route. The node asks for them after all others, so probes never wait behind pieces.
+//! Writes the outgoing datagrams of the relay route: acks, requests, and *pieces* (datagram-sized parts of broadcasts).
+//!
+//! The node polls for these datagrams last, so that failure-detection probes never wait behind a large broadcast.
 
 use super::RelayRoute;
 use super::transport::Transmission;
@@ -15,7 +17,7 @@ use crate::wire::speaker::Speaker;
 use crate::wire::{Full, Sink, SliceWriter};
 
 impl RelayRoute {
-    /// Writes the next datagram: acks and requests first, then pieces as far as the pacer allows.
+    /// Writes the next datagram. Acks and requests go first. Pieces follow at the rate that congestion control allows.
     pub(in crate::broadcast) fn poll_datagram(
         &mut self,
         cx: &mut Context,
@@ -53,7 +55,7 @@ impl RelayRoute {
         buf: &mut [u8],
     ) -> Option<Output> {
         cx.datagram.begin(Cause::Control);
-        // The copies for a member that has left or died fail here, and their scopes go to other members.
+        // If the member has left or died, its copies fail here, and the forwarder chooses other relays for them.
         let live = table.get(to).filter(|record| record.state.is_live());
         let addr = live.map(|record| record.addr.socket_addr());
         let (now, mut writer) = (cx.now, cx.writer(buf, Checksum::Present));
@@ -69,7 +71,7 @@ impl RelayRoute {
                 }
             };
             let fragment = &task.fragment;
-            // A datagram has a single cause, and its copies are counted by that.
+            // Statistics attribute a whole datagram to one cause, so requested and forwarded pieces are not mixed.
             let cause = if fragment.is_requested { Cause::Repair } else { Cause::Forward };
             if cx.datagram.pieces() > 0 && cx.datagram.cause != cause {
                 return None;
@@ -87,7 +89,8 @@ impl RelayRoute {
             Some(len)
         });
         if has_retransmission {
-            // Behind a router this node may seem to be another member, which then gets the acks. The name clears that up.
+            // Behind NAT, the peer may mistake this node for another member and send the acks there. Adding our name
+            // lets the peer identify us.
             put_user_message(&mut writer, |out| Speaker::Name(my_name.as_bytes()).encode(out));
         }
         cx.finish(addr?, &mut writer)

@@ -1,4 +1,6 @@
-//! The route's outgoing messages without a payload. They go before all pieces, and the pacer does not hold them back.
+//! The queue of the relay route's outgoing control messages: acks, pings, pongs, offers and requests.
+//!
+//! Control messages are sent before any payload, and congestion control does not delay them. Acks are batched per peer.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -10,34 +12,34 @@ use crate::wire::control::{Entries, Entry};
 use crate::wire::encoded;
 use crate::wire::relay::{PieceAck, RelayControl};
 
-/// The first ack for a peer goes at once. Further acks wait this long, so that those of a burst share a datagram.
+/// Time for which acks are batched. The first ack to a peer is sent at once, and the following ones share a datagram.
 const ACK_DELAY: Duration = Duration::from_millis(2);
 
-/// Number of acks that go out without further waiting: less than half of the datagrams that fill a peer's window, so
-/// that the peer need not pause.
+/// Number of acks at which a batch is sent early. It is less than half of the datagrams that a peer may have in flight,
+/// so the peer does not stall while it waits for acks.
 const ACKS_MAX: usize = 24;
 
-/// Maximum number of peers whose acks can wait.
+/// Maximum number of peers with an open batch. Acks to further peers are sent at once.
 const ACK_BATCHES_MAX: usize = 64;
 
-/// Maximum number of messages between two drains; further ones are dropped, as a network would.
+/// Maximum number of queued messages. Further messages are dropped, which peers handle like packet loss.
 const QUEUE_MAX: usize = 1_024;
 
 #[derive(Debug)]
 struct AckBatch {
     to: SocketAddr,
-    /// The end of the time in which acks wait.
+    /// Time at which the batch is sent.
     until: Instant,
     acks: Vec<PieceAck>,
 }
 
-/// Encoded messages that wait to be polled, and acks that wait for company.
+/// Encoded messages that are ready to send, and the open batches of acks.
 #[derive(Debug, Default)]
 pub(super) struct Controls {
     queue: VecDeque<(SocketAddr, Vec<u8>)>,
-    /// In the order of their `until`.
+    /// The open batches, sorted by deadline.
     batches: VecDeque<AckBatch>,
-    /// Whether acks ask their recipients to choose other relays.
+    /// Whether this node is overloaded. Its acks then ask their recipients to choose other relays.
     is_busy: bool,
 }
 

@@ -1,4 +1,9 @@
-//! Duties: the pieces for whose scope this node is responsible, until every copy of them has ended.
+//! Tracks the deliveries for which this node is responsible on the relay route.
+//!
+//! A *duty* is the obligation to deliver one piece of a broadcast to a set of members, the *scope*. The duty comes from
+//! the local application, or from the member that sent the piece (the *parent*). This node splits the scope into parts,
+//! and creates a *task* for each part. When all tasks have ended, the duty is finished, and this node reports that to the
+//! parent with a second, *deferred* ack.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -9,32 +14,33 @@ use super::fragment::Fragment;
 use crate::time::Instant;
 use crate::wire::relay::Scope;
 
-/// Time for which a finished duty is remembered. If its deferred ack is lost, the parent polls, and the answer must not
-/// be to serve the scope again.
+/// Time for which a finished duty is remembered.
+///
+/// If the deferred ack is lost, the parent polls. This node must then repeat the ack, and not deliver the piece again.
 const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 
 /// Maximum number of remembered finished duties.
 const REMEMBERED_MAX: usize = 8_192;
 
-/// The one to whom this node owes a duty.
+/// Identifies a duty by its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DutyId {
-    /// The application: the piece is part of this node's own broadcast.
+    /// The piece belongs to a broadcast of the local application.
     Own { feed: u64, serial: u32, offset: u32 },
-    /// The member that sent the piece, with its ticket.
+    /// The piece came from the member at `addr`. `ticket` is the number by which that member matches acks to its copy.
     Parent { ticket: u32, addr: SocketAddr },
 }
 
-/// A part of a duty: one piece has to reach one scope, by way of any member.
+/// The delivery of a piece to one part of a duty's scope. If the chosen relay fails, the task moves to another member.
 #[derive(Clone, Debug)]
 pub(super) struct Task {
     pub(super) fragment: Arc<Fragment>,
     pub(super) scope: Scope,
-    /// `None` for the answer to a request, for which nobody waits.
+    /// The duty that waits for this task. `None` if the task answers a repair request.
     pub(super) duty: Option<DutyId>,
-    /// Whether a member outside the scope may be asked, if none inside answers.
+    /// Whether the task may go to a relay outside the scope, if no member inside the scope answers.
     pub(super) may_detour: bool,
-    /// Number of recipients that have failed to take the piece.
+    /// Number of relays that have failed to acknowledge the piece.
     pub(super) failures: u8,
 }
 
@@ -43,7 +49,7 @@ pub(super) struct Task {
 pub(super) struct Duty {
     /// Number of tasks that have not ended.
     tasks: usize,
-    /// Bytes that the duty's piece takes on a link.
+    /// Size of the piece on the wire, in bytes.
     pub(super) len: usize,
     pub(super) began_at: Instant,
     /// Whether any copy has reported congestion.
@@ -56,12 +62,12 @@ impl Duty {
     }
 }
 
-/// The open duties, and those towards parents that have lately been finished.
+/// The open duties, and the recently finished duties about which a parent may still poll.
 #[derive(Debug, Default)]
 pub(super) struct Duties {
     open: BTreeMap<DutyId, Duty>,
     finished: BTreeMap<DutyId, Duty>,
-    /// The finished duties in the order of their ends.
+    /// The finished duties with their finishing times, oldest first.
     order: VecDeque<(Instant, DutyId)>,
     /// Bytes of the pieces of open duties.
     bytes: usize,
@@ -76,7 +82,7 @@ impl Duties {
         self.open.get(&id).or_else(|| self.finished.get(&id))
     }
 
-    /// Returns the lowest serial of a feed of this node that is still in flight.
+    /// Returns the lowest serial number among this node's own broadcasts in `feed` that are still in flight.
     pub(super) fn first_own_serial(&self, feed: u64) -> Option<u32> {
         match self.open.range(DutyId::Own { feed, serial: 0, offset: 0 }..).next()? {
             (&DutyId::Own { feed: found, serial, .. }, _) if found == feed => Some(serial),
@@ -84,8 +90,10 @@ impl Duties {
         }
     }
 
-    /// Opens a duty with one task, which stands for the work of creating the real tasks. The caller ends that task
-    /// last, so that the duty cannot finish before all its tasks exist.
+    /// Opens a duty with one placeholder task.
+    ///
+    /// The caller must add the real tasks and then end the placeholder. The placeholder keeps the duty from finishing
+    /// before all its tasks exist.
     pub(super) fn open(&mut self, now: Instant, id: DutyId, len: usize) {
         self.bytes += len;
         self.open.insert(id, Duty { tasks: 1, len, began_at: now, is_congested: false });
@@ -118,7 +126,7 @@ impl Duties {
         Some(duty)
     }
 
-    /// Forgets the finished duties that are too old or too many.
+    /// Forgets the finished duties that exceed the age limit or the count limit.
     pub(super) fn expire(&mut self, now: Instant) {
         while let Some(&(at, id)) = self.order.front()
             && (now >= at + REMEMBERED_FOR || self.order.len() > REMEMBERED_MAX)

@@ -1,4 +1,10 @@
-//! The feeds of other members, and the gaps in them: broadcasts that exist and have not arrived completely.
+//! Detects the broadcasts that this node has missed on the relay route.
+//!
+//! A *feed* is the sequence of broadcasts from one boot of one origin. The origin numbers them with consecutive *serials*.
+//! A *gap* is a range of serials that are known to exist but have not arrived completely.
+//!
+//! For example, if serial 7 arrives after serial 4, then 5 and 6 form a gap. `repair.rs` requests them. If they do not
+//! arrive in time, this node gives up the gap and reports a loss to the application.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,13 +16,13 @@ use crate::membership::member::MemberId;
 use crate::time::Instant;
 use crate::wire::relay::Position;
 
-/// Maximum number of feeds. Broadcasts of further ones are delivered and relayed, but not ordered or repaired.
+/// Maximum number of tracked feeds. Broadcasts of other feeds are delivered and relayed, but not ordered or repaired.
 const FEEDS_MAX: usize = 16_384;
 
-/// Maximum number of gaps in all feeds; further ones are given up at once.
+/// Maximum total number of gaps. A gap beyond the limit is given up at once.
 const GAPS_MAX: usize = 16_384;
 
-/// Time without news after which a feed is forgotten. Broadcasts that are missed in a longer partition are not counted.
+/// Time without a new broadcast after which a feed is forgotten. Losses during a longer partition are not reported.
 pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
 /// This node's knowledge of one feed.
@@ -24,16 +30,16 @@ pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 pub(super) struct Feed {
     /// The name of the origin, once a piece has arrived.
     pub(super) origin: Option<NodeName>,
-    /// Whether the origin is an earlier boot of this node, whose broadcasts the application does not miss.
+    /// Whether the origin is an earlier boot of this node. Losses in such a feed are not reported.
     pub(super) is_own: bool,
     /// The serials that are known to exist. Each has arrived, has been given up, or lies in a gap.
     known: Range<u32>,
-    /// The origin has nothing below this serial in flight any more. What is missing there is lost, not late.
+    /// The origin has finished sending all serials below this one. A missing lower serial is therefore lost, not late.
     pub(super) settled: u32,
     news_at: Instant,
-    /// The member that last offered broadcasts of the feed.
+    /// The member that most recently advertised broadcasts of this feed.
     pub(super) holder: Option<MemberId>,
-    /// The earliest time for the next request, and the number of requests since the last answer.
+    /// The earliest time at which this node may send the next request for this feed.
     pub(super) next_request_at: Instant,
     pub(super) unanswered: u8,
 }
@@ -42,21 +48,21 @@ pub(super) struct Feed {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Gap {
     pub(super) end: u32,
-    /// Time since which the broadcasts are known to be under way.
+    /// Time at which the missing broadcasts were first known to exist.
     pub(super) since: Instant,
-    /// Whether this node had heard of the feed before them. Earlier broadcasts may be from before this node joined, so
-    /// they are fetched if possible, but not reported as missed.
+    /// Whether this node already knew the feed when these broadcasts were sent. If not, they may predate this node's
+    /// join. They are then requested too, but their loss is not reported.
     is_owed: bool,
 }
 
-/// Broadcasts of one origin that this node has given up.
+/// The number of broadcasts from one origin that this node has stopped waiting for.
 #[derive(Debug)]
 pub(super) struct Loss {
     pub(super) origin: Option<NodeName>,
     pub(super) count: u64,
 }
 
-/// All known feeds, with their gaps by the position of the first serial.
+/// All known feeds and their gaps. A gap is keyed by its feed and its first serial.
 #[derive(Debug, Default)]
 pub(super) struct Feeds {
     feeds: BTreeMap<u64, Feed>,
@@ -70,7 +76,7 @@ impl Feeds {
         self.feeds.get_mut(&feed)
     }
 
-    /// The gaps from a position on.
+    /// Iterates over the gaps that start at or after `position`, including those of later feeds.
     pub(super) fn gaps_from(&self, position: Position) -> impl Iterator<Item = (Position, Gap)> {
         self.gaps.range(position..).map(|(&position, &gap)| (position, gap))
     }
@@ -80,7 +86,9 @@ impl Feeds {
         self.gaps_from(Position { feed, serial: 0 }).next()
     }
 
-    /// Records that these serials exist, and have been under way since that time. Returns their feed.
+    /// Records that `serials` have existed in `feed` since the time `since`, and opens gaps for the unknown ones.
+    ///
+    /// Returns the feed's state, or `None` if the feed is new and the limit of feeds is reached.
     pub(super) fn note(
         &mut self,
         now: Instant,
@@ -155,8 +163,9 @@ impl Feeds {
         (next.feed == feed).then_some(next.serial)
     }
 
-    /// Gives up the gaps from before `then`, except those in which `is_progressing` finds a payload that still grows.
-    /// Returns the losses since the last call.
+    /// Gives up the gaps that are older than `then`. Returns all losses since the last call.
+    ///
+    /// A gap is kept if `is_progressing` returns true for it, which means that pieces of it are still arriving.
     pub(super) fn give_up(
         &mut self,
         then: Instant,
@@ -182,7 +191,7 @@ impl Feeds {
         }
     }
 
-    /// Forgets the feeds that have had no news for long, and no gaps.
+    /// Forgets each feed that has no gaps and has had no new broadcast for `FORGOTTEN_AFTER`.
     pub(super) fn expire(&mut self, now: Instant) {
         self.feeds.retain(|&feed, state| {
             let has_gaps = || {

@@ -1,4 +1,16 @@
-//! The choice of relays: to whom a piece goes from this node, and to whom it goes next if that member fails.
+//! Chooses the relays to which this node sends a piece of a broadcast, and replaces relays that fail.
+//!
+//! Each piece comes with a *scope*, the set of members that must receive it. Delivering a piece to its scope is a *duty*.
+//! Most scopes are *spans*. A span is a range of member keys (hashes of names) within one *region* of nearby members.
+//!
+//! Suppose that this node receives a piece whose span contains the members A to L:
+//!
+//! 1. The forwarder makes a *plan*, which divides the span into A–D, E–H and I–L. Each part becomes a *task*.
+//! 2. It sends the piece to A, E and I. Each of them must deliver the piece to the rest of its part.
+//! 3. E does not acknowledge the piece, so the task for E–H goes to F.
+//! 4. If no member of E–H answers, the task goes to a member outside that span, which may have a working path to them.
+//!    This is a *detour*.
+//! 5. If the task keeps failing, the forwarder abandons it. The members must then request the piece through repair.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -17,41 +29,43 @@ use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::wire::relay::{Scope, Span};
 
-/// Limits of the number of parts into which a relay divides its span.
+/// Minimum number of parts into which a relay divides its span. Only an unusually slow relay uses a single part.
 const FANOUT_MIN: usize = 2;
 const FANOUT_MAX: usize = 16;
 
-/// The upper limit in a scattered cluster, where each further hop may cross a wide region again.
+/// Maximum number of parts if regions are geographically wide. Each extra hop is slow there, so trees are flatter.
 const FANOUT_MAX_SCATTERED: usize = 48;
 
-/// A relay's copies of one piece take at most these bytes, and this time at its rate. Small pieces thus get wide and
-/// shallow trees, because a hop costs them more than a copy does. Large pieces and slow relays get narrow trees.
+/// Budget in bytes for a relay's copies of one piece. The relay must also be able to send them within `FANOUT_TIME`.
+///
+/// Small pieces therefore get wide, shallow trees, because an extra hop delays them more than an extra copy does. Large
+/// pieces and slow relays get narrow trees.
 const FANOUT_BYTES: usize = 6_000;
 const FANOUT_TIME: Duration = Duration::from_millis(16);
 
 /// A node that sends fewer bytes within [`FANOUT_TIME`] is slow: two full datagrams, or 1.4 Mbit/s.
 const SLOW_BYTES: usize = 2_800;
 
-/// Number of members that a relay serves without further relays, if its rate allows.
+/// Maximum number of members to which a relay sends a piece directly, if its rate allows that many copies.
 pub(super) const FLAT_MAX: usize = 8;
 
-/// Number of members that are compared when one is chosen.
+/// Maximum number of candidates that are compared when a relay is chosen.
 const CANDIDATES: usize = 16;
 
-/// Number of members among which one near its anchor is sought.
+/// Maximum number of members that are searched for a relay near the centre of its region.
 const CENTRAL_CANDIDATES: usize = 256;
 
-/// Number of recipients that may fail before a task is left to repair.
+/// Number of failed relays after which a task is abandoned.
 const FAILURES_MAX: u8 = 6;
 
-/// Maximum number of members that wait to be offered what they have missed.
+/// Maximum number of members that are remembered as having missed a piece.
 const BEHIND_MAX: usize = 256;
 
 /// The recipients of a piece that this node has to pass on.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     spans: Spans,
-    /// The members that have this node's key. No span can tell them from this node, so they get copies of their own.
+    /// The members whose key equals this node's key. The spans exclude that key, so these members get direct copies.
     twins: SmallVec<[MemberId; 2]>,
     may_detour: bool,
 }
@@ -62,7 +76,7 @@ impl Plan {
     }
 }
 
-/// The tasks of this node, and what it needs to find a recipient for each.
+/// The state for choosing relays: the open duties, the sorted member list, and the transport that sends the copies.
 #[derive(Debug)]
 pub(super) struct Forwarder {
     pub(super) transport: Transport,
@@ -71,13 +85,13 @@ pub(super) struct Forwarder {
     /// This node's key and region.
     my_key: u32,
     my_region: u8,
-    /// The regions with their sizes: this node's first, then by distance.
+    /// The regions with their member counts. This node's region is first, and the others follow by distance.
     regions: Vec<(u8, usize)>,
-    /// Advances with each choice of an entry, so that all members take turns.
+    /// A counter that rotates the choice of relays, so that all members share the load.
     turn: usize,
     /// Duties that have been finished, and wait to be reported.
     finished: Vec<(DutyId, Duty)>,
-    /// The members for which a piece was given up.
+    /// The members for which a piece was abandoned. When they answer again, repair tells them what they have missed.
     behind: BTreeSet<MemberId>,
 }
 
@@ -100,7 +114,7 @@ impl Forwarder {
         &self.layout
     }
 
-    /// Reads the members anew.
+    /// Rebuilds the sorted member list from the member table.
     pub(super) fn set_members(&mut self, table: &Table, me: MemberId) {
         self.layout = Layout::new(table, me);
         if let Some(record) = table.get(me) {
@@ -108,7 +122,7 @@ impl Forwarder {
         }
     }
 
-    /// Orders the regions by these round trips. A region without one counts as the farthest.
+    /// Sorts the regions by the given round-trip times. A region without a measurement sorts last.
     pub(super) fn set_distances(&mut self, distances: &BTreeMap<u8, Duration>) {
         self.regions = self.layout.regions().collect();
         self.regions.sort_by_key(|&(region, _)| {
@@ -134,7 +148,7 @@ impl Forwarder {
         self.behind.take(&member)
     }
 
-    /// Returns whether this node's uplink is too narrow for even the narrowest tree of full datagrams.
+    /// Returns whether this node's uplink needs more than `FANOUT_TIME` to send two full datagrams.
     pub(super) fn is_slow(&self) -> bool {
         self.transport.pacer().is_narrower_than(SLOW_BYTES, FANOUT_TIME)
     }
@@ -154,13 +168,15 @@ impl Forwarder {
 
     // ── Planning ────────────────────────────────────────────────────────────────────────────────
 
-    /// Returns the copies that cover a scope, for a piece that takes `len` bytes on a link.
+    /// Divides a scope among relays. `len` is the size of the piece on the wire, which determines the fanout.
     pub(super) fn plan(&mut self, scope: Scope, len: usize) -> Plan {
         self.plan_without(scope, len, Some(self.my_key))
     }
 
-    /// Like [`plan`](Self::plan), for a piece of this node's own broadcast. All relays skip the origin, so its key need
-    /// not cut a span. Such a cut would make the next member a relay every time.
+    /// Plans the delivery of one of this node's own pieces to the whole cluster.
+    ///
+    /// Unlike [`plan`](Self::plan), this does not split a span at this node's key, because relays skip the origin
+    /// anyway. Such a split would make the member with the next key a relay for every piece.
     pub(super) fn plan_own(&mut self, len: usize) -> Plan {
         self.plan_without(Scope::Cluster, len, None)
     }
@@ -171,20 +187,21 @@ impl Forwarder {
             Scope::Recipient => return plan,
             Scope::Span(span) | Scope::Detour(span) => span,
             Scope::Cluster => {
-                // The farthest region comes first, because its copy decides when all have the piece.
+                // The farthest region is served first, because its copy determines the total latency.
                 let turn = self.next_turn();
                 let others =
                     self.regions.iter().rev().filter(|(region, _)| *region != self.my_region);
                 plan.spans.extend(
                     others.filter_map(|&(region, _)| self.layout.whole_region(region, turn)),
                 );
-                // This node's region rotates, too, or a single writer would always choose the same relays.
+                // The start of the local region's span rotates too. Otherwise an origin would always use the same relays.
                 let Some(own) = self.layout.whole_region(self.my_region, turn) else { return plan };
                 own
             }
         };
         let affordable = self.transport.pacer().capacity_in(FANOUT_TIME) / len;
-        // A member that is slower than others hands its span on with a single copy. If all did, the tree would be a chain.
+        // An unusually slow member may pass its whole span to a single relay. If all members did that, the tree would
+        // degenerate into a chain.
         let fanout_min = if self.is_slower_than_others() { 1 } else { FANOUT_MIN };
         let fanout_max = if self.layout.is_scattered { FANOUT_MAX_SCATTERED } else { FANOUT_MAX };
         let fanout = |members| match members <= FLAT_MAX.min(affordable) {
@@ -231,7 +248,7 @@ impl Forwarder {
         self.end_task(cx, Some(id), false);
     }
 
-    /// Queues a copy for a member that asked for it.
+    /// Queues a piece for a member that requested it through repair.
     pub(super) fn supply(&mut self, cx: &Context, to: MemberId, fragment: Fragment) {
         let (fragment, scope) = (Arc::new(fragment), Scope::Recipient);
         self.send(cx, to, Task { fragment, scope, duty: None, may_detour: false, failures: 0 });
@@ -269,7 +286,7 @@ impl Forwarder {
                     }
                 }
             }
-            // Only the member that has just failed could take this copy.
+            // The scope contains only the member that has just failed, so there is no other relay to try.
             Scope::Recipient => cx.stats.pieces_abandoned += 1,
         }
     }
@@ -281,8 +298,8 @@ impl Forwarder {
                 .is_some_and(|record| record.state.is_live() && record.name != task.fragment.origin)
         };
         let candidates = self.layout.members(span).filter(lacks);
-        // A relay at the rim of a wide region is a detour for all behind it. Short pieces avoid that detour, and long
-        // ones take it, because they need every uplink.
+        // A relay at the edge of a wide region adds latency for all members that it serves. Short pieces therefore prefer
+        // a central relay. Long pieces use any relay, because they need the bandwidth of every member.
         let is_short = task.fragment.wire_len() * FANOUT_MAX <= FANOUT_BYTES;
         let is_central =
             |&member: &MemberId| table.get(member).is_some_and(|record| !record.is_remote());
@@ -307,7 +324,8 @@ impl Forwarder {
         {
             return self.send(cx, relay, Task { scope: Scope::Detour(span), ..task });
         }
-        // A member that is probably gone gets one try if nothing else waits for it, and holds no writer back.
+        // A member that is probably dead gets a single attempt, and only if no other copy is queued for it. It therefore
+        // cannot stall the origin's writers.
         let is_idle =
             || self.transport.peers().get(member).is_none_or(|peer| peer.queue.is_empty());
         if may_retry && (fitness <= Fitness::Silent || task.failures == 0 && is_idle()) {
@@ -319,7 +337,7 @@ impl Forwarder {
         }
     }
 
-    /// Returns the first of the fittest among the first few candidates.
+    /// Returns the fittest of the first `CANDIDATES` candidates. The earlier candidate wins a tie.
     fn fittest(
         &self,
         cx: &Context,
@@ -337,7 +355,7 @@ impl Forwarder {
         best
     }
 
-    /// Like [`fittest`](Self::fittest), but only a member that answers will do.
+    /// Returns the [`fittest`](Self::fittest) candidate, or `None` if that candidate is not responding.
     fn answering(
         &self,
         cx: &Context,
@@ -348,15 +366,17 @@ impl Forwarder {
         (fitness < Fitness::Silent).then_some(member)
     }
 
-    /// Chooses a member that may reach a region's members although this node does not, in that region if possible.
+    /// Chooses a relay for members of `region` that this node cannot reach. A relay inside that region is preferred.
     fn choose_detour(&mut self, cx: &Context, table: &Table, region: u8) -> Option<MemberId> {
         let turn = self.next_turn();
         let inside = self.layout.members(self.layout.whole_region(region, turn)?);
         self.answering(cx, table, inside).or_else(|| self.choose_nearby(cx, table))
     }
 
-    /// Chooses one of the nearest members, each in turn. A relay sends a piece once to every region, so it takes as
-    /// many relays as there are regions to keep up with one origin.
+    /// Chooses a nearby member, round-robin, to deliver a piece to the whole cluster.
+    ///
+    /// That member must send a copy to every region. To keep up with one origin, the rotation therefore includes at
+    /// least as many members as there are regions.
     fn choose_nearby(&mut self, cx: &Context, table: &Table) -> Option<MemberId> {
         let turn = self.next_turn();
         let wanted = self.regions.len().max(FLAT_MAX);
@@ -380,7 +400,8 @@ impl Forwarder {
         self.answering(cx, table, candidates)
     }
 
-    /// Queues a task for a member. A piece from a member with larger datagrams than this node's is cut to fit.
+    /// Queues a task for a member. Splits the piece if it exceeds this node's datagram size, which can happen if the
+    /// previous sender uses larger datagrams.
     fn send(&mut self, cx: &Context, to: MemberId, task: Task) {
         let (len, room) =
             (task.fragment.bytes.len(), cx.datagram_room(task.fragment.overhead()).max(1));
@@ -395,9 +416,9 @@ impl Forwarder {
         }
     }
 
-    // ── Ends of copies ──────────────────────────────────────────────────────────────────────────
+    // ── Finished copies ─────────────────────────────────────────────────────────────────────────
 
-    /// Handles the copies that have ended: the task of a failed one goes to another member.
+    /// Processes the transport's outcomes. An acknowledged task ends, and a failed task goes to another member.
     pub(super) fn settle(&mut self, cx: &mut Context, table: &Table) {
         while let Some(outcome) = self.transport.pop_outcome() {
             match outcome {

@@ -1,4 +1,6 @@
-//! A piece of a broadcast as this node holds it, until all its copies are acknowledged.
+//! The in-memory form of a *piece*, which is a part of a broadcast that fits one datagram.
+//!
+//! A relay stores a received piece as a fragment until all copies that it forwards are acknowledged.
 
 use core::ops::Range;
 use core::time::Duration;
@@ -11,7 +13,7 @@ use crate::time::Instant;
 use crate::wire::envelope::Data;
 use crate::wire::relay::{Piece, Position, Scope, Ticket};
 
-/// Bytes of the IP and UDP headers and of memberlist's layers, roughly. They count for pacing.
+/// Approximate size of the IP, UDP and memberlist headers in bytes. Congestion control adds it to each piece.
 const DATAGRAM_OVERHEAD: usize = 34;
 
 /// The owned form of a [`Piece`], without the fields that differ between its copies.
@@ -28,9 +30,9 @@ pub(super) struct Fragment {
     total: u32,
     pub(super) bytes: Bytes,
     hop: u8,
-    /// Time at which the origin sent the piece, without the time on links.
+    /// Estimated time at which the origin sent the piece. The estimate ignores network delays.
     started_at: Instant,
-    /// Whether the piece answers a request.
+    /// Whether the piece answers a repair request.
     pub(super) is_requested: bool,
 }
 
@@ -60,7 +62,9 @@ impl Fragment {
         }
     }
 
-    /// Shares the whole payload of a rumour. `None` for a bare rumour, which never takes this route.
+    /// Creates a fragment that spans a rumour's whole payload, without copying it.
+    ///
+    /// Returns `None` for a plain memberlist message, which has no origin and never takes the relay route.
     pub(super) fn whole(rumor: &Rumor, position: Position, started_at: Instant) -> Option<Self> {
         let RumorId::Numbered { origin, epoch, sequence } = &rumor.id else { return None };
         Some(Self {
@@ -91,12 +95,12 @@ impl Fragment {
         Piece::overhead(self.origin.as_bytes().len())
     }
 
-    /// Bytes that a copy takes on a link, if it has a datagram of its own.
+    /// Size of the fragment on the wire in bytes, if it is sent in a datagram of its own.
     pub(super) fn wire_len(&self) -> usize {
         DATAGRAM_OVERHEAD + self.overhead() + self.bytes.len()
     }
 
-    /// Like [`wire_len`](Self::wire_len), for a piece that has not been copied.
+    /// Returns the [`wire_len`](Self::wire_len) of a received piece, without creating a fragment.
     pub(super) const fn wire_len_of(piece: &Piece<'_>) -> usize {
         DATAGRAM_OVERHEAD + Piece::overhead(piece.data.origin.len()) + piece.data.payload.len()
     }

@@ -1,7 +1,10 @@
-//! The members on the relay route, sorted by region and key, and the division of a span among relays.
+//! The sorted list of members on the relay route, and the division of that list among relays.
 //!
-//! A member's key is a hash of its name on which all members agree. A span names members by a range of keys, so that
-//! two members need not have the same list: the recipient of a span also serves members that its sender did not know.
+//! Members are sorted by *region* (a group of nearby members) and then by *key* (a hash of the member's name). A *span*
+//! is a range of keys within one region, and may wrap around. A sender gives each relay a span to deliver a broadcast to.
+//!
+//! Because a span is a range and not a list, member lists need not agree. If the relay knows a member in the span that
+//! the sender did not know, that member still gets the broadcast.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -19,16 +22,16 @@ struct Slot {
     member: MemberId,
 }
 
-/// Spans that together cover a larger one.
+/// The parts of a divided span.
 pub(super) type Spans = SmallVec<[Span; 18]>;
 
-/// The other live members that relay, as of one version of the member table.
+/// A snapshot of the live members that support the relay route, without this node.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
     slots: Vec<Slot>,
-    /// The slots of each region that has members.
+    /// Each non-empty region, with the range of its members in `slots`.
     regions: Vec<(u8, Range<usize>)>,
-    /// Whether any member is far from its anchor.
+    /// Whether any member is far from the centre of its region (the anchor).
     pub(super) is_scattered: bool,
 }
 
@@ -81,14 +84,14 @@ impl Layout {
         found.map_or(&[], |index| &self.slots[self.regions[index].1.clone()])
     }
 
-    /// Returns the span of a whole region that begins at its member number `turn`, which wraps around.
+    /// Returns a span that covers a whole region. It starts at the member with index `turn`, modulo the region's size.
     pub(super) fn whole_region(&self, region: u8, turn: usize) -> Option<Span> {
         let slots = self.slots_of(region);
         let first = slots[turn.checked_rem(slots.len())?].key;
         Some(Span { region, first, last: first.wrapping_sub(1) })
     }
 
-    /// Returns the slots of a span in the order of the ring: those before the keys wrap around, and those after.
+    /// Returns the slots of a span as two slices. The second slice is empty unless the span wraps around.
     fn slots_in(&self, span: Span) -> (&[Slot], &[Slot]) {
         let slots = self.slots_of(span.region);
         let start = slots.partition_point(|slot| slot.key < span.first);
@@ -110,11 +113,12 @@ impl Layout {
         before.iter().chain(after).map(|slot| slot.member)
     }
 
-    /// Divides a span into spans with equally many members, leaving out `my_key`. `fanout` gets the number of members
-    /// and returns the number of spans wanted; there is one more if `my_key` lies in the middle.
+    /// Divides a span into parts with about the same number of members, and excludes `my_key`.
     ///
-    /// No resulting span contains `my_key`. Spans therefore shrink with each hop, and a piece cannot circle, however
-    /// much the member lists differ.
+    /// `fanout` maps the number of members to the desired number of parts. Excluding `my_key` may add one more part.
+    ///
+    /// Because no part contains `my_key`, spans shrink with each hop. A broadcast therefore cannot loop, even if the
+    /// member lists differ.
     pub(super) fn divide(
         &self,
         span: Span,
@@ -141,7 +145,7 @@ impl Layout {
         spans
     }
 
-    /// Cuts a span into at most `count` spans that all have members. Members with equal keys stay together.
+    /// Splits a span into at most `count` non-empty parts. Members with equal keys stay in the same part.
     fn cut(&self, span: Span, count: usize, spans: &mut Spans) {
         let (before, after) = self.slots_in(span);
         let len = before.len() + after.len();

@@ -1,20 +1,36 @@
-//! The relay route: how broadcasts travel among members that find their links themselves
-//! (`docs/design/relay.md`). [`strategy::relay`](super::strategy) has a worked scenario.
+//! The relay route, which delivers broadcasts among members that have no configured neighbours.
 //!
-//! A broadcast is cut into *pieces* that fit a datagram. Each copy of a piece names a *scope*: the members that its
-//! recipient must serve. The recipient divides that scope among a few relays, and so on, until each member has one copy.
-//! Relays are chosen anew for each piece, so that all members send equally much. Every copy is acknowledged, and a scope
-//! whose relay is silent goes to another member.
+//! The *origin* of a broadcast cuts the payload into *pieces* that each fit a datagram. Each copy of a piece carries a
+//! *scope*, which is the set of members to which the recipient must deliver the piece. The recipient divides its scope
+//! among a few relays, and they divide their parts again, until every member has one copy. Relays are chosen anew for
+//! each piece, so that all members share the load. Every copy is acknowledged. If a relay does not answer, its sender
+//! (the *parent*) gives the scope to another member.
+//!
+//! [`strategy::relay`](super::strategy) has a worked scenario, and `docs/design/relay.md` explains the design.
+//!
+//! # Terms
+//!
+//! - A *duty* is this node's obligation to deliver one piece to one scope.
+//! - A *ticket* is the number by which an ack refers to a copy.
+//! - A *feed* is the sequence of broadcasts from one boot of one origin. A *serial* is a broadcast's number in its feed.
+//!   Feed and serial together are the broadcast's *position*.
+//! - A *region* is a group of members that are close to each other. Members choose their region by their round-trip
+//!   time to landmark members, the *anchors*.
+//!
+//! # Files
 //!
 //! | file | contents |
 //! |---|---|
 //! | `mod` | the entry points, and the order of the work |
 //! | `backlog` | this node's own broadcasts, their window, and backpressure |
-//! | `layout`, `forwarder`, `duties` | members by region and key; the choice of relays; the pieces that this node answers for |
-//! | `transport`, `peers`, `pacer`, `uplink` | acks and retransmissions; round trips; congestion control; this node's capacity |
-//! | `fragment`, `controls`, `compose` | a piece in memory; queued acks and requests; datagrams |
-//! | `reassembly`, `sequencer` | incomplete payloads; the order of delivery |
-//! | `feeds`, `archive`, `repair` | gaps; recent broadcasts; offers and requests for what the relays did not bring |
+//! | `layout` | the members, sorted by region and key |
+//! | `forwarder`, `duties` | the choice of relays, and the progress of each duty |
+//! | `transport`, `peers` | acks, retransmissions and round-trip times |
+//! | `pacer`, `uplink` | congestion control, and estimates of this node's bandwidth |
+//! | `fragment` | a piece in memory |
+//! | `controls`, `compose` | queued acks and requests, and the writing of datagrams |
+//! | `reassembly`, `sequencer` | incomplete payloads, and the order of delivery |
+//! | `feeds`, `archive`, `repair` | the detection and retransmission of missed broadcasts |
 //! | `regions`, `anchors` | the choice of this node's region |
 
 mod anchors;
@@ -71,18 +87,21 @@ const PAYLOAD_SHARE: usize = 4;
 /// Memory that a broadcast takes besides its payload. Counting it keeps a flood of tiny broadcasts within the limits.
 const RUMOR_OVERHEAD: usize = 256;
 
-/// Maximum number of unfinished copies. Beyond it this node takes no new duty, and its parents choose other relays.
+/// Maximum number of unfinished copies. At the limit this node accepts no new duty, so its parents choose other relays.
 const COPIES_MAX: usize = 32_768;
 
-/// This node's own pieces wait while its queue is longer than this time. Relaying comes first, so when the uplinks are
-/// full, the writers wait and not the pieces that are already under way.
+/// Maximum queueing delay at which this node still sends pieces of its own broadcasts.
+///
+/// Relaying has priority. When the uplink is full, local writers wait, and pieces that are already under way do not.
 const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
 
-/// With a queue longer than this time, this node asks not to be chosen as a relay.
+/// Queueing delay above which this node's acks ask peers to choose other relays.
 const BUSY_QUEUE: Duration = Duration::from_millis(50);
 
-/// Number of hops after which a slow member no longer hands the whole cluster on. That scope does not shrink, so only
-/// this limit keeps a piece from circling.
+/// Hop count from which a slow member must serve a cluster-wide scope itself.
+///
+/// Below this count, a slow member delegates the whole scope to another member. Delegation does not shrink the scope, so
+/// without this limit a piece could loop among slow members.
 const HANDOVERS_MAX: u8 = 3;
 
 /// Maximum number of silent peers that are pinged at one tick.
@@ -91,21 +110,22 @@ const PINGS_PER_TICK: usize = 8;
 /// Ticks between two pings of a peer that has long been silent.
 const TICKS_PER_LATE_PING: usize = 5;
 
-/// A pong that claims a longer round trip answers no ping of this node.
+/// Maximum plausible round-trip time. A pong that implies a longer time is ignored.
 const RTT_MAX: Duration = Duration::from_secs(10);
 
 fn rumor_cost(rumor: &Rumor) -> usize {
     RUMOR_OVERHEAD + rumor.payload.len()
 }
 
-/// The members that a cluster has besides those on the relay route.
+/// The most restrictive kind of member in the cluster that does not support the relay route.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum OtherMembers {
-    /// None, or only members of other programs.
+    /// All Rumormill members relay. The cluster may also contain plain memberlist members.
     None,
-    /// Members in mode `classic`. They get each broadcast besides the route, if it has at most the length for trees.
+    /// Some members run in mode `classic`. They get a separate copy of each broadcast, so the payload size limit of
+    /// broadcast trees applies.
     Unlinked,
-    /// Members that follow links and do not relay. All broadcasts take trees, which those members are part of.
+    /// Some members support broadcast trees but do not relay. All broadcasts then use trees, to reach those members.
     Linked,
 }
 
@@ -132,20 +152,21 @@ pub(super) struct RelayRoute {
     regions: Regions,
     /// The last broadcast that this node has sent completely, and the time of its last piece.
     last_own: Option<(Position, Instant)>,
-    /// The version of the member table that was read last, and the members that it has besides relays.
+    /// The version of the member table that was read last, and the kind of non-relaying members in that version.
     members: Option<(u64, OtherMembers)>,
-    /// The highest recent age of arriving pieces. Repair waits the longer, the later pieces are.
+    /// The highest age of a recently received piece. The higher it is, the longer repair waits before a request.
     lateness: Duration,
     /// Limit in bytes for each of the backlog, the duties, the incomplete payloads and the archive.
     bytes_max: usize,
-    /// A ping's number is its time plus this secret, so that a pong tells its round trip without any record.
+    /// A secret that is added to the send time to form a ping's number. The pong echoes the number, so this node can
+    /// compute the round-trip time without storing the ping.
     ping_salt: u32,
     ticks: usize,
     rng: Rng,
 }
 
 impl RelayRoute {
-    /// Creates the route. `rng_seed` must differ between members and between boots, because it names the feed.
+    /// Creates the route. `rng_seed` must differ between members and between boots, because the feed id derives from it.
     pub(super) fn new(rng_seed: [u8; 32], params: &Params) -> Self {
         let mut rng = Rng::child(rng_seed, RngStream::Relay);
         let bytes_max = params.extra().relay_bytes_max.max(params.payload_cache_bytes_max);
@@ -198,8 +219,9 @@ impl RelayRoute {
         self.send_own_pieces(cx, table);
     }
 
-    /// Lets pieces out of the backlog while the window and the queue have room. One piece may always be in flight, so
-    /// that relaying cannot starve this node's own writers.
+    /// Sends pieces from the backlog while the origin's window and the send queue have room.
+    ///
+    /// If no own piece is in flight, one is sent even if the queue is long, so that relaying cannot starve local writers.
     fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
         while self.backlog.has_sendable()
             && !(self.backlog.has_in_flight()
@@ -214,7 +236,8 @@ impl RelayRoute {
                 (DutyId::Own { feed, serial, offset: fragment.offset }, fragment.wire_len());
             let plan = self.forwarder.plan_own(len);
             let pacer = self.forwarder.transport.pacer();
-            // Serving the cluster itself saves the origin a hop, and costs it several copies in place of one.
+            // Sending directly to all regions saves a hop, but costs the origin several copies. If the origin has no
+            // budget for them, it delegates the piece to one nearby member.
             if plan.len() <= 1
                 || self
                     .backlog
@@ -232,7 +255,7 @@ impl RelayRoute {
         }
     }
 
-    /// Drops the own broadcasts that have not begun and for which `keep` returns false. Returns their number.
+    /// Drops this node's unsent broadcasts for which `keep` returns false. Returns the number dropped.
     pub(super) fn retain_waiting(&mut self, keep: impl Fn(&Rumor) -> bool) -> usize {
         self.backlog.retain(keep)
     }
@@ -241,7 +264,7 @@ impl RelayRoute {
         self.backlog.contains(|rumor| rumor.key == key)
     }
 
-    /// Number of own broadcasts that have not been sent completely.
+    /// Number of this node's broadcasts that have not been sent completely.
     pub(super) fn waiting(&self) -> usize {
         self.backlog.len()
     }
@@ -258,9 +281,10 @@ impl RelayRoute {
 
     // ── Arrivals ────────────────────────────────────────────────────────────────────────────────
 
-    /// Handles a piece: relays and acknowledges it, and returns the payload if that is complete now. `is_known` says
-    /// that this node has had the whole broadcast before. The caller must pass a payload's position to
-    /// [`accept`](Self::accept).
+    /// Relays and acknowledges a received piece. Returns the payload if the piece completes it.
+    ///
+    /// `is_known` is true if this node has already received the whole broadcast. If a payload is returned, the caller
+    /// must pass its position to [`accept`](Self::accept).
     pub(super) fn on_piece(
         &mut self,
         cx: &mut Context,
@@ -291,7 +315,7 @@ impl RelayRoute {
         fits.then(|| self.reassembly.insert(cx.now, key, piece, self.bytes_max))?
     }
 
-    /// Serves the scope of a piece, and acknowledges the piece.
+    /// Forwards a piece to the members in its scope, and acknowledges the piece.
     fn relay(
         &mut self,
         cx: &mut Context,
@@ -301,13 +325,13 @@ impl RelayRoute {
         (key, is_known): (RumorKey, bool),
     ) {
         if self.on_poll(cx.now, from, piece.ticket) {
-            // This is a retransmission.
+            // The duty already exists, so this piece is a retransmission. `on_poll` has acknowledged it.
             return;
         }
         let len = Fragment::wire_len_of(piece);
         let plan = self.forwarder.plan(piece.scope, len);
-        // A known piece is relayed again after another relay has failed. The limit stops a replayed datagram from
-        // causing copies without end.
+        // When another relay fails, this node may be asked to relay a piece that it already has. The archive limits such
+        // repeats, so that a replayed datagram cannot trigger unlimited copies.
         let is_needed = plan.len() > 0
             && (!is_known
                 || self.backlog.is_sending(piece.position)
@@ -336,12 +360,14 @@ impl RelayRoute {
         } else {
             self.forwarder.serve(cx, table, id, fragment, plan);
         }
-        // A duty that is done at once needs no deferred ack.
+        // If the duty has finished already, the immediate ack below says so, and no second ack is needed.
         self.forwarder.pop_finished();
         self.on_poll(cx.now, from, piece.ticket);
     }
 
-    /// Answers with the state of a duty. Returns `false` if the duty is unknown; its parent then sends the piece again.
+    /// Sends the parent an ack with the current state of a duty.
+    ///
+    /// Returns `false` and sends nothing if the duty is unknown. The parent then times out and retransmits the piece.
     fn on_poll(&mut self, now: Instant, from: SocketAddr, ticket: Ticket) -> bool {
         let duty = self.forwarder.duties.get(DutyId::Parent { ticket: ticket.number, addr: from });
         let Some(ack) = duty.map(|duty| ack_of(duty, ticket)) else { return false };
@@ -356,8 +382,9 @@ impl RelayRoute {
         self.controls.acknowledge(now, to, ack);
     }
 
-    /// Records that the broadcast at a position is complete, and delivers `rumor` in its turn. `None` stands for a
-    /// broadcast that the application has got before.
+    /// Records that the broadcast at `position` is complete, and queues `rumor` for delivery in the order of its feed.
+    ///
+    /// Pass `None` if the application has already received the broadcast.
     pub(super) fn accept(
         &mut self,
         cx: &mut Context,
@@ -373,8 +400,9 @@ impl RelayRoute {
         self.sequencer.push(cx, position, (rumor, from), awaited, self.bytes_max / 2);
     }
 
-    /// Like [`accept`](Self::accept), for a broadcast of an earlier boot of this node, which is not delivered. The
-    /// payload is kept all the same, because members that lack a broadcast ask its origin.
+    /// Accepts a broadcast from an earlier boot of this node, without delivering it to the application.
+    ///
+    /// The payload is still archived, because members that lack a broadcast request it from its origin.
     pub(super) fn accept_own(&mut self, cx: &mut Context, position: Position, rumor: &Arc<Rumor>) {
         self.archive_received(cx, position, rumor);
         self.accept(cx, position, None);
@@ -396,7 +424,8 @@ impl RelayRoute {
         from: SocketAddr,
         message: RelayControl<'_>,
     ) {
-        // Tickets identify acks and polls. All else needs a member, so that no forged address gets answers.
+        // Acks and polls are matched by their ticket, so they may come from any address. All other messages must come
+        // from a member, so that this node does not reply to a forged address.
         let is_for_ticket = matches!(message, RelayControl::Acks { .. } | RelayControl::Poll(_));
         let member = if is_for_ticket { None } else { table.find_member_at(from) };
         match (message, member) {
@@ -418,7 +447,7 @@ impl RelayRoute {
         }
     }
 
-    /// Passes failed tasks on, and reports finished duties.
+    /// Reassigns failed copies to other members, and reports each finished duty to its parent or to the backlog.
     fn settle(&mut self, cx: &mut Context, table: &Table) {
         self.forwarder.settle(cx, table);
         while let Some((id, duty)) = self.forwarder.pop_finished() {
@@ -457,7 +486,7 @@ impl RelayRoute {
         }
     }
 
-    /// Pings silent peers, because they get no pieces that they could answer. Peers take turns if there are many.
+    /// Pings a random sample of the silent peers. They are avoided as relays, so a pong is how they show their recovery.
     fn ping_silent_peers(&mut self, now: Instant, table: &Table) {
         let peers = self.forwarder.transport.peers();
         let is_late_turn = self.ticks.is_multiple_of(TICKS_PER_LATE_PING);
@@ -492,7 +521,7 @@ impl RelayRoute {
         self.repair(cx, table);
     }
 
-    /// Takes a step in the choice of this node's region, and returns the node's place after it.
+    /// Advances the choice of this node's region by one tick. Returns the node's region and its role in that region.
     pub(super) fn choose_place(&mut self, cx: &Context, table: &Table, place: Place) -> Place {
         let repeats = self.regions.wants_measurement(place);
         for anchor in self.regions.anchors.poll_pings(cx.now, repeats) {
@@ -504,12 +533,12 @@ impl RelayRoute {
 
     // ── For the rest of broadcast ───────────────────────────────────────────────────────────────
 
-    /// Queues the event of the next broadcast whose turn has come.
+    /// Emits the event for the next broadcast that is ready for delivery.
     pub(super) fn report_next(&mut self, cx: &mut Context) {
         self.sequencer.report_next(cx);
     }
 
-    /// Returns the latest broadcasts since the last call, with at most `bytes_max` in all.
+    /// Returns the newest broadcasts that were archived since the last call, up to a total of `bytes_max`.
     pub(super) fn take_recent(&mut self, bytes_max: usize) -> Vec<Arc<Rumor>> {
         self.archive.take_new(bytes_max)
     }

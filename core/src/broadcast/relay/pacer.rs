@@ -1,13 +1,14 @@
-//! Congestion control: the rate at which this node sends pieces.
+//! Delay-based congestion control for the relay route.
 //!
-//! All pieces leave by the same uplink, whoever receives them, so there is one rate for all peers. The signal is the
-//! *excess*: by how much a round trip is longer than the shortest one to the same peer. A single slow peer shows an
-//! excess only in its own acks. A queue at the uplink shows it in all acks, and then the rate falls below what the
-//! uplink has just delivered, so that the queue drains. A TCP connection fills that queue on purpose, and so the pacer
-//! yields to TCP, as LEDBAT does (RFC 6817).
+//! All datagrams leave through the same uplink, so the pacer keeps one sending rate for all peers. Its congestion signal
+//! is the *excess*: a measured round-trip time minus the shortest round-trip time to the same peer.
 //!
-//! There is no slow start, because across an ocean it would take longer than most transfers. The first burst may
-//! overrun a narrow link, once.
+//! A single slow peer causes an excess only in its own acks. A queue at our uplink causes an excess in all acks. In that
+//! case the pacer *cuts* the rate to below the measured delivery rate, so that the queue drains. TCP fills queues on
+//! purpose, so the pacer yields to TCP, as LEDBAT does (RFC 6817).
+//!
+//! There is no slow start, because on an intercontinental path it would take longer than most transfers. The first burst
+//! may therefore overload a narrow link.
 
 use core::time::Duration;
 
@@ -17,55 +18,64 @@ use crate::time::Instant;
 /// The rate of a node that has seen no congestion, in bytes per second: a little above 100 Mbit/s.
 const RATE_INITIAL: u64 = 16_000_000;
 
-/// Limits of the rate in bytes per second. The minimum keeps broadcasts moving beside a flow that never yields.
+/// Minimum rate in bytes per second. It keeps broadcasts moving when a competing flow never yields.
 const RATE_MIN: u64 = 16_000;
 const RATE_MAX: u64 = 4_000_000_000;
 
-/// Sending may run ahead of the rate by this time, because runtimes have timers of a millisecond at best.
+/// Time by which sending may run ahead of the rate. Bursts are needed because timers have at best millisecond resolution.
 const BURST: Duration = Duration::from_millis(4);
 
-/// The excess that counts as a queue.
+/// Excess from which an ack indicates a queue.
 const EXCESS_TARGET: Duration = Duration::from_millis(20);
 
-/// A queue this deep halves the rate. After the usual cut by an eighth, a queue of a second would take eight to drain.
+/// Excess at which a cut also halves the rate. With only the usual cut of one eighth, a queue of one second would take
+/// eight seconds to drain.
 const EXCESS_DEEP: Duration = Duration::from_millis(250);
 
-/// The excess from which the rate stops growing. Linux keeps only a few packets of a TCP connection in its own queue, and
-/// a link is shared in proportion to the queued bytes. So a sender that always tried the target would crowd TCP out.
+/// Excess from which the rate stops growing.
+///
+/// Flows share a link in proportion to their queued bytes, and Linux queues only a few packets per TCP connection. If the
+/// rate grew until the excess reached `EXCESS_TARGET`, this node would starve TCP.
 const EXCESS_TOLERATED: Duration = Duration::from_millis(12);
 
-/// A queue counts once all acks have shown it for this time, and at least this many acks. A burst drains sooner.
+/// Time for which all acks must indicate a queue before the rate is cut. At least `STANDING_ACKS` acks are needed too.
+/// The queue from a single burst drains sooner than this.
 const STANDING_FOR: Duration = Duration::from_millis(60);
 const STANDING_ACKS: u32 = 4;
 
-/// With fewer bytes in flight, this node cannot be the cause of a queue. Light traffic therefore keeps its rate when a
-/// busy host delays all acks.
+/// Minimum bytes in flight for a cut. With fewer bytes, this node cannot have caused the queue. Light traffic therefore
+/// keeps its rate when a busy host delays all acks.
 const IN_FLIGHT_SIGNIFICANT: usize = 4_096;
 
-/// On a wide uplink it takes more to cause a queue: its peak delivery divided by this, which leaves in 12 ms.
+/// Divisor that raises the minimum bytes in flight for a cut on a fast uplink. The peak delivery is counted per 100 ms,
+/// so an eighth of it is the amount that the uplink sends in about 12 ms.
 const PEAK_SHARE: usize = 8;
 
-/// Losses count as congestion if they reach a quarter of this many copies. Fewer losses are typical of a bad link,
-/// on which a lower rate would not help.
+/// Number of acks over which losses are counted.
+///
+/// A loss rate of a quarter or more indicates congestion. A lower loss rate is typical of an unreliable link, where
+/// slowing down would not help.
 const LOSS_WINDOW: u32 = 32;
 
-/// Time after a cut during which the rate grows slowly. Without further cuts the rate also doubles at this interval, up
-/// to the initial rate, so that a passing congestion is forgotten.
+/// Time after a cut during which the rate grows slowly.
+///
+/// Without further cuts, the rate also doubles at this interval, up to the initial rate. An idle node thus recovers from
+/// past congestion.
 const CAUTION_FOR: Duration = Duration::from_secs(2);
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
-/// The pacer's state at the transmission of a copy, from which the copy's ack tells the delivery rate.
+/// A snapshot of the pacer at the time of a transmission. When the ack arrives, the snapshot yields the delivery rate.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct SendState {
     delivered: u64,
-    /// Bytes sent at nearly the same instant, up to and including the copy, and the time since the first of them.
+    /// Bytes sent in the current burst, up to and including this transmission.
     burst: usize,
     burst_age: Duration,
     in_flight: usize,
 }
 
-/// Acks that all had an excess above the target.
+/// An unbroken series of acks whose excess reached `EXCESS_TARGET`.
 #[derive(Clone, Copy, Debug)]
 struct StandingQueue {
     since: Instant,
@@ -74,7 +84,7 @@ struct StandingQueue {
     rate: u64,
 }
 
-/// Acks since losses were last judged.
+/// Counters of the acks and losses in the current window of `LOSS_WINDOW` acks.
 #[derive(Clone, Copy, Debug, Default)]
 struct LossWindow {
     acks: u32,
@@ -83,11 +93,12 @@ struct LossWindow {
     rate: u64,
 }
 
-/// The sending rate, and the time until which earlier datagrams have used it up.
+/// The sending rate, and the measurements that adjust it.
 #[derive(Debug)]
 pub(super) struct Pacer {
     rate: u64,
-    /// In nanoseconds, because a short datagram takes less than a microsecond on a fast link.
+    /// Time at which all datagrams sent so far would have left at the current rate. The unit is nanoseconds, because a
+    /// short datagram takes less than a microsecond on a fast link.
     busy_until: u128,
     delivered: u64,
     in_flight: usize,
@@ -127,7 +138,7 @@ impl Pacer {
         bytes_at(self.rate, time)
     }
 
-    /// Returns the bytes that leave in a span of time: what the rate allows, or less if the uplink is narrower.
+    /// Returns the bytes that can be sent in `time`, at the lower of the rate and the estimated uplink capacity.
     pub(super) fn capacity_in(&self, time: Duration) -> usize {
         bytes_at(self.uplink.capacity().map_or(self.rate, |capacity| capacity.min(self.rate)), time)
     }
@@ -173,8 +184,10 @@ impl Pacer {
         }
     }
 
-    /// Adapts the rate to an ack. `follows_loss` says that the ack is that of a retransmission. Only such an ack proves
-    /// a loss: a timeout alone may mean that the peer is dead.
+    /// Adjusts the rate after an ack.
+    ///
+    /// `follows_loss` is true if the ack is for a retransmission. Only such an ack proves that a datagram was lost,
+    /// because a timeout alone may also mean that the peer is dead.
     pub(super) fn on_ack(
         &mut self,
         now: Instant,
@@ -190,7 +203,7 @@ impl Pacer {
         if excess < EXCESS_TOLERATED || sent.in_flight < significant / 2 {
             let is_clear = excess < EXCESS_TARGET / 4 && !self.was_cut_within(now, CAUTION_FOR);
             let target = if is_clear { delivery_rate * 2 } else { delivery_rate / 4 * 5 };
-            // Acks that waited together somewhere show a rate that no link has. One of them must not decide.
+            // Acks that were delayed and arrive together overstate the delivery rate, so the growth per ack is limited.
             let step = if is_clear { self.rate / 4 } else { self.rate / 16 };
             self.rate = target.clamp(self.rate, self.rate + step).min(RATE_MAX);
         }
@@ -198,7 +211,8 @@ impl Pacer {
             self.standing = None;
             return;
         }
-        // On a long path a short burst delivers few bytes per round trip. The time in which it drained says more.
+        // On a long path, bytes per round trip understate the rate of a short burst. The time that the burst took to
+        // drain gives a better estimate.
         let rate = delivery_rate.max(rate_of(sent.burst as u64, sent.burst_age + excess));
         let queue = self.standing.get_or_insert(StandingQueue { since: now, acks: 0, rate });
         (queue.acks, queue.rate) = (queue.acks.saturating_add(1), queue.rate.max(rate));
@@ -227,7 +241,7 @@ impl Pacer {
         (self.standing, self.cut_at, self.relaxed_at) = (None, Some(now), now);
     }
 
-    /// Raises a rate that has not been cut for a while. The route calls this at each gossip tick.
+    /// Lets the rate recover if it has not been cut recently. Call this at each gossip tick.
     pub(super) fn relax(&mut self, now: Instant) {
         self.uplink.expire(now);
         if self.rate < RATE_INITIAL && now >= self.relaxed_at + CAUTION_FOR {

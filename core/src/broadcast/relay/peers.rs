@@ -1,4 +1,7 @@
-//! The round trip of each peer and its fitness as a relay, both learned from its acks.
+//! Per-peer state of the relay route: round-trip times, retransmission timeouts, and each peer's fitness as a relay.
+//!
+//! All of this is learned from acks. A peer's *base* round-trip time is the shortest one measured recently. The *excess*
+//! of a measurement is the amount by which it exceeds the base, and estimates the queueing delay.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
@@ -7,34 +10,34 @@ use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
 use crate::time::Instant;
 
-/// Time that every retransmission timeout adds to the expected round trip, for the scheduling of a busy host.
+/// Margin added to every retransmission timeout, to allow for scheduling delays on a busy host.
 const TIMEOUT_MARGIN: Duration = Duration::from_millis(40);
 
 /// The assumed round trip while no peer at all has been measured.
 const RTT_UNKNOWN: Duration = Duration::from_millis(250);
 
-/// A longer excess counts as this one, so that a pause of a peer or of this node does not stretch the timeouts.
+/// Cap on an excess sample, so that a pause of either process does not inflate the timeouts.
 const EXCESS_MAX: Duration = Duration::from_secs(1);
 
-/// Time for which a busy or lossy peer is passed over as a relay.
+/// Time for which a busy or lossy peer is avoided as a relay.
 const AVOID_FOR: Duration = Duration::from_secs(2);
 
-/// Time of silence after which nothing waits for a peer any more.
+/// Time after which a silent peer counts as unreachable. The copies that are queued for it then fail.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// Interval at which unused peers are forgotten, and shortest round trips start anew, because paths change.
+/// Interval at which unused peers are forgotten. Base round-trip times are renewed too, because network paths change.
 const PERIOD: Duration = Duration::from_secs(30);
 
-/// How fit a member is to take a piece. The first variant is the best.
+/// A member's suitability as a relay, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fitness {
-    /// Nothing speaks against the member.
+    /// The member has no known problem.
     Good,
-    /// The member has lately been busy, or has lost a copy.
+    /// The member has recently reported that it is busy, or a datagram to it was lost.
     Strained,
-    /// The member has ignored a copy and its retransmission.
+    /// The member has acknowledged neither a datagram nor its retransmission.
     Silent,
-    /// The member has been silent for long, although the cluster considers it alive.
+    /// The member has been silent for `UNREACHABLE_AFTER`, although the cluster considers it alive.
     Unreachable,
     /// The member is suspected, dead or gone.
     Down,
@@ -43,11 +46,11 @@ pub(super) enum Fitness {
 /// The state of the transport towards one member.
 #[derive(Debug, Default)]
 pub(super) struct Peer {
-    /// The tickets of copies that wait to be sent. A ticket whose copy no longer waits is skipped.
+    /// The ids (tickets) of the copies that wait to be sent to this peer. Stale ids are skipped when the queue is read.
     pub(super) queue: VecDeque<u32>,
     /// Whether the peer is in the transport's list of peers to serve.
     pub(super) is_ready: bool,
-    /// The room that unacknowledged datagrams take in the peer's receive buffer.
+    /// Estimated bytes that our unacknowledged datagrams occupy in the peer's receive buffer.
     pub(super) in_flight: usize,
     pub(super) answered_at: Option<Instant>,
     silent_since: Option<Instant>,
@@ -69,25 +72,25 @@ impl Peer {
         self.base_rtt
     }
 
-    /// Passes the peer over as a relay for a while.
+    /// Avoids the peer as a relay for `AVOID_FOR`.
     pub(super) fn mark_strained(&mut self, now: Instant) {
         self.strained_until = now + AVOID_FOR;
     }
 }
 
-/// The peers to which this node has lately sent pieces; at most one for each member.
+/// The state of all members to which this node has recently sent broadcast data.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     by_member: BTreeMap<MemberId, Peer>,
     silent: BTreeSet<MemberId>,
-    /// Smoothed excess of all peers' round trips and its deviation, as in RFC 6298. In a large cluster a single peer is
-    /// measured too rarely to follow the queues.
+    /// The excess of all peers, smoothed as in RFC 6298. One estimate is shared, because in a large cluster each peer is
+    /// measured too rarely to track changing queues.
     excess: Duration,
     excess_deviation: Duration,
-    /// The longest of the peers' shortest round trips, which stands in for that of an unmeasured peer.
+    /// The highest base round-trip time of any peer. It is assumed for peers that have not been measured.
     farthest: Option<Duration>,
     period_began_at: Instant,
-    /// One bit for each of the last acks, which is set if its sender was busy.
+    /// One bit for each of the last 32 acks. A bit is set if the ack's sender reported that it was busy.
     busy_acks: u32,
 }
 
@@ -102,7 +105,7 @@ impl Peers {
         peer
     }
 
-    /// Empties a peer's queue, and returns its tickets. This does not count as a use of the peer.
+    /// Empties a peer's queue, and returns its contents. Unlike `entry`, this does not protect the peer from expiry.
     pub(super) fn take_queue(&mut self, member: MemberId) -> Option<VecDeque<u32>> {
         self.by_member.get_mut(&member).map(|peer| core::mem::take(&mut peer.queue))
     }
@@ -131,7 +134,7 @@ impl Peers {
         self.silent.insert(member)
     }
 
-    /// Records whether the sender of an ack asks to be passed over as a relay.
+    /// Records the busy flag of an ack. A busy member is avoided as a relay.
     pub(super) fn note_busy(&mut self, now: Instant, member: MemberId, is_busy: bool) {
         self.busy_acks = self.busy_acks << 1 | u32::from(is_busy);
         if is_busy {
@@ -153,7 +156,7 @@ impl Peers {
         }
     }
 
-    /// Records a round trip. Returns its excess, unless nothing was known to compare it with.
+    /// Records a round-trip time. Returns its excess, or `None` if this is the first measurement of the peer.
     pub(super) fn measure(
         &mut self,
         table: &Table,
@@ -161,7 +164,7 @@ impl Peers {
         rtt: Duration,
     ) -> Option<Duration> {
         let peer = self.by_member.entry(member).or_default();
-        // The probes of membership are short, and have often measured the peer before there was any load.
+        // The failure detector's probes give a good base. They are small, and often predate any load.
         let known = [peer.base_rtt, table.rtt(member)].into_iter().flatten().min();
         let base = known.map_or(rtt, |known| known.min(rtt));
         peer.base_rtt = Some(base);
@@ -176,8 +179,8 @@ impl Peers {
         Some(excess)
     }
 
-    /// Returns the time within which a peer's ack is expected. It grows with the queues, so that a late copy is not
-    /// taken for a lost one.
+    /// Returns the retransmission timeout for a peer. The timeout grows with the queueing delay, so that a delayed
+    /// datagram is not mistaken for a lost one.
     pub(super) fn timeout(&self, table: &Table, member: MemberId) -> Duration {
         let peer = self.get(member);
         let base = peer.and_then(Peer::base_rtt).or_else(|| table.rtt(member));
@@ -186,7 +189,7 @@ impl Peers {
         base + base / 8 + own_excess.max(self.excess + self.excess_deviation * 4) + TIMEOUT_MARGIN
     }
 
-    /// Begins a new period, if one is due.
+    /// Forgets unused peers and renews the base round-trip times, once per `PERIOD`.
     pub(super) fn expire(&mut self, now: Instant) {
         if now < self.period_began_at + PERIOD {
             return;

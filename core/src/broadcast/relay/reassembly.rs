@@ -1,4 +1,6 @@
-//! The pieces of payloads that have not arrived completely.
+//! Reassembles broadcast payloads from *pieces*, the datagram-sized parts in which the relay route sends them.
+//!
+//! A payload is identified by its position: its *feed* (one boot of one origin) and its *serial* number in that feed.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -10,8 +12,8 @@ use crate::broadcast::rumor::RumorKey;
 use crate::time::Instant;
 use crate::wire::relay::{Piece, Position};
 
-/// Memory for the bookkeeping of a payload, and of each of its parts. Counting it keeps a flood of tiny pieces within
-/// the limit.
+/// Bookkeeping bytes charged for each partial payload. `PART_OVERHEAD` is charged for each stored part. Without these
+/// charges, a flood of tiny pieces could exceed the memory limit.
 const PAYLOAD_OVERHEAD: usize = 4_096;
 const PART_OVERHEAD: usize = 96;
 
@@ -20,13 +22,15 @@ const PART_OVERHEAD: usize = 96;
 pub(super) struct PartialPayload {
     key: RumorKey,
     total: u32,
-    /// The bytes by offset. Parts do not overlap, although pieces may: any relay can cut a piece anew.
+    /// The received bytes by offset. Pieces can overlap, because any relay may split them. Only the new bytes of a piece
+    /// are stored, so parts never overlap.
     parts: BTreeMap<u32, Vec<u8>>,
     missing_bytes: usize,
     cost: usize,
     /// Time at which new bytes last arrived.
     pub(super) progress_at: Instant,
-    /// Whether the last piece answered a request. Progress is then no sign that the relays are still at work.
+    /// Whether the last piece answered a repair request. If so, recent progress does not mean that relays will deliver
+    /// the rest, and repair continues without waiting.
     pub(super) is_being_repaired: bool,
 }
 
@@ -87,8 +91,8 @@ impl Reassembly {
 
     /// Adds a piece, and returns the payload if it is complete now.
     ///
-    /// Beyond `bytes_max`, the payload that lacks the most bytes is dropped, and left to repair. That one is the
-    /// farthest from freeing its memory, and a forged piece that claims a huge payload goes first.
+    /// If the memory use exceeds `bytes_max`, the payload that lacks the most bytes is evicted, and must be requested
+    /// later. That payload is the furthest from completion. The rule also evicts a forged, huge payload first.
     pub(super) fn insert(
         &mut self,
         now: Instant,

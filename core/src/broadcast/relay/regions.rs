@@ -1,12 +1,17 @@
-//! The choice of this node's region, which it states in its tag.
+//! Groups nearby members into numbered *regions*, so that a relayed broadcast crosses each long path only once.
 //!
-//! All members begin in region 0, and a cluster in one place stays there. Where members are far apart or name
-//! different zones, some become *anchors*. An anchor is only a landmark, and relays no more than any other member.
-//! Every member measures its round trips to the anchors, and takes the region's number from the nearest one.
+//! All members start in region 0, and a cluster in one location stays there. If members are far apart or are configured
+//! with different zones, some of them become *anchors*. An anchor is only a landmark, and relays no more than any other
+//! member. Every member measures its round-trip time to the anchors, and joins the region of the nearest one. A member
+//! advertises its *place* (its region, and whether it is an anchor) in a tag in its metadata.
 //!
-//! Suppose that A and B are in Frankfurt, and C and D in Tokyo. After a random wait, A becomes an anchor, and keeps
-//! number 0. B finds A near and stays. C and D find A far, so their waits go on. C's ends first, and C draws the free
-//! number 7. D finds C near, and states region 7, too. If C dies, D becomes an anchor and keeps the number.
+//! Suppose that A and B are in Frankfurt, and C and D are in Tokyo:
+//!
+//! 1. Each member starts a random election timer. A's timer expires first, so A becomes the anchor of region 0.
+//! 2. B measures that A is near. B cancels its timer and stays in region 0.
+//! 3. A is far from C and D, so their timers keep running. C's timer expires, and C picks the unused number 7.
+//! 4. D measures that C is near, and joins region 7.
+//! 5. If C dies, D becomes an anchor and keeps the number 7.
 
 use core::time::Duration;
 
@@ -21,21 +26,21 @@ use crate::wire::tags::Place;
 /// Gossip ticks in a round of the election: about the time in which all members learn of a new anchor.
 const TICKS_PER_ROUND: u32 = 5;
 
-/// Ticks between two measurements by an anchor of the other anchors.
+/// Interval in gossip ticks at which an anchor pings one of the other anchors again.
 const TICKS_PER_MEASUREMENT: u32 = 10;
 
 /// Time after congestion during which this node does not stand for election. Queues make near members look far.
 pub(super) const CALM_FOR: Duration = Duration::from_secs(10);
 
-/// The anchors, and this node's part in their election.
+/// The known anchors, and this node's election state.
 #[derive(Debug, Default)]
 pub(super) struct Regions {
     pub(super) anchors: Anchors,
-    /// Ticks until this node becomes an anchor, while no anchor is near.
+    /// Ticks until this node becomes an anchor. `None` if this node is not a candidate.
     election_in: Option<u32>,
     /// Ticks since the anchors last changed.
     quiet_ticks: u32,
-    /// Whether a member was far away or in another zone, when this node last looked.
+    /// Whether the last scan of the member table found a member that is far away or in another zone.
     has_distant_member: bool,
 }
 
@@ -47,7 +52,7 @@ impl Regions {
         }
     }
 
-    /// Returns whether measured anchors should be measured again at this tick.
+    /// Returns whether this tick should ping an anchor that has already been measured.
     pub(super) const fn wants_measurement(&self, place: Place) -> bool {
         self.election_in.is_some()
             || place.is_anchor && self.quiet_ticks.is_multiple_of(TICKS_PER_MEASUREMENT)
@@ -77,8 +82,8 @@ impl Regions {
             is_calm && !self.anchors.has_near_anchor() && self.needs_regions(cx, table);
         self.election_in = is_candidate.then(|| match self.election_in {
             Some(ticks) => ticks.saturating_sub(1),
-            // Twice as many members try in each round, so a region of any size elects only a few anchors before it
-            // learns of the first.
+            // The logarithm makes the number of expiring timers double in each round. A region of any size therefore
+            // elects only a few anchors before its members learn of the first one.
             None => {
                 (1 + rng.below(table.live())).ilog2() * TICKS_PER_ROUND
                     + rng.next_u32() % TICKS_PER_ROUND
@@ -87,12 +92,13 @@ impl Regions {
         if self.election_in == Some(0) && self.anchors.has_vacancy(cx.now) {
             return self.found_region(rng, place);
         }
-        // Each change of a tag is gossiped to all, so members wait until the anchors have settled.
+        // Every change of region is gossiped to the whole cluster, so wait until the set of anchors is stable.
         let chosen = self.anchors.choose_place(place.region);
         chosen.filter(|_| self.quiet_ticks >= TICKS_PER_ROUND).unwrap_or(place)
     }
 
-    /// Returns whether the cluster is too large for direct copies to all, and not all in one place.
+    /// Returns whether regions are useful. They are not if the cluster is in one location, or is so small that an origin
+    /// sends directly to every member.
     fn needs_regions(&mut self, cx: &Context, table: &Table) -> bool {
         if table.live() <= FLAT_MAX + 1 {
             return false;
@@ -110,8 +116,10 @@ impl Regions {
         self.has_distant_member
     }
 
-    /// Returns the place of a new anchor. It keeps its region's number if that is free, so that the other members of a
-    /// region need not change their tags when their anchor is replaced.
+    /// Makes this node an anchor, and returns its new place.
+    ///
+    /// The node keeps its region's number if no other anchor uses it. When an anchor is replaced, the other members of
+    /// the region therefore need not change their tags.
     fn found_region(&mut self, rng: &mut Rng, place: Place) -> Place {
         self.quiet_ticks = 0;
         let [start] = rng.bytes();

@@ -1,11 +1,15 @@
-//! Repair of what the relays did not bring: after a partition, for a new member, or when member lists differed.
+//! Recovers broadcasts that the relays did not deliver, for example after a partition or a join.
 //!
-//! An origin numbers its broadcasts without holes, so each piece shows which earlier ones are missing. The last ones
-//! of a feed are shown by *offers*, which ride on probes. A member requests what it lacks, and gets it as pieces.
+//! The broadcasts from one boot of an origin form a *feed*, and have consecutive *serial* numbers. They travel in
+//! datagram-sized *pieces*. A member detects a *gap* in a feed in two ways:
 //!
-//! A missing broadcast may only be late, and a request would then add to the congestion that delays it. So a member
-//! waits until the origin has nothing that old in flight, or else for a time that grows with the age of the pieces
-//! that do arrive.
+//! - A piece arrives with a higher serial than expected.
+//! - Another member sends an *offer*, which lists the range of serials that it has. Offers are piggybacked on probes, and
+//!   reveal losses at the end of a feed.
+//!
+//! The member then requests the missing ranges. However, a missing broadcast may only be delayed by congestion, which a
+//! request would make worse. So the member waits until the origin reports that the broadcast is no longer in flight, or
+//! until a timeout expires. The timeout grows with the delay of the pieces that do arrive.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -26,37 +30,37 @@ use crate::wire::message::MessageType;
 use crate::wire::packet::{PART_OVERHEAD, PacketWriter};
 use crate::wire::relay::{MissingRange, Offer, Piece, Position, RelayControl};
 
-/// Limits of the time for which a broadcast may be late before it is requested.
+/// Minimum time to wait for a broadcast that may still be in flight, before requesting it.
 const LATE_MIN: Duration = Duration::from_secs(1);
 const LATE_MAX: Duration = Duration::from_secs(8);
 
-/// Time after the last requested piece of a feed until more is requested.
+/// Delay between the last received piece of an answer and the next request for the same feed.
 const ANSWER_PAUSE: Duration = Duration::from_millis(150);
 
 /// Maximum number of doublings of the pause between unanswered requests.
 const BACKOFF_MAX: u8 = 2;
 
-/// Maximum number of requests at one tick, and of ranges in one request.
+/// Maximum number of requests per gossip tick.
 const REQUESTS_PER_TICK: usize = 64;
 const RANGES_MAX: usize = 48;
 
-/// Maximum number of bytes on a link in the answer to one request.
+/// Maximum size of the answer to one request, in bytes on the wire.
 const ANSWER_BYTES_MAX: usize = 256 << 10;
 
-/// With a queue longer than this time, this node answers no request. The requester asks another member.
+/// Queueing delay above which this node ignores requests. The requester then tries another member.
 const ANSWER_QUEUE_MAX: Duration = Duration::from_millis(200);
 
 /// Maximum number of offers in one message. Each costs its recipient a lookup.
 const OFFERS_MAX: usize = 128;
 
-/// Maximum number of members that get offers at one tick because pieces for them were given up.
+/// Maximum number of recovered members that get offers per tick. These members missed pieces while they were unreachable.
 const CATCH_UPS_PER_TICK: usize = 4;
 
 /// Ticks between two searches for feeds to forget.
 const TICKS_PER_EXPIRY: usize = 64;
 
 impl RelayRoute {
-    /// Learns from a piece which broadcasts exist before it, and how late pieces are.
+    /// Updates the feed's gaps and the estimate of delays from a received piece.
     pub(super) fn note_piece(&mut self, cx: &Context, table: &Table, piece: &Piece<'_>) {
         let Position { feed, serial } = piece.position;
         let is_requested = piece.data.off_tree;
@@ -88,8 +92,8 @@ impl RelayRoute {
         let max = (room.saturating_sub(RelayControl::OVERHEAD) / Offer::LEN).min(OFFERS_MAX);
         let mut offers =
             self.archive.offers(cx.now, cx.now.before(cx.params.payloads_found_for()), max);
-        // An origin goes on naming the end of its feed when it keeps none of it. A member that was cut off for long
-        // would otherwise never learn that it has missed the last broadcasts.
+        // An origin keeps advertising its last serial, with an empty range, after its broadcasts have expired. Otherwise
+        // a member that returns from a long partition would never learn that it missed them.
         if let Some((Position { feed, serial }, at)) = own
             && offers.len() < max
             && offers.iter().all(|offer| offer.feed != feed)
@@ -109,7 +113,7 @@ impl RelayRoute {
     ) {
         let offers = self.offers(cx, writer.budget().saturating_sub(PART_OVERHEAD));
         if !offers.is_empty() {
-            // The offers were counted to fit.
+            // The write cannot fail, because the number of offers was computed from the free space.
             let _ = writer.part(|out| {
                 out.put(&[MessageType::USER.0])?;
                 RelayControl::Offers(Entries::none()).encode_head(out)?;
@@ -135,7 +139,8 @@ impl RelayRoute {
         for offer in
             offers.iter().take(OFFERS_MAX).filter(|offer| offer.feed != self.backlog.feed())
         {
-            // An old offer need not wait for the relays, but must leave time for requests.
+            // Backdate the gap by the offer's age, so that an old broadcast is requested at once. The age is capped, so
+            // that the gap is not given up before it has been requested.
             let age = (Duration::from_millis(100) * offer.age_tenths.into()).min(self.late_after());
             if let Some(feed) =
                 self.feeds.note(cx.now, offer.feed, offer.first..offer.end, cx.now.before(age))
@@ -151,7 +156,7 @@ impl RelayRoute {
         (LATE_MIN + self.lateness * 4).min(LATE_MAX)
     }
 
-    /// Runs the repair of a gossip tick.
+    /// Expires old state, and sends the offers and requests that are due. Call this at each gossip tick.
     pub(super) fn repair(&mut self, cx: &mut Context, table: &Table) {
         self.lateness -= self.lateness / 8;
         self.archive.expire(cx.now.before(cx.params.payload_cache_for));
@@ -179,7 +184,7 @@ impl RelayRoute {
         }
     }
 
-    /// Ends the repair of broadcasts that other members no longer keep, and reports them.
+    /// Stops requesting broadcasts that are too old for other members to have, and reports them as missed.
     fn give_up(&mut self, cx: &mut Context) {
         let then = cx.now.before(cx.params.payloads_found_for());
         self.reassembly.expire(then);
@@ -193,7 +198,7 @@ impl RelayRoute {
         }
     }
 
-    /// Requests the overdue gaps of a feed; `None` if no request is due.
+    /// Sends a request for the overdue gaps of a feed. Returns `None` if no request was sent.
     fn request(&mut self, cx: &mut Context, table: &Table, feed: u64) -> Option<()> {
         let settled =
             self.feeds.get_mut(feed).filter(|state| cx.now >= state.next_request_at)?.settled;
@@ -211,7 +216,8 @@ impl RelayRoute {
 
         let state = self.feeds.get_mut(feed)?;
         let origin = || state.origin.as_ref().and_then(|name| table.find(name.as_bytes()));
-        // The member that made the offer may have the same hole. The origin has none, but may be gone or out of reach.
+        // Rotate among the member that sent the offer, the origin and a random member. The first may lack the same
+        // broadcast, and the origin may be unreachable.
         let preferred = match state.unanswered % 3 {
             0 => state.holder.or_else(origin),
             1 => origin(),
@@ -233,8 +239,10 @@ impl RelayRoute {
         Some(())
     }
 
-    /// Appends the parts of a gap that are lost and not just late: those below the `settled` serial, and those without
-    /// news since `then`.
+    /// Appends the parts of a gap that should be requested now to `ranges`.
+    ///
+    /// A part is due if its serial is below `settled`, so that the origin no longer has it in flight. It is also due if
+    /// it has made no progress since `then`.
     fn add_overdue(
         &self,
         start: Position,
@@ -274,7 +282,8 @@ impl RelayRoute {
         ranges.extend(whole(next, end));
     }
 
-    /// Answers a request with the pieces that this node has. A member gets one answer at a time.
+    /// Answers a request with the pieces that this node has. Ignores the request if copies for that member are still
+    /// queued, or if this node is overloaded.
     pub(super) fn on_request(
         &mut self,
         cx: &mut Context,
@@ -296,7 +305,7 @@ impl RelayRoute {
             ranges.iter().take(RANGES_MAX).flat_map(|range| self.archive.find(feed, range))
         {
             let mut fragment = fragment.slice(0..fragment.bytes.len().min(budget));
-            // A slice would keep the whole payload in memory after the archive has dropped it.
+            // Copy the bytes, because a shared slice would keep the whole payload in memory after the archive evicts it.
             fragment.bytes = Bytes::copy_from_slice(&fragment.bytes);
             budget = budget.saturating_sub(fragment.wire_len());
             self.forwarder.supply(cx, from, fragment);

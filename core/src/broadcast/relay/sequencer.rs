@@ -1,7 +1,8 @@
-//! The order in which the application gets the broadcasts of one origin.
+//! Delivers the relayed broadcasts of each origin to the application in order, on a best-effort basis.
 //!
-//! Each broadcast takes another path, so a later one often overtakes an earlier one. The later one then waits here. It
-//! waits for a second at most, and not for a broadcast that is known to be lost, so the order is usual but not certain.
+//! The broadcasts from one boot of an origin form a *feed*, and have consecutive *serial* numbers. Each broadcast takes a
+//! different path, so a later one often overtakes an earlier one. The sequencer holds the later broadcast back until the
+//! earlier one arrives. It stops waiting after one second, or when the earlier broadcast is known to be lost.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -26,19 +27,21 @@ struct Receipt {
     from: SocketAddr,
 }
 
-/// Complete broadcasts that the application has not been told yet.
+/// Complete broadcasts that have not been delivered to the application yet.
 #[derive(Debug, Default)]
 pub(super) struct Sequencer {
     held: BTreeMap<Position, Receipt>,
-    /// Broadcasts whose turn has come. They enter the queue of events one by one, because thousands may be released at
-    /// once, and that queue drops its oldest entries when it is full.
+    /// Broadcasts that are ready for delivery. They move to the event queue one at a time, because thousands may become
+    /// ready at once, and a full event queue drops its oldest entries.
     released: VecDeque<Receipt>,
     bytes: usize,
 }
 
 impl Sequencer {
-    /// Adds a broadcast. `awaited` is the first serial of its feed that may still arrive in order. Beyond `bytes_max`,
-    /// broadcasts are reported out of order.
+    /// Adds a complete broadcast.
+    ///
+    /// `awaited` is the lowest missing serial of the feed that may still arrive. If the stored broadcasts exceed
+    /// `bytes_max`, some are delivered at once, even out of order.
     pub(super) fn push(
         &mut self,
         cx: &mut Context,
@@ -72,7 +75,7 @@ impl Sequencer {
         }
     }
 
-    /// Releases the broadcasts that have waited long enough, each with the earlier ones of its feed.
+    /// Releases each broadcast that has waited for `HOLD_MAX`, together with the earlier broadcasts of its feed.
     pub(super) fn release_overdue(&mut self, now: Instant) {
         let overdue =
             self.held.iter().filter(|(_, receipt)| now >= receipt.rumor.received_at + HOLD_MAX);
@@ -81,7 +84,7 @@ impl Sequencer {
         }
     }
 
-    /// Tells the application of the next released broadcast.
+    /// Emits the event for the next released broadcast.
     pub(super) fn report_next(&mut self, cx: &mut Context) {
         let Some(Receipt { rumor, from }) = self.released.pop_front() else { return };
         self.bytes -= rumor_cost(&rumor);

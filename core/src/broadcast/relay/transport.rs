@@ -1,17 +1,18 @@
-//! Reliable, paced delivery of copies to the next member.
+//! Reliable, rate-limited delivery of broadcast data over one hop of the relay route.
+//!
+//! The unit of delivery is a *copy*: one datagram-sized piece of a broadcast, addressed to one peer. Acks refer to a copy
+//! by a number, its *ticket*. A copy may carry a *scope*, which is a set of members to which the peer must forward it.
 //!
 //! A copy passes through these states:
 //!
-//! | state | ends with | then |
-//! |---|---|---|
-//! | queued | room in the peer's window, and the pacer's permission | in flight |
-//! | in flight | an ack | done; or delegated, if the recipient has copies of its own to send |
-//! | | a timeout | queued again; failed if the peer is silent, or after six transmissions |
-//! | delegated | the deferred ack | done |
-//! | | a timeout | queued as a poll, because the recipient may have died or its ack may be lost |
+//! 1. **Queued.** The copy waits for room in the peer's window, and for the pacer to allow another datagram.
+//! 2. **In flight.** The copy waits for an ack. After a timeout it is queued again. It fails if the peer is silent, or
+//!    after six timeouts. If the ack says that the peer has nothing left to forward, the copy is done.
+//! 3. **Delegated.** The peer has the piece and is forwarding it. The peer sends a second, *deferred* ack when it has
+//!    finished. If that ack is overdue, the transport *polls* the peer, which may have died or whose ack may be lost.
 //!
-//! The transport does not know where else a failed copy could go. It reports an [`Outcome`], and the
-//! [forwarder](super::forwarder) decides.
+//! The transport reports the end of each copy as an [`Outcome`]. The [forwarder](super::forwarder) then chooses another
+//! peer for a failed copy.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -25,46 +26,48 @@ use crate::membership::table::Table;
 use crate::time::Instant;
 use crate::wire::relay::{PieceAck, Scope, Ticket};
 
-/// Room in a peer's receive buffer that this node may fill, besides the bytes that the path holds. Linux gives a socket
-/// some 208 kB by default.
+/// Bytes of a peer's receive buffer that this node may fill, in addition to the bandwidth-delay product of the path.
+/// The default buffer on Linux is about 208 kB.
 const PEER_WINDOW: usize = 128 << 10;
 
-/// Room that a datagram takes in a receive buffer besides its bytes. A burst of small broadcasts therefore closes the
-/// window early, and the rest shares datagrams.
+/// Bytes that the kernel charges to a receive buffer for each datagram, in addition to its length.
+///
+/// Because of this charge, a burst of small broadcasts fills the window early. The remaining broadcasts queue up, and are
+/// then packed into shared datagrams.
 const DATAGRAM_CHARGE: usize = 900;
 
 /// Number of timeouts after which a peer counts as silent, if it has answered nothing meanwhile.
 const SILENT_AFTER: u8 = 2;
 
-/// Number of timeouts after which a copy fails although its peer answers others.
+/// Number of timeouts after which a copy fails, even if the peer acknowledges other copies.
 const TIMEOUTS_MAX: u8 = 6;
 
-/// Time after an ack until the first poll, besides two retransmission timeouts.
+/// Delay between the first ack of a delegated copy and the first poll. Two retransmission timeouts are added to it.
 const POLL_AFTER: Duration = Duration::from_millis(300);
 
 /// Maximum number of doublings of a timeout.
 const BACKOFF_MAX: u8 = 3;
 
-/// Age at which a copy fails in any state, so that a peer cannot hold memory by never being done.
+/// Age at which a copy fails at its next timeout. Otherwise a peer that never finishes could tie up memory forever.
 const LIFETIME: Duration = Duration::from_secs(30);
 
-/// A copy that waited this long in the queue reports congestion to the origin.
+/// Queueing delay from which a copy reports congestion to the origin of the broadcast.
 const CONGESTED_WAIT: Duration = Duration::from_millis(250);
 
-/// A lost copy reports congestion if its peer's round trip has this excess. A full queue causes both, a bad link only
-/// the loss.
+/// Increase of the round-trip time from which a loss is reported as congestion. A full queue causes both delay and loss,
+/// whereas an unreliable link causes only loss.
 const CONGESTED_EXCESS: Duration = Duration::from_millis(50);
 
-/// The end of a copy.
+/// The result of sending a copy.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// The recipient has done all that it can for the scope.
+    /// The recipient has the piece, and has finished forwarding it.
     Done { task: Task, is_congested: bool },
-    /// The recipient did not take the piece.
+    /// The recipient did not acknowledge the piece, or did not finish forwarding it.
     Failed(Task),
 }
 
-/// What the transport writes into a datagram.
+/// A message that the transport wants to write into a datagram.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Transmission<'a> {
     /// The piece of a task.
@@ -86,22 +89,22 @@ struct OutgoingCopy {
     task: Task,
     to: MemberId,
     state: State,
-    /// The entry in the transport's timers, unless the copy is queued.
+    /// The copy's deadline in `Transport::timers`. `None` while the copy is queued.
     deadline: Option<Instant>,
     created_at: Instant,
-    /// The first transmission since the last ack of this copy, with its attempt.
+    /// The time and attempt number of the oldest transmission that has not been acknowledged.
     unanswered_since: Option<(Instant, u8)>,
     /// Number of transmissions so far; wraps around.
     transmissions: u8,
     /// Number of timeouts since the last ack of this copy.
     timeouts: u8,
-    /// Number of acks that said that the recipient is not done yet.
+    /// Number of acks in which the recipient reported that it is still forwarding the piece.
     delegations: u8,
     is_congested: bool,
 }
 
 impl OutgoingCopy {
-    /// Returns whether a poll suffices, because the recipient has acknowledged the piece and has not been silent since.
+    /// Returns whether the next transmission is only a poll. After an unanswered poll, the whole piece is sent again.
     const fn is_poll(&self) -> bool {
         self.delegations > 0 && self.timeouts == 0
     }
@@ -149,7 +152,7 @@ impl Transport {
         self.copies.len()
     }
 
-    /// Returns whether the queued copies take longer than `time` at the pacer's rate.
+    /// Returns whether sending all queued copies at the current rate would take longer than `time`.
     pub(super) fn has_queue_beyond(&self, time: Duration) -> bool {
         self.queued_bytes > self.pacer.bytes_in(time)
     }
@@ -205,8 +208,10 @@ impl Transport {
         self.ready.pop_front()
     }
 
-    /// Offers a peer's queued copies to `write`, which returns the bytes that it has written, or `None` when the
-    /// datagram is full. A copy that does not even fit an empty datagram fails.
+    /// Fills one datagram by passing the peer's queued copies to `write`.
+    ///
+    /// `write` must return the number of bytes written, or `None` if the datagram is full. A copy that does not fit an
+    /// empty datagram fails.
     pub(super) fn fill(
         &mut self,
         now: Instant,
@@ -265,7 +270,7 @@ impl Transport {
         }
         self.peers.note_busy(now, copy.to, is_busy);
         self.wake(copy.to);
-        // A recipient without a scope has nothing to wait for, and must not hold the copy by claiming otherwise.
+        // If the recipient has nothing to forward, the copy is done even if the ack claims otherwise.
         if ack.is_done || copy.task.scope == Scope::Recipient {
             let is_congested = copy.is_congested || ack.is_congested;
             self.outcomes.push_back(Outcome::Done { task: copy.task, is_congested });
@@ -280,7 +285,7 @@ impl Transport {
         self.copies.insert(ack.ticket.number, copy);
     }
 
-    /// Learns from the ack of one transmission: the round trip, and whether an earlier transmission was lost.
+    /// Updates the round-trip time, the loss statistics and the pacer from the ack of transmission number `attempt`.
     fn measure(&mut self, now: Instant, table: &Table, copy: &mut OutgoingCopy, attempt: u8) {
         let is_last = attempt == copy.transmissions.wrapping_sub(1);
         match (copy.state, copy.unanswered_since) {
@@ -294,7 +299,7 @@ impl Transport {
                     self.pacer.on_ack(now, pacer, rtt, excess, follows_loss);
                 }
             }
-            // The timeout was too short: the first transmission was only late.
+            // The ack is for the first transmission, which was delayed and not lost. The timeout was too short.
             (_, Some((sent_at, first))) if first == attempt => {
                 self.peers.measure(table, copy.to, now.saturating_since(sent_at));
             }
@@ -340,7 +345,7 @@ impl Transport {
         }
     }
 
-    /// Gives a copy in flight more time if round trips have grown since it was sent. Returns whether it did.
+    /// Extends the deadline of an in-flight copy if the timeout has grown since it was sent. Returns `true` if extended.
     fn extend_deadline(&mut self, now: Instant, table: &Table, number: u32) -> bool {
         let Some(copy) = self.copies.get_mut(&number) else { return false };
         let (State::InFlight { sent_at, .. }, Some(before)) = (copy.state, copy.deadline) else {
@@ -356,7 +361,7 @@ impl Transport {
         true
     }
 
-    /// Does the periodic work, and ends the wait for peers that have been silent for too long.
+    /// Runs the periodic work of a gossip tick, and fails the queued copies of unreachable peers.
     pub(super) fn on_tick(&mut self, now: Instant, table: &Table) {
         self.pacer.relax(now);
         self.peers.expire(now);
@@ -408,7 +413,7 @@ impl Transport {
     }
 }
 
-/// Returns the room that unacknowledged datagrams may take at a peer. A silent peer gets one datagram at a time.
+/// Returns the maximum bytes in flight to a peer. A silent peer gets one datagram at a time.
 fn window(peer: &Peer, pacer: &Pacer) -> usize {
     if peer.is_silent() {
         return 1;

@@ -1,33 +1,38 @@
-//! Estimates of this node's uplink: from what it has delivered, and from the way in which its bursts spread out.
+//! Estimates the bandwidth of this node's uplink, from acknowledged bytes and from the delays within a burst.
 //!
-//! The last copy of a burst waits for all before it, so its round trip is longer than usual by at least the time that
-//! the burst takes on the uplink. Each such ack therefore gives a lower bound of the capacity, and the highest bound is
-//! close to the truth. One burst suffices, long before a queue stands and the [pacer](super::pacer) reacts. That estimate
-//! only shapes trees, and holds no datagram back.
+//! The last datagram of a burst waits behind all earlier ones. Its round trip is therefore longer than usual, by at least
+//! the time that the uplink needs for the burst. Dividing the burst's size by that time gives a lower bound on the
+//! capacity, and the highest recent bound is a good estimate.
+//!
+//! One burst is enough for an estimate, so it is available long before the [pacer](super::pacer) detects congestion. The
+//! estimate only determines to how many relays this node sends a broadcast. It never delays a datagram.
 
 use core::time::Duration;
 
 use crate::time::Instant;
 
-/// Minimum length of a burst that counts. The shortest round trip may itself include the time for one piece.
+/// Minimum size in bytes of a burst that is sampled. A single datagram shows nothing, because its transmission time may
+/// already be part of the usual round-trip time.
 const BURST_MIN: usize = 3_000;
 
-/// Number of acks from which a generation of bounds counts.
+/// Number of samples needed for a first estimate, and for starting a new generation of samples.
 const SAMPLES_MIN: u8 = 3;
 
-/// Minimum duration of each of the two generations. Under load most bounds are too low, so it takes many to find a good
-/// one.
+/// Minimum duration of a generation of samples. The estimate is the maximum over the last two generations. Under load
+/// most samples are too low, so many are needed.
 const GENERATION: Duration = Duration::from_secs(5);
 
-/// Time without a burst after which the estimate is dropped. A slow node sends few bursts, and must try again at times.
+/// Time without a sample after which the estimate is dropped. A node that is considered slow sends few bursts, and would
+/// otherwise never discover that its uplink has improved.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// Length of the periods in which delivered bytes are counted, and the time for which the highest count is kept at least.
+/// Length of the periods in which acknowledged bytes are counted. The highest count is kept for at least `PEAK_KEPT_FOR`.
 const PEAK_PERIOD: Duration = Duration::from_millis(100);
 const PEAK_KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// The most bytes that the uplink has lately delivered within a tenth of a second. Unlike a burst, that many bytes do not
-/// fit the bucket of a traffic shaper.
+/// The highest recent number of bytes acknowledged within 100 ms.
+///
+/// A traffic shaper may let a short burst through at full speed. This longer measurement shows the sustained rate.
 #[derive(Debug, Default)]
 pub(super) struct PeakDelivery {
     period: (Instant, usize),
@@ -52,19 +57,19 @@ impl PeakDelivery {
     }
 }
 
-/// The highest recent bounds of the uplink's capacity, in bytes per second.
+/// An estimate of the uplink's capacity in bytes per second: the highest sample of the last two generations.
 #[derive(Debug, Default)]
 pub(super) struct Uplink {
     old: Option<u64>,
     young: u64,
-    /// Number of bounds in the young generation.
+    /// Number of samples in the current generation.
     samples: u8,
     young_since: Instant,
     sampled_at: Instant,
 }
 
 impl Uplink {
-    /// Records that `burst` bytes have left within a time.
+    /// Records that the uplink sent `burst` bytes within `time`.
     pub(super) fn on_ack(&mut self, now: Instant, burst: usize, time: Duration) {
         if burst < BURST_MIN {
             return;
