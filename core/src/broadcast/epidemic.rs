@@ -1,7 +1,10 @@
-//! Rumour mongering: when a node loses interest in a rumour, and the direction of exchanges. The choices are those of
-//! Demers et al. 1987 §1.4.
+//! Parameters of rumour mongering, as defined by Demers et al. 1987 §1.4.
 //!
-//! The repair of the overlay uses them for digests; the study of `kv-demo` for whole epidemics.
+//! In rumour mongering, a node that has a new rumour keeps *contacting* other members about it, until a stopping rule
+//! makes the node *lose interest*. A contact is *unnecessary* if the other member already had the rumour.
+//!
+//! The library applies these parameters to the digests that repair lost broadcasts. The study in `kv-demo` applies them
+//! to whole simulated epidemics.
 
 /// Parameters of rumour mongering.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -21,8 +24,10 @@ pub struct Epidemic {
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Exchange {
-    /// The initiator of the contact sends its rumours. In [`Config::repair`](crate::Config::repair) there is no answer
-    /// then, and so no feedback: interest ends when the payload leaves the cache.
+    /// The initiator of the contact sends its rumours.
+    ///
+    /// With this choice, the digests of [`Config::repair`](crate::Config::repair) get no answer, and thus no feedback.
+    /// The node then loses interest when the payload expires from its cache.
     Push,
     /// The initiator of the contact asks for rumours.
     Pull,
@@ -46,8 +51,10 @@ impl Epidemic {
     pub const DEFAULT: Self =
         Self { exchange: Exchange::PushPull, feedback: true, stop: Stop::Counter(3) };
 
-    /// Counts a contact, and returns `true` if the node loses interest in the rumour. `useful` means that the other
-    /// side lacked the rumour, `contacts` is the counter, and `one_in(k)` returns `true` with probability 1/k.
+    /// Counts a contact, and returns `true` if the node loses interest in the rumour.
+    ///
+    /// `contacts` is the rumour's counter, which this method updates. `useful` is true if the other member lacked the
+    /// rumour. `one_in(k)` must return `true` with probability 1/k.
     pub fn cools(&self, contacts: &mut u8, useful: bool, one_in: impl FnOnce(u8) -> bool) -> bool {
         if self.feedback && useful {
             *contacts = 0;

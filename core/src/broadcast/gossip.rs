@@ -1,4 +1,11 @@
-//! The start and the arrival of rumours, and the queue of those that wait for a gossip tick.
+//! The entry points for *rumours*, which are the application's broadcasts: starting a rumour, and receiving one.
+//!
+//! A received rumour is deduplicated, delivered to the application, and passed to a forwarding strategy. Depending on
+//! the mode, the strategy sends it along *links* to fixed neighbours, through relays, or to random members at the next
+//! gossip ticks.
+//!
+//! A rumour normally travels in an *envelope*, our header with its origin and sequence number. A *bare* rumour is a
+//! plain memberlist user message without that header.
 
 use alloc::sync::Arc;
 use core::net::SocketAddr;
@@ -26,8 +33,8 @@ use crate::wire::relay::Position;
 /// A single payload may take at most the cache size divided by this.
 const CACHE_SHARE: usize = 4;
 
-/// Largest cluster in which links are reconciled with the member table before each rumour, not only at ticks. Each
-/// reconciliation scans all members.
+/// Maximum cluster size at which links are updated from the member table before each rumour. Larger clusters update
+/// them only at gossip ticks, because each update scans all members.
 const RECONCILED_AT_ONCE_MAX: usize = 64;
 
 /// A rumour that has arrived for the first time, and has been neither delivered nor forwarded yet.
@@ -81,10 +88,10 @@ impl Broadcast {
         None
     }
 
-    /// Hands a new rumour to the application, and sends it on.
+    /// Delivers a new rumour to the application, and forwards it.
     ///
-    /// A rumour under this node's own name is only sent on. It comes from an earlier boot, and other members may still
-    /// depend on this node to forward it.
+    /// A rumour whose origin is this node's own name comes from an earlier boot, and is not delivered. It is still
+    /// forwarded, because other members may depend on this node for it.
     pub(crate) fn deliver_and_forward(
         &mut self,
         cx: &mut Context,
@@ -93,7 +100,7 @@ impl Broadcast {
         new: NewRumor,
     ) {
         let NewRumor { rumor, from: addr, route } = new;
-        // A forged source must not make this node act as the origin.
+        // `forward` treats a rumour from this node as newly started. A forged source address must not trigger that.
         let from = membership.table().find_addr(addr).filter(|&id| id != membership.me().id);
         let is_own = rumor.id.origin() == Some(&membership.me().name);
         if is_own {
@@ -124,18 +131,19 @@ impl Broadcast {
         }
         if cx.params.has_overlay() {
             self.overlay.check_partition(cx, membership.table(), addr, path, &rumor.id);
-            // A copy from random gossip says nothing about trees.
+            // A member without links gossips at random, so its copy must not change a tree.
             let sender = from.and_then(|id| membership.table().get(id));
             path.off_tree |= path.link.is_none() && sender.is_some_and(Record::is_unlinked);
             self.overlay.track_broadcast(cx, &rumor, path);
         } else {
-            // Members with links may have announced the id.
+            // This node has no trees, but another member may have announced the id. Stop waiting for the payload.
             self.overlay.missing.remove(rumor.key.short());
         }
         self.forward(cx, membership, streams, (Strategy::of_node(&cx.params), rumor), from);
     }
 
-    /// Counts a rumour of an earlier boot of this node, and recovers if that boot had the same epoch.
+    /// Handles a rumour from an earlier boot of this node. If that boot used the same epoch, this node skips ahead in
+    /// its sequence numbers, so that its new rumours are not mistaken for duplicates.
     fn on_own_rumor(&mut self, cx: &mut Context, membership: &Membership, id: &RumorId) {
         cx.stats.own_rumors_ignored += 1;
         cx.stats.rumor_duplicates += 1;
@@ -147,8 +155,9 @@ impl Broadcast {
         }
     }
 
-    /// Reconciles the links with the member table before a rumour is forwarded, unless the next tick suffices: a member
-    /// that has just joined should not miss the rumour.
+    /// Updates the links from the member table, so that a member that has just joined does not miss the next rumour.
+    ///
+    /// A large cluster leaves this to the next gossip tick, unless ticks are disabled.
     pub(super) fn reconcile_if_stale(
         &mut self,
         cx: &mut Context,
@@ -203,8 +212,9 @@ impl Broadcast {
         }
         self.reconcile_if_stale(cx, membership, streams);
         if let Some(earlier) = membership.me().earlier_incarnation {
-            // Each boot that notices the reuse has refuted a higher incarnation than the boot before it, so the
-            // incarnation selects a block that none of them has used.
+            // An earlier boot may have used the same epoch, and thus the same rumour ids. Every boot refutes a higher
+            // incarnation than the previous boot did. The incarnation therefore selects an unused block of sequence
+            // numbers.
             self.rumors.skip_block_of(u64::from(earlier.0) << SEQUENCE_BLOCK_BITS);
         }
         let id = match has_envelopes {
@@ -234,7 +244,7 @@ impl Broadcast {
         cx.stats.rumors_started += 1;
         self.rumors.observe(cx.now, rumor.key);
         if channel == Channel::BARE {
-            // A plain peer may send the same message back bare.
+            // A plain memberlist member may send this payload back without the envelope. Treat that as a duplicate.
             self.rumors.observe(cx.now, content_key(payload));
         }
         let strategy = match self.members_besides_relays(cx, membership) {
@@ -251,7 +261,7 @@ impl Broadcast {
         Ok(id)
     }
 
-    /// Returns whether any other member understands our envelope; `true` also without other members.
+    /// Returns whether at least one other live member understands our envelope, or this node is alone.
     fn has_envelope_peer(&self, membership: &Membership) -> bool {
         let takes = |(id, record): (MemberId, &Record)| {
             id != membership.me().id && record.state.is_live() && record.takes_envelopes()
@@ -259,7 +269,7 @@ impl Broadcast {
         membership.table().live() < 2 || membership.table().iter().any(takes)
     }
 
-    /// Length of the largest payload that all members can get.
+    /// Returns the maximum payload length in bytes that can be delivered to all current members.
     pub(crate) fn rumor_payload_max(&self, cx: &Context, membership: &Membership) -> usize {
         let header = match cx.params.mode().has_envelopes {
             true => Data::overhead(membership.me().name.as_bytes().len()),
@@ -269,7 +279,7 @@ impl Broadcast {
         if !cx.params.has_trees() {
             return datagram;
         }
-        // Larger payloads are fetched over streams, from the payload cache.
+        // With trees, members fetch larger payloads over TCP, so a payload must fit the sender's cache.
         let cached = cx.params.payload_cache_bytes_max / CACHE_SHARE;
         let fetched = datagram.max(cached.min(user_message_max(cx) - header));
         let all_relay = self.members_besides_relays(cx, membership) == Some(OtherMembers::None);
@@ -296,7 +306,8 @@ impl Broadcast {
         cx.stats.rumors_dropped += self.rumors.delay(cx.now + delay, rumor, transmits) as u64;
     }
 
-    /// Drops old rumours while there are no recipients: no tick would.
+    /// Drops expired rumours from the queue while there is nobody to send them to. They would otherwise stay forever,
+    /// because the queue normally drops rumours only while filling a datagram.
     pub(crate) fn expire_stranded_rumors(&mut self, cx: &mut Context, membership: &Membership) {
         let keep = cx.params.payload_cache_for;
         if !self.has_recipients(cx, membership) {
@@ -305,9 +316,9 @@ impl Broadcast {
         self.rumors.stranded_at = (self.rumors.waiting() > 0).then(|| cx.now + keep);
     }
 
-    /// Returns whether any datagram that this node sends by itself could carry rumours.
+    /// Returns whether gossip ticks or probes currently have a recipient for queued rumours.
     fn has_recipients(&self, cx: &Context, membership: &Membership) -> bool {
-        // With trees, rumours go along links at once, and wait only for members without links.
+        // With trees, neighbours get rumours at once. The queue then serves only the members that have no links.
         if membership.table().live() < 2
             || cx.params.has_trees() && self.overlay.unlinked.is_empty()
         {
@@ -320,12 +331,12 @@ impl Broadcast {
         rides || (cx.params.gossip_interval.is_some() && linked)
     }
 
-    /// Number of times that each rumour is sent, by the number of live members, as in memberlist.
+    /// Returns the number of times that each rumour is sent. It grows with the cluster size, as in memberlist.
     pub(super) fn rumor_limit(&self, cx: &Context, membership: &Membership) -> u32 {
         retransmit_limit(cx.params.rumor_retransmit_mult, membership.table().live())
     }
 
-    /// Stops sending a rumour. Returns `false` if the rumour does not wait to be sent.
+    /// Cancels the remaining transmissions of a rumour. Returns `false` if none were pending.
     pub(crate) fn withdraw(&mut self, cx: &mut Context, id: &RumorId) -> bool {
         let is_repeated = self.overlay.proxies.repeats.withdraw(id.key());
         let key = id.key();

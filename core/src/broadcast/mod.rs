@@ -1,17 +1,24 @@
-//! Broadcasts: how a rumour that one node starts reaches all members.
+//! Broadcast: delivers a message of the application, called a *rumour*, from one node to all members.
 //!
-//! [`gossip`] receives each rumour and hands it to the application once. A [`strategy`] then decides who gets the payload
-//! from this node. Members that find their links themselves use the [`relay`] route. The other strategies but random
-//! gossip use [`links`]: the [`overlay`] makes trees of links and repairs losses. [`unlinked`] serves members without links.
+//! [`gossip`] receives each rumour, and delivers it to the application once. A [`strategy`] then decides to whom this
+//! node forwards the rumour. There are three main mechanisms:
 //!
-//! [`Broadcast`] owns all of this. It gets membership by shared reference, so it cannot change the member table.
+//! - Random gossip, as in memberlist.
+//! - The [`overlay`], which forwards along [`links`] to fixed neighbours. It prunes the links into trees, and repairs
+//!   losses.
+//! - The [`relay`] route, which chooses a new tree for each datagram. It is used when no neighbours are configured.
+//!
+//! [`unlinked`] forwards rumours to members that support only random gossip.
+//!
+//! [`Broadcast`] owns the state of all these mechanisms. It can read the member table, but cannot change it.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `rumor`, `rumors` | a rumour and its id; all rumours of a node |
-//! | `seen`, `payload_cache` | known ids; recent payloads |
-//! | `gossip` | the start and the arrival of rumours |
-//! | `replays` | the broadcasts that were started before this node joined |
+//! | `rumor` | a rumour and its id |
+//! | `rumors` | the node's caches and queues of rumours |
+//! | `seen`, `payload_cache` | the caches of known ids and of recent payloads |
+//! | `gossip` | starting and receiving rumours |
+//! | `replays` | the detection of rumours that were started before this node joined |
 //! | `strategy` | the recipients of a payload |
 //! | `piggyback` | queued rumours in the datagrams of ticks and probes |
 //! | `epidemic` | stopping rules of rumour mongering |
@@ -54,14 +61,14 @@ pub(crate) struct Broadcast {
     rumors: Rumors,
     replays: Replays,
     overlay: Overlay,
-    /// Present once the node has been in a mode that has the relay route.
+    /// The relay route. It is created when the configuration first enables it, and is kept from then on.
     relay: Option<Box<RelayRoute>>,
     relay_seed: [u8; 32],
-    /// Time until which this node states its name in the datagrams of the overlay.
+    /// Time until which this node adds its name to its datagrams, for peers that do not recognise its source address.
     named_until: Option<Instant>,
 }
 
-/// The next deadline of each timer of broadcast. The node decides in which order due timers fire.
+/// The next deadline of each broadcast timer. The node decides in which order expired timers are handled.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct BroadcastDeadlines {
     pub(crate) overlay: Option<Instant>,
@@ -73,7 +80,7 @@ pub(crate) struct BroadcastDeadlines {
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct RelayFigures {
     pub(crate) regions: usize,
-    /// Memory for payloads.
+    /// Bytes of memory that the route uses for payloads.
     pub(crate) bytes: usize,
     /// The sending rate that congestion control allows, in bytes per second.
     pub(crate) rate: u64,
@@ -81,7 +88,8 @@ pub(crate) struct RelayFigures {
 
 impl Broadcast {
     pub(crate) fn new(rng_seed: [u8; 32], identity: &Identity, params: &Params) -> Self {
-        // Programs may give the same seed to several members or boots, which must still have different feeds.
+        // An application may use the same seed for several members or boots. Mix in the identity, because the relay
+        // route derives a unique id for its broadcasts from this seed.
         let (epoch, incarnation) =
             (identity.boot_epoch.0.to_be_bytes(), identity.incarnation.0.to_be_bytes());
         let boot = hash::agreed(&[&epoch, &incarnation, identity.name.as_bytes()]).to_be_bytes();
@@ -96,7 +104,7 @@ impl Broadcast {
         }
     }
 
-    /// Adopts new parameters, and keeps the work that is under way.
+    /// Applies new parameters, without dropping broadcasts that are in progress.
     pub(crate) fn set_params(&mut self, old: &Params, new: &Params) {
         self.overlay.set_params(old, new);
         if new.relays() && self.relay.is_none() {
@@ -121,13 +129,15 @@ impl Broadcast {
         self.overlay.repair(cx, membership.table(), membership.me().id);
     }
 
-    /// Records that the application has asked to join. Broadcasts from before the first join are replays.
+    /// Records that the application has started a join. Broadcasts that predate the first join are reported as
+    /// replayed.
     pub(crate) fn on_join(&mut self, cx: &Context) {
         self.replays.on_join(cx.now);
     }
 
-    /// Treats the discovery of the first other member as a join, because a seed never asks to join. Call this before
-    /// the time advances, so that the time is still that of the discovery.
+    /// Treats the discovery of the first other member as a join, because a seed node never starts a join itself.
+    ///
+    /// Call this before advancing the clock, so that the time of the discovery is recorded.
     #[inline]
     pub(crate) fn note_first_member(&mut self, cx: &Context, membership: &Membership) {
         if !self.replays.has_joined() && membership.table().live() > 1 {
@@ -140,8 +150,8 @@ impl Broadcast {
         self.overlay.on_datagram(cx);
     }
 
-    /// Drops the waiting requests for payloads, because a node that has left serves none. Counts the own broadcasts
-    /// that the leave could not wait for as dropped.
+    /// Cleans up after this node has left the cluster. Drops the queued requests for payloads, and counts this node's
+    /// unsent broadcasts as dropped.
     pub(crate) fn on_left(&mut self, cx: &mut Context) {
         if let Some(route) = &mut self.relay {
             cx.stats.rumors_dropped += route.waiting() as u64;
@@ -157,14 +167,14 @@ impl Broadcast {
         self.overlay.vicinity.postpone(lost);
     }
 
-    /// Checks the state of broadcast against itself, and panics if it is inconsistent.
+    /// Checks the internal invariants, and panics if one is violated.
     pub(crate) fn check(&self) {
         self.rumors.check();
         self.overlay.check();
         self.relay.iter().for_each(|route| route.check());
     }
 
-    // ── Figures for programs ────────────────────────────────────────────────────────────────────
+    // ── Status and metrics ──────────────────────────────────────────────────────────────────────
 
     /// Number of rumours that wait to be sent again.
     pub(crate) fn rumors_waiting(&self) -> usize {
@@ -176,7 +186,7 @@ impl Broadcast {
         self.replays.contains(id)
     }
 
-    /// Returns whether writers should wait.
+    /// Returns whether the application should pause broadcasting, because too much unsent data is queued.
     pub(crate) fn is_backlogged(&self) -> bool {
         self.relay.as_ref().is_some_and(|route| route.is_backlogged())
     }
@@ -186,7 +196,7 @@ impl Broadcast {
         self.relay.as_ref().is_some_and(|route| route.has_own_pending())
     }
 
-    /// The figures of the relay route; all zero on a node without one.
+    /// Returns the metrics of the relay route. They are all zero if the node has no relay route.
     pub(crate) fn relay_figures(&self) -> RelayFigures {
         self.relay.as_ref().map_or_else(RelayFigures::default, |route| RelayFigures {
             regions: route.region_count(),
@@ -195,7 +205,7 @@ impl Broadcast {
         })
     }
 
-    /// Bytes of the rumours that wait to be sent again, to plain members too.
+    /// Bytes of the rumours that are queued for retransmission, including those for plain memberlist members.
     pub(crate) fn bytes_waiting(&self) -> usize {
         self.rumors.bytes_waiting() + self.overlay.proxies.repeats.bytes()
     }
@@ -210,7 +220,7 @@ impl Broadcast {
         self.rumors.seen_count()
     }
 
-    /// The plain members for which this node is a proxy.
+    /// The plain memberlist members to which this node forwards rumours as their proxy.
     pub(crate) fn clients(&self) -> &[MemberId] {
         &self.overlay.clients
     }

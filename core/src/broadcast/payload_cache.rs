@@ -1,3 +1,5 @@
+//! A cache of recent rumours (broadcasts), from which this node answers members that request a missed payload.
+
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -5,7 +7,7 @@ use core::time::Duration;
 use super::rumor::{Rumor, RumorKey, ShortId};
 use crate::time::Instant;
 
-/// Recent payloads, bounded by bytes and age, oldest forgotten first.
+/// Recent rumours, limited by total payload size and by age. The oldest rumour is evicted first.
 #[derive(Debug)]
 pub(crate) struct PayloadCache {
     rumors: BTreeMap<RumorKey, Arc<Rumor>>,
@@ -28,7 +30,7 @@ impl PayloadCache {
         self.rumors.get(&key)
     }
 
-    /// Payload of a rumour by the short form of its id.
+    /// Looks up a rumour by the short form of its id, which is the upper 64 bits of its key.
     pub(super) fn get_short(&self, id: ShortId) -> Option<&Arc<Rumor>> {
         let lowest = RumorKey(u128::from(id.0) << 64);
         let (key, rumor) = self.rumors.range(lowest..).next()?;
@@ -47,7 +49,7 @@ impl PayloadCache {
         }
         self.bytes += rumor.payload.len();
         match self.rumors.insert(rumor.key, Arc::clone(rumor)) {
-            // An id that comes again may have another payload.
+            // The same id can be inserted again with a different payload, so the old length must be subtracted.
             Some(before) => self.bytes -= before.payload.len(),
             None => self.order.push_back((now, rumor.key)),
         }

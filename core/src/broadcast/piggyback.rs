@@ -1,4 +1,7 @@
-//! Queued rumours in the datagrams of gossip ticks and probes, which they share with membership updates.
+//! Adds queued rumours (the application's broadcasts) to the datagrams of gossip ticks and probes.
+//!
+//! These datagrams also carry membership updates. The code here divides the space, so that neither kind starves the
+//! other.
 
 use super::Broadcast;
 use crate::config::Params;
@@ -10,11 +13,12 @@ use crate::membership::table::Record;
 use crate::transmit_queue::{Account, Offer, offer};
 use crate::wire::packet::{PART_OVERHEAD, PacketWriter};
 
-/// Properties of a recipient that decide which news a datagram carries.
+/// The properties of a recipient that determine which updates and rumours it gets.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Recipient {
     pub(crate) takes_envelopes: bool,
-    /// Whether rumours reach the recipient by gossip only; with trees, linked members get rumours along links.
+    /// Whether the recipient gets rumours only by random gossip. Other members get them along broadcast trees, if
+    /// enabled.
     is_unlinked: bool,
     pub(crate) account: Account,
 }
@@ -30,7 +34,7 @@ impl Recipient {
 }
 
 impl Broadcast {
-    /// Returns whether any rumours wait that a datagram to this recipient may carry.
+    /// Returns whether there are queued rumours that may be sent to this recipient.
     pub(crate) fn has_rumors_for(&self, cx: &Context, recipient: Recipient) -> bool {
         self.rumors.waiting() > 0 && (recipient.is_unlinked || !cx.params.has_trees())
     }
@@ -43,9 +47,9 @@ impl Broadcast {
         budget: usize,
     ) -> usize {
         self.release_delayed_rumors(cx, membership);
-        // Up to half of the datagram is kept for rumours, however much news of members waits,
-        // as when a large cluster starts. After a tick without room for any rumour it is the whole
-        // datagram, because some rumours need that.
+        // Reserve up to half of the datagram, even if many membership updates are queued, as when a large cluster
+        // starts. A large rumour may need more than half. So if no rumour fitted the previous tick's datagram, reserve
+        // up to the whole datagram.
         let share = if self.is_rumors_turn(cx) { budget } else { budget / 2 };
         let queue = &self.rumors.queue;
         (queue.bytes() + PART_OVERHEAD * queue.len()).min(share)
@@ -67,15 +71,14 @@ impl Broadcast {
     ) {
         let has_trees = cx.params.has_trees();
         let (now, rumor_limit) = (cx.now, self.rumor_limit(cx, membership));
-        // A rumour that this recipient does not understand waits for another one, but not for
-        // ever.
+        // A rumour that this recipient cannot parse stays queued for other recipients, until it expires.
         let (keep, mut unsent) = (cx.params.payload_cache_for, 0);
         let datagram = &mut cx.datagram;
         let (budget, account) = (writer.budget(), recipient.account);
         self.rumors.queue.collect(budget, PART_OVERHEAD, rumor_limit, account, |rumor| {
             let age = now.saturating_since(rumor.received_at);
             if has_trees && age > keep {
-                // There was no recipient for a while, and the rumour is too old now.
+                // The rumour has expired while there was no recipient for it.
                 unsent += 1;
                 return Offer::Drop;
             }
@@ -95,12 +98,12 @@ impl Broadcast {
     /// Records whether the datagram of a tick had room for any queued rumour.
     pub(crate) fn on_tick_filled(&mut self, cx: &Context) {
         let are_left_out = cx.datagram.rumors().is_empty() && !self.rumors.queue.is_empty();
-        // Rumours have at most every other datagram alone: this recipient may not understand them, and news of
-        // members must not wait for that.
+        // Never reserve two whole datagrams in a row. The rumours may have been left out because the recipient cannot
+        // parse them, and membership updates must not starve in that case.
         self.rumors.were_crowded_out = are_left_out && !self.rumors.were_crowded_out;
     }
 
-    /// Returns whether this datagram is for rumours alone, because the last tick had no room for them.
+    /// Returns whether rumours may use the whole of this datagram, because the previous tick had no room for them.
     fn is_rumors_turn(&self, cx: &Context) -> bool {
         self.rumors.were_crowded_out && cx.datagram.cause == Cause::Tick
     }

@@ -1,16 +1,17 @@
-//! Replayed broadcasts: those that were started before this node joined.
+//! Detects *replayed* broadcasts, which are those that were started before this node joined.
 //!
-//! Members keep recent payloads to repair losses, and cannot tell a member that has lost a broadcast from a member that
-//! was not there. Take a member B that restarts:
+//! Members keep recent payloads to repair losses. They cannot distinguish a member that lost a broadcast from one that
+//! joined later, so a new member receives old broadcasts too. Suppose that member B restarts:
 //!
 //! 1. At second 0, A starts its broadcast number 7, and B's first boot receives it.
 //! 2. At second 5, B's second boot joins. At second 6, it learns that it lacks number 7, and fetches it from C.
-//! 3. The copy states an age of six seconds, which is the time for which members have held it. So the broadcast was
-//!    started at second 0 or earlier, before B joined. No clocks of different hosts are compared.
-//! 4. A numbers its broadcasts in the order of their start, so B only has to remember the number 7. All lower numbers
-//!    of that boot of A are replays, too.
+//! 3. The copy carries an age of six seconds, which is the total time that members have held it. B concludes that the
+//!    broadcast was started at second 0 or earlier, before B joined. This needs no synchronised clocks.
+//! 4. A numbers its broadcasts in ascending order, so B only has to remember the number 7. All lower numbers from that
+//!    boot of A are replays too.
 //!
-//! The age leaves out the time on links. So an error has one direction only: a replay may pass for a fresh broadcast.
+//! The age does not include network delays, so it can only be too low. A replay may therefore be taken for a new
+//! broadcast, but a new broadcast is never taken for a replay.
 
 use alloc::collections::BTreeMap;
 use core::time::Duration;
@@ -23,8 +24,10 @@ use crate::time::Instant;
 #[derive(Debug, Default)]
 pub(super) struct Replays {
     joined_at: Option<Instant>,
-    /// The highest replayed sequence number of each boot of an origin. Entries never expire, because the application
-    /// may ask at any time. Ages end at 65 s, so no entry is added later than that after the join.
+    /// The highest replayed sequence number for each boot of an origin.
+    ///
+    /// Entries never expire, because the application may ask at any time. The age field saturates at 65 s, so the map
+    /// stops growing 65 s after the join.
     highest: BTreeMap<u64, u64>,
 }
 
@@ -33,7 +36,7 @@ impl Replays {
         self.joined_at.is_some()
     }
 
-    /// Records the time of the first join. Later joins only add members to a cluster that this node is part of.
+    /// Records the time of the first join. Later joins are ignored, because the node is already in the cluster then.
     pub(super) fn on_join(&mut self, now: Instant) {
         self.joined_at.get_or_insert(now);
     }
@@ -59,7 +62,8 @@ impl Replays {
     }
 }
 
-/// Returns a hash of the origin's name and boot epoch, and the sequence number. A bare rumour has neither.
+/// Returns a hash that identifies the origin's boot, and the rumour's sequence number. Returns `None` for a plain
+/// memberlist message, which has neither.
 fn boot_and_sequence(id: &RumorId) -> Option<(u64, u64)> {
     let RumorId::Numbered { origin, epoch, sequence } = id else { return None };
     Some((numbered_key(origin.as_bytes(), *epoch, 0).short().0, *sequence))

@@ -1,4 +1,8 @@
-//! A rumour: a broadcast of an application, with its id and the two forms of its message.
+//! The types for a *rumour*, which is a message that an application broadcasts to all members.
+//!
+//! A rumour has two forms on the wire. The *enveloped* form starts with our header, which names the origin and a
+//! sequence number. The *bare* form is a plain memberlist user message, and is identified by a hash of its bytes. All
+//! members use the same hash function, the *agreed hash*.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -16,21 +20,22 @@ use crate::wire::{Full, Sink};
 /// Identifier of a rumour, unique in the whole cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum RumorId {
-    /// Numbered by its origin: the rumour travelled in our envelope.
+    /// The id of a rumour that arrived with Rumormill's header, in which its origin has numbered it.
     Numbered {
         /// Name of the member that started the rumour.
         origin: NodeName,
-        /// Boot of the origin.
+        /// The origin's boot epoch, which distinguishes its restarts.
         epoch: BootEpoch,
         /// Sequence number within that boot.
         sequence: u64,
     },
-    /// A bare user message: the agreed hash of its bytes. Equal messages within the lifetime of the seen-cache are the
-    /// same rumour.
+    /// The id of a plain memberlist user message, which is a hash of its bytes.
+    ///
+    /// Messages with equal bytes count as the same rumour for as long as the node remembers the id.
     Content(u128),
 }
 
-/// The first 8 bytes of a rumour's agreed hash: its name in lists and traces.
+/// The first 8 bytes of the hash of a rumour's id. It identifies the rumour in control messages and in traces.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ShortId(pub u64);
 
@@ -62,7 +67,7 @@ impl RumorId {
         }
     }
 
-    /// The short form.
+    /// Returns the 8-byte form of this id.
     #[must_use]
     pub fn short(&self) -> ShortId {
         self.key().short()
@@ -89,8 +94,10 @@ impl RumorKey {
     }
 }
 
-/// The key of a numbered rumour. The name's length comes first and is never 0, the mark of
-/// content hashes.
+/// Returns the key of a numbered rumour.
+///
+/// The hashed bytes start with the length of the name, which is never 0. Those of a bare message start with 0, so the
+/// two kinds cannot have the same input.
 pub(super) fn numbered_key(origin: &[u8], epoch: BootEpoch, sequence: u64) -> RumorKey {
     let name_len = u8::try_from(origin.len()).unwrap_or(u8::MAX);
     RumorKey(hash::agreed(&[&[name_len], origin, &epoch.0.to_be_bytes(), &sequence.to_be_bytes()]))
@@ -101,13 +108,14 @@ pub(super) fn content_key(payload: &[u8]) -> RumorKey {
     RumorKey(hash::agreed(&[&[0], payload]))
 }
 
-/// Marker beside the key of a bare user message that was new on arrival: no numbered form had come before.
+/// Derives a marker key from the key of a bare message. The marker is stored among the seen ids if the bare form
+/// arrived first, so that the enveloped form is later recognised as a duplicate.
 pub(super) const fn came_bare(content: RumorKey) -> RumorKey {
     RumorKey(!content.0)
 }
 
-/// Subject of a rumour of this node, if set by the application. A new rumour replaces an older waiting one with the
-/// same topic.
+/// An optional key that the application attaches to its own rumour. A new rumour replaces a queued rumour with the same
+/// topic.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Topic {
     pub(crate) channel: Channel,
@@ -124,10 +132,10 @@ pub(crate) struct Rumor {
     pub(crate) payload: Bytes,
     /// Hops from its origin to us.
     pub(crate) hop: u8,
-    /// Age of the rumour on arrival, without the time on links.
+    /// Age of the rumour on arrival in milliseconds: the time that earlier members held it, without network delays.
     pub(crate) age_ms: u16,
     pub(crate) received_at: Instant,
-    /// Tree chosen by the origin; `None`: the tree follows from the origin's name.
+    /// The broadcast tree that the origin chose. If `None`, the tree is derived from the origin's name.
     pub(crate) tree: Option<u8>,
 }
 
@@ -141,8 +149,7 @@ impl Rumor {
         1 + header + self.payload.len()
     }
 
-    /// Writes the user message for a recipient of this kind. A content-hashed rumour has only the
-    /// bare form.
+    /// Writes the rumour as a user message in the given form. A rumour that arrived bare is always written bare.
     pub(crate) fn encode<S: Sink + ?Sized>(
         &self,
         form: Form,
@@ -152,7 +159,8 @@ impl Rumor {
         self.encode_copy(form, now, false, sink)
     }
 
-    /// As [`encode`](Self::encode), with the flag that the copy belongs to no tree.
+    /// Like [`encode`](Self::encode), but can set the `off_tree` flag, which marks a copy sent outside the broadcast
+    /// tree.
     pub(crate) fn encode_copy<S: Sink + ?Sized>(
         &self,
         form: Form,
@@ -182,14 +190,15 @@ impl Rumor {
         .encode_along(self.tree, sink)
     }
 
-    /// The bytes of a user message over a stream, without memberlist's type byte.
+    /// Encodes the rumour for sending over TCP. The result omits memberlist's type byte.
     pub(super) fn reliable_message(&self, now: Instant, off_tree: bool) -> Option<Bytes> {
         let mut message = Vec::with_capacity(self.message_len());
         self.encode_copy(Form::Enveloped, now, off_tree, &mut message).ok()?;
         Some(Bytes::from(message).slice(1..))
     }
 
-    /// Form that a recipient understands, if any.
+    /// Returns the form in which a recipient can parse this rumour. Returns `None` if the rumour's channel needs the
+    /// envelope and the recipient does not support it.
     pub(crate) fn form_for(&self, takes_envelopes: bool) -> Option<Form> {
         match (&self.id, takes_envelopes) {
             (RumorId::Content(_), _) => Some(Form::Bare),
@@ -210,7 +219,7 @@ pub(crate) enum Form {
     Bare,
 }
 
-/// A rumour on arrival, before any allocation.
+/// A received copy of a rumour. It borrows from the message, so that a duplicate costs no allocation.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Arrival<'a> {
     pub(crate) key: RumorKey,
@@ -219,15 +228,15 @@ pub(crate) struct Arrival<'a> {
     pub(crate) payload: &'a [u8],
     pub(crate) hop: u8,
     pub(crate) age_ms: u16,
-    /// Whether this copy came by a pull, here or at an earlier hop.
+    /// Whether this copy was sent outside the broadcast tree, at this hop or an earlier one.
     pub(crate) off_tree: bool,
     /// Address that sent this copy.
     pub(crate) from: SocketAddr,
-    /// See [`Rumor::tree`].
+    /// The broadcast tree that the origin chose, as in [`Rumor::tree`].
     pub(crate) tree: Option<u8>,
 }
 
-/// The parts of an id.
+/// The borrowed form of a rumour's id.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Source<'a> {
     Numbered { origin: &'a [u8], epoch: BootEpoch, sequence: u64 },
@@ -257,7 +266,9 @@ impl<'a> Arrival<'a> {
         Self { key, source, channel, payload, hop: 0, age_ms: 0, off_tree: false, from, tree: None }
     }
 
-    /// The rumour, with its bytes copied. `known_origin` shares the name of a known member.
+    /// Copies the arrival into an owned rumour. Returns `None` if the origin's name is invalid.
+    ///
+    /// `known_origin` looks the origin up in the member table, so that the rumour can share the stored name.
     pub(super) fn to_rumor(
         self,
         now: Instant,

@@ -1,4 +1,7 @@
-//! All rumours held by a node: known ids, kept payloads, and rumours that wait to be repeated.
+//! A node's storage for *rumours*, which are the application's broadcasts.
+//!
+//! It has three parts. The seen-cache holds ids, to detect duplicates. The payload cache holds recent rumours, to
+//! answer members that missed them. The queue holds the rumours that the next gossip ticks will send.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -14,10 +17,11 @@ use crate::identity::{BootEpoch, Channel, NodeName};
 use crate::time::Instant;
 use crate::transmit_queue::TransmitQueue;
 
-/// Maximum delay of a forwarded rumour's retransmission; applies if gossip ticks are disabled.
+/// Delay before a forwarded rumour is queued for retransmission, if there is no gossip interval to use as the delay.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(10);
 
-/// A node that has reused a boot epoch continues in another block of sequence numbers. A block has 2^32 numbers.
+/// Base-2 logarithm of the size of a block of sequence numbers. If a node finds that an earlier boot used the same
+/// epoch, it skips to a new block, so that its rumour ids stay unique.
 pub(super) const SEQUENCE_BLOCK_BITS: u32 = 32;
 
 /// A rumour that was forwarded at once, and whose retransmission by a tick is delayed.
@@ -39,7 +43,7 @@ pub(crate) struct Rumors {
     delayed_bytes: usize,
     queue_bytes_max: usize,
     next_sequence: u64,
-    /// Time of the next check for rumours without recipients.
+    /// Time of the next check for *stranded* rumours, which stay queued because there is nobody to send them to.
     pub(crate) stranded_at: Option<Instant>,
     /// Whether the last datagram of a tick had no room for any waiting rumour.
     pub(crate) were_crowded_out: bool,
@@ -60,9 +64,9 @@ impl Rumors {
         }
     }
 
-    /// The id of the next rumour that this node starts.
+    /// Allocates the id for a new rumour of this node.
     pub(super) fn next_id(&mut self, origin: &NodeName, epoch: BootEpoch) -> RumorId {
-        // An earlier owner of the name may have started rumours in an epoch of the same number.
+        // Skip ids that are already known. An earlier node with the same name and epoch may have used them.
         while self.seen.contains(numbered_key(origin.as_bytes(), epoch, self.next_sequence)) {
             self.next_sequence += 1;
         }
@@ -71,8 +75,8 @@ impl Rumors {
         RumorId::Numbered { origin: origin.clone(), epoch, sequence }
     }
 
-    /// Continues after the block of a sequence number that an earlier boot with the same epoch may have used. Returns
-    /// `false` if this boot is past that number already.
+    /// Moves the sequence counter past the block that contains `sequence`, which an earlier boot may have used. Returns
+    /// `false` if the counter is already past `sequence`.
     pub(super) fn skip_block_of(&mut self, sequence: u64) -> bool {
         // Leaves headroom, so that a forged number cannot make the counter overflow.
         let block = (sequence >> SEQUENCE_BLOCK_BITS).min(u64::from(u32::MAX) - 2);
@@ -83,7 +87,7 @@ impl Rumors {
         is_ahead
     }
 
-    /// Notes an id; `true` the first time.
+    /// Marks an id as seen. Returns `true` if it is new.
     pub(super) fn observe(&mut self, now: Instant, key: RumorKey) -> bool {
         self.seen.observe(now, key)
     }
@@ -93,12 +97,16 @@ impl Rumors {
         self.seen.contains(key)
     }
 
-    /// Notes an arrival; `true` the first time. A rumour of channel 0 may come in our envelope and also bare, passed on
-    /// by a plain peer: the first arrival is the rumour. Two numbered rumours of equal content stay two: the bare
-    /// message is the first of them.
+    /// Marks a received rumour as seen. Returns `true` if it is new.
+    ///
+    /// A rumour on channel 0 can arrive twice with different ids. One copy has our header with a sequence number. The
+    /// other is *bare*, because a plain memberlist member forwarded only the payload. Whichever copy arrives second is
+    /// a duplicate. Two numbered rumours with equal payloads remain distinct, and a bare copy is matched with only the
+    /// first of them.
     pub(super) fn observe_in_either_form(&mut self, now: Instant, arrival: &Arrival<'_>) -> bool {
         if matches!(arrival.source, Source::Content) {
-            // Numbered ids never recur, but a program may well broadcast the same bytes again later.
+            // Expire old ids first. A bare id is a hash of the payload, and an application may send the same bytes
+            // again later.
             self.seen.expire(now);
         }
         if !self.observe(now, arrival.key) {
@@ -160,8 +168,8 @@ impl Rumors {
         self.queue.insert(rumor.topic, rumor.message_len(), rumor, transmits)
     }
 
-    /// Delays a rumour that was just forwarded `transmits` times, so that the tick repeats it no earlier than an
-    /// interval later. Returns the number of rumours dropped to make room.
+    /// Holds a rumour back until the time `until`, and then queues it for retransmission. `transmits` is the number of
+    /// copies already sent. Returns the number of rumours dropped to make room.
     pub(crate) fn delay(&mut self, until: Instant, rumor: Arc<Rumor>, transmits: u32) -> usize {
         self.delayed_bytes += rumor.message_len();
         self.delayed.push_back(DelayedRumor { until, transmits, rumor });
@@ -193,7 +201,7 @@ impl Rumors {
         }
     }
 
-    /// Drops rumours that came more than `keep` ago. Returns their number.
+    /// Drops the queued rumours that arrived more than `keep` ago. Returns their number.
     pub(super) fn expire(&mut self, now: Instant, keep: Duration) -> usize {
         let young = |rumor: &Rumor| now.saturating_since(rumor.received_at) <= keep;
         self.retain_delayed(young) + self.queue.retain(|rumor| young(rumor))
@@ -205,7 +213,7 @@ impl Rumors {
         delayed + usize::from(self.queue.remove(topic))
     }
 
-    /// Sends a rumour no further; `false` if it does not wait to be sent.
+    /// Cancels the remaining transmissions of a rumour. Returns `false` if none were pending.
     pub(crate) fn withdraw(&mut self, key: RumorKey) -> bool {
         let delayed = self.retain_delayed(|rumor| rumor.key != key);
         delayed + self.queue.retain(|rumor| rumor.key != key) > 0

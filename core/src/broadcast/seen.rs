@@ -1,3 +1,5 @@
+//! The cache of rumour ids with which a node detects duplicate broadcasts.
+
 use core::time::Duration;
 
 use hashbrown::HashTable;
@@ -6,8 +8,11 @@ use super::rumor::{RumorKey, ShortId};
 use crate::hash::Keyed;
 use crate::time::Instant;
 
-/// Known rumour ids, in two generations. The younger generation takes new ids; when full or old, it replaces the older
-/// generation, whose ids are forgotten. So an id is remembered for at least a generation, and memory is bounded by two.
+/// A bounded set of recently seen rumour ids.
+///
+/// The ids are stored in two generations, and new ids go into the young one. When the young generation is full or too
+/// old, it replaces the old generation, whose ids are forgotten. An id is therefore remembered for at least one full
+/// generation, and memory is limited to two.
 #[derive(Debug)]
 pub(crate) struct SeenCache {
     young: HashTable<RumorKey>,
@@ -33,7 +38,7 @@ impl SeenCache {
         }
     }
 
-    /// Notes an id; `true` the first time.
+    /// Marks an id as seen. Returns `true` if it is new.
     pub(super) fn observe(&mut self, now: Instant, key: RumorKey) -> bool {
         if self.contains(key) {
             return false;
@@ -49,18 +54,19 @@ impl SeenCache {
         true
     }
 
-    /// Forgets each generation whose ids are all older than the minimum time. Without this call only new ids displace
-    /// old ones, so that a quiet node remembers an id forever.
+    /// Clears each generation whose ids have all been remembered for long enough.
+    ///
+    /// Without this call, only new ids displace old ones, so an idle node would remember an id forever.
     pub(super) fn expire(&mut self, now: Instant) {
         for (ids, since) in [(&mut self.young, self.since), (&mut self.old, self.old_since)] {
-            // A generation takes new ids for one period, and its last id must be remembered for another.
+            // A generation accepts ids for one period, and its last id must be remembered for one more period.
             if now.saturating_since(since) >= self.generation.saturating_mul(2) {
                 ids.clear();
             }
         }
     }
 
-    /// Forgets an id; `true` if it was known.
+    /// Forgets an id. Returns `true` if it was known.
     pub(crate) fn forget(&mut self, key: RumorKey) -> bool {
         let hash = hash_of(&self.hash, key.short());
         [&mut self.young, &mut self.old].into_iter().any(|ids| {
@@ -91,7 +97,7 @@ impl SeenCache {
     }
 }
 
-/// Hash by the short form, as used in lists: both forms find an id.
+/// Hashes the short form of an id, so that an entry can be looked up by either the short or the full form.
 fn hash_of(hash: &Keyed, id: ShortId) -> u64 {
     hash.bytes(&id.0.to_be_bytes())
 }

@@ -1,9 +1,11 @@
-//! Discovery of nearby members, and negotiation of links with them. [`vicinity`](super::vicinity) selects the members.
+//! Discovers nearby members, with which this node then forms *links* for forwarding broadcasts.
 //!
-//! A node queries other members for members near itself, alternating between the nearest candidate and a random member.
-//! A query carries the sender's coordinate. The answer carries the responder's coordinate and the members it knows to
-//! be near the sender. So a few dozen queries find the neighbourhood, however large the cluster, and every answer
-//! measures a round trip.
+//! Discovery runs in rounds. In each round the node sends one query, alternately to the nearest untested candidate and
+//! to a random member. The query carries the sender's network coordinate. The answer carries the responder's
+//! coordinate, and lists members that are close to the sender. Those members become candidates.
+//!
+//! A few dozen queries thus find the nearest members in a cluster of any size. Each answer also measures a round-trip
+//! time. This file handles the messages, and [`vicinity`](super::vicinity) decides which members to link with.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -25,7 +27,7 @@ use crate::wire::control::Entries;
 use crate::wire::encoded;
 use crate::wire::nearby::{Nearby, Neighbor};
 
-/// Number of members named in an answer.
+/// Maximum number of members listed in an answer.
 const NAMED_MAX: usize = 8;
 
 impl Broadcast {
@@ -67,7 +69,7 @@ impl Broadcast {
 
     fn send_nearby_query(&mut self, cx: &mut Context, membership: &Membership) {
         let me = membership.me().id;
-        // The round trip of a link decides how it is used, so linked members come first.
+        // A link's timeouts depend on its round-trip time, so prefer a linked member that has not been measured.
         let unmeasured = self.overlay.links.iter().find_map(|(id, link)| {
             let is_new = link.kind.is_discovered() && link.rtt().is_none();
             self.overlay.links.member(id, membership.table(), me).filter(|_| is_new)
@@ -185,7 +187,7 @@ impl Broadcast {
         Some(CoordinateSample { member: to, at: *their, rtt: None })
     }
 
-    /// Records a member that an answer named as nearby, unless its round trip has been measured already.
+    /// Adds a member from an answer as a candidate, unless its round-trip time has been measured already.
     fn add_nearby_candidate(
         &mut self,
         membership: &Membership,
@@ -217,7 +219,7 @@ impl Broadcast {
         }
     }
 
-    /// Sets the links to the nearby members that have agreed.
+    /// Updates the overlay's near links to match the members that have agreed to a link.
     fn update_nearby_links(&mut self, cx: &mut Context, membership: &Membership) {
         let linked =
             self.overlay.vicinity.linked().filter_map(|member| membership.table().get(member));
@@ -225,7 +227,7 @@ impl Broadcast {
         let changed = self.overlay.set_links(Kind::Near, &addrs);
         cx.stats.links_changed += u64::from(changed);
         if changed > 0 {
-            // The new neighbours may not know the address from which this node sends.
+            // Behind NAT, a new neighbour may not recognise this node's source address.
             self.start_sending_name(cx.now);
         }
     }

@@ -1,8 +1,9 @@
-//! The floor: ring links computed from the member list alone, which keep a cluster connected when configured neighbours
-//! die.
+//! Computes the *floor*: ring links that keep broadcasts flowing when a node's other neighbours die.
 //!
-//! In each ring all live members are ordered by an agreed hash of their names; a node is linked with its successor and
-//! its predecessor. Both ends compute that without a message (Rapid §4.1).
+//! A ring orders all live members by a hash of their names. Each node has a link to its successor and to its
+//! predecessor. Both ends derive the link from the member list, without exchanging a message (Rapid §4.1).
+//!
+//! An *eager* link carries the payloads of broadcasts. A *lazy* link carries only their ids.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -15,28 +16,31 @@ use crate::membership::table::Table;
 /// Maximum number of rings.
 pub(crate) const RINGS_MAX: usize = 2;
 
-/// Number of live members from which there are two rings: a single ring takes too long to traverse, and too often both
-/// neighbours of a node die together.
+/// Number of live members at which a second ring is added. In a cluster this large, a single ring takes too long to
+/// traverse, and both neighbours of some node die together too often.
 const SECOND_RING_FROM: usize = 1_000;
 
 /// Number of live members below which the second ring is dropped. Without this hysteresis, a cluster of about that size
 /// would add and drop links at each join and death.
 const SECOND_RING_TO: usize = 800;
 
-/// Returns the number of rings for a cluster of this size, given that the node had `kept` rings. Between the thresholds
-/// members may disagree, because they joined at different times. If only one end knows a link, it still sends ids, and
-/// the other end pulls the missing rumours.
+/// Returns the number of rings for a cluster with `live` members. `kept` is the previous result.
+///
+/// Between the two thresholds, members may disagree, because they joined at different times. That is harmless. If only
+/// one end knows a link, that end still sends ids, and the other end requests the rumours that it lacks.
 pub(crate) const fn ring_count(live: usize, kept: usize) -> usize {
     let from = if kept < RINGS_MAX { SECOND_RING_FROM } else { SECOND_RING_TO };
     if live < from { 1 } else { RINGS_MAX }
 }
 
-/// In a large cluster with discovered links, only one in this many ring links starts eager. Ring links are long, so
-/// each is a path into some region. With all of them eager, a fifth delivered payloads slightly earlier than nearby
-/// links, and each cost a copy across an ocean.
+/// In a large cluster with discovered links, only one in this many ring links starts eager.
+///
+/// Ring links are usually long-distance links. If all are eager, about a fifth of them deliver payloads slightly
+/// earlier than nearby links do. Those links stay in the tree, and each costs an intercontinental copy.
 const EAGER_ONE_IN: u128 = 5;
 
-/// Numbers of live members at which only some ring links start eager, with hysteresis as for [`SECOND_RING_TO`].
+/// Number of live members from which only some ring links start eager. The rule ends below `SPARSE_EAGER_TO`, with the
+/// same kind of hysteresis as [`SECOND_RING_TO`].
 const SPARSE_EAGER_FROM: usize = 1_500;
 const SPARSE_EAGER_TO: usize = 1_200;
 
@@ -64,7 +68,7 @@ pub(crate) fn neighbors(table: &Table, me: MemberId, rings: usize) -> Vec<Socket
     let Some(my_record) = table.get(me) else { return found };
     for ring in 0..rings {
         let mine = position(ring, my_record.name.as_bytes());
-        // Distances to either side, wrapping around.
+        // The closest member found so far in each direction, with its distance around the ring.
         let (mut next, mut previous) = (None, None);
         for (id, record) in table.iter() {
             // The first 16 bits of the positions rule out nearly all members, without hashing their names.

@@ -1,8 +1,10 @@
-//! The links of the overlay: recipients of rumours, with measurements of each link.
+//! The *links* along which a node forwards rumours (broadcasts), with the latency and health of each link.
 //!
-//! Links are addresses, looked up in the member table at each use, so that no second copy of a member's state can go
-//! stale. An address without a member is skipped until a member has it, and a dead neighbour is skipped until its
-//! return.
+//! The member at the other end of a link is a *neighbour*. In a broadcast tree, a link is *eager* if it carries
+//! payloads, and *lazy* if it carries only rumour ids. A neighbour *confirms* a payload by echoing its id.
+//!
+//! A link stores an address, which is looked up in the member table at each use. There is thus no second copy of the
+//! member's state that could go stale. A link is skipped while no live member has its address.
 
 pub(crate) mod find_near;
 pub(crate) mod floor;
@@ -18,7 +20,7 @@ use crate::membership::table::{Rtt, Table};
 use crate::time::Instant;
 use vicinity::NEAR_LINKS_MAX;
 
-/// Maximum number of links of the floor: a successor and a predecessor in each ring.
+/// Maximum number of ring links: a successor and a predecessor in each ring.
 pub(super) const FLOOR_LINKS_MAX: usize = 2 * floor::RINGS_MAX;
 
 /// Maximum number of links besides the configured ones.
@@ -76,7 +78,7 @@ impl LinkSet {
         self.0.count_ones()
     }
 
-    /// Removes the first link.
+    /// Removes and returns the link with the lowest index.
     pub(crate) fn pop(&mut self) -> Option<LinkId> {
         let first = u8::try_from(self.0.trailing_zeros()).ok().filter(|_| self.0 != 0)?;
         self.0 &= self.0 - 1;
@@ -88,14 +90,14 @@ impl LinkSet {
     }
 }
 
-/// Origin of a link. A link that qualifies for two kinds has the earlier kind.
+/// The reason why a link exists. If several kinds apply, the link has the kind that is listed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Kind {
     /// Configured as a neighbour.
     Static,
     /// A ring link that starts eager, on nodes that discover their links.
     Ring,
-    /// A ring link that starts lazy; holds the cluster together when other links fail.
+    /// A ring link that starts lazy. It keeps the cluster connected when other links fail.
     Floor,
     /// Negotiated with a nearby member.
     Near,
@@ -123,7 +125,7 @@ pub(crate) struct Link {
     /// The member has failed to answer, but has not been declared dead yet.
     pub(crate) silent: bool,
     pub(crate) received_at: Option<Instant>,
-    /// Time at which the last payload was sent here.
+    /// Time at which this node last sent a payload on the link.
     sent_at: Option<Instant>,
     /// Time at which the last payload arrived.
     payload_received_at: Option<Instant>,
@@ -133,28 +135,29 @@ pub(crate) struct Link {
     rtt: Rtt,
 }
 
-/// Unanswered traffic on a link since the last message from its other end.
+/// The traffic that this node has sent on a link since the neighbour's last message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Unanswered {
     Nothing,
-    /// A timely payload, soon after another payload.
+    /// A payload that was not late, and that closely followed another payload.
     Payload,
-    /// A late payload.
+    /// The payload of a late rumour.
     LatePayload,
     /// A payload, and an id that asks for an answer.
     Answer,
 }
 
-/// Whether a rumour arrived later than a tree would deliver it.
+/// Whether a rumour was older on arrival than an intact tree would allow. A late rumour suggests that members have
+/// died.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Late(pub(crate) bool);
 
-/// Answer timeout of a link without a measured round trip. A silent member is asked twice, so the round trip may take
-/// twice this long.
+/// Timeout for a confirmation on a link whose round-trip time is unknown. The neighbour is asked twice, so round trips
+/// of up to twice this time are tolerated.
 pub(super) const ANSWER_UNMEASURED: Duration = Duration::from_millis(500);
 
-/// Assumed round trip of an unmeasured link when a payload is requested. Too short a value costs a duplicate, but not
-/// the link.
+/// Round-trip time that is assumed when a payload is requested on an unmeasured link. If the value is too short, the
+/// only cost is a duplicate payload.
 const RTT_UNMEASURED: Duration = Duration::from_millis(250);
 
 /// Margin added to the round trip and its jitter when waiting for a requested payload.
@@ -169,11 +172,13 @@ const GRAFT_MIN: Duration = Duration::from_millis(30);
 /// Silence after which a member with an unanswered payload gets only ids until it answers.
 const QUIET_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Payloads that follow each other within this interval are confirmed individually, so that few are sent to a dead
-/// member. After a longer pause there is no confirmation.
+/// Maximum interval between two payloads for which the sender expects a confirmation of the second.
+///
+/// Confirmations keep a busy link from sending many payloads to a dead member. Occasional payloads need none.
 const BUSY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The receiver's version of [`BUSY_INTERVAL`]: longer, so that it confirms every payload for which the sender waits.
+/// The receiver's version of [`BUSY_INTERVAL`]. It is longer, so that jitter cannot make the receiver omit a
+/// confirmation that the sender expects.
 const BUSY_INTERVAL_RECEIVER: Duration = Duration::from_secs(2);
 
 impl Link {
@@ -210,8 +215,10 @@ impl Link {
         (self.silent, self.unanswered) = (false, Unanswered::Nothing);
     }
 
-    /// Returns whether the member may be dead: it has been silent for long although a payload was sent. Silence counts
-    /// only if that payload, or the next, was late, which suggests failures nearby.
+    /// Returns whether the neighbour may be dead, because it has not answered a payload and has been quiet for a while.
+    ///
+    /// Silence alone is normal. It counts only if the unanswered payload or the one about to be sent is late, which
+    /// suggests failures nearby.
     fn is_doubtful(&self, now: Instant, Late(late): Late) -> bool {
         let is_tried = match self.unanswered {
             Unanswered::Nothing => false,
@@ -240,21 +247,21 @@ impl Link {
         rtt + rtt * 3 / 20 + SUPPLY_MARGIN
     }
 
-    /// Returns how long to wait for a payload that this link has announced, before grafting the link.
+    /// Returns how long to wait for a payload that this neighbour has announced, before requesting it with GRAFT.
     pub(super) fn graft_timeout(&self) -> Duration {
         self.rtt().map_or(GRAFT_MIN, |rtt| (rtt * 2).max(GRAFT_MIN))
     }
 }
 
-/// The links of this node: a slot for each, which the link keeps until it is removed.
+/// The links of this node. Each link keeps its index until it is removed, and the index may then be reused.
 #[derive(Debug, Default)]
 pub(crate) struct Links {
     links: Vec<Option<Link>>,
 }
 
 impl Links {
-    /// Creates the configured links. Duplicate addresses count once: the thesis' files list a neighbour twice where two
-    /// nodes of a four-ring share it.
+    /// Creates the configured links. Duplicate addresses are ignored, because generated topology files may list a
+    /// neighbour twice.
     pub(crate) fn new(neighbors: &[SocketAddr]) -> Self {
         let mut links: Vec<Option<Link>> = Vec::with_capacity(neighbors.len());
         for &addr in neighbors {
@@ -298,7 +305,7 @@ impl Links {
         set
     }
 
-    /// The live member at the other end.
+    /// Returns the member at the other end of a link, if that member is live.
     pub(crate) fn member(&self, link: LinkId, table: &Table, me: MemberId) -> Option<MemberId> {
         let id = table.find_addr(self.get(link)?.addr)?;
         let live = table.get(id).is_some_and(|record| record.state.is_live());
@@ -366,8 +373,9 @@ impl Links {
         ends.filter(|&id| id != me).collect()
     }
 
-    /// Sets the addresses of the links of one kind. Returns the slots whose member changed, so that
-    /// their state can be dropped.
+    /// Replaces the links of one kind by links to the `wanted` addresses.
+    ///
+    /// Returns the indices that were freed or newly assigned. The caller must drop any state that it keeps for them.
     pub(crate) fn set(&mut self, kind: Kind, wanted: &[SocketAddr]) -> LinkSet {
         let mut wanted = wanted.to_vec();
         let mut changed = LinkSet::EMPTY;
@@ -517,7 +525,7 @@ mod tests {
         let mut links = Links::new(&[addr(1)]);
         let (one, only) = (links.find(addr(1)).unwrap(), links.statics());
         let at = |millis: u64| Instant::from_micros(millis * 1_000);
-        // The pauses after which a payload is sent, and whether it is confirmed and waited for.
+        // Each case has the pause before a payload, and whether the receiver confirms it and the sender waits for that.
         let rows =
             [(0, false, false), (1_000, true, true), (1_001, true, false), (2_001, false, false)];
         let mut now = 0;

@@ -1,8 +1,10 @@
-//! Selection of nearby members, and the state of links with them.
+//! Chooses the nearby members with which this node has *links* for forwarding broadcasts.
 //!
-//! Each node requests links from a few of the nearest members. A member agrees unless it has accepted enough requests
-//! already. A link is replaced only by a clearly shorter one, so links change while coordinates converge and hardly
-//! ever afterwards.
+//! Each node requests a link from the three nearest members that it has measured. A member accepts, unless it has
+//! already accepted six requests. The requester renews the link periodically, and a link that is not renewed expires.
+//!
+//! A link is replaced only by a clearly shorter one. Links therefore change while network coordinates converge, and
+//! rarely afterwards. `find_near.rs` sends the *queries* that discover and measure candidates.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
@@ -18,13 +20,13 @@ use crate::wire::nearby::LinkStep;
 /// Number of near members that a node asks for a link.
 const CHOSEN: usize = 3;
 
-/// Number of further near members whose requests a node accepts.
+/// Maximum number of links that a node accepts at the request of other members.
 const AGREED_MAX: usize = 6;
 
-/// Maximum number of links with near members: one more than chosen, while a new link replaces an old one.
+/// Maximum number of near links. It includes one extra link, which exists while a new link replaces an old one.
 pub(super) const NEAR_LINKS_MAX: usize = CHOSEN + 1 + AGREED_MAX;
 
-/// Maximum number of candidates: members that answers have named as nearby.
+/// Maximum number of candidates, which are members that were reported as nearby and have not been measured yet.
 const CANDIDATES_MAX: usize = 32;
 
 /// Maximum number of remembered members that refused a link.
@@ -33,13 +35,13 @@ const REFUSED_MAX: usize = 16;
 /// Time for which a member that refused a link is not asked again.
 const REFUSED_FOR: Duration = Duration::from_secs(60);
 
-/// Timeout for an answer.
+/// Timeout for the answer to a query or to a link request.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Interval at which the end that chose a link confirms the link.
+/// Minimum interval at which the node that requested a link renews it.
 const CONFIRM_INTERVAL: Duration = Duration::from_secs(20);
 
-/// Time without confirmation after which a link expires.
+/// Time after which a link expires if it has not been renewed.
 const LINK_TTL: Duration = Duration::from_secs(200);
 
 /// Maximum number of queries answered per second. Each costs a scan of all known coordinates.
@@ -48,7 +50,7 @@ const ANSWERS_PER_SECOND_MAX: u32 = 64;
 /// Maximum number of outstanding queries.
 const QUERIES_MAX: usize = 4;
 
-/// A member is clearly nearer if its round trip is shorter by this much and by a fifth.
+/// Minimum saving in round-trip time for which a link is replaced. The saving must also be at least a fifth.
 const NEARER_BY: Duration = Duration::from_millis(2);
 
 /// Interval between rounds of discovery while links are changing.
@@ -59,7 +61,7 @@ const FAST_ROUNDS: u32 = 40;
 const ROUNDS_PER_DOUBLING: u32 = 4;
 const DOUBLINGS_MAX: u32 = 7;
 
-// A link must survive the loss of two confirmations in a row.
+// Even at the longest interval between rounds, a link must survive the loss of two renewals in a row.
 const _: () = assert!(LINK_TTL.as_millis() > 3 * (ROUND_INTERVAL.as_millis() << DOUBLINGS_MAX));
 
 /// A link with a near member, or a request for a link.
@@ -96,7 +98,7 @@ pub(crate) type LinkMessages = SmallVec<[(MemberId, LinkStep); 4]>;
 #[derive(Debug, Default)]
 pub(crate) struct Vicinity {
     links: BTreeMap<MemberId, NearLink>,
-    /// Members that answers named as nearby and that have not been queried yet, with the expected round trip.
+    /// Members that were reported as nearby and have not been queried yet, with their estimated round-trip times.
     candidates: BTreeMap<MemberId, Duration>,
     refused: VecDeque<(MemberId, Instant)>,
     queries: VecDeque<SentQuery>,
@@ -112,7 +114,7 @@ impl Vicinity {
         self.next_round_at
     }
 
-    /// Schedules the first round, once the node is no longer alone.
+    /// Schedules the first round of discovery, unless one is scheduled. Call this when the node is no longer alone.
     pub(crate) fn start(&mut self, now: Instant, pause: impl FnOnce(Duration) -> Duration) {
         if self.next_round_at.is_none() {
             self.next_round_at = Some(now + pause(ROUND_INTERVAL));
@@ -162,8 +164,8 @@ impl Vicinity {
 
     // ── Near members ────────────────────────────────────────────────────────────────────────────
 
-    /// Returns whether this round queries a linked member without a measured round trip. Some never answer, so other
-    /// members are queried in between.
+    /// Returns whether this round should query a linked member whose round-trip time is unknown. Only half of the
+    /// rounds do, so that a member that never answers cannot block discovery.
     pub(super) const fn should_query_linked(&self) -> bool {
         self.quiet_rounds % 4 >= 2
     }
@@ -215,9 +217,10 @@ impl Vicinity {
         }
     }
 
-    // ── Links with them ─────────────────────────────────────────────────────────────────────────
+    // ── Near links ──────────────────────────────────────────────────────────────────────────────
 
-    /// Considers all members with a measured round trip, and changes at most one link.
+    /// Renews the existing links, and adds or replaces at most one link. Returns the messages that the caller must
+    /// send.
     pub(crate) fn choose_links(&mut self, now: Instant, measured: &[Measured<'_>]) -> LinkMessages {
         let mut messages = self.refresh_links(now);
         let distance_to = |member: MemberId| {
@@ -227,7 +230,7 @@ impl Vicinity {
         let ours = || self.links.iter().filter(|(_, link)| link.is_ours);
         let farthest = ours().map(|(&member, _)| (distance_to(member), member)).max();
         if ours().count() > CHOSEN {
-            // A new link is replacing an old one: once the new link is agreed, drop the longest.
+            // A link is being replaced. As soon as the new link has been accepted, drop the longest link.
             if let Some((_, member)) = farthest.filter(|_| ours().all(|(_, link)| link.is_agreed)) {
                 self.drop_link(now, member);
                 messages.push((member, LinkStep::Close));
@@ -251,8 +254,10 @@ impl Vicinity {
         messages
     }
 
-    /// Returns the nearest member without a link, and whether it is close to a linked member. Such members rank last
-    /// within their zone, because links in several directions reach farther.
+    /// Returns the best member for a new link, and whether that member is close to an already linked member.
+    ///
+    /// Members of this node's zone rank first. Within a zone, members that are close to a linked member rank last,
+    /// because links in different directions spread broadcasts better. The round-trip time decides the rest.
     fn nearest<'a>(&self, measured: &'a [Measured<'a>]) -> Option<(bool, &'a Measured<'a>)> {
         let linked = measured.iter().filter(|other| self.links.contains_key(&other.member));
         let linked: SmallVec<[&Measured<'_>; NEAR_LINKS_MAX]> = linked.collect();
@@ -268,7 +273,7 @@ impl Vicinity {
             .min_by_key(|(is_beside, new)| (new.is_in_other_zone, *is_beside, new.rtt, new.member))
     }
 
-    /// Confirms the links that this node chose, and drops links whose other end is silent.
+    /// Renews the links that this node requested, and drops the links that have expired.
     fn refresh_links(&mut self, now: Instant) -> LinkMessages {
         let mut messages = LinkMessages::new();
         while self
@@ -376,7 +381,7 @@ mod tests {
         Instant::ZERO + Duration::from_secs(secs)
     }
 
-    /// Lets everybody agree who is asked.
+    /// Accepts every link request.
     fn settle(vicinity: &mut Vicinity, secs: u64, measured: &[Measured<'_>]) -> Vec<MemberId> {
         for _ in 0..9 {
             for (member, step) in vicinity.choose_links(at(secs), measured) {
@@ -418,7 +423,7 @@ mod tests {
     #[test]
     fn a_link_in_another_direction_is_worth_more_than_one_beside_another() {
         let ids = ids(5);
-        // Three in one city, and one in the other direction.
+        // Three members are in one city, and the fourth lies in the opposite direction.
         let places = [place(20, 0), place(21, 0), place(22, 0), place(60, 1), place(61, 1)];
         let linked = settle(&mut Vicinity::default(), 0, &measured(&ids, &places));
         assert!(linked.contains(&ids[0]) && linked.contains(&ids[3]), "{linked:?}");

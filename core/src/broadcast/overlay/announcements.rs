@@ -1,4 +1,16 @@
-//! Incoming announcements, requests for missing rumours, and the detection of silent neighbours.
+//! Handles incoming announcements, requests missing rumours, and detects neighbours that have stopped answering.
+//!
+//! A rumour's payload travels along a broadcast tree. Other links carry only an *announcement* (IHAVE) with its id. If
+//! an announced payload does not arrive in time, this node requests it. The timeout depends on the tree's *lag*, which
+//! is the usual delay between the first news of a rumour and its payload.
+//!
+//! This node also expects two kinds of announcements for a rumour that it already has:
+//!
+//! - A neighbour to which it sent the payload may have to *confirm* the payload by announcing the id back.
+//! - Its *predecessor* in a ring of all members announces every rumour.
+//!
+//! If either is overdue, the tree may be broken. This node then raises an *alarm*: it announces the rumour to all
+//! neighbours that may lack it.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -21,10 +33,10 @@ use crate::membership::table::Table;
 use crate::time::Instant;
 use crate::wire::control::Announced;
 
-/// Minimum time to wait for a tree, on a node without gossip ticks.
+/// Minimum time to wait for a tree to deliver a payload, if gossip ticks are disabled.
 const TIMEOUT_WITHOUT_TICK: Duration = Duration::from_millis(250);
 
-/// Margin beyond a stable tree's usual lag, once the predecessor in the ring has announced a rumour.
+/// Time to wait beyond a stable tree's usual lag, before requesting a rumour that the ring predecessor has announced.
 const PREDECESSOR_MARGIN: Duration = Duration::from_millis(20);
 
 /// Source of an announcement, with its flags.
@@ -80,7 +92,8 @@ impl Overlay {
         let tree = broadcast.tree;
         if self.ring.is_some_and(|(_, predecessor)| predecessor == source.from) {
             let lag = cx.now.before(hold).saturating_since(broadcast.since);
-            // The predecessor may have been paused. One late announcement must not delay the next alarms.
+            // The predecessor may have been paused. Cap the sample, so that one late announcement does not delay later
+            // alarms.
             let longest = cx.params.payloads_found_for();
             let usual = self.predecessor_lag.timeout(tree, ANSWER_UNMEASURED, longest);
             self.predecessor_lag.add_sample(tree, lag.min(usual * 2));
@@ -93,7 +106,7 @@ impl Overlay {
         }
     }
 
-    /// Handles an IDONTWANT.
+    /// Handles an IDONTWANT, by which a neighbour reports that it already has a rumour.
     pub(super) fn on_unwanted(&mut self, rumors: &Rumors, id: ShortId, link: LinkId) {
         match self.broadcasts.get_mut(id) {
             Some(broadcast) => broadcast.known_by.insert(link),
@@ -124,8 +137,8 @@ impl Overlay {
             due.saturating_since(cx.now)
         };
         let wait = match (distance, link) {
-            // A member that requests an answer has either sent a payload that was lost, or sends none before the
-            // answer.
+            // Request the payload at once. A neighbour asks for an answer if its payload was lost, or if it withholds
+            // payloads until we answer.
             (Distance::Near | Distance::Floor, _) if source.answer => Duration::ZERO,
             _ if source.fetch || source.passed => Duration::ZERO,
             (Distance::Near, Some(link)) => link.graft_timeout(),
@@ -148,12 +161,13 @@ impl Overlay {
         }
     }
 
-    /// Returns whether an announcement is the routine one from the predecessor in the ring, in a tree with a known lag.
+    /// Returns whether `from` is the ring predecessor and the tree's lag is stable enough for a tight timeout.
     fn is_predecessor_announcement(&self, from: SocketAddr, tree: u8) -> bool {
         self.ring.is_some_and(|(_, predecessor)| predecessor == from) && self.has_stable_lag(tree)
     }
 
-    /// Records a missing rumour named in a digest; the tree first gets time to deliver the payload.
+    /// Records a missing rumour that a digest listed. The payload is requested only if the tree does not deliver it in
+    /// time.
     pub(super) fn on_missing_in_digest(
         &mut self,
         cx: &mut Context,
@@ -192,7 +206,7 @@ impl Overlay {
             if let Some(link) = near {
                 if !is_fetched {
                     self.graft(tree, link);
-                    // The tree lost a payload, so it may change even if the link was eager.
+                    // The tree lost a payload. Treat it as changed even if the link was already eager.
                     self.on_tree_changed(tree);
                     debug!(tree, rumor = %id, by = %holder.addr, "tree repaired: a payload did not come in time");
                 }
@@ -211,7 +225,8 @@ impl Overlay {
 
     // ── Silent members ──────────────────────────────────────────────────────────────────────────
 
-    /// Handles overdue confirmations: asks each neighbour once more, then marks it silent.
+    /// Handles overdue confirmations and announcements. A neighbour that misses a confirmation is asked once more, and
+    /// is then marked silent.
     pub(super) fn handle_overdue(&mut self, cx: &mut Context) {
         while let Some((id, overdue)) = self.broadcasts.pop_overdue(cx.now) {
             let Some(&broadcast) = self.broadcasts.get(id) else { continue };
@@ -264,8 +279,8 @@ impl Overlay {
         self.broadcasts.await_predecessor(id, broadcast.since + wait);
     }
 
-    /// Announces a rumour to all neighbours, because a member that should have announced it has not: more members may
-    /// lack it.
+    /// Starts the repair of a rumour, and announces it to all neighbours that may lack it. Does nothing if the repair
+    /// has started before.
     fn raise_alarm(&mut self, cx: &mut Context, id: ShortId) {
         if !self.broadcasts.start_repair(id) {
             return;
@@ -297,7 +312,7 @@ impl Overlay {
         cx.stats.links_silenced += 1;
     }
 
-    /// Returns the configured neighbours that are unreachable.
+    /// Returns the addresses of the configured neighbours that are down or silent.
     fn lost_neighbors(&self) -> Vec<SocketAddr> {
         let links = self.links.iter();
         let lost = links.filter(|(_, link)| link.kind == Kind::Static && (!link.up || link.silent));
@@ -316,8 +331,10 @@ impl Overlay {
         }
     }
 
-    /// Reports a partitioned overlay: a rumour arrived off its tree, here or at a neighbour, while configured
-    /// neighbours are lost.
+    /// Emits `OverlayDegraded` if the configured links appear to be partitioned.
+    ///
+    /// The sign of a partition is a rumour that had to be pulled outside its tree, while a configured neighbour is
+    /// lost. The event is emitted at most once per `payload_cache_for`.
     pub(crate) fn check_partition(
         &mut self,
         cx: &mut Context,

@@ -1,16 +1,19 @@
-//! State of each recent broadcast at this node: the links by which it came and went, and the neighbours known to have
-//! it.
+//! The state that this node keeps for each recent rumour (broadcast) that it has received along a tree or has started.
 //!
-//! A rumour whose id has arrived without the payload is [missing](super::missing). With the payload, the rumour gets a
-//! [`BroadcastState`]: its [`RumorPhase`] says whether a loss is suspected, and its [`Stage`] which timer runs.
+//! A [`BroadcastState`] records the links on which the rumour arrived and left, and the neighbours that are known to
+//! have it. Its [`Stage`] says which timer is running. Rumours of which only the id has arrived are tracked in
+//! [missing](super::missing) instead.
 //!
-//! | phase | begins when | in the digests of repair |
-//! |---|---|---|
-//! | `Calm` | the tree brings the rumour in time and unasked, at a node with ring links | only in answers, and in whole comparisons |
-//! | `Hot` | the rumour arrives in any other way; or it was calm, and a confirmation or the predecessor's id is overdue, or it is sent on request only | yes |
-//! | `Cold` | the stopping rule ends the repair, or the rumour is older than the payload cache keeps it | only in whole comparisons |
+//! The [`RumorPhase`] controls *repair*, in which members exchange *digests* (lists of ids) to find losses:
 //!
-//! Phases only advance, so the repair of a rumour runs at most once.
+//! - `Calm`: The tree delivered the rumour promptly and without a request, and this node has ring links to detect a
+//!   loss. Gossip ticks send no digests for the rumour.
+//! - `Hot`: Other members may lack the rumour, so each gossip tick sends its id in a digest. A rumour starts hot if it
+//!   cannot be calm. A calm rumour becomes hot if an expected announcement is overdue, or if neighbours have to request
+//!   its payload.
+//! - `Cold`: The repair has ended, because enough contacted members had the rumour, or because the payload has expired.
+//!
+//! Phases only advance, so a rumour is repaired at most once. The full digests on probes list rumours of every phase.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
@@ -19,7 +22,7 @@ use crate::broadcast::links::{LinkId, LinkSet};
 use crate::broadcast::rumor::ShortId;
 use crate::time::Instant;
 
-/// Maximum number of broadcasts with a state. Older rumours are neither confirmed nor repaired any more.
+/// Maximum number of tracked rumours. Beyond it the oldest state is dropped, and that rumour is no longer repaired.
 pub(super) const BROADCASTS_MAX: usize = 4_096;
 
 /// Progress of a broadcast at this node.
@@ -30,32 +33,31 @@ pub(crate) struct BroadcastState {
     pub(crate) phase: RumorPhase,
     /// Link by which the rumour arrived; `None` if this node started the rumour, or the sender is no neighbour.
     pub(crate) parent: Option<LinkId>,
-    /// Time since which a member beyond the neighbours is known to have the rumour, if the rumour was missing here
-    /// then.
+    /// The earliest time at which a distant member reported the rumour while it was still missing here.
     pub(crate) far_since: Option<Instant>,
     /// The links that the payload was sent along.
     pub(crate) sent: LinkSet,
     /// Links on which a confirmation is awaited.
     awaited: LinkSet,
-    /// Links on which the rumour was not announced, because the broadcast was calm.
+    /// Links on which the announcement was skipped because the rumour was calm. They get it if a loss is suspected.
     pub(crate) unannounced: LinkSet,
     /// Links whose other end is known to have the rumour.
     pub(crate) known_by: LinkSet,
     /// Links on which this node requested the payload.
     pub(crate) requested_on: LinkSet,
-    /// Links whose other end asked for the payload. Their confirmations measure no round trip.
+    /// Links on which the neighbour requested the payload. Its confirmation then does not measure the round-trip time.
     pub(crate) requested_by: LinkSet,
-    /// Number of unnecessary contacts, for the stopping rule of repair.
+    /// Number of contacts that count towards ending the repair, normally those that already had the rumour.
     pub(crate) contacts: u8,
-    /// Sequence number of the rumour by arrival.
+    /// The rumour's number in the order of arrival at this node.
     sequence: u64,
     stage: Stage,
 }
 
-/// State of a rumour whose payload is here.
+/// The repair status of a rumour that this node has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RumorPhase {
-    /// The tree has brought the rumour, and no loss has been observed.
+    /// The tree delivered the rumour, and there is no sign of a loss.
     Calm,
     /// Other members may lack the rumour, so it is under repair.
     Hot(Carrier),
@@ -63,12 +65,13 @@ pub(crate) enum RumorPhase {
     Cold(Carrier),
 }
 
-/// The mechanism that has brought a rumour here.
+/// The mechanism that delivered a rumour to this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Carrier {
-    /// The rumour's tree, or this node is the origin.
+    /// The rumour arrived along its tree, or this node started it.
     Tree,
-    /// A pull, here or at an earlier hop. Such copies say nothing about the tree, and must not prune its links.
+    /// The rumour was pulled outside its tree, here or at an earlier hop. Such a copy must not cause links to be
+    /// pruned.
     Repair,
 }
 
@@ -79,12 +82,12 @@ impl Default for RumorPhase {
 }
 
 impl RumorPhase {
-    /// Returns whether no tree has brought the rumour yet.
+    /// Returns whether the rumour has so far arrived only through repair, and not along its tree.
     pub(crate) const fn is_off_tree(self) -> bool {
         matches!(self, Self::Hot(Carrier::Repair) | Self::Cold(Carrier::Repair))
     }
 
-    /// Records that the tree has brought the rumour too, after a pull had.
+    /// Records that the tree has also delivered a rumour that first arrived through repair.
     pub(super) const fn attribute_to_tree(&mut self) {
         if let Self::Hot(carrier) | Self::Cold(carrier) = self {
             *carrier = Carrier::Tree;
@@ -132,15 +135,17 @@ impl BroadcastState {
         Self { since, tree, ..Self::default() }
     }
 
-    /// Returns whether a confirmation along a link would measure the round trip. A confirmation does not if an earlier
-    /// try may have caused it, or if the other end had to ask.
+    /// Returns whether a confirmation on `link` is a valid sample of the round-trip time.
+    ///
+    /// It is not valid if the confirmation was requested a second time, because it may answer either attempt. Nor is it
+    /// valid if the neighbour had to request the payload.
     pub(super) const fn can_measure_rtt(&self, link: LinkId) -> bool {
         let awaits = self.sent.contains(link) && !self.known_by.contains(link);
         awaits && !self.requested_by.contains(link) && matches!(self.stage, Stage::Sent { .. })
     }
 
-    /// Returns the link on which the rumour arrived, if this node had already requested it on `link`, which would have
-    /// been the faster path.
+    /// Returns the link on which the rumour arrived, if that link was so slow that this node had already requested the
+    /// payload on `link`. In that case `link` is the better path.
     pub(super) fn late_parent(&self, link: LinkId) -> Option<LinkId> {
         let is_late = |parent: &LinkId| !self.requested_on.contains(*parent);
         self.parent.filter(is_late).filter(|_| self.requested_on.contains(link))
@@ -153,9 +158,9 @@ pub(crate) struct BroadcastStates {
     broadcasts: BTreeMap<ShortId, BroadcastState>,
     order: VecDeque<ShortId>,
     due: BTreeSet<(Instant, ShortId)>,
-    /// Rumours under repair, by their numbers.
+    /// The rumours under repair, in the order of arrival.
     hot: BTreeMap<u64, ShortId>,
-    /// Number of broadcasts so far.
+    /// Number of rumours inserted so far.
     total: u64,
 }
 
@@ -164,14 +169,16 @@ impl BroadcastStates {
         self.broadcasts.get(&id)
     }
 
-    /// A broadcast's state, to change anything but its deadline.
+    /// Returns a rumour's state for modification. The caller must not change its deadline, which is also stored in
+    /// `due`.
     pub(crate) fn get_mut(&mut self, id: ShortId) -> Option<&mut BroadcastState> {
         self.broadcasts.get_mut(&id)
     }
 
-    /// Adds the state of a broadcast; drops states older than `keep`, and the oldest beyond the limit. A short id may
-    /// recur, because the seen-cache is bounded and an origin can find two rumours with the same short id. The new
-    /// state then replaces the old.
+    /// Adds the state of a rumour. Evicts the states that are older than `keep`, and the oldest beyond the limit.
+    ///
+    /// An existing state with the same id is replaced. An id can recur because the cache of seen ids is bounded, or
+    /// because an origin has crafted two rumours with the same short id.
     pub(crate) fn insert(&mut self, id: ShortId, mut broadcast: BroadcastState, keep: Duration) {
         let now = broadcast.since;
         let is_old = |broadcast: &BroadcastState| now.saturating_since(broadcast.since) > keep;
@@ -252,7 +259,7 @@ impl BroadcastStates {
         self.due.first().map(|&(until, _)| until)
     }
 
-    /// Next rumour with an overdue confirmation or announcement.
+    /// Returns the next rumour with an overdue confirmation or announcement, and stops its timer.
     pub(super) fn pop_overdue(&mut self, now: Instant) -> Option<(ShortId, Overdue)> {
         let &(until, id) = self.due.first().filter(|&&(until, _)| until <= now)?;
         // Remove the entry even if the state disagrees, or the caller's loop would never end.
@@ -319,8 +326,8 @@ impl BroadcastStates {
         last.is_some_and(|broadcast| broadcast.since >= then)
     }
 
-    /// Returns page `turn` of the rumours that arrived after `then`, newest first, with `len` ids per page. Page
-    /// numbers wrap around.
+    /// Returns one page of the rumours that arrived since `then`, newest first. A page has up to `len` ids. `turn`
+    /// selects the page, modulo the number of pages.
     pub(super) fn page_since(
         &self,
         then: Instant,
@@ -415,7 +422,7 @@ mod tests {
                 && broadcasts.any_since(at(1))
                 && !broadcasts.any_since(at(2))
         );
-        // Nobody has to confirm it.
+        // No link has to confirm this rumour.
         broadcasts.on_sent(ShortId(1), only, LinkSet::EMPTY, at(200));
         let nobody = Overdue::First(LinkSet::EMPTY);
         assert_eq!(broadcasts.pop_overdue(at(200)), Some((ShortId(1), nobody)));

@@ -1,4 +1,7 @@
-//! Datagrams of the overlay: rumours along links, and control messages.
+//! Writes the outgoing datagrams of the broadcast overlay, which carry rumours and control messages.
+//!
+//! Other code only queues an `Intent`, which says what to send to whom. The datagram is written when the runtime polls
+//! for output, so it reflects the state at that time.
 
 use alloc::sync::Arc;
 use core::net::SocketAddr;
@@ -20,11 +23,12 @@ use crate::wire::packet::{Checksum, PacketWriter};
 use crate::wire::speaker::Speaker;
 use crate::wire::{Full, Sink};
 
-/// Time for which a node names itself after a request. Members to which it rarely sends should learn the name, too.
+/// Time for which a node adds its name to its datagrams after a peer has asked for it. The time is long, so that
+/// members to which the node rarely sends learn the name too.
 const NAMED_FOR: Duration = Duration::from_secs(60);
 
 impl Broadcast {
-    /// Writes the datagram for an intent of broadcast; `None` if the intent is obsolete, or another part's.
+    /// Writes the datagram for an intent. Returns `None` if the intent is obsolete, or does not concern broadcasts.
     pub(crate) fn compose(
         &mut self,
         cx: &mut Context,
@@ -55,7 +59,8 @@ impl Broadcast {
         }
     }
 
-    /// Writes a copy for the first link whose member can take the rumour, and requeues the remaining links.
+    /// Writes a copy of the rumour for the first link in `to` that needs it, and requeues the intent for the other
+    /// links.
     fn compose_forward(
         &mut self,
         cx: &mut Context,
@@ -65,7 +70,7 @@ impl Broadcast {
         off_tree: bool,
         buf: &mut [u8],
     ) -> Option<Output> {
-        // A neighbour may have announced the rumour meanwhile.
+        // Skip the neighbours that have announced the rumour since the intent was queued.
         let broadcast = self.overlay.broadcasts.get(rumor.key.short());
         let known_by = broadcast.map_or(LinkSet::EMPTY, |broadcast| broadcast.known_by);
         let mut sent = None;
@@ -127,7 +132,7 @@ impl Broadcast {
         sent
     }
 
-    /// Writes a copy of a rumour, alone in the datagram that the caller has begun.
+    /// Writes a datagram with one copy of a rumour. The caller must have called `cx.datagram.begin`.
     fn compose_copy(
         &mut self,
         cx: &mut Context,
@@ -151,7 +156,7 @@ impl Broadcast {
         cx.finish(addr, &mut writer)
     }
 
-    /// Adds the control messages that wait for a member to a datagram for that member.
+    /// Adds a member's pending control messages to a datagram that is being sent to that member anyway.
     pub(crate) fn piggyback_controls(
         &mut self,
         cx: &mut Context,
@@ -165,7 +170,8 @@ impl Broadcast {
         }
     }
 
-    /// Adds a digest and the relay route's offers to a probe, to compare recent rumours with the target.
+    /// Adds summaries of the recent rumours to a probe, so that the target can detect rumours that it has missed. The
+    /// summaries are a digest for the trees, and offers for the relay route.
     pub(crate) fn piggyback_digest(
         &mut self,
         cx: &mut Context,
@@ -219,13 +225,15 @@ impl Broadcast {
         cx.finish(to, &mut writer)
     }
 
-    /// Names this node in its messages for a while, after a request or for a new link. Behind a router, this node may
-    /// send from a known address of another member, and then no request comes.
+    /// Adds this node's name to its datagrams for the next `NAMED_FOR`.
+    ///
+    /// This happens when a peer asks for the name, and also for each new link. Behind NAT, our source address may be
+    /// the known address of another member. The neighbour would then mistake us for that member, and never ask.
     pub(crate) fn start_sending_name(&mut self, now: Instant) {
         self.named_until = Some(now + NAMED_FOR);
     }
 
-    /// Returns whether this node names itself now.
+    /// Returns whether this node currently adds its name to its datagrams.
     fn is_sending_name(&self, now: Instant) -> bool {
         self.named_until.is_some_and(|until| now < until)
     }
@@ -237,8 +245,8 @@ impl Broadcast {
         }
     }
 
-    /// Asks an address for the name of its member. The query is shorter than the datagram that caused it, so it cannot
-    /// amplify.
+    /// Asks the member at an unknown address for its name. The query is shorter than the datagram that triggered it, so
+    /// it cannot be used for traffic amplification.
     fn compose_name_query(
         &self,
         cx: &mut Context,
@@ -252,7 +260,7 @@ impl Broadcast {
         cx.finish(to, &mut writer)
     }
 
-    /// Drops announcements of rumours that the member has announced meanwhile.
+    /// Drops the queued announcements of rumours that the recipient is now known to have. Confirmations are kept.
     fn drop_known_announcements(&self, to: SocketAddr, pending: &mut Pending) {
         let Some(link) = self.overlay.links.find(to) else { return };
         let is_known = |id: ShortId| {

@@ -1,4 +1,9 @@
-//! Queues of control messages about rumours, by recipient.
+//! Per-recipient queues of the control messages that maintain the broadcast trees.
+//!
+//! An *announcement* (IHAVE) tells a neighbour the id of a rumour. PRUNE stops payloads on a link, and GRAFT starts
+//! them. A *digest* lists recent ids, and a *pull* requests a payload without changing a tree.
+//!
+//! Most announcements are batched. All other messages are urgent, and get a datagram at once.
 
 mod encoding;
 
@@ -13,14 +18,14 @@ use super::shares::{Admission, admit};
 use crate::broadcast::rumor::ShortId;
 use crate::time::Instant;
 
-/// Time for which announcements are batched. The delay affects only repair.
+/// Time for which announcements are batched. This delays only the recovery from a loss, and not the normal delivery.
 pub(super) const BATCH_DELAY: Duration = Duration::from_millis(20);
 
 /// Minimum interval between two batches of announcements, so that batches grow under load.
 const BATCH_INTERVAL_MIN: Duration = Duration::from_millis(80);
 
-/// Maximum number of waiting entries for all members together. Each recipient has a share. Repair makes up for dropped
-/// announcements.
+/// Maximum total number of queued entries. Each recipient is limited to a share of this. If announcements are dropped,
+/// the repair by digests compensates.
 pub(super) const CONTROLS_MAX: usize = 65_536;
 
 /// A queued announcement (IHAVE).
@@ -35,19 +40,20 @@ pub(crate) struct Announcement {
 /// Purpose of an announcement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// Lets a recipient without the rumour ask for it, if the tree does not bring it.
+    /// Lets the recipient request the rumour if its tree does not deliver it.
     Lazy,
     /// Reports the failure of a tree, and is therefore sent without delay.
     Alarm,
-    /// Confirms a payload, and is therefore sent although the recipient has the rumour.
+    /// Acknowledges a payload. It is sent even if the recipient is known to have the rumour.
     Confirm,
-    /// Requests an answer at once.
+    /// Asks the recipient to confirm the id, to show that it is alive. It is sent without delay.
     Ask,
-    /// Requests an answer, but may be batched.
+    /// Like `Ask`, but may wait for the next batch.
     AskBatched,
-    /// The payload is sent on request only.
+    /// Tells the recipient that it must request the payload, because nobody will push it.
     Fetch,
-    /// The tree would deliver the payload on this link now, but the recipient has it already.
+    /// Replaces a payload that the recipient has already pulled. It shows the recipient when the tree would have
+    /// delivered it.
     Pass,
 }
 
@@ -65,20 +71,20 @@ pub(crate) struct Pending {
     pub(crate) prunes: SmallVec<[u8; 4]>,
     /// Grafts that also request the payload.
     pub(crate) grafts: SmallVec<[(u8, ShortId); 2]>,
-    /// Grafts that request only later payloads.
+    /// Grafts that switch to a faster link for future rumours, and do not request the current payload.
     pub(crate) swaps: SmallVec<[(u8, ShortId); 2]>,
     pub(crate) unwanted: SmallVec<[ShortId; 2]>,
     pub(crate) pulls: Vec<ShortId>,
-    /// Answer to a digest, possibly empty.
+    /// The answer to a digest: the listed ids that this node lacks. An empty list is also an answer.
     pub(crate) lacking: Option<Vec<ShortId>>,
     pub(crate) digest: Option<Digest>,
     pub(crate) announced: Vec<Announcement>,
-    /// Whether the outbox has an intent for the recipient.
+    /// Whether a datagram for this recipient is already scheduled in the outbox.
     is_planned: bool,
 }
 
 impl Pending {
-    /// Sets the digest, but never replaces a whole digest by a smaller one.
+    /// Sets the digest to send. A pending digest of all recent rumours is never replaced by a partial digest.
     pub(super) fn set_digest(&mut self, digest: Digest) {
         if digest.whole || !self.digest.as_ref().is_some_and(|waiting| waiting.whole) {
             self.digest = Some(digest);
@@ -115,7 +121,7 @@ pub(crate) struct Controls {
 /// Outcome of queueing a control message: whether a datagram must be composed now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Due {
-    /// A datagram must be composed now.
+    /// The caller must schedule a datagram for the recipient now.
     Now,
     /// A datagram is already planned, or the message is batched.
     Later,
@@ -168,7 +174,7 @@ impl Controls {
         self.flush_at
     }
 
-    /// Starts a batch: returns the recipients that have pending messages and no planned datagram.
+    /// Starts sending a batch. Returns the recipients for which the caller must schedule a datagram.
     pub(super) fn flush(&mut self) -> Vec<SocketAddr> {
         if let Some(at) = self.flush_at.take() {
             self.not_before = at + BATCH_INTERVAL_MIN;
@@ -181,21 +187,21 @@ impl Controls {
         flushed.collect()
     }
 
-    /// Tries again soon to send control messages for which the outbox had no room.
+    /// Schedules another attempt for a recipient whose datagram did not fit into the outbox.
     pub(crate) fn postpone(&mut self, to: SocketAddr, now: Instant) {
         let Some(pending) = self.pending.get_mut(&to) else { return };
         pending.is_planned = false;
         self.flush_at.get_or_insert(now + BATCH_DELAY);
     }
 
-    /// Takes out all messages for a recipient.
+    /// Removes and returns all messages for a recipient.
     pub(crate) fn take(&mut self, to: SocketAddr) -> Option<Pending> {
         let pending = self.pending.remove(&to)?;
         self.len -= pending.len();
         Some(pending)
     }
 
-    /// Puts back entries that did not fit a control datagram. The caller has requeued the intent.
+    /// Puts back the entries that did not fit a control datagram. The caller must schedule another datagram for them.
     pub(crate) fn put_back(&mut self, to: SocketAddr, mut rest: Pending) {
         rest.is_planned = true;
         self.len += rest.len();

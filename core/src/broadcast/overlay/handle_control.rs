@@ -1,5 +1,7 @@
-//! Control messages from other members, and the periodic work of the overlay. The decisions are in
-//! [`overlay`](crate::broadcast::overlay); the methods here also need the rumours or the members.
+//! Dispatches the incoming control messages of the broadcast trees, and runs their periodic work.
+//!
+//! The tree logic itself is in [`overlay`](crate::broadcast::overlay). The methods here connect it to the rumour cache
+//! and the member table.
 
 use core::net::SocketAddr;
 
@@ -14,8 +16,10 @@ use crate::streams::Streams;
 use crate::wire::control::{Branch, Control, Entries};
 
 impl Broadcast {
-    /// Returns whether a rumour is sent on request only: it exceeds a datagram, or recipients could not see that it is
-    /// off its tree.
+    /// Returns whether a rumour is only announced, so that neighbours must request its payload.
+    ///
+    /// This applies to a rumour that exceeds a datagram. It also applies to a plain memberlist message that was pulled
+    /// outside its tree, because that format has no flag to tell recipients so.
     pub(in crate::broadcast) fn is_pull_only(&self, cx: &Context, rumor: &Rumor) -> PullOnly {
         PullOnly(!cx.fits_datagram(rumor.message_len()) || self.overlay.would_mislead(rumor))
     }
@@ -90,7 +94,7 @@ impl Broadcast {
         for Branch { tree, id } in entries.iter() {
             let rumor = self.rumors.cached_short(ShortId(id));
             let PullOnly(is_fetched) = rumor.map_or(PullOnly(false), |r| self.is_pull_only(cx, r));
-            // Payloads that are sent only on request use no tree of links.
+            // A request for a payload that is never pushed must not change the tree.
             let uses_tree = cx.params.has_trees() && !is_fetched;
             if let Some(link) = link.filter(|_| uses_tree) {
                 self.overlay.graft(tree, link);
@@ -122,7 +126,7 @@ impl Broadcast {
         self.discover_nearby(cx, membership);
     }
 
-    /// Brings links and clients up to date with the member table.
+    /// Updates the links, and the lists of members without links, from the member table.
     pub(crate) fn reconcile(
         &mut self,
         cx: &mut Context,

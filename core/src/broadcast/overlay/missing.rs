@@ -1,4 +1,8 @@
-//! Rumours that this node lacks: the members that have them, and the deadlines for their trees.
+//! Tracks the *missing* rumours, whose id this node has received without the payload.
+//!
+//! A member that has reported such an id is a *holder* of the rumour. This node first gives the broadcast tree some
+//! time to deliver the payload. After that deadline it requests the payload from one holder at a time, nearest first.
+//! It gives up when it has asked every holder twice.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::net::SocketAddr;
@@ -11,13 +15,14 @@ use crate::broadcast::rumor::ShortId;
 use crate::time::Instant;
 use crate::wire::control::TREES;
 
-/// Maximum number of missing rumours. Each member can name a share of the total. Digests name dropped rumours again.
+/// Maximum number of missing rumours. Each member can add only a share of them. A rumour that is rejected at the limit
+/// is not lost, because later digests report it again.
 pub(super) const MISSING_MAX: usize = 4_096;
 
 /// Maximum number of remembered holders of a missing rumour.
 const HOLDERS_MAX: usize = 8;
 
-/// Number of requests to each holder.
+/// Maximum number of requests to each holder.
 const ROUNDS: usize = 2;
 
 /// Distance of a holder. Nearer holders are asked first.
@@ -25,7 +30,7 @@ const ROUNDS: usize = 2;
 pub(crate) enum Distance {
     /// A neighbour on a configured or discovered link.
     Near,
-    /// A neighbour of the floor.
+    /// A neighbour on a fallback link of the ring, which is called the *floor*.
     Floor,
     /// Any other member.
     Far,
@@ -36,7 +41,7 @@ pub(crate) enum Distance {
 pub(crate) struct Holder {
     pub(crate) addr: SocketAddr,
     pub(crate) distance: Distance,
-    /// Time at which the payload would have arrived along its link.
+    /// Time at which the payload would have arrived if this holder had sent it instead of the id.
     pub(crate) since: Instant,
     asked: usize,
 }
@@ -52,13 +57,13 @@ impl Holder {
 #[derive(Debug)]
 pub(crate) struct Missing {
     pub(crate) tree: u8,
-    /// Member that named the rumour first.
+    /// The member that reported the rumour first. The entry counts against that member's share.
     named_by: SocketAddr,
     holders: SmallVec<[Holder; 2]>,
     due: Instant,
     /// The member that was asked last.
     asked: Option<SocketAddr>,
-    /// The payload is sent on request only.
+    /// Whether the payload must be requested, because no tree will push it.
     fetch: bool,
 }
 
@@ -67,12 +72,12 @@ pub(crate) struct Missing {
 pub(crate) struct HolderReport {
     pub(crate) id: ShortId,
     pub(crate) tree: u8,
-    /// Member with the rumour.
+    /// The member that has the rumour.
     pub(crate) holder: SocketAddr,
     pub(crate) distance: Distance,
     /// Time since which the member has the rumour.
     pub(crate) since: Instant,
-    /// Whether the payload is sent on request only.
+    /// Whether the payload must be requested, because no tree will push it.
     pub(crate) fetch: bool,
 }
 
@@ -82,13 +87,13 @@ impl Missing {
         self.holders.iter()
     }
 
-    /// First neighbour with the rumour.
+    /// Returns the holder at distance `Near` that had the rumour first.
     pub(super) fn first_near(&self) -> Option<&Holder> {
         let near = self.holders.iter().filter(|holder| holder.distance == Distance::Near);
         near.min_by_key(|holder| holder.since)
     }
 
-    /// Time since which a member beyond the near neighbours has the rumour.
+    /// Returns the earliest time at which a holder beyond distance `Near` had the rumour.
     pub(super) fn far_since(&self) -> Option<Instant> {
         let far = self.holders.iter().filter(|holder| holder.distance != Distance::Near);
         far.map(|holder| holder.since).min()
@@ -100,13 +105,13 @@ impl Missing {
 pub(crate) struct MissingRumors {
     missing: BTreeMap<ShortId, Missing>,
     due: BTreeSet<(Instant, ShortId)>,
-    /// Number of missing rumours that each member named first.
+    /// Number of entries that count against each member's share.
     named: BTreeMap<SocketAddr, usize>,
 }
 
 impl MissingRumors {
-    /// Records that a member has a missing rumour, within the limits. The payload is requested at `due`, or at an
-    /// earlier deadline already set.
+    /// Records a holder of a missing rumour, unless a limit is reached. The payload will be requested at `due`, or at
+    /// the rumour's existing deadline if that is earlier.
     pub(crate) fn add_holder(&mut self, report: HolderReport, due: Instant) -> Admission {
         let HolderReport { id, tree, holder, distance, since, fetch } = report;
         if !self.missing.contains_key(&id) {
@@ -122,12 +127,12 @@ impl MissingRumors {
             *self.named.entry(holder).or_default() += 1;
         }
         let Some(missing) = self.missing.get_mut(&id) else { return Admission::Full };
-        // Neighbours know the tree better than members far away.
+        // If holders disagree about the rumour's tree, trust a neighbour over a distant member.
         if distance != Distance::Far {
             missing.tree = tree;
         }
         missing.fetch |= fetch;
-        // After a request, the next attempt waits for its timeout.
+        // Once a request is outstanding, a new holder must not shorten its timeout.
         if due < missing.due && missing.asked.is_none() {
             self.due.remove(&(missing.due, id));
             self.due.insert((due, id));
@@ -158,7 +163,7 @@ impl MissingRumors {
         self.missing.get(&id)?.asked
     }
 
-    /// Returns whether a copy from this address answers a request outside the tree.
+    /// Returns whether a payload from `from` answers a request that bypassed the tree.
     pub(super) fn answers_off_tree(&self, id: ShortId, from: SocketAddr) -> bool {
         let Some(missing) = self.missing.get(&id) else { return false };
         let is_far = |holder: &Holder| missing.fetch || holder.distance == Distance::Far;
@@ -166,7 +171,7 @@ impl MissingRumors {
         asked.any(|holder| holder.addr == from && is_far(holder))
     }
 
-    /// Returns whether a payload is sent on request only, because of its size, or as a bare message off its tree.
+    /// Returns whether a holder has said that the payload must be requested, because no tree will push it.
     pub(super) fn is_pull_only(&self, id: ShortId) -> bool {
         self.missing.get(&id).is_some_and(|missing| missing.fetch)
     }
@@ -197,8 +202,10 @@ impl MissingRumors {
         self.due.first().map(|&(due, _)| due)
     }
 
-    /// Next rumour that is due, with its tree and the member to ask: the nearest of the least often asked. `None` for
-    /// the member if all were asked often enough; the rumour is given up then.
+    /// Returns the next rumour whose deadline has passed, with its tree and the holder to ask.
+    ///
+    /// The holder is the nearest of those that were asked least often. The caller must then call `set_timeout`. If all
+    /// holders have been asked `ROUNDS` times, the holder is `None` and the rumour is removed.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<(ShortId, u8, Option<Holder>)> {
         let &(_, id) = self.due.first().filter(|&&(due, _)| due <= now)?;
         let missing = self.missing.get_mut(&id)?;
@@ -233,23 +240,24 @@ impl MissingRumors {
     }
 }
 
-/// Lag of each tree behind the fastest other path. An earlier request would only duplicate a payload that is on its
-/// way.
+/// Estimates each tree's *lag*: how long after the first news of a rumour the tree delivers its payload.
+///
+/// A node waits at least this long before it requests a payload. An earlier request would only cause a duplicate.
 #[derive(Debug, Default)]
 pub(crate) struct TreeLagEstimator {
-    /// Microseconds by tree; empty until the first late rumour.
+    /// The lag of each tree in microseconds. The vector is empty until the first sample.
     lags: alloc::vec::Vec<u64>,
 }
 
 impl TreeLagEstimator {
-    /// Notes how much later than at a distant member a rumour arrived along its tree.
+    /// Records the lag of one rumour.
     pub(crate) fn add_sample(&mut self, tree: u8, lag: Duration) {
         let lag = u64::try_from(lag.as_micros()).unwrap_or(u64::MAX);
         if self.lags.is_empty() {
             self.lags.resize(usize::from(TREES), 0);
         }
         let known = &mut self.lags[usize::from(tree % TREES)];
-        // Rises at once, decays slowly.
+        // The estimate rises at once to a higher sample, and otherwise decays by an eighth.
         *known = lag.max(*known - *known / 8);
     }
 

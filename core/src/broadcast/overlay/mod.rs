@@ -1,32 +1,50 @@
-//! The overlay as seen by this node: rumours go along its links, payloads to eager ones and ids to lazy ones, and
-//! control messages turn the links into trees (Plumtree §3.2-3.5).
+//! The overlay, which delivers broadcasts (*rumours*) along spanning trees, following Plumtree §3.2-3.5.
+//!
+//! A node has *links* to a few other members, its *neighbours*. In each tree, a link is either *eager* or *lazy*. An
+//! eager link carries a rumour's payload. A lazy link carries only an *announcement* (IHAVE) with the rumour's id. A
+//! node that receives a duplicate payload *prunes* the link, which makes it lazy. A node that receives an id but no
+//! payload *grafts* the link, which requests the payload and makes the link eager.
+//!
+//! # Fewer announcements
+//!
+//! Plumtree announces every rumour on every lazy link. We do that only when there are signs of loss. Otherwise the
+//! rumour is *calm*, and a node announces it only to its successor in a ring of all members, and to one more neighbour.
+//! Suppose that B follows A in the ring:
+//!
+//! - If B gets A's announcement but no payload, B requests the payload from A.
+//! - If B gets the payload but no announcement from A, then A may have missed the rumour. B announces the rumour to all
+//!   its neighbours.
+//!
+//! # Dead neighbours
+//!
+//! The receiver *confirms* back-to-back payloads by echoing their ids. If a confirmation is missing, the sender asks
+//! for it once more. If that fails too, the link is marked *silent*, and carries only ids until the neighbour sends any
+//! message.
+//!
+//! A delayed rumour suggests that members have died. A neighbour that has sent nothing recently therefore gets the
+//! payload of only one delayed rumour, and then only ids until it answers.
+//!
+//! # States of a link
+//!
+//! | state | carries | changes |
+//! |---|---|---|
+//! | eager | payloads | to lazy on a duplicate, on PRUNE, or when a faster link replaces it |
+//! | lazy | ids | to eager when GRAFT is received or sent, or when it replaces a slower link |
+//! | silent | ids | to lazy when a message arrives from the neighbour |
+//! | down | nothing | when its member is live again; configured links and eager ring links then become eager |
+//!
+//! # Files
 //!
 //! | file | contents |
 //! |---|---|
-//! | `mod` | the state, and the reconciliation of links with members |
-//! | `spread` | arrival of rumours, and its consequences for trees |
-//! | `broadcast_state` | what this node knows about each recent rumour |
-//! | `paths` | the choice between two paths of a tree |
-//! | `announcements` | incoming announcements, missing rumours, silent neighbours |
-//! | `send_control` | outgoing control messages |
-//! | `repair` | anti-entropy with digests |
-//!
-//! States of a link in a tree, and their changes:
-//!
-//! | state | carries | becomes |
-//! |---|---|---|
-//! | eager | payloads | lazy on a duplicate, on PRUNE, or when a faster link replaces it |
-//! | lazy | ids | eager when GRAFT is received or sent, or when it replaces a slower link |
-//! | silent: an answer timed out | ids | lazy at its next message; eager when grafted |
-//! | down: no live member | nothing | with a live member again: eager (static and ring links) or lazy (floor and nearby links) |
-//!
-//! While no loss is observed, a rumour is *calm*: its id goes only to the successor in a ring and to one further
-//! neighbour. A member that gets an id and no payload requests the payload. A member that does not get the id from its
-//! ring predecessor in time announces the rumour to all its neighbours.
-//!
-//! Payloads in quick succession along a link are confirmed by an id. A member that does not confirm is asked once, and
-//! then gets ids only, until its next message. A neighbour that has been quiet gets a single payload of a late rumour,
-//! and then ids until its next message.
+//! | `mod` | the state, and the updating of links after membership changes |
+//! | `spread`, `paths` | the effects of a received payload on its tree |
+//! | `trees` | the eager links of each tree |
+//! | `broadcast_state`, `missing` | the state of each received rumour, and of each missing rumour |
+//! | `announcements`, `handle_control` | incoming control messages, and timeouts |
+//! | `send_control`, `controls`, `compose` | outgoing control messages and datagrams |
+//! | `serve_pull`, `requests`, `shares` | answers to requests for payloads, and their limits |
+//! | `repair` | anti-entropy with digests of recent ids |
 
 mod announcements;
 pub(crate) mod broadcast_state;
@@ -73,15 +91,15 @@ use shares::{Admission, admit};
 pub(crate) use spread::{ArrivalPath, PullOnly, is_late};
 use trees::Trees;
 
-/// Maximum number of remembered rumours that neighbours refused before the rumours arrived here.
+/// Maximum number of remembered IDONTWANT messages for rumours that have not arrived here yet.
 const UNWANTED_MAX: usize = 256;
 
-/// Maximum bytes of payload that a node sends on request per [`SERVED_SPAN`]. Each member has a share; further requests
-/// wait.
+/// Maximum bytes of requested payloads that a node sends per [`SERVED_SPAN`]. Each requester is limited to a share of
+/// this. Requests beyond the limit are queued.
 const SERVED_BYTES_MAX: usize = 1 << 20;
 const SERVED_SPAN: Duration = Duration::from_millis(200);
 
-/// Bytes of payload sent on request in the present span.
+/// Bytes of requested payloads that were sent in the current `SERVED_SPAN`.
 #[derive(Debug, Default)]
 struct ServedBytes {
     since: Instant,
@@ -101,28 +119,28 @@ pub(crate) struct Overlay {
     pub(crate) tree_lag: TreeLagEstimator,
     pub(crate) controls: Controls,
     pub(crate) proxies: Proxies,
-    /// The plain members for which this node is a proxy.
+    /// The plain memberlist members to which this node forwards rumours as their proxy.
     pub(crate) clients: Vec<MemberId>,
     pub(crate) unlinked: Unlinked,
     /// Version of the member table with which `links` and `clients` were last reconciled.
     pub(crate) reconciled_version: Option<u64>,
-    /// Number of rings for this cluster size, if links are not discovered.
+    /// Number of rings for the current cluster size. A node that discovers its links always uses the maximum instead.
     pub(crate) rings: usize,
-    /// Only some of the ring links start eager.
+    /// Whether the cluster is so large that only some of the ring links start eager.
     has_sparse_eager_links: bool,
     digests: Digests,
     /// This node's successor and predecessor in the first ring.
     pub(super) ring: Option<(SocketAddr, SocketAddr)>,
-    /// Lag of the predecessor in the ring behind this node, by tree.
+    /// How much later than this node its ring predecessor receives the rumours of each tree.
     predecessor_lag: TreeLagEstimator,
-    /// Number of rumours that each tree has delivered since its last local change, with the time of the first.
+    /// For each tree, the number of rumours delivered since the tree last changed here, and the time of the first.
     delivered_since_change: BTreeMap<u8, (u8, Instant)>,
     served: ServedBytes,
     pub(crate) requests: Requests,
     pub(crate) degraded_at: Option<Instant>,
     pub(crate) is_isolated: bool,
     unwanted: VecDeque<(ShortId, LinkSet)>,
-    /// Trees without a change since the last large rumour, a bit each.
+    /// One bit per tree, which is set if the tree has not changed since its last large rumour.
     unchanged_trees: u64,
 }
 
@@ -131,15 +149,14 @@ impl Overlay {
         Self { links: Links::new(&params.neighbors), ..Self::default() }
     }
 
-    /// Adopts new parameters. Every link that the new parameters still want keeps its place in the trees, and pending
-    /// requests and confirmations keep their deadlines.
+    /// Applies new parameters. Links that remain keep their state in each tree, and pending timeouts keep running.
     pub(super) fn set_params(&mut self, old: &Params, new: &Params) {
         if old.has_overlay() != new.has_overlay() {
-            // Nothing maintains the overlay's state in a mode without one.
+            // A mode without an overlay does not keep this state up to date, so start from scratch.
             *self = Self::new(new);
             return;
         }
-        // The next reconciliation adds the links that are wanted now, and assigns the trees again.
+        // Force the next reconciliation, which adds the new links and reassigns the trees.
         self.reconciled_version = None;
         if old.finds_links() != new.finds_links() || !new.finds_links() && !new.floor {
             for kind in [Kind::Ring, Kind::Floor, Kind::Near] {
@@ -149,7 +166,7 @@ impl Overlay {
         }
         self.set_links(Kind::Static, &new.neighbors);
         if new.gossip_interval.is_none() {
-            // Only gossip ticks send these, so they would wait forever.
+            // Retransmissions are sent at gossip ticks. Without ticks they would stay queued forever.
             self.proxies.repeats = Repeats::default();
         }
     }
@@ -158,7 +175,7 @@ impl Overlay {
     pub(super) fn reconcile_rings(&mut self, table: &Table, me: MemberId, finds_links: bool) {
         self.rings = floor::ring_count(table.live(), self.rings);
         let all = floor::neighbors(table, me, if finds_links { RINGS_MAX } else { self.rings });
-        // With only one other member, that is both successor and predecessor.
+        // In a cluster of two, the other member is both successor and predecessor.
         self.ring = all.first().map(|&next| (next, all.get(1).copied().unwrap_or(next)));
         if !finds_links {
             self.set_links(Kind::Floor, &all);
@@ -173,7 +190,7 @@ impl Overlay {
             all_are_eager || pair.is_none_or(|(mine, theirs)| floor::starts_eager(mine, theirs))
         };
         let (eager, lazy): (Vec<_>, Vec<_>) = all.into_iter().partition(is_eager);
-        // Links that change their kind are removed first.
+        // A link that changes its kind is removed by one of these calls, and added again with the new kind.
         self.set_links(Kind::Ring, &eager);
         self.set_links(Kind::Floor, &lazy);
     }
@@ -191,7 +208,9 @@ impl Overlay {
         changed.len()
     }
 
-    /// Updates the links whose members are live. Returns the addresses of newly live members.
+    /// Marks each link as up or down, according to the member table.
+    ///
+    /// Returns the addresses of the neighbours that have just become live, and may have missed rumours.
     pub(super) fn reconcile_liveness(
         &mut self,
         table: &Table,
@@ -209,10 +228,10 @@ impl Overlay {
             link.clear_doubt();
             let rtt = table.find_addr(link.addr).and_then(|id| table.rtt(id));
             if let Some(rtt) = rtt.filter(|_| link.kind.is_discovered() && link.rtt().is_none()) {
-                // The value was measured before the first rumour on this link.
+                // Seed the link's round-trip time from the member table, so that the first rumour has a good timeout.
                 link.measure(rtt);
             }
-            // A nearby member was reachable before, and needs no digest.
+            // A new near link leads to a member that was already reachable, so that member has missed nothing.
             if up && link.kind != Kind::Near {
                 newly_live.push(link.addr);
             }
@@ -223,14 +242,15 @@ impl Overlay {
         newly_live
     }
 
-    /// Links that carry a tree's payloads.
+    /// Returns the links that carry a tree's payloads: its eager links, without the silent ones.
     pub(super) fn eager(&mut self, tree: u8) -> LinkSet {
         let first = self.links.initially_eager();
         self.trees.eager(tree, first).intersection(self.links.answering())
     }
 
-    /// Returns whether one more payload of `len` bytes may be sent, at the request of `to` or unasked, and counts the
-    /// payload if so.
+    /// Applies the rate limit to a payload of `len` bytes, and counts the payload if it is admitted.
+    ///
+    /// `to` is the member that requested the payload, or `None` if the payload was not requested.
     pub(super) fn may_serve(
         &mut self,
         now: Instant,
@@ -244,7 +264,8 @@ impl Overlay {
         let bytes = self.served.bytes.saturating_add(len);
         let admission =
             match admit(bytes.saturating_sub(1), own.saturating_add(len), SERVED_BYTES_MAX) {
-                // Every member gets one payload, and a payload above the limit goes out alone.
+                // Each member may get at least one payload per span. A payload that exceeds the whole limit is admitted
+                // if it is the first of the span.
                 Admission::OverShare if own == 0 => Admission::Admitted,
                 Admission::Full if self.served.bytes == 0 => Admission::Admitted,
                 admission => admission,
@@ -258,7 +279,7 @@ impl Overlay {
         admission
     }
 
-    /// Time at which waiting requests are served, if any wait.
+    /// Returns the time at which queued requests are served, or `None` if no request is queued.
     pub(super) fn serves_again_at(&self) -> Option<Instant> {
         (!self.requests.is_empty()).then(|| self.served.since + SERVED_SPAN)
     }
@@ -291,7 +312,7 @@ impl Overlay {
         self.unwanted.push_back((id, links));
     }
 
-    /// Removes and returns the links whose other end does not want a rumour that has just arrived.
+    /// Removes and returns the links on which an IDONTWANT for this rumour arrived before the rumour did.
     fn take_unwanted(&mut self, id: ShortId) -> LinkSet {
         let index = self.unwanted.iter().position(|&(other, _)| other == id);
         index.and_then(|index| self.unwanted.remove(index)).map_or(LinkSet::EMPTY, |(_, by)| by)

@@ -1,4 +1,10 @@
-//! Choice between two paths on which a tree's payloads could reach this node.
+//! Decides which of two links should deliver the payloads of a broadcast tree to this node.
+//!
+//! In each tree, a node should receive payloads on exactly one link, its *parent*. Links that carry payloads are
+//! *eager*. *Pruning* a link makes it lazy, so that it carries only ids, and *grafting* makes it eager again.
+//!
+//! Payloads that were in flight still arrive on a link after it has been pruned. The code here must not mistake that
+//! link for the parent, or it would prune the real parent too and cut this node off.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -10,11 +16,12 @@ use crate::broadcast::rumor::ShortId;
 use crate::context::Context;
 use crate::log::debug;
 
-/// Minimum gain for which a link replaces another, besides a fifth of its round trip: less is noise.
+/// Minimum time that a link must save to replace the parent. It must also save a fifth of its round-trip time. Smaller
+/// gains are measurement noise.
 const SWAP_MARGIN: Duration = Duration::from_millis(10);
 
 impl Overlay {
-    /// Handles a payload that arrived first on `link`. Returns the parent of its tree.
+    /// Handles the first copy of a rumour, which arrived on `link`. Returns the tree's parent.
     pub(super) fn on_first_copy(
         &mut self,
         cx: &mut Context,
@@ -22,13 +29,13 @@ impl Overlay {
         link: LinkId,
     ) -> LinkId {
         if !self.was_just_pruned(cx, tree, link) {
-            // The other end treats the link as eager: it has forgotten the PRUNE, or never received it.
+            // The neighbour evidently treats the link as eager, so do the same. It may have missed a PRUNE.
             self.graft(tree, link);
         }
         let eager = self.eager(tree);
         let parent = self.trees.update_parent(tree, link, eager);
         if parent != link {
-            // The sender waits for a confirmation, too.
+            // The caller records the parent as the rumour's source, so the actual sender is confirmed here.
             self.confirm(cx, id, tree, link);
         }
         parent
@@ -51,11 +58,11 @@ impl Overlay {
         let eager = self.eager(tree);
         if !eager.contains(link) {
             if !self.was_just_pruned(cx, tree, link) {
-                // The other end has not received the PRUNE.
+                // The link is lazy here but still carries payloads, so the PRUNE was lost. Send it again.
                 self.prune(cx, tree, link);
             }
         } else if broadcast.parent.is_some_and(|parent| !eager.contains(parent)) {
-            // The first copy was sent before its link was pruned.
+            // The first copy came on a link that has since been pruned. This link must stay, and becomes the parent.
             self.set_parent(tree, id, link);
         } else if let Some(late) = broadcast.late_parent(link) {
             self.set_parent(tree, id, link);
@@ -72,8 +79,8 @@ impl Overlay {
         }
     }
 
-    /// Replaces the link on which a rumour arrived by the link to `addr`, if that would have been faster by a
-    /// sufficient `gain`.
+    /// Makes the link to `addr` the tree's parent, if that link is clearly faster. `gain` is the time by which its
+    /// announcement preceded the payload.
     pub(super) fn consider_swap(
         &mut self,
         cx: &mut Context,
@@ -95,7 +102,7 @@ impl Overlay {
         cx.stats.swaps += 1;
         debug!(tree, by = %addr, ?gain, "tree changed: a faster path was found");
         self.trees.set_parent(tree, better);
-        // If this is lost or dropped, the next id on the link has the same effect.
+        // If this GRAFT is lost, a later announcement on the link leads to another one.
         self.send_urgent(cx, addr, |pending| pending.swaps.push((tree, id)));
         if let Some(worse) = path.link {
             self.prune(cx, tree, worse);

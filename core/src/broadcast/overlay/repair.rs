@@ -1,14 +1,18 @@
-//! Repair of rumours: members exchange recent ids, and ask for missing payloads (Demers et al. 1987 §1.3-1.4).
+//! Anti-entropy for rumours: members compare recent ids, and request the payloads that they lack (Demers et al. 1987
+//! §1.3-1.4).
 //!
-//! Probes carry all recent ids, and their answers carry the differences. If a rumour met a problem, each tick also
-//! sends its id to a neighbour and to a random member.
+//! A *digest* is a list of rumour ids, each with the number of its broadcast tree. There are two kinds:
 //!
-//! Digests carry ids, each with its tree. A member that lacks a rumour reports that at once, so the sender of the
-//! digest goes on with the repair. The payload is requested only when the tree has had its time.
+//! - A *whole* digest lists all recent rumours. Every probe carries one.
+//! - A *hot* digest lists only the rumours for which a loss is suspected. Each gossip tick sends one to a neighbour and
+//!   to a random member.
 //!
-//! If no probe's digest has been answered for ten ticks, ticks also carry all recent ids until a digest is answered, so
-//! that a member that was unreachable catches up soon. A member that has received nothing at all for a while sends such
-//! digests even if they are empty.
+//! Suppose that A sends a digest with a rumour that B lacks. B answers at once that it lacks the rumour, which tells A
+//! to keep spreading the id. B requests the payload later, and only if the tree has not delivered it by then.
+//!
+//! A member that was unreachable must catch up quickly. If no whole digest has been answered for ten ticks, ticks
+//! therefore send whole digests too, until one is answered. After a period without any incoming datagram, the member
+//! sends them even if they are empty, because the answer lists the rumours that it has missed.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -32,17 +36,17 @@ use crate::wire::control::{Branch, Entries, Entry};
 use crate::wire::envelope::Envelope;
 use crate::wire::packet::PART_OVERHEAD;
 
-/// Number of ticks without an answer to a whole digest after which ticks carry whole digests themselves.
+/// Number of ticks without an answer to a whole digest, after which every tick sends a whole digest.
 const WHOLE_AFTER: u32 = 10;
 
-/// Age up to which a rumour counts as new in answers to digests.
+/// Maximum age of a rumour that is not under repair but is still listed in the answer to a hot digest.
 const NEW_FOR: Duration = Duration::from_secs(1);
 
-/// Maximum number of ids in a digest: the capacity of a datagram of the usual size, fewer where datagrams are shorter.
-/// If more rumours are recent, whole digests take turns.
+/// Maximum number of ids in a digest. This many fit a datagram of the default size. If there are more recent rumours,
+/// successive whole digests list different pages of them.
 const DIGEST_IDS_MAX: usize = 128;
 
-/// Number of probe intervals within which a datagram normally arrives, if only an ack.
+/// Number of probe intervals without any incoming datagram after which this node assumes that it was cut off.
 const USUAL_PROBES: u32 = 3;
 
 /// Maximum number of remembered members that got a whole digest and may still answer.
@@ -60,19 +64,19 @@ struct SentDigest {
 pub(crate) struct Digests {
     /// Digests of the last tick.
     sent: SmallVec<[SentDigest; 2]>,
-    /// Number of gossip ticks with a repair so far.
+    /// Number of gossip ticks that have run with repair enabled.
     pub(crate) ticks: u32,
-    /// The member that got a whole digest with the last probe, until it answers.
+    /// The target of the last probe that carried a whole digest. `None` once the digest has been answered.
     probed: Option<SocketAddr>,
-    /// The tick at which a whole digest was answered last, or there was nothing to compare.
+    /// The last tick at which a whole digest was answered, or at which there were no recent rumours.
     compared_at: u32,
     /// Number of whole digests that were answered.
     comparisons: u32,
-    /// While a whole digest is due: the members that got one, the last first.
+    /// `Some` while ticks must send whole digests. Holds their latest recipients, newest first.
     whole: Option<SmallVec<[SocketAddr; 4]>>,
     /// Time of the last datagram of any kind.
     datagram_at: Instant,
-    /// No datagram arrived for longer than usual, and no whole digest has been answered since.
+    /// Whether this node received nothing for an unusually long time, and has not had a whole digest answered since.
     was_cut_off: bool,
 }
 
@@ -116,7 +120,7 @@ impl Overlay {
             return;
         }
         let near = self.digest_to_neighbor(cx, table, me, &ids);
-        // A whole digest may go to the same neighbour: there may be no other member.
+        // A whole digest may go to the neighbour chosen above, because that may be the only other member.
         let except = near.filter(|_| !is_whole);
         if let Some(addr) = random_digest_target(cx, table, me, except) {
             self.send_digest(cx, scope, addr, ids.clone());
@@ -155,8 +159,8 @@ impl Overlay {
         broadcasts.page_since(then, turn, max).filter(is_news).collect()
     }
 
-    /// Like [`digest_ids`](Self::digest_ids), plus new rumours that are not under repair here: the requester may lack
-    /// them.
+    /// Returns the ids for the answer to a digest. These are the [`digest_ids`](Self::digest_ids), plus very recent
+    /// rumours that are not under repair here, because the requester may lack those too.
     fn answer_ids(&self, cx: &Context, scope: DigestScope, known: &[ShortId]) -> Vec<ShortId> {
         let mut ids = self.digest_ids(cx, scope, known);
         if scope == DigestScope::Hot {
@@ -260,7 +264,8 @@ impl Overlay {
         ids.iter().filter_map(|&id| Some((broadcasts.get(id)?.tree, id))).collect()
     }
 
-    /// Handles a digest: compares its ids, and answers with a digest if asked for.
+    /// Handles a received digest. If `wants` is set, replies with the ids that this node lacks, and with a digest of
+    /// that scope for the ids that the sender did not list.
     pub(super) fn on_digest(
         &mut self,
         cx: &mut Context,
@@ -271,7 +276,7 @@ impl Overlay {
         entries: Entries<'_, Branch>,
     ) {
         let (mut lacking, mut known) = (Vec::new(), Vec::new());
-        // Our own digests are no longer, and each id costs a lookup.
+        // Each id costs a lookup, so ignore any ids beyond the number that a valid digest can have.
         for Branch { tree, id } in entries.iter().take(DIGEST_IDS_MAX) {
             let id = ShortId(id);
             if rumors.knows(id) {
@@ -341,7 +346,7 @@ fn digest_ids_max(cx: &Context) -> usize {
     (room / Branch::LEN).clamp(1, DIGEST_IDS_MAX)
 }
 
-/// Draws a member that understands digests.
+/// Chooses a random live member that supports digests.
 fn random_digest_target(
     cx: &mut Context,
     table: &Table,

@@ -1,4 +1,4 @@
-//! Requests for payloads beyond the present sending limit.
+//! The queue of other members' requests for rumour payloads, which wait because this node has reached its rate limit.
 
 use alloc::collections::VecDeque;
 use core::net::SocketAddr;
@@ -8,11 +8,12 @@ use super::shares::{Admission, admit};
 use crate::broadcast::rumor::ShortId;
 use crate::time::Instant;
 
-/// Maximum time until a requested payload arrives, most often over a stream. Requests that waited longer are dropped.
+/// Time for which a requester waits for a large payload, which normally comes over TCP. Queued requests that are older
+/// are dropped.
 pub(super) const FETCH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum number of waiting requests. Each member has a share. Further requests get no answer, and their senders ask
-/// another member.
+/// Maximum number of queued requests. Each member is limited to a share of this. A rejected request gets no answer, so
+/// its sender times out and asks another member.
 const REQUESTS_MAX: usize = 256;
 
 /// A member's request for a payload.
@@ -20,7 +21,7 @@ const REQUESTS_MAX: usize = 256;
 pub(crate) struct Request {
     pub(crate) to: SocketAddr,
     pub(crate) id: ShortId,
-    /// Whether the payload is sent outside any tree.
+    /// Whether the request bypasses the broadcast tree. The reply is then flagged, so that it does not change the tree.
     pub(crate) off_tree: bool,
     /// Time of the member's last request.
     pub(crate) since: Instant,
@@ -33,7 +34,7 @@ pub(crate) struct Requests {
 }
 
 impl Requests {
-    /// Adds a request; repetitions count once.
+    /// Queues a request. A repeated request only refreshes the time of the existing entry.
     pub(crate) fn add(&mut self, request: Request) -> Admission {
         let is_same = |other: &&mut Request| (other.to, other.id) == (request.to, request.id);
         if let Some(same) = self.waiting.iter_mut().find(is_same) {
@@ -48,7 +49,7 @@ impl Requests {
         admission
     }
 
-    /// Takes out all requests. The caller adds unserved requests again, in the same order.
+    /// Removes and returns all requests. The caller must add those that it cannot serve again, in the same order.
     pub(crate) fn take(&mut self) -> VecDeque<Request> {
         core::mem::take(&mut self.waiting)
     }

@@ -1,4 +1,7 @@
-//! Outgoing control messages: GRAFT, PRUNE, IHAVE and IDONTWANT.
+//! Queues the control messages of the broadcast trees, and applies their local effects.
+//!
+//! In each tree, a link is *eager* (it carries payloads) or *lazy* (it carries only rumour ids). GRAFT makes a link
+//! eager, and PRUNE makes it lazy. IHAVE announces an id. IDONTWANT tells a neighbour not to send a payload.
 
 use core::net::SocketAddr;
 
@@ -11,7 +14,7 @@ use crate::outbox::Intent;
 use crate::time::Instant;
 
 impl Overlay {
-    /// Makes a link eager in a tree; `true` if it was not.
+    /// Makes a link eager in a tree, without sending a message. Returns `true` if the link was lazy.
     pub(super) fn graft(&mut self, tree: u8, link: LinkId) -> bool {
         let first = self.links.initially_eager();
         let is_new = self.trees.graft(tree, link, first);
@@ -21,13 +24,13 @@ impl Overlay {
         is_new
     }
 
-    /// Makes a link lazy in a tree.
+    /// Makes a link lazy in a tree, without sending a message.
     pub(super) fn prune_locally(&mut self, now: Instant, tree: u8, link: LinkId) {
         let first = self.links.initially_eager();
         self.trees.prune(now, tree, link, first);
     }
 
-    /// Makes a link lazy in a tree at both ends.
+    /// Makes a link lazy in a tree, and sends PRUNE so that the neighbour does the same.
     pub(crate) fn prune(&mut self, cx: &mut Context, tree: u8, link: LinkId) {
         self.prune_locally(cx.now, tree, link);
         self.on_tree_changed(tree);
@@ -76,7 +79,7 @@ impl Overlay {
         matches!(due, Due::Now | Due::Later)
     }
 
-    /// Sends announcements whose delay is over.
+    /// Sends the batched announcements, if their deadline has passed.
     pub(super) fn flush_announcements(&mut self, cx: &mut Context) {
         if self.controls.deadline().is_some_and(|at| at <= cx.now) {
             for to in self.controls.flush() {

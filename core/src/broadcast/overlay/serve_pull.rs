@@ -1,4 +1,6 @@
-//! Serves requests for payloads, within a rate limit.
+//! Answers other members' requests for the payloads of rumours that they have missed.
+//!
+//! A payload goes in a datagram if it fits, and over TCP otherwise. Requests that exceed the rate limit are queued.
 
 use alloc::sync::Arc;
 use core::net::SocketAddr;
@@ -12,7 +14,7 @@ use crate::membership::Membership;
 use crate::outbox::Intent;
 use crate::streams::Streams;
 
-/// Whether a payload is sent outside any tree.
+/// Whether a request bypasses the broadcast tree. The reply is then flagged, so that it does not change the tree.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct OffTree(pub(crate) bool);
 
@@ -27,7 +29,7 @@ impl Broadcast {
         id: ShortId,
         OffTree(off_tree): OffTree,
     ) {
-        // Earlier requests come first, if they are due.
+        // Serve the queued requests first, so that a new request cannot overtake them.
         self.serve_queued_requests(cx, membership, streams);
         self.answer_request(cx, membership, streams, Request { to, id, off_tree, since: cx.now });
     }
@@ -96,7 +98,7 @@ impl Broadcast {
         }
         for request in self.overlay.requests.take() {
             if cx.now.saturating_since(request.since) >= FETCH_TIMEOUT {
-                // The member has asked another holder by now.
+                // The requester has timed out by now, and has asked another member.
                 cx.stats.pulls_unanswered += 1;
             } else if !self.is_known_to(request.to, request.id) {
                 self.answer_request(cx, membership, streams, request);

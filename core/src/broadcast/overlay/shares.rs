@@ -1,9 +1,9 @@
-//! Fair shares of limits common to all peers, so that a single peer cannot use up a limit.
+//! Per-peer quotas for resources that all peers share, so that a single peer cannot exhaust a resource.
 
-/// Decision on a peer's use of a shared limit.
+/// The result of a quota check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Admission {
-    /// Admitted.
+    /// The peer may use the resource.
     Admitted,
     /// Rejected: usage is high, and the peer has used up its share.
     OverShare,
@@ -14,8 +14,10 @@ pub(crate) enum Admission {
 /// A peer's share is the limit divided by this.
 const SHARE: usize = 8;
 
-/// Decides whether a peer that uses `own` may use one more, where all peers together use `used` of `max`. Below half
-/// of `max` any peer is admitted, because a busy neighbour is no attacker. Above that, a peer gets only its fair share.
+/// Decides whether a peer may use one more unit of a resource.
+///
+/// The resource has `max` units. `used` of them are in use, and `own` of those by this peer. The quota applies only
+/// when at least half of the resource is in use, so that one legitimately busy neighbour is not throttled.
 pub(crate) const fn admit(used: usize, own: usize, max: usize) -> Admission {
     if used >= max {
         Admission::Full

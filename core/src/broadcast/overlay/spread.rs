@@ -1,4 +1,10 @@
-//! Arrival of rumours: their path, and the consequences for trees. The [strategies](crate::broadcast::strategy) forward them.
+//! Updates the broadcast trees when the payload of a rumour arrives, either for the first time or as a duplicate.
+//!
+//! A copy is *off-tree* if a member pulled it outside the tree, here or at an earlier hop. Such a copy says nothing
+//! about the tree's links. A tree's *lag* is the delay between the first news of a rumour and its arrival along the
+//! tree. A rumour is *calm* if it arrived without any sign of loss, and is then announced to only a few neighbours.
+//!
+//! The [strategies](crate::broadcast::strategy) do the actual forwarding.
 
 use core::time::Duration;
 
@@ -25,18 +31,19 @@ const LATE: Duration = Duration::from_millis(100);
 /// Maximum time that a rumour is assumed to take along one link.
 const LINK_DELAY_MAX: Duration = Duration::from_millis(300);
 
-/// Number of rumours of a changed tree that are announced along all links.
+/// Number of rumours that are announced on all links after a tree has changed.
 const SETTLED: u8 = 3;
 
-/// Time for which rumours of a changed tree are announced along all links: many may be on their way when a tree
-/// changes, each by the links of its time.
+/// Minimum time for which rumours are announced on all links after a tree has changed. Many rumours may still be
+/// travelling along the old links.
 const SETTLES_FOR: Duration = Duration::from_secs(1);
 
-/// Number of rumours of a tree after which upstream members have found their fastest paths too, so that the tree's lag
-/// is stable.
+/// Number of rumours after which a changed tree's lag counts as stable. By then the upstream members have found their
+/// fastest paths too.
 const STABLE_LAG_AFTER: u8 = 8;
 
-/// The tree in a confirmation of a rumour that has no state here. The recipient knows the right one.
+/// Placeholder for the tree number when confirming a rumour that has no state here. The recipient knows the real
+/// number.
 const TREE_UNKNOWN: u8 = 0;
 
 /// Path by which a copy of a rumour arrived.
@@ -46,7 +53,7 @@ pub(crate) struct ArrivalPath {
     pub(crate) off_tree: bool,
 }
 
-/// Whether a rumour is sent on request only.
+/// Whether a rumour is only announced, so that neighbours must request its payload.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PullOnly(pub(crate) bool);
 
@@ -57,17 +64,18 @@ impl Overlay {
         if !params.has_overlay() {
             return ArrivalPath::default();
         }
-        // A payload comes over a stream only on request.
+        // A payload on a TCP stream has a source address that matches no link. It always answers a request, so
+        // attribute it to the member that was asked.
         let asked = || self.missing.last_asked(arrival.key.short());
         let link = self.links.find(arrival.from);
         let link = link.or_else(|| self.links.find(asked()?));
-        // A bare copy has no off-tree flag, so infer the flag from this node's own request.
+        // A plain memberlist message has no off-tree flag, so infer the flag from this node's own request.
         let answers = matches!(arrival.source, Source::Content)
             && self.missing.answers_off_tree(arrival.key.short(), arrival.from);
         ArrivalPath { link, off_tree: arrival.off_tree || answers }
     }
 
-    /// Adds the state of a rumour that is new here.
+    /// Starts tracking a rumour that this node has just received or started.
     pub(crate) fn track_broadcast(&mut self, cx: &mut Context, rumor: &Rumor, path: ArrivalPath) {
         let id = rumor.key.short();
         let trees = cx.params.trees;
@@ -85,14 +93,14 @@ impl Overlay {
         if let Some(missing) = self.missing.remove(id) {
             for holder in missing.holders() {
                 let Some(link) = self.links.find(holder.addr) else { continue };
-                // A holder needs no copy, even if its link carries payloads from now on.
+                // A member that has announced the rumour needs no copy, even if its link has become eager.
                 broadcast.known_by.insert(link);
                 if holder.was_asked() && holder.distance != Distance::Far {
                     broadcast.requested_on.insert(link);
                 }
             }
-            // A member may lie and announce a rumour before it exists. That must not make a tree look slow, or another
-            // path fast.
+            // A malicious member could announce a rumour before it exists, to make the tree look slow or its own link
+            // look fast. So announcements count no earlier than the rumour can have started.
             let earliest = earliest_start(cx.now, rumor);
             broadcast.far_since = missing.far_since().map(|since| since.max(earliest));
             let first = missing.first_near().map(|near| (near.addr, near.since.max(earliest)));
@@ -130,8 +138,8 @@ impl Overlay {
         self.on_link_payload(cx.now, link);
         let has_trees = cx.params.has_trees();
         let Some(broadcast) = self.broadcasts.get_mut(id) else {
-            // The state is gone, or the rumour came bare before and has another id. Without a
-            // confirmation the sender would take the link for dead.
+            // The rumour has no state here. Either the state has expired, or the rumour first arrived as a plain
+            // memberlist message with another id. Confirm anyway, or the sender would consider the link dead.
             if has_trees {
                 self.confirm(cx, id, TREE_UNKNOWN, link);
             }
@@ -150,8 +158,9 @@ impl Overlay {
         self.confirm(cx, id, tree, link);
     }
 
-    /// Handles a rumour that its tree delivers, or would deliver, after repair already has: the tree was only slower.
-    /// Downstream members are notified, so that they learn the tree's lag.
+    /// Handles the tree's delivery of a rumour that this node has already pulled. The tree was not broken, only slow.
+    ///
+    /// This node records the lag. It also notifies its children in the tree, so that they can measure their own lag.
     pub(super) fn on_tree_caught_up(&mut self, cx: &mut Context, id: ShortId, link: LinkId) {
         let was_pulled = |state: &&mut BroadcastState| state.phase.is_off_tree();
         let Some(broadcast) = self.broadcasts.get_mut(id).filter(was_pulled) else { return };
@@ -167,16 +176,17 @@ impl Overlay {
 
     // ── Forwarding ───────────────────────────────────────────────────────────────────────────────────
 
-    /// Returns whether recipients would attribute copies of a rumour to the tree although no tree brought them: bare
-    /// messages carry no flag for that.
+    /// Returns whether forwarding a rumour would make recipients think that it came along the tree, although it did
+    /// not. This happens with plain memberlist messages, which have no off-tree flag.
     pub(super) fn would_mislead(&self, rumor: &Rumor) -> bool {
         let broadcast = self.broadcasts.get(rumor.key.short());
         matches!(rumor.id, RumorId::Content(_))
             && broadcast.is_some_and(|broadcast| broadcast.phase.is_off_tree())
     }
 
-    /// Returns whether a tree has brought some rumours since its last change here. The first ones are announced to all
-    /// neighbours, which shows the fastest paths.
+    /// Counts a rumour, and returns whether its tree has been unchanged for long enough to reduce announcements.
+    ///
+    /// Until then, rumours are announced to all neighbours, which lets them find the fastest paths.
     pub(crate) fn is_settled(&mut self, now: Instant, tree: u8) -> bool {
         let (brought, first) = self.delivered_since_change.entry(tree % TREES).or_insert((0, now));
         let is_settled = *brought >= SETTLED && now.saturating_since(*first) >= SETTLES_FOR;
@@ -184,16 +194,18 @@ impl Overlay {
         is_settled
     }
 
-    /// Returns whether a tree has brought enough rumours since its last change here to know its usual lag.
+    /// Returns whether a tree has delivered enough rumours since its last change for its lag estimate to be reliable.
     pub(super) fn has_stable_lag(&self, tree: u8) -> bool {
         self.delivered_since_change
             .get(&(tree % TREES))
             .is_some_and(|&(brought, _)| brought >= STABLE_LAG_AFTER)
     }
 
-    /// Returns the links on which a calm rumour is announced: the successor in the ring, so that every member learns of
-    /// the rumour twice; a parent that waits for a confirmation; and a rotating third neighbour, for which this may be
-    /// a faster path.
+    /// Selects the links, out of `links`, on which a calm rumour is announced:
+    ///
+    /// - The successor in the ring, so that every member has a second source besides the tree.
+    /// - The link on which the rumour arrived, if that neighbour expects a confirmation.
+    /// - One more neighbour, in rotation, which may discover that this node is a faster source.
     pub(crate) fn calm_announcement_links(
         &self,
         links: LinkSet,
@@ -216,7 +228,7 @@ impl Overlay {
         few.intersection(links)
     }
 
-    /// Returns the live links whose members understand envelopes.
+    /// Returns the links to live members that understand Rumormill's messages, and not only memberlist's.
     pub(crate) fn envelope_links(&self, table: &Table, me: MemberId) -> LinkSet {
         let mut ours = self.links.live(table, me);
         for link in ours.iter() {
@@ -235,8 +247,10 @@ pub(crate) fn is_late(rumor: &Rumor) -> bool {
     Duration::from_millis(rumor.age_ms.into()) >= LATE
 }
 
-/// Earliest possible start of a rumour: its age states how long members held it, and each link is given
-/// [`LINK_DELAY_MAX`]. A bare rumour states no age.
+/// Returns the earliest time at which a rumour can have started.
+///
+/// The rumour's age covers the time spent inside members, and [`LINK_DELAY_MAX`] is added for each hop. A plain
+/// memberlist message has no age, so there is no bound for it.
 fn earliest_start(now: Instant, rumor: &Rumor) -> Instant {
     if matches!(rumor.id, RumorId::Content(_)) {
         return Instant::ZERO;

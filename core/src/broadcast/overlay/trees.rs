@@ -1,16 +1,17 @@
-//! Assignment of links to trees: the links that carry payloads in each tree (Plumtree §3.2).
+//! This node's part of each broadcast tree: the links that carry the tree's payloads (Plumtree §3.2).
 //!
-//! A link is eager or lazy in each tree: eager links carry payloads, lazy links ids. Configured and discovered links
-//! start eager, so that the first rumour of a tree floods and finds the fastest paths; every duplicate makes a link
-//! lazy, and the remaining links form a tree. The floor's links start lazy: they serve when other links fail.
+//! In each tree, a link is either *eager* and carries payloads, or *lazy* and carries only rumour ids. Most links start
+//! eager, so the first rumour of a tree floods the cluster. Each duplicate then *prunes* its link, which makes the link
+//! lazy. The remaining eager links form a tree of the fastest paths. Fallback links in the ring (the *floor*) start
+//! lazy, and are used when other links fail.
 //!
-//! With many rumours in flight, payloads sent before a link was pruned still arrive on that link, and may arrive first.
-//! A node that took the pruned link for the tree's would prune the remaining link too, and be cut off. So each tree
-//! records its *parent*: the link that delivers its payloads until another link replaces it.
+//! Each tree records its *parent*, the link that delivers its payloads to this node. Suppose that this node receives a
+//! rumour from A and from B, and prunes B. B has already sent the next rumour, and that copy arrives before A's.
+//! Without a recorded parent, this node would prune A because of the duplicate, and be cut off.
 //!
-//! The tree of a rumour follows from its origin's name, or is chosen by the origin, so that rumours take the shortest
-//! paths from there. Origins share trees only if there are more members than trees: simultaneous rumours may prune
-//! different links of a cycle, and cut members off until they request payloads.
+//! There are up to 64 trees, so that rumours take the shortest paths from their origin. The origin either chooses a
+//! tree, or the tree follows from the origin's name. Sharing a tree has a cost. Simultaneous rumours from two origins
+//! may prune different links of a cycle, which cuts members off until they request the payloads.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -31,11 +32,12 @@ pub(super) const BACK_OFF: Duration = Duration::from_secs(5);
 /// Maximum number of links in back-off; the oldest back-off ends early.
 const BACK_OFFS_MAX: usize = 256;
 
-/// Number of coordinate axes whose signs select a tree: 2^6 = 64 trees.
+/// Number of axes of the network coordinate that select a shared tree. The sign on each axis gives one bit of its
+/// number.
 const SIGNS: usize = 6;
 const _: () = assert!(1 << SIGNS == TREES as usize);
 
-/// Distance from an axis in microseconds beyond which a node counts as on one side.
+/// Distance from zero, in microseconds, that a coordinate must have before its sign counts.
 const AXIS_MARGIN: i64 = 5_000;
 
 /// A link that was pruned from a tree.
@@ -56,27 +58,33 @@ pub(crate) struct Trees {
     back_offs: VecDeque<BackOff>,
     /// This node's exclusive tree; `None` if there are more members than trees.
     unshared: Option<u8>,
-    /// Sign of this node's coordinate on each axis, a bit each; `None` if the node has always been near all axes.
+    /// The signs of this node's network coordinate, one bit per axis. `None` if no component has exceeded
+    /// `AXIS_MARGIN`.
     sides: Option<u8>,
     /// Number of times that a link became eager or lazy.
     pub(crate) flips: u64,
 }
 
 impl Trees {
-    /// Returns the tree of a rumour, out of `trees`. Bare messages have no origin and use tree 0.
+    /// Returns the default tree of a rumour, from a hash of its origin's name. Plain memberlist messages have no
+    /// origin, and use tree 0.
     pub(crate) fn of(id: &RumorId, trees: u8) -> u8 {
         let RumorId::Numbered { origin, .. } = id else { return 0 };
         Self::of_origin(origin.as_bytes(), trees)
     }
 
-    /// Tree for this node's rumours. A shared tree is common to near nodes, because they have the same best paths.
-    /// `None` where no node is far away: names then spread the nodes over all trees.
+    /// Returns the tree that this node chooses for its own rumours.
+    ///
+    /// If trees must be shared, nearby nodes choose the same tree, because their best paths are the same. Returns
+    /// `None` if all nodes are close together. The hash of the name then spreads them over all trees.
     pub(crate) fn own(&self) -> Option<u8> {
         self.unshared.or(self.sides)
     }
 
-    /// Distributes the trees after a change of members. If there are enough trees, each member has a tree alone. In the
-    /// order of names, each gets the tree of its name, or the next free tree: so hardly any other member changes trees.
+    /// Assigns this node a tree of its own, if there are at least as many trees as members.
+    ///
+    /// Every member computes the same assignment. In the order of their names, each member takes the tree that its name
+    /// hashes to, or the next free tree. A membership change therefore moves few members to another tree.
     pub(super) fn assign_trees(&mut self, table: &Table, me: MemberId, trees: u8) {
         self.unshared = None;
         if table.live() > usize::from(trees) {
@@ -96,7 +104,8 @@ impl Trees {
         }
     }
 
-    /// Updates the signs from a new coordinate. Near an axis the previous sign stays, for hysteresis.
+    /// Updates the signs from a new network coordinate. A component near zero keeps its previous sign, to avoid
+    /// flapping.
     pub(crate) fn set_coordinate(&mut self, at: &Coordinate) {
         for (axis, micros) in at.micros().into_iter().enumerate().take(SIGNS) {
             if micros.abs() > AXIS_MARGIN {
@@ -121,12 +130,12 @@ impl Trees {
         &mut self.eager[usize::from(tree % TREES)]
     }
 
-    /// The eager links of a tree; `first` are the links that begin eager.
+    /// Returns the eager links of a tree. `first` is the initial set, which applies if no tree has been used yet.
     pub(super) fn eager(&mut self, tree: u8, first: LinkSet) -> LinkSet {
         *self.tree(tree, first)
     }
 
-    /// Makes a link eager; `true` if it was not.
+    /// Makes a link eager. Returns `true` if it was lazy.
     pub(super) fn graft(&mut self, tree: u8, link: LinkId, first: LinkSet) -> bool {
         let eager = self.tree(tree, first);
         let was = eager.contains(link);
@@ -135,7 +144,7 @@ impl Trees {
         !was
     }
 
-    /// Makes a link lazy; `true` if it was eager. For a while, the link does not count as a faster path.
+    /// Makes a link lazy, and starts its back-off. Returns `true` if it was eager.
     pub(crate) fn prune(&mut self, now: Instant, tree: u8, link: LinkId, first: LinkSet) -> bool {
         let eager = self.tree(tree, first);
         let was = eager.contains(link);
@@ -150,7 +159,7 @@ impl Trees {
         was
     }
 
-    /// Returns whether a link was pruned from a tree within a time, at most [`BACK_OFF`].
+    /// Returns whether a link was pruned from a tree within the last `within`. Prunes are remembered for [`BACK_OFF`].
     pub(super) fn was_pruned(
         &mut self,
         now: Instant,
@@ -166,8 +175,9 @@ impl Trees {
         pruned.any(|back_off| lasts(back_off, within))
     }
 
-    /// Records a payload that arrived first on `link`. Returns the tree's parent: that link, unless it was pruned while
-    /// the payload was in flight.
+    /// Records that the first copy of a rumour arrived on `link`, and returns the tree's parent.
+    ///
+    /// `link` becomes the parent, unless it has been pruned and the current parent is still eager.
     pub(super) fn update_parent(&mut self, tree: u8, link: LinkId, eager: LinkSet) -> LinkId {
         let parent = self.parent(tree);
         match parent.filter(|&parent| eager.contains(parent)) {
@@ -196,7 +206,7 @@ impl Trees {
         }
     }
 
-    /// Makes a link eager in every tree, because a member without trees has appeared at its other end.
+    /// Makes a link eager in every tree. This is for a neighbour that has just become live, and has no tree state yet.
     pub(super) fn graft_everywhere(&mut self, link: LinkId) {
         for eager in &mut self.eager {
             self.flips += u64::from(!eager.contains(link));

@@ -31,8 +31,8 @@ const RESIGN_WITHIN: Duration = Duration::from_millis(6);
 
 /// Number of anchors at which the radius first doubles. It doubles again with every `ANCHORS_PER_DOUBLING` anchors.
 ///
-/// With a fixed radius, every member of a widely scattered cluster would become an anchor. The first anchor of each zone
-/// is not counted.
+/// With a fixed radius, every member of a widely scattered cluster would become an anchor. The first anchor of each
+/// zone is not counted.
 const RADIUS_GROWS_FROM: usize = 24;
 const ANCHORS_PER_DOUBLING: usize = 4;
 
@@ -46,8 +46,8 @@ const NEARER_BY: Duration = Duration::from_millis(2);
 
 /// Timeout of a ping to an anchor.
 ///
-/// A new anchor gets `PINGS_MAX` pings. The shortest round-trip time is used, because a single ping may have waited in a
-/// queue. An anchor that answers none of the pings is treated as unreachable.
+/// A new anchor gets `PINGS_MAX` pings. The shortest round-trip time is used, because a single ping may have waited in
+/// a queue. An anchor that answers none of the pings is treated as unreachable.
 const PING_TIMEOUT: Duration = Duration::from_secs(1);
 const PINGS_MAX: u8 = 3;
 

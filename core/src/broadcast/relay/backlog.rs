@@ -1,8 +1,8 @@
 //! The queue of this node's own broadcasts on the relay route, and the window that limits their rate.
 //!
-//! A broadcast is sent in *pieces* that each fit a datagram. Every piece also loads the other members, which must receive
-//! and relay it. The sender of a broadcast (its *origin*) therefore limits its bytes in flight to a *window*. A piece is
-//! in flight until the whole cluster has acknowledged it.
+//! A broadcast is sent in *pieces* that each fit a datagram. Every piece also loads the other members, which must
+//! receive and relay it. The sender of a broadcast (its *origin*) therefore limits its bytes in flight to a *window*. A
+//! piece is in flight until the whole cluster has acknowledged it.
 //!
 //! The window shrinks when an ack reports congestion at any relay, and grows otherwise. Broadcasts that do not fit the
 //! window wait in the backlog. A long backlog applies backpressure to the application's writers.
@@ -32,13 +32,15 @@ const WINDOW_MAX: usize = 4 << 20;
 /// While the backlog is empty, a reduced window also doubles at this interval, up to its initial size.
 const CAUTION_FOR: Duration = Duration::from_secs(1);
 
-/// Backlog size in bytes at which writers should wait, unless the window is smaller. This suffices to keep the window full.
+/// Backlog size in bytes at which writers should wait, unless the window is smaller. This suffices to keep the window
+/// full.
 const WAITING_BYTES_MAX: usize = 64 << 10;
 
 /// Maximum burst, in bytes, of the token bucket for direct copies.
 ///
-/// An origin saves a hop if it sends a piece directly to every region, instead of delegating the piece to one relay. Such
-/// copies may use an eighth of its uplink. The burst is also limited to the bytes that it can send in `DIRECT_TIME_MAX`.
+/// An origin saves a hop if it sends a piece directly to every region, instead of delegating the piece to one relay.
+/// Such copies may use an eighth of its uplink. The burst is also limited to the bytes that it can send in
+/// `DIRECT_TIME_MAX`.
 const DIRECT_BYTES_MAX: usize = 48 << 10;
 const DIRECT_TIME_MAX: Duration = Duration::from_millis(40);
 

@@ -2,8 +2,8 @@
 //!
 //! A *duty* is the obligation to deliver one piece of a broadcast to a set of members, the *scope*. The duty comes from
 //! the local application, or from the member that sent the piece (the *parent*). This node splits the scope into parts,
-//! and creates a *task* for each part. When all tasks have ended, the duty is finished, and this node reports that to the
-//! parent with a second, *deferred* ack.
+//! and creates a *task* for each part. When all tasks have ended, the duty is finished, and this node reports that to
+//! the parent with a second, *deferred* ack.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;

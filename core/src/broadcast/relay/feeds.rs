@@ -1,7 +1,7 @@
 //! Detects the broadcasts that this node has missed on the relay route.
 //!
-//! A *feed* is the sequence of broadcasts from one boot of one origin. The origin numbers them with consecutive *serials*.
-//! A *gap* is a range of serials that are known to exist but have not arrived completely.
+//! A *feed* is the sequence of broadcasts from one boot of one origin. The origin numbers them with consecutive
+//! *serials*. A *gap* is a range of serials that are known to exist but have not arrived completely.
 //!
 //! For example, if serial 7 arrives after serial 4, then 5 and 6 form a gap. `repair.rs` requests them. If they do not
 //! arrive in time, this node gives up the gap and reports a loss to the application.

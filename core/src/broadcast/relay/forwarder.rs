@@ -1,7 +1,8 @@
 //! Chooses the relays to which this node sends a piece of a broadcast, and replaces relays that fail.
 //!
-//! Each piece comes with a *scope*, the set of members that must receive it. Delivering a piece to its scope is a *duty*.
-//! Most scopes are *spans*. A span is a range of member keys (hashes of names) within one *region* of nearby members.
+//! Each piece comes with a *scope*, the set of members that must receive it. Delivering a piece to its scope is a
+//! *duty*. Most scopes are *spans*. A span is a range of member keys (hashes of names) within one *region* of nearby
+//! members.
 //!
 //! Suppose that this node receives a piece whose span contains the members A to L:
 //!
@@ -194,7 +195,8 @@ impl Forwarder {
                 plan.spans.extend(
                     others.filter_map(|&(region, _)| self.layout.whole_region(region, turn)),
                 );
-                // The start of the local region's span rotates too. Otherwise an origin would always use the same relays.
+                // The start of the local region's span rotates too. Otherwise an origin would always use the same
+                // relays.
                 let Some(own) = self.layout.whole_region(self.my_region, turn) else { return plan };
                 own
             }
@@ -298,8 +300,8 @@ impl Forwarder {
                 .is_some_and(|record| record.state.is_live() && record.name != task.fragment.origin)
         };
         let candidates = self.layout.members(span).filter(lacks);
-        // A relay at the edge of a wide region adds latency for all members that it serves. Short pieces therefore prefer
-        // a central relay. Long pieces use any relay, because they need the bandwidth of every member.
+        // A relay at the edge of a wide region adds latency for all members that it serves. Short pieces therefore
+        // prefer a central relay. Long pieces use any relay, because they need the bandwidth of every member.
         let is_short = task.fragment.wire_len() * FANOUT_MAX <= FANOUT_BYTES;
         let is_central =
             |&member: &MemberId| table.get(member).is_some_and(|record| !record.is_remote());
@@ -324,8 +326,8 @@ impl Forwarder {
         {
             return self.send(cx, relay, Task { scope: Scope::Detour(span), ..task });
         }
-        // A member that is probably dead gets a single attempt, and only if no other copy is queued for it. It therefore
-        // cannot stall the origin's writers.
+        // A member that is probably dead gets a single attempt, and only if no other copy is queued for it. It
+        // therefore cannot stall the origin's writers.
         let is_idle =
             || self.transport.peers().get(member).is_none_or(|peer| peer.queue.is_empty());
         if may_retry && (fitness <= Fitness::Silent || task.failures == 0 && is_idle()) {

@@ -1,7 +1,8 @@
 //! The sorted list of members on the relay route, and the division of that list among relays.
 //!
 //! Members are sorted by *region* (a group of nearby members) and then by *key* (a hash of the member's name). A *span*
-//! is a range of keys within one region, and may wrap around. A sender gives each relay a span to deliver a broadcast to.
+//! is a range of keys within one region, and may wrap around. A sender gives each relay a span to deliver a broadcast
+//! to.
 //!
 //! Because a span is a range and not a list, member lists need not agree. If the relay knows a member in the span that
 //! the sender did not know, that member still gets the broadcast.

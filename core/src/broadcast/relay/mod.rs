@@ -12,8 +12,8 @@
 //!
 //! - A *duty* is this node's obligation to deliver one piece to one scope.
 //! - A *ticket* is the number by which an ack refers to a copy.
-//! - A *feed* is the sequence of broadcasts from one boot of one origin. A *serial* is a broadcast's number in its feed.
-//!   Feed and serial together are the broadcast's *position*.
+//! - A *feed* is the sequence of broadcasts from one boot of one origin. A *serial* is a broadcast's number in its
+//!   feed. Feed and serial together are the broadcast's *position*.
 //! - A *region* is a group of members that are close to each other. Members choose their region by their round-trip
 //!   time to landmark members, the *anchors*.
 //!
@@ -100,8 +100,8 @@ const BUSY_QUEUE: Duration = Duration::from_millis(50);
 
 /// Hop count from which a slow member must serve a cluster-wide scope itself.
 ///
-/// Below this count, a slow member delegates the whole scope to another member. Delegation does not shrink the scope, so
-/// without this limit a piece could loop among slow members.
+/// Below this count, a slow member delegates the whole scope to another member. Delegation does not shrink the scope,
+/// so without this limit a piece could loop among slow members.
 const HANDOVERS_MAX: u8 = 3;
 
 /// Maximum number of silent peers that are pinged at one tick.
@@ -166,7 +166,8 @@ pub(super) struct RelayRoute {
 }
 
 impl RelayRoute {
-    /// Creates the route. `rng_seed` must differ between members and between boots, because the feed id derives from it.
+    /// Creates the route. `rng_seed` must differ between members and between boots, because the feed id derives from
+    /// it.
     pub(super) fn new(rng_seed: [u8; 32], params: &Params) -> Self {
         let mut rng = Rng::child(rng_seed, RngStream::Relay);
         let bytes_max = params.extra().relay_bytes_max.max(params.payload_cache_bytes_max);
@@ -221,7 +222,8 @@ impl RelayRoute {
 
     /// Sends pieces from the backlog while the origin's window and the send queue have room.
     ///
-    /// If no own piece is in flight, one is sent even if the queue is long, so that relaying cannot starve local writers.
+    /// If no own piece is in flight, one is sent even if the queue is long, so that relaying cannot starve local
+    /// writers.
     fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
         while self.backlog.has_sendable()
             && !(self.backlog.has_in_flight()
@@ -330,8 +332,8 @@ impl RelayRoute {
         }
         let len = Fragment::wire_len_of(piece);
         let plan = self.forwarder.plan(piece.scope, len);
-        // When another relay fails, this node may be asked to relay a piece that it already has. The archive limits such
-        // repeats, so that a replayed datagram cannot trigger unlimited copies.
+        // When another relay fails, this node may be asked to relay a piece that it already has. The archive limits
+        // such repeats, so that a replayed datagram cannot trigger unlimited copies.
         let is_needed = plan.len() > 0
             && (!is_known
                 || self.backlog.is_sending(piece.position)
@@ -486,7 +488,8 @@ impl RelayRoute {
         }
     }
 
-    /// Pings a random sample of the silent peers. They are avoided as relays, so a pong is how they show their recovery.
+    /// Pings a random sample of the silent peers. They are avoided as relays, so a pong is how they show their
+    /// recovery.
     fn ping_silent_peers(&mut self, now: Instant, table: &Table) {
         let peers = self.forwarder.transport.peers();
         let is_late_turn = self.ticks.is_multiple_of(TICKS_PER_LATE_PING);

@@ -1,14 +1,14 @@
 //! Delay-based congestion control for the relay route.
 //!
-//! All datagrams leave through the same uplink, so the pacer keeps one sending rate for all peers. Its congestion signal
-//! is the *excess*: a measured round-trip time minus the shortest round-trip time to the same peer.
+//! All datagrams leave through the same uplink, so the pacer keeps one sending rate for all peers. Its congestion
+//! signal is the *excess*: a measured round-trip time minus the shortest round-trip time to the same peer.
 //!
-//! A single slow peer causes an excess only in its own acks. A queue at our uplink causes an excess in all acks. In that
-//! case the pacer *cuts* the rate to below the measured delivery rate, so that the queue drains. TCP fills queues on
-//! purpose, so the pacer yields to TCP, as LEDBAT does (RFC 6817).
+//! A single slow peer causes an excess only in its own acks. A queue at our uplink causes an excess in all acks. In
+//! that case the pacer *cuts* the rate to below the measured delivery rate, so that the queue drains. TCP fills queues
+//! on purpose, so the pacer yields to TCP, as LEDBAT does (RFC 6817).
 //!
-//! There is no slow start, because on an intercontinental path it would take longer than most transfers. The first burst
-//! may therefore overload a narrow link.
+//! There is no slow start, because on an intercontinental path it would take longer than most transfers. The first
+//! burst may therefore overload a narrow link.
 
 use core::time::Duration;
 
@@ -22,7 +22,8 @@ const RATE_INITIAL: u64 = 16_000_000;
 const RATE_MIN: u64 = 16_000;
 const RATE_MAX: u64 = 4_000_000_000;
 
-/// Time by which sending may run ahead of the rate. Bursts are needed because timers have at best millisecond resolution.
+/// Time by which sending may run ahead of the rate. Bursts are needed because timers have at best millisecond
+/// resolution.
 const BURST: Duration = Duration::from_millis(4);
 
 /// Excess from which an ack indicates a queue.
@@ -34,8 +35,8 @@ const EXCESS_DEEP: Duration = Duration::from_millis(250);
 
 /// Excess from which the rate stops growing.
 ///
-/// Flows share a link in proportion to their queued bytes, and Linux queues only a few packets per TCP connection. If the
-/// rate grew until the excess reached `EXCESS_TARGET`, this node would starve TCP.
+/// Flows share a link in proportion to their queued bytes, and Linux queues only a few packets per TCP connection. If
+/// the rate grew until the excess reached `EXCESS_TARGET`, this node would starve TCP.
 const EXCESS_TOLERATED: Duration = Duration::from_millis(12);
 
 /// Time for which all acks must indicate a queue before the rate is cut. At least `STANDING_ACKS` acks are needed too.
@@ -59,8 +60,8 @@ const LOSS_WINDOW: u32 = 32;
 
 /// Time after a cut during which the rate grows slowly.
 ///
-/// Without further cuts, the rate also doubles at this interval, up to the initial rate. An idle node thus recovers from
-/// past congestion.
+/// Without further cuts, the rate also doubles at this interval, up to the initial rate. An idle node thus recovers
+/// from past congestion.
 const CAUTION_FOR: Duration = Duration::from_secs(2);
 
 const NANOS_PER_SECOND: u64 = 1_000_000_000;

@@ -1,7 +1,7 @@
 //! Per-peer state of the relay route: round-trip times, retransmission timeouts, and each peer's fitness as a relay.
 //!
-//! All of this is learned from acks. A peer's *base* round-trip time is the shortest one measured recently. The *excess*
-//! of a measurement is the amount by which it exceeds the base, and estimates the queueing delay.
+//! All of this is learned from acks. A peer's *base* round-trip time is the shortest one measured recently. The
+//! *excess* of a measurement is the amount by which it exceeds the base, and estimates the queueing delay.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
@@ -83,8 +83,8 @@ impl Peer {
 pub(super) struct Peers {
     by_member: BTreeMap<MemberId, Peer>,
     silent: BTreeSet<MemberId>,
-    /// The excess of all peers, smoothed as in RFC 6298. One estimate is shared, because in a large cluster each peer is
-    /// measured too rarely to track changing queues.
+    /// The excess of all peers, smoothed as in RFC 6298. One estimate is shared, because in a large cluster each peer
+    /// is measured too rarely to track changing queues.
     excess: Duration,
     excess_deviation: Duration,
     /// The highest base round-trip time of any peer. It is assumed for peers that have not been measured.

@@ -22,8 +22,8 @@ const PART_OVERHEAD: usize = 96;
 pub(super) struct PartialPayload {
     key: RumorKey,
     total: u32,
-    /// The received bytes by offset. Pieces can overlap, because any relay may split them. Only the new bytes of a piece
-    /// are stored, so parts never overlap.
+    /// The received bytes by offset. Pieces can overlap, because any relay may split them. Only the new bytes of a
+    /// piece are stored, so parts never overlap.
     parts: BTreeMap<u32, Vec<u8>>,
     missing_bytes: usize,
     cost: usize,

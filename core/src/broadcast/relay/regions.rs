@@ -97,8 +97,8 @@ impl Regions {
         chosen.filter(|_| self.quiet_ticks >= TICKS_PER_ROUND).unwrap_or(place)
     }
 
-    /// Returns whether regions are useful. They are not if the cluster is in one location, or is so small that an origin
-    /// sends directly to every member.
+    /// Returns whether regions are useful. They are not if the cluster is in one location, or is so small that an
+    /// origin sends directly to every member.
     fn needs_regions(&mut self, cx: &Context, table: &Table) -> bool {
         if table.live() <= FLAT_MAX + 1 {
             return false;

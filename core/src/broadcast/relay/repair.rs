@@ -4,8 +4,8 @@
 //! datagram-sized *pieces*. A member detects a *gap* in a feed in two ways:
 //!
 //! - A piece arrives with a higher serial than expected.
-//! - Another member sends an *offer*, which lists the range of serials that it has. Offers are piggybacked on probes, and
-//!   reveal losses at the end of a feed.
+//! - Another member sends an *offer*, which lists the range of serials that it has. Offers are piggybacked on probes,
+//!   and reveal losses at the end of a feed.
 //!
 //! The member then requests the missing ranges. However, a missing broadcast may only be delayed by congestion, which a
 //! request would make worse. So the member waits until the origin reports that the broadcast is no longer in flight, or
@@ -53,7 +53,8 @@ const ANSWER_QUEUE_MAX: Duration = Duration::from_millis(200);
 /// Maximum number of offers in one message. Each costs its recipient a lookup.
 const OFFERS_MAX: usize = 128;
 
-/// Maximum number of recovered members that get offers per tick. These members missed pieces while they were unreachable.
+/// Maximum number of recovered members that get offers per tick. These members missed pieces while they were
+/// unreachable.
 const CATCH_UPS_PER_TICK: usize = 4;
 
 /// Ticks between two searches for feeds to forget.
@@ -92,8 +93,8 @@ impl RelayRoute {
         let max = (room.saturating_sub(RelayControl::OVERHEAD) / Offer::LEN).min(OFFERS_MAX);
         let mut offers =
             self.archive.offers(cx.now, cx.now.before(cx.params.payloads_found_for()), max);
-        // An origin keeps advertising its last serial, with an empty range, after its broadcasts have expired. Otherwise
-        // a member that returns from a long partition would never learn that it missed them.
+        // An origin keeps advertising its last serial, with an empty range, after its broadcasts have expired.
+        // Otherwise a member that returns from a long partition would never learn that it missed them.
         if let Some((Position { feed, serial }, at)) = own
             && offers.len() < max
             && offers.iter().all(|offer| offer.feed != feed)
@@ -305,7 +306,8 @@ impl RelayRoute {
             ranges.iter().take(RANGES_MAX).flat_map(|range| self.archive.find(feed, range))
         {
             let mut fragment = fragment.slice(0..fragment.bytes.len().min(budget));
-            // Copy the bytes, because a shared slice would keep the whole payload in memory after the archive evicts it.
+            // Copy the bytes, because a shared slice would keep the whole payload in memory after the archive evicts
+            // it.
             fragment.bytes = Bytes::copy_from_slice(&fragment.bytes);
             budget = budget.saturating_sub(fragment.wire_len());
             self.forwarder.supply(cx, from, fragment);

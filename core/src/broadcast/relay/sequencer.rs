@@ -1,8 +1,8 @@
 //! Delivers the relayed broadcasts of each origin to the application in order, on a best-effort basis.
 //!
-//! The broadcasts from one boot of an origin form a *feed*, and have consecutive *serial* numbers. Each broadcast takes a
-//! different path, so a later one often overtakes an earlier one. The sequencer holds the later broadcast back until the
-//! earlier one arrives. It stops waiting after one second, or when the earlier broadcast is known to be lost.
+//! The broadcasts from one boot of an origin form a *feed*, and have consecutive *serial* numbers. Each broadcast takes
+//! a different path, so a later one often overtakes an earlier one. The sequencer holds the later broadcast back until
+//! the earlier one arrives. It stops waiting after one second, or when the earlier broadcast is known to be lost.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;

@@ -1,7 +1,8 @@
 //! Reliable, rate-limited delivery of broadcast data over one hop of the relay route.
 //!
-//! The unit of delivery is a *copy*: one datagram-sized piece of a broadcast, addressed to one peer. Acks refer to a copy
-//! by a number, its *ticket*. A copy may carry a *scope*, which is a set of members to which the peer must forward it.
+//! The unit of delivery is a *copy*: one datagram-sized piece of a broadcast, addressed to one peer. Acks refer to a
+//! copy by a number, its *ticket*. A copy may carry a *scope*, which is a set of members to which the peer must forward
+//! it.
 //!
 //! A copy passes through these states:
 //!
@@ -32,8 +33,8 @@ const PEER_WINDOW: usize = 128 << 10;
 
 /// Bytes that the kernel charges to a receive buffer for each datagram, in addition to its length.
 ///
-/// Because of this charge, a burst of small broadcasts fills the window early. The remaining broadcasts queue up, and are
-/// then packed into shared datagrams.
+/// Because of this charge, a burst of small broadcasts fills the window early. The remaining broadcasts queue up, and
+/// are then packed into shared datagrams.
 const DATAGRAM_CHARGE: usize = 900;
 
 /// Number of timeouts after which a peer counts as silent, if it has answered nothing meanwhile.
@@ -54,8 +55,8 @@ const LIFETIME: Duration = Duration::from_secs(30);
 /// Queueing delay from which a copy reports congestion to the origin of the broadcast.
 const CONGESTED_WAIT: Duration = Duration::from_millis(250);
 
-/// Increase of the round-trip time from which a loss is reported as congestion. A full queue causes both delay and loss,
-/// whereas an unreliable link causes only loss.
+/// Increase of the round-trip time from which a loss is reported as congestion. A full queue causes both delay and
+/// loss, whereas an unreliable link causes only loss.
 const CONGESTED_EXCESS: Duration = Duration::from_millis(50);
 
 /// The result of sending a copy.
@@ -345,7 +346,8 @@ impl Transport {
         }
     }
 
-    /// Extends the deadline of an in-flight copy if the timeout has grown since it was sent. Returns `true` if extended.
+    /// Extends the deadline of an in-flight copy if the timeout has grown since it was sent. Returns `true` if
+    /// extended.
     fn extend_deadline(&mut self, now: Instant, table: &Table, number: u32) -> bool {
         let Some(copy) = self.copies.get_mut(&number) else { return false };
         let (State::InFlight { sent_at, .. }, Some(before)) = (copy.state, copy.deadline) else {
@@ -462,7 +464,8 @@ mod tests {
             Self { transport, table, peer, now }
         }
 
-        /// Advances to the next transmission, and returns its ticket and whether it is a poll. `None` if the copy has ended.
+        /// Advances to the next transmission, and returns its ticket and whether it is a poll. `None` if the copy has
+        /// ended.
         fn transmit(&mut self) -> Option<(Ticket, bool)> {
             let mut sent = None;
             while sent.is_none() {

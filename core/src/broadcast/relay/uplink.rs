@@ -1,11 +1,11 @@
 //! Estimates the bandwidth of this node's uplink, from acknowledged bytes and from the delays within a burst.
 //!
-//! The last datagram of a burst waits behind all earlier ones. Its round trip is therefore longer than usual, by at least
-//! the time that the uplink needs for the burst. Dividing the burst's size by that time gives a lower bound on the
-//! capacity, and the highest recent bound is a good estimate.
+//! The last datagram of a burst waits behind all earlier ones. Its round trip is therefore longer than usual, by at
+//! least the time that the uplink needs for the burst. Dividing the burst's size by that time gives a lower bound on
+//! the capacity, and the highest recent bound is a good estimate.
 //!
-//! One burst is enough for an estimate, so it is available long before the [pacer](super::pacer) detects congestion. The
-//! estimate only determines to how many relays this node sends a broadcast. It never delays a datagram.
+//! One burst is enough for an estimate, so it is available long before the [pacer](super::pacer) detects congestion.
+//! The estimate only determines to how many relays this node sends a broadcast. It never delays a datagram.
 
 use core::time::Duration;
 
@@ -22,11 +22,12 @@ const SAMPLES_MIN: u8 = 3;
 /// most samples are too low, so many are needed.
 const GENERATION: Duration = Duration::from_secs(5);
 
-/// Time without a sample after which the estimate is dropped. A node that is considered slow sends few bursts, and would
-/// otherwise never discover that its uplink has improved.
+/// Time without a sample after which the estimate is dropped. A node that is considered slow sends few bursts, and
+/// would otherwise never discover that its uplink has improved.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// Length of the periods in which acknowledged bytes are counted. The highest count is kept for at least `PEAK_KEPT_FOR`.
+/// Length of the periods in which acknowledged bytes are counted. The highest count is kept for at least
+/// `PEAK_KEPT_FOR`.
 const PEAK_PERIOD: Duration = Duration::from_millis(100);
 const PEAK_KEPT_FOR: Duration = Duration::from_secs(30);
 

@@ -1,13 +1,13 @@
-//! Flooding: a new rumour goes at once to all live neighbours but its sender.
+//! The flooding strategy: a node sends a new rumour (broadcast) at once to all live neighbours except its sender.
 //!
-//! Take the links A – B, A – C, B – C and C – D, and a limit of 4 transmissions.
+//! Suppose that the links are A – B, A – C, B – C and C – D, and that each member sends a rumour at most 4 times.
 //!
 //! 1. A starts a rumour, and sends the payload to B and C at once.
-//! 2. B sends it to C. C sends it to B and D. B and C each drop a duplicate, and the link between them stays in use:
-//!    flooding prunes nothing.
+//! 2. B sends it to C. C sends it to B and D. B and C each drop a duplicate. Unlike a broadcast tree, flooding keeps
+//!    using the link between them.
 //! 3. The copy for D is lost. C has used 2 of its 4 transmissions, and queues the rumour after one gossip interval.
-//! 4. C's next tick sends the remaining copies to [random neighbours](super::neighbors), and probably reaches D. If it
-//!    does not, D can still learn the id from a digest of the repair, and pull the payload.
+//! 4. C's next gossip tick sends the remaining copies to [random neighbours](super::neighbors), and probably reaches D.
+//!    Otherwise D can still discover the loss when members compare their recent ids, and request the payload.
 
 use alloc::sync::Arc;
 
@@ -20,8 +20,8 @@ use crate::membership::member::MemberId;
 use crate::outbox::Intent;
 
 impl Broadcast {
-    /// Sends a rumour along all live links but the one to `from`. Ticks send the remaining transmissions, after a delay
-    /// of one gossip interval.
+    /// Sends a rumour on all live links except the link to `from`. Gossip ticks send the remaining transmissions, after
+    /// a delay of one gossip interval.
     pub(super) fn flood(
         &mut self,
         cx: &mut Context,

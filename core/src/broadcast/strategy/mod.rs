@@ -1,15 +1,27 @@
-//! The answer to "who gets this payload from me?". Each [`Strategy`] has a file, which begins with a worked scenario.
+//! Forwarding strategies, which decide to whom a node sends the payload of a new rumour (broadcast).
 //!
-//! | strategy | applies | on arrival the payload goes to | at gossip ticks it goes to |
-//! |---|---|---|---|
-//! | [`random`] | modes `classic` and `thesis-classic` | nobody; random members with `classic_immediate` | random members |
-//! | [`neighbors`] | `thesis-matching`; `matching` without `prune` and `immediate` | nobody | random neighbours |
-//! | [`flood`] | `matching` without `prune` | all neighbours but the sender | random neighbours |
-//! | [`tree`] | `matching`, for all other rumours | the eager neighbours of its tree | members in mode `classic` |
-//! | [`relay`] | `matching`, if the origin finds its links and all members with links relay | a relay for each part of the scope, piece by piece | members in mode `classic` |
+//! A node's *neighbours* are the few members to which it has *links*. Each [`Strategy`] has its own file, which begins
+//! with a worked scenario.
 //!
-//! In mode `matching`, a rumour of channel 0 also goes to the plain memberlist members for which this node is a proxy.
-//! Besides, any member may request a payload whose id it has received; the [overlay](super::overlay) serves those.
+//! | strategy | sends at once to | sends at gossip ticks to |
+//! |---|---|---|
+//! | [`random`] | nobody, or random members with `classic_immediate` | random members |
+//! | [`neighbors`] | nobody | random neighbours |
+//! | [`flood`] | all neighbours except the sender | random neighbours |
+//! | [`tree`] | the neighbours in the rumour's broadcast tree | members in mode `classic` |
+//! | [`relay`] | a few relays, which are chosen for each datagram | members in mode `classic` |
+//!
+//! The mode selects the strategy:
+//!
+//! - Modes `classic` and `thesis-classic` use `random`.
+//! - Mode `thesis-matching` uses `neighbors`.
+//! - Mode `matching` uses `relay` if the origin discovers its own links, and all members with links support relaying.
+//!   Otherwise it uses `tree`.
+//! - If `prune` is off, mode `matching` uses `flood`. If `immediate` is off too, it uses `neighbors`.
+//!
+//! In mode `matching`, a rumour on channel 0 also goes to the plain memberlist members for which this node is a proxy.
+//! In addition, any member may request a payload whose id it has received. The [overlay](super::overlay) answers those
+//! requests.
 
 mod flood;
 mod neighbors;
@@ -38,14 +50,14 @@ pub(crate) enum Strategy {
     Neighbors,
     /// All neighbours at once, and random neighbours again at gossip ticks.
     Flood,
-    /// The eager neighbours of the rumour's tree at once; the other neighbours get the id.
+    /// The neighbours in the rumour's broadcast tree, at once. Other neighbours get only the id.
     Tree,
-    /// The relays for the parts of each piece's scope, as fast as the uplink allows.
+    /// A few relays, each of which forwards to a part of the cluster. The rate is limited by congestion control.
     Relay,
 }
 
 impl Strategy {
-    /// Returns the strategy of a node with these parameters, for rumours whose origin chose no other.
+    /// Returns the strategy that these parameters select for rumours that do not use the relay route.
     pub(crate) fn of_node(params: &Params) -> Self {
         if params.has_trees() {
             Self::Tree
@@ -60,7 +72,7 @@ impl Strategy {
 }
 
 impl Broadcast {
-    /// Sends a new rumour on. `from` is the member that sent it here, or this node if it is the origin.
+    /// Forwards a new rumour. `from` is the member that sent it, or this node if it is the origin.
     pub(super) fn forward(
         &mut self,
         cx: &mut Context,
@@ -70,18 +82,19 @@ impl Broadcast {
         from: Option<MemberId>,
     ) {
         if strategy == Strategy::Relay && from == Some(membership.me().id) {
-            // The route keeps the rumour for later members, too. Other nodes have relayed each piece on its arrival.
+            // Only the origin starts the relaying here. Other nodes have already relayed each piece when it arrived.
+            // This also runs if the node is alone, because the route keeps the rumour for members that join later.
             self.start_relayed(cx, membership, &rumor);
         }
         if membership.table().live() < 2 {
-            // There is no other member. Later ones get the application's state by push/pull.
+            // This node is alone. Members that join later get the application's state by push/pull.
             return;
         }
         match strategy {
             Strategy::Random | Strategy::Neighbors | Strategy::Flood
                 if !cx.fits_datagram(rumor.message_len()) =>
             {
-                // The rumour arrived in a larger datagram than this node sends, and would stay queued forever.
+                // The rumour exceeds this node's datagram size, so it could never leave the queue.
                 cx.stats.rumors_dropped += 1;
             }
             Strategy::Random if cx.params.pushes_at_random() => {
@@ -114,7 +127,7 @@ impl Broadcast {
             return;
         }
         let targets = match Strategy::of_node(&cx.params) {
-            // The rumours are in the datagrams that carry membership updates to random members.
+            // Membership's own gossip to random members already carries the queued rumours.
             Strategy::Random => return,
             Strategy::Neighbors | Strategy::Flood => self.draw_neighbors(cx, membership),
             Strategy::Tree | Strategy::Relay => self.overlay.unlinked.take(cx.params.gossip_fanout),
@@ -124,8 +137,10 @@ impl Broadcast {
         }
     }
 
-    /// Queues a rumour for members that use no links. If the rumour exceeds a datagram, such members could not forward
-    /// it, so the origin sends each a copy.
+    /// Queues a rumour for the members in mode `classic`, which have no links.
+    ///
+    /// Those members cannot forward a rumour that exceeds a datagram. The origin therefore sends such a rumour to each
+    /// of them over TCP.
     fn send_to_unlinked(
         &mut self,
         cx: &mut Context,

@@ -1,19 +1,20 @@
-//! Random gossip, as in memberlist: a rumour waits in the transmit queue, and each gossip tick sends it to random members.
+//! Random gossip, as in memberlist. A rumour (broadcast) waits in a queue, and each gossip tick sends it to random
+//! members.
 //!
-//! Take members A, B, C and D, a fanout of 2, and a limit of 4 transmissions.
+//! Suppose that the members are A, B, C and D. The fanout is 2, and each member sends a rumour 4 times.
 //!
-//! 1. A starts a rumour, which only queues it.
-//! 2. A's next tick draws B and C, and sends the payload to both. The copy for C is lost, and A never learns that.
-//! 3. B delivers the rumour and queues it, with a limit of its own. B's tick draws A and D: the sender is not excluded.
-//!    A drops the duplicate, and D delivers and queues the rumour.
-//! 4. A's second tick draws C and D, so C gets the rumour after all. A has now sent 4 copies, and drops the rumour from
-//!    its queue.
+//! 1. A starts a rumour. The rumour is queued, and nothing is sent yet.
+//! 2. A's next tick chooses B and C, and sends the payload to both. The copy for C is lost, which A cannot detect.
+//! 3. B delivers the rumour, and queues it for 4 transmissions of its own. B's tick chooses A and D, because the sender
+//!    is not excluded. A drops the duplicate. D delivers and queues the rumour.
+//! 4. A's second tick chooses C and D, so C gets the rumour after all. A has now sent 4 copies, and removes the rumour
+//!    from its queue.
 //!
-//! Only this redundancy makes up for losses. A member that no tick draws misses the rumour for good.
+//! This redundancy is the only protection against loss. A member that no tick chooses never gets the rumour.
 //!
-//! The tick's datagrams are those that carry membership updates, so membership draws their
-//! [targets](crate::membership::gossip_targets). Probes and acks [carry](crate::broadcast::piggyback) queued rumours too, and
-//! those copies count towards the limit.
+//! The rumours share datagrams with membership updates, so the membership code chooses the
+//! [targets](crate::membership::gossip_targets). Probes and acks [carry](crate::broadcast::piggyback) queued rumours
+//! too, and those copies count towards the limit.
 //!
 //! With [`classic_immediate`](crate::ExtraConfig::classic_immediate), A sends its first two copies when it starts the
 //! rumour, and B sends its first two when the rumour arrives. Ticks send the rest, as after a [flood](super::flood).
@@ -30,7 +31,7 @@ use crate::membership::table::Record;
 use crate::outbox::Intent;
 
 impl Broadcast {
-    /// Queues a rumour for the next ticks, with all its transmissions still to come.
+    /// Queues a rumour for the next gossip ticks, without sending a copy now.
     pub(super) fn forward_at_random(&mut self, cx: &mut Context, rumor: Arc<Rumor>) {
         self.enqueue_rumor(cx, rumor, 0);
     }

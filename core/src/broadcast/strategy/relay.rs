@@ -1,26 +1,31 @@
-//! Relays that are chosen for each piece: the strategy of members that find their links themselves, while all members
-//! with links support it. [`relay`](crate::broadcast::relay) has the mechanisms.
+//! The relay strategy, which chooses a new forwarding tree for each datagram of a broadcast.
 //!
-//! Take A and B in Frankfurt, and C and D in Tokyo, as part of a cluster that is large enough to have regions.
+//! It is used by members that discover their own links, as long as all members with links support it. This file
+//! connects the node to the mechanisms in [`relay`](crate::broadcast::relay).
 //!
-//! 1. A broadcasts 100 bytes. A sends one copy to C with the scope "all of Tokyo", and one to B. C acknowledges the
-//!    receipt and sends a copy to D. After D's ack, C tells A that its scope is done.
-//! 2. A's next broadcast enters Tokyo at D, which sends a copy to C. So both relay equally much.
-//! 3. The third goes to C again, but C has died. A gets no ack, retransmits once, and then gives the scope to D. A
-//!    passes C over until C answers a ping. D tries C in vain, and gives up once C is suspected.
-//! 4. A broadcasts 200 kB, which are some 150 pieces. A cannot afford a copy of each piece for each region. So it sends
-//!    most pieces only once, to nearby members in turn, with the scope "all". B then does for its pieces what A did in
-//!    step 1. Every relay forwards a piece at once, long before it has the whole payload.
-//! 5. D is cut off for ten seconds, and the others give up its copies. Afterwards a later piece, or an offer on a probe,
-//!    shows D a gap in the numbers of A's broadcasts, and D requests them. If nobody has them any more, D reports
+//! A broadcast is cut into *pieces* that each fit a datagram. Each copy of a piece carries a *scope*, the set of
+//! members to which the recipient must deliver it. Nearby members form a *region*. Suppose that a large cluster
+//! includes A and B in Frankfurt, and C and D in Tokyo:
+//!
+//! 1. A broadcasts 100 bytes. A sends one copy to B, and one to C with the scope "all of Tokyo". C acknowledges the
+//!    copy and forwards it to D. After D's ack, C tells A that its scope is done.
+//! 2. A sends its next broadcast to D, which forwards it to C. In this way C and D share the load.
+//! 3. The third broadcast goes to C again, but C has died. A gets no ack, retransmits once, and then gives the scope to
+//!    D. A avoids C as a relay until C answers a ping. D also fails to reach C, and gives up once C is suspected.
+//! 4. A broadcasts 200 kB, which is about 150 pieces. Sending each piece to each region would overload A's uplink. So A
+//!    sends most pieces only once, to nearby members in turn, with the whole cluster as the scope. B then distributes
+//!    its pieces as A did in step 1. Every relay forwards a piece at once, without waiting for the whole payload.
+//! 5. D is unreachable for ten seconds, and the other members stop retransmitting to it. Afterwards, D notices a gap in
+//!    the numbers of A's broadcasts, and requests the missing ones. If no member has them any more, D reports
 //!    [`RumorsMissed`](crate::EventKind::RumorsMissed).
 //!
-//! | if a copy gets no ack | then |
-//! |---|---|
-//! | and its recipient answers other copies | the copy is retransmitted, up to five times |
-//! | and its recipient stays silent after one retransmission | the scope goes to another member in it |
-//! | and no member of the scope answers | a member outside the scope is asked to try, once (a *detour*) |
-//! | and the member is suspected, or has been silent for two seconds with no detour left | the copy is left to repair |
+//! When a copy is not acknowledged, the sender reacts as follows:
+//!
+//! - If the recipient acknowledges other copies, the sender retransmits up to five times.
+//! - If the recipient is still silent after one retransmission, the sender gives the scope to another member in it.
+//! - If no member of the scope answers, the sender asks a member outside the scope to try. This is a *detour*.
+//! - If the recipient is suspected, or has been silent for two seconds and no detour is left, the sender gives up. The
+//!   recipient must then request the broadcast later.
 
 use alloc::sync::Arc;
 use core::net::SocketAddr;
@@ -39,7 +44,7 @@ use crate::wire::relay::{Piece, RelayControl};
 use crate::wire::tags::Place;
 
 impl Broadcast {
-    /// Returns the members besides relays, if this node could start a broadcast on the relay route at all.
+    /// Returns which kind of non-relaying members the cluster has. Returns `None` if this node itself cannot relay.
     pub(in crate::broadcast) fn members_besides_relays(
         &self,
         cx: &Context,
@@ -95,7 +100,7 @@ impl Broadcast {
         };
         let rumor = Arc::new(Rumor { payload, ..rumor });
         if rumor.channel == Channel::BARE {
-            // A proxy finds here what it must send again to plain members.
+            // If this node is a proxy for plain memberlist members, it retransmits to them from this cache.
             self.rumors.cache_payload(cx.now, &rumor);
         }
         self.overlay.missing.remove(rumor.key.short());
@@ -116,7 +121,8 @@ impl Broadcast {
         }
     }
 
-    /// Writes the next datagram of the relay route. Without one, queues the event of the next relayed broadcast.
+    /// Writes the next datagram of the relay route. If there is none, and the event queue is empty, emits the event for
+    /// the next received broadcast.
     #[inline]
     pub(crate) fn poll_relays(
         &mut self,
@@ -149,13 +155,14 @@ impl Broadcast {
     ) {
         let Some(route) = &mut self.relay else { return };
         route.on_tick(cx, membership.table());
-        // Members that do not relay understand no offers, so the overlay's digests offer them what was relayed.
+        // Members that do not relay cannot use the route's repair. Hand the relayed broadcasts to the overlay, whose
+        // digests those members understand.
         let off_tree = match route.other_members(membership.table()) {
             OtherMembers::None => return,
-            // Gossip ticks bring members in mode `classic` nearly everything, so occasional digests suffice.
+            // Random gossip delivers nearly everything to members in mode `classic`, so routine digests suffice.
             OtherMembers::Unlinked => false,
-            // A member that knows only trees has joined. It lacks all that was relayed shortly before, or is still
-            // relayed by origins that have not heard of the member yet.
+            // A member that supports only trees has joined, so start an active repair. That member lacks the recently
+            // relayed broadcasts, and those from origins that do not know of it yet.
             OtherMembers::Linked => true,
         };
         for rumor in route.take_recent(cx.params.payload_cache_bytes_max) {
@@ -164,12 +171,13 @@ impl Broadcast {
         }
     }
 
-    /// Takes a step in the choice of this node's region. Returns the node's new place, which the caller must advertise.
+    /// Advances the choice of this node's region. If the region or the node's role in it changes, returns the new
+    /// place, which the caller must advertise.
     pub(crate) fn choose_place(&mut self, cx: &Context, membership: &Membership) -> Option<Place> {
         let me = membership.my_record();
         let takes_part = cx.params.relays() && me.relays() && !membership.leaving().has_begun();
         let route = self.relay.as_mut().filter(|_| takes_part)?;
-        // A node without room for our tag cannot state a region.
+        // The region is advertised in a tag in the node's metadata. If the tag did not fit, the region cannot change.
         let place = Place::of(me.advert()?.capabilities);
         Some(route.choose_place(cx, membership.table(), place)).filter(|&new| new != place)
     }

@@ -1,23 +1,23 @@
-//! Broadcast trees (Plumtree §3.2-3.5): the payload goes along the eager links of the rumour's tree, and the id along the
-//! lazy links.
+//! The tree strategy, which forwards rumours (broadcasts) as in Plumtree §3.2-3.5.
 //!
-//! Take the links A – B, A – C, B – C, B – D and C – D, which all start eager, and rumours from A.
+//! The payload goes along the *eager* links of the rumour's tree. The other links are *lazy*, and carry only its id.
+//! Suppose that the links A – B, A – C, B – C, B – D and C – D all start eager, and that A sends rumours:
 //!
 //! 1. The first rumour floods. B and C get it from A, and send it to each other and to D. B's copy reaches D first.
-//! 2. Each duplicate is answered with PRUNE, so B – C and C – D become lazy. The tree is A → B → D and A → C.
-//! 3. The second rumour takes three payloads. B and C send each other its id (IHAVE), and C sends the id to D.
-//! 4. The third rumour is lost between B and D. D gets the id from C, waits for the payload in vain, and sends GRAFT to
-//!    C. C sends the payload, and C – D is eager again. The next duplicate at D prunes one of its two links.
+//! 2. Each duplicate is answered with PRUNE, so B – C and C – D become lazy. The tree is now A → B → D and A → C.
+//! 3. The second rumour needs only three copies of the payload. B and C send each other its id (IHAVE), and C sends the
+//!    id to D.
+//! 4. The third rumour is lost between B and D. D gets the id from C, times out waiting for the payload, and sends
+//!    GRAFT to C. C sends the payload, and C – D is eager again. The next duplicate at D prunes one of its two links.
 //!
-//! A link gets no payload if the rumour came by that link, or if its member is known to have the rumour. The following
-//! rules go beyond Plumtree:
+//! A node never sends a payload back to its sender, or to a neighbour that is known to have it. The following rules go
+//! beyond Plumtree:
 //!
-//! | if | then |
-//! |---|---|
-//! | the rumour exceeds a datagram, or is bare and off its tree ([`PullOnly`]) | all links get the id, and request the payload |
-//! | the member of an eager link has left earlier payloads unanswered, and may be dead | the link gets the id, and is asked to answer |
-//! | the rumour is calm, and its tree has not changed lately | only a few links get the id ([`AnnouncementScope::Few`]) |
-//! | this node had to request the payload | the ids are marked as an alarm, because more members may lack the payload |
+//! - Some rumours are only announced, and every neighbour must request the payload ([`PullOnly`]). This applies to
+//!   rumours that exceed a datagram, and to plain memberlist messages that arrived outside their tree.
+//! - A neighbour that has not confirmed earlier payloads may be dead. It gets only the id, with a request to answer.
+//! - If there is no sign of loss and the tree is stable, only a few lazy links get the id ([`AnnouncementScope::Few`]).
+//! - If this node had to request the payload, it sends the ids without delay, because other members may lack it too.
 
 use alloc::sync::Arc;
 
@@ -31,19 +31,19 @@ use crate::context::Context;
 use crate::membership::Membership;
 use crate::outbox::Intent;
 
-/// Payload length in bytes above which an IDONTWANT is worth sending.
+/// Payload length in bytes above which this node sends IDONTWANT, to stop neighbours from sending it a duplicate.
 const IDONTWANT_FROM: usize = 1_000;
 
-/// The links that get a rumour's id in place of its payload, and the reason.
+/// The set of lazy links on which a rumour is announced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AnnouncementScope {
-    /// Only enough links to notice a loss. The other links get the id if a loss is noticed.
+    /// Only the links that are needed to detect a loss. The other links get the id later if a loss is detected.
     Few,
     /// All links, as in Plumtree.
     All,
-    /// All links, urgently: the tree did not bring the rumour here, so more members may wait for it.
+    /// All links, without batching. The tree failed to deliver the rumour here, so other members may lack it too.
     Alarm,
-    /// All links, whose members must request the payload, because nobody sends it unasked.
+    /// All links. Each neighbour must request the payload, because nobody will push it.
     PullOnly,
 }
 
@@ -81,8 +81,8 @@ impl Broadcast {
 }
 
 impl Overlay {
-    /// Sends the payload along the `eager` links, and starts the timer that notices its loss. A link whose member may be
-    /// dead gets the id instead.
+    /// Sends the payload along the `eager` links, and starts the timer that notices its loss. A link whose member may
+    /// be dead gets the id instead.
     fn send_payloads(
         &mut self,
         cx: &mut Context,
@@ -92,13 +92,14 @@ impl Overlay {
     ) {
         let id = rumor.key.short();
         if rumor.payload.len() > IDONTWANT_FROM && self.take_tree_changed(broadcast.tree) {
-            // This message precedes our own payloads, because they take longer.
+            // Send IDONTWANT before the payloads, so that it does not wait behind them.
             self.send_idontwant(cx, id, eager);
         }
         let late = Late(is_late(rumor));
         let doubtful = eager.intersection(self.links.doubtful(cx.now, late));
         let sure = eager.difference(doubtful);
-        // Late payloads are always confirmed.
+        // With ring links, a timely payload is confirmed only on a busy or doubtful link. A late payload must be
+        // confirmed on every link.
         let mut awaited = if self.ring.is_some() && !late.0 { doubtful } else { eager };
         if !sure.is_empty() {
             let (rumor, off_tree) = (Arc::clone(rumor), broadcast.phase.is_off_tree());
@@ -111,7 +112,7 @@ impl Overlay {
             self.await_predecessor(cx, id);
         }
         for link in doubtful.iter() {
-            // The answer to the first id ends the doubt. Later ids can go together.
+            // Only the first request is urgent, because one answer shows that the neighbour is alive.
             let is_first = self.links.on_answer_requested(link);
             let purpose = if is_first { Purpose::Ask } else { Purpose::AskBatched };
             self.announce(cx, link, id, broadcast.tree, purpose);
@@ -138,7 +139,7 @@ impl Overlay {
         if let Some(broadcast) = self.broadcasts.get_mut(id) {
             broadcast.unannounced = others.difference(announced);
         }
-        // The parent and the successor in the ring run a timer for this id.
+        // The sender of the payload and the ring successor both wait for this id, even if they have the rumour.
         let successor = self.successor().filter(|_| scope != AnnouncementScope::PullOnly);
         for link in announced.iter() {
             let is_awaited = broadcast.parent == Some(link) || successor == Some(link);

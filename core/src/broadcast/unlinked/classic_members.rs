@@ -1,7 +1,11 @@
-//! Rumormill members that use no links, because they run in mode `classic`. They get rumours at gossip ticks, from all
-//! linked members together as often as mode `classic` would send them.
+//! Tracks the *unlinked* members: Rumormill members in mode `classic`, which take no part in broadcast trees or
+//! relaying.
 //!
-//! They are served round-robin rather than at random, so that each of a few such members is certain to be reached.
+//! All other members send rumours (broadcasts) to them at gossip ticks. The senders share this work, so that an
+//! unlinked member gets about as many copies as it would in a cluster that runs entirely in mode `classic`.
+//!
+//! Recipients are chosen round-robin. If there are only a few unlinked members, this reaches all of them, whereas a
+//! random choice might miss one.
 
 use alloc::vec::Vec;
 
@@ -23,12 +27,12 @@ impl Unlinked {
         self.linked = table.summary().linked;
         let live = table.iter().filter(|(_, record)| record.state.is_live());
         let unlinked = live.filter(|(_, record)| record.is_unlinked());
-        // Usually all members are linked, and nothing is scanned.
+        // `take` ends the scan at once in the usual case, in which there is no unlinked member.
         self.members = unlinked.map(|(id, _)| id).take(table.live() - self.linked).collect();
     }
 
-    /// Number of times that this node sends each rumour to unlinked members, if each is to get the rumour `limit` times
-    /// in all. At most `limit`, for any number of members.
+    /// Returns how many copies of a rumour this node must send, so that each unlinked member gets `limit` copies from
+    /// all senders together. The result is at least 1 and at most `limit`.
     pub(crate) fn share_of(&self, limit: u32) -> u32 {
         let all = limit as usize * self.members.len();
         let share = all.div_ceil(self.linked.max(1));
@@ -43,7 +47,7 @@ impl Unlinked {
         self.members.iter().copied()
     }
 
-    /// The next `count` members in turn, each once.
+    /// Returns up to `count` distinct members, continuing round-robin from the previous call.
     pub(crate) fn take(&mut self, count: usize) -> Draw {
         let len = self.members.len();
         let first = self.next;

@@ -1,10 +1,13 @@
-//! Members that use no links, and the paths of rumours to them.
+//! Delivers rumours (broadcasts) to members that support only random gossip, and have no links to fixed neighbours.
+//!
+//! There are two kinds. *Classic* members run Rumormill in mode `classic`. *Plain* members run memberlist or Serf.
 //!
 //! | module | holds |
 //! |---|---|
-//! | `classic_members` | Rumormill members in mode `classic`, which get rumours at ticks |
-//! | `plain_members` | datagrams to members that run plain memberlist |
-//! | `proxies`, `repeats` | the two proxies of each plain member; retransmissions to plain members |
+//! | `classic_members` | the list of classic members, which get rumours at gossip ticks |
+//! | `plain_members` | the sending of rumours to plain members |
+//! | `proxies` | the choice of the two Rumormill members that forward to each plain member |
+//! | `repeats` | the queue of retransmissions to plain members |
 
 pub(crate) mod classic_members;
 mod plain_members;

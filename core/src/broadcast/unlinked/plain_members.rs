@@ -1,4 +1,8 @@
-//! Datagrams to plain memberlist members, which take no part in the overlay.
+//! Forwards rumours (broadcasts) to *plain* members, which run memberlist or Serf instead of Rumormill.
+//!
+//! Plain members take no part in broadcast trees, and cannot request a missed rumour. Two Rumormill members act as
+//! *proxies* for each plain member, which is then their *client*. A proxy sends each rumour on channel 0 to its clients
+//! at once, and retransmits it at gossip ticks.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -19,7 +23,7 @@ use crate::output::Output;
 use crate::streams::Streams;
 use crate::time::Instant;
 
-/// Maximum number of rumours sent to a plain member to catch up. Older rumours are omitted.
+/// Maximum number of missed rumours that are sent to a plain member after its proxies have died. The newest are sent.
 const LATE_MAX: usize = 1_024;
 
 impl Broadcast {
@@ -68,7 +72,7 @@ impl Broadcast {
         }
     }
 
-    /// Forwards a bare message to the plain members for which this node is a proxy.
+    /// Forwards a rumour to this node's clients, other than `except`. Does nothing unless the rumour is on channel 0.
     pub(in crate::broadcast) fn forward_to_clients(
         &mut self,
         cx: &mut Context,
@@ -141,7 +145,8 @@ impl Broadcast {
                 if written.is_err() && writer.parts() > 0 {
                     break;
                 }
-                // A message that no longer fits a datagram, because encryption was enabled, must not block the rest.
+                // Enabling encryption shrinks the room in a datagram. Skip a message that no longer fits, so that it
+                // does not block the rest.
                 if cx.expect_fit(written).is_some() {
                     cx.datagram.add_copy(rumor.key);
                 }

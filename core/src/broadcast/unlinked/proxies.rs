@@ -1,10 +1,14 @@
-//! Proxies of plain memberlist members, which take no part in the overlay. Two Rumormill members forward rumours to
-//! each plain member: those whose names have the highest agreed hash together with its name (rendezvous hashing). This
-//! needs no messages.
+//! Chooses the *proxies* that forward rumours (broadcasts) to *plain* members, which run memberlist or Serf.
 //!
-//! A proxy's death goes unnoticed at first. Nothing is lost while a proxy remains that has forwarded everything.
-//! Otherwise the longest-serving proxy sends the member all rumours from before it became a proxy. All Rumormill
-//! members compute the same result, so this needs no messages either.
+//! Each plain member is the *client* of two Rumormill members. They are chosen by rendezvous hashing: a candidate's
+//! *weight* is a hash of both names, and the two highest weights win. Every member computes the same result, without
+//! exchanging messages.
+//!
+//! It takes time to detect that a proxy has died. Suppose that A and B are the proxies of P:
+//!
+//! 1. If only A dies, P misses nothing, because B has forwarded every rumour. C replaces A.
+//! 2. If A and B die together, P misses rumours until C and D replace them. The longer-serving of the new proxies then
+//!    sends P the cached rumours from before it became a proxy. These rumours are the *backlog*.
 
 use alloc::vec::Vec;
 
@@ -28,14 +32,15 @@ fn weight(proxy: &[u8], plain: &[u8]) -> u128 {
 #[derive(Clone, Copy, Debug)]
 struct Proxy {
     id: MemberId,
-    /// Time since which the proxy has forwarded all rumours; `None`: since the beginning.
+    /// Time since which the proxy has forwarded all rumours. `None` if it has forwarded everything, or has taken over
+    /// the backlog.
     since: Option<Instant>,
 }
 
 /// The proxies of a member, by descending weight.
 type Pair = SmallVec<[Proxy; PROXIES]>;
 
-/// A plain member to which this node must send all rumours from before a time.
+/// An obligation of this node to send `client` the cached rumours that arrived before the time `before`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Backlog {
     pub(crate) client: MemberId,
@@ -49,18 +54,19 @@ pub(crate) struct Proxies {
     by_client: Vec<(MemberId, Pair)>,
     /// Live Rumormill members, including this node, sorted by id.
     candidates: Vec<MemberId>,
-    /// Messages that this node repeats to its plain members.
+    /// The messages that this node retransmits to its clients.
     pub(crate) repeats: Repeats,
 }
 
 impl Proxies {
-    /// Updates the proxies from the member table. Returns the backlogs that this node must send. All pairs of members
-    /// are weighed once; later calls weigh only new members and replacements for the dead.
+    /// Updates the proxies from the member table. Returns the backlogs that this node must send.
+    ///
+    /// The update is incremental. If both proxies of a client are still live, only new members are compared with them.
     pub(crate) fn reconcile(&mut self, table: &Table, me: MemberId, now: Instant) -> Vec<Backlog> {
         let is_ours = |id: MemberId, record: &Record| id == me || record.follows_links();
         let live = || table.iter().filter(|(_, record)| record.state.is_live());
         let is_plain = |id: MemberId, record: &Record| id != me && !record.takes_envelopes();
-        // Usually there is no plain member, and nothing is scanned.
+        // `take` ends the scan at once in the usual case, in which there is no plain member.
         let plain = live().filter(|&(id, record)| is_plain(id, record));
         let mut plain = plain.take(table.summary().plain).peekable();
         if plain.peek().is_none() {
@@ -144,7 +150,8 @@ fn heaviest(
     best.into_iter().map(|(_, id)| id).collect()
 }
 
-/// Returns the record of a proxy, given the previous proxies `before`. A new plain member has no backlog.
+/// Returns the record of a proxy, given the client's previous proxies in `before`. If the client is new, `before` is
+/// `None`, and the proxy owes it no backlog.
 fn proxy_record(id: MemberId, before: Option<&Pair>, now: Instant) -> Proxy {
     let since = before.and_then(|pair| {
         let stayed = pair.iter().find(|proxy| proxy.id == id);
@@ -172,7 +179,7 @@ mod tests {
     use crate::membership::member::MemberState;
     use crate::wire::tags::{Advert, CAPABILITY_ENVELOPE, CAPABILITY_LINKS};
 
-    /// A table of `size` members of which the first are ours.
+    /// Creates a table of `size` members, which starts with the Rumormill members.
     fn mixed(size: u16, ours: u16) -> (Table, Vec<MemberId>) {
         let (mut table, _) = Table::sample(size);
         let capabilities = CAPABILITY_ENVELOPE | CAPABILITY_LINKS;
@@ -189,7 +196,7 @@ mod tests {
         Instant::ZERO + Duration::from_secs(secs)
     }
 
-    /// The books of all of ours.
+    /// The proxy state of every Rumormill member.
     struct Books {
         table: Table,
         ours: Vec<MemberId>,
@@ -205,7 +212,7 @@ mod tests {
             new
         }
 
-        /// Lets every live member check its proxies; returns the debts of each.
+        /// Reconciles the proxies at every live member, and returns the backlogs that each must send.
         fn look(&mut self, secs: u64) -> Vec<(MemberId, Backlog)> {
             let mut backlogs = Vec::new();
             for (&me, books) in self.ours.iter().zip(&mut self.books) {
@@ -218,7 +225,7 @@ mod tests {
             backlogs
         }
 
-        /// Who brings rumours to a plain member, as they see it themselves.
+        /// Returns the members that consider themselves proxies of a plain member.
         fn proxies(&self, plain: MemberId) -> Vec<MemberId> {
             let books = self.ours.iter().zip(&self.books);
             let live = books.filter(|&(&me, _)| self.table.get(me).unwrap().state.is_live());

@@ -1,5 +1,7 @@
-//! Messages repeated to plain members at gossip ticks. Plain members confirm nothing and get no ids, so each message is
-//! sent as often as mode `classic` would send it.
+//! The queue of broadcasts that this node retransmits to *plain* members, which run memberlist or Serf.
+//!
+//! Plain members neither acknowledge a message nor request a lost one. Their *proxies*, the Rumormill members that
+//! forward to them, therefore send each message as often as random gossip would.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -31,7 +33,7 @@ impl Audience {
 pub(crate) struct Repeat {
     pub(crate) rumor: Arc<Rumor>,
     pub(crate) to: Audience,
-    /// Number of transmissions to each plain member.
+    /// Number of times that the message has been sent to each recipient.
     sent: u32,
 }
 
@@ -58,13 +60,14 @@ impl Repeats {
         dropped
     }
 
-    /// Messages that this tick repeats, where each plain member is to get each message `times` times from `proxies`
-    /// proxies together. Messages that were sent often enough are forgotten.
+    /// Returns the messages to retransmit at this gossip tick, and drops those that have been sent often enough.
+    ///
+    /// Each plain member should get a message `times` times in total. That number is divided among its `proxies`.
     pub(crate) fn next(&mut self, times: u32, proxies: u32) -> Vec<Repeat> {
         let is_due = |repeat: &Repeat| {
             let share = match repeat.to {
                 Audience::AllBut(_) => times.div_ceil(proxies),
-                // Missed messages come from a single proxy.
+                // Only one proxy sends a missed message, so it must send all copies itself.
                 Audience::One(_) => times,
             };
             repeat.sent < share
@@ -76,7 +79,7 @@ impl Repeats {
         due
     }
 
-    /// Stops repeating a message; `false` if there was no repetition.
+    /// Stops retransmitting a message. Returns `false` if the message was not queued.
     pub(crate) fn withdraw(&mut self, key: RumorKey) -> bool {
         self.retain(|repeat| repeat.rumor.key != key) > 0
     }

@@ -1,4 +1,7 @@
-//! Encoding of control messages about rumours.
+//! Packs the queued control messages of the broadcast trees (such as PRUNE, GRAFT and IHAVE) into a datagram.
+//!
+//! Each message has a header and a list of *entries*, usually one entry per rumour. A list that does not fit is
+//! continued in the next datagram. Digests, which list recent rumours for comparison, are not split.
 
 use alloc::vec::Vec;
 
@@ -36,8 +39,8 @@ impl Pending {
         let pull = |later| Control::Pull { later, ids: Entries::none() };
         let done = put(writer, &pull(false), &self.pulls, id);
         datagram.add_controls(self.pulls.drain(..done).map(TreeControl::Pull));
-        // Even an empty digest or digest reply has a meaning, and an omitted id counts as known to the sender. So each
-        // is written whole or not at all.
+        // The recipient draws conclusions from the ids that a digest or its answer omits. These messages are therefore
+        // never split, and are sent even if they are empty.
         if let Some(ids) = self.lacking.take_if(|ids| has_room::<u64>(writer, ids.len())) {
             put_even_if_empty(writer, &pull(true), &ids, id);
         }
@@ -99,7 +102,7 @@ fn put_announced(
     }
 }
 
-/// Writes as many entries as there is room for. Returns how many.
+/// Writes one message with as many of `items` as fit. Returns the number of items written.
 fn put<T, E: Entry>(
     writer: &mut PacketWriter<'_>,
     control: &Control<'_>,
@@ -117,7 +120,8 @@ fn room_for<E: Entry>(writer: &PacketWriter<'_>) -> usize {
     writer.budget().saturating_sub(OVERHEAD) / E::LEN
 }
 
-/// Returns whether to write `entries` entries now: they fit, or the datagram is empty, so waiting gains no room.
+/// Returns whether a message with this many entries should be written now. That is so if it fits, or if the datagram is
+/// empty, because the next datagram would have no more room.
 fn has_room<E: Entry>(writer: &PacketWriter<'_>, entries: usize) -> bool {
     writer.parts() == 0 || OVERHEAD + entries * E::LEN <= writer.budget()
 }
