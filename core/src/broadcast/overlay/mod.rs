@@ -190,7 +190,8 @@ impl Overlay {
             all_are_eager || pair.is_none_or(|(mine, theirs)| floor::starts_eager(mine, theirs))
         };
         let (eager, lazy): (Vec<_>, Vec<_>) = all.into_iter().partition(is_eager);
-        // A link that changes its kind is removed by one of these calls, and added again with the new kind.
+        // The order matters. If a link changes from `Ring` to `Floor`, the first call removes it, and the second
+        // call adds it again.
         self.set_links(Kind::Ring, &eager);
         self.set_links(Kind::Floor, &lazy);
     }
