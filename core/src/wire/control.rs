@@ -1,9 +1,13 @@
-//! Control messages about rumours between the members of an overlay: ids, and which links carry payloads.
+//! The control messages with which members announce and request *rumours* (application broadcasts).
 //!
-//! Each is an [`Envelope`](super::envelope::Envelope) of its own kind. After the header of six bytes, with channel 0,
-//! follow entries of equal size to the end of the message:
+//! As in Plumtree, rumours travel along trees of links between members. For each tree, a link carries either whole
+//! payloads or only *short ids*, which are 64-bit hashes that identify rumours. GRAFT and PRUNE switch a link between
+//! the two states.
 //!
-//! | kind | flags | an entry | size |
+//! Each message starts with the six-byte header of an [`Envelope`](super::envelope::Envelope), with channel 0 and the
+//! kind given below. The rest of the message is a list of fixed-size entries:
+//!
+//! | kind | flags | fields of an entry | bytes per entry |
 //! |---|---|---|---|
 //! | 2 IHAVE | 1 = answer, 2 = fetch, 4 = passed | short id, tree, milliseconds that the announcement waited | 10 |
 //! | 3 GRAFT | 1 = send it | tree, short id | 9 |
@@ -12,9 +16,10 @@
 //! | 7 DIGEST | 1 = answer, 2 = whole | tree, short id | 9 |
 //! | 8 PULL | 1 = later | short id | 8 |
 //!
-//! A tree is a number below [`TREES`], or beside an id [`HUB_TREE`]. PRUNE, GRAFT and IDONTWANT are Plumtree's and gossipsub's
-//! (Leitão, Pereira, Rodrigues 2007 §3; gossipsub 1.2), DIGEST and PULL anti-entropy's (Demers et al.
-//! 1987 §1.3).
+//! A tree is identified by a number below [`TREES`]. In an entry with a short id, it may also be [`HUB_TREE`].
+//!
+//! IHAVE, PRUNE and GRAFT come from Plumtree (Leitão, Pereira, Rodrigues 2007 §3), and IDONTWANT from gossipsub 1.2.
+//! DIGEST and PULL implement anti-entropy (Demers et al. 1987 §1.3).
 
 use core::marker::PhantomData;
 
@@ -23,21 +28,21 @@ use super::{DecodeError, Full, Reader, Sink};
 /// Maximum number of trees in a cluster; part of our wire format.
 pub const TREES: u8 = 64;
 
-/// The number that release 0.1.3 puts beside the id of a rumour that goes by its hubs. This release has no hubs, and
-/// reads the number as tree 0.
+/// The tree number with which release 0.1.3 marks a rumour that travels through its *hubs* (forwarding members). This
+/// release has no hubs, and treats the number as tree 0.
 pub const HUB_TREE: u8 = TREES;
 
-/// IHAVE: the recipient shall confirm the rumours that it has.
+/// Flag of IHAVE and DIGEST: the recipient should reply with the rumours that it has.
 const ANSWER: u8 = 1;
-/// IHAVE: the sender sends these rumours on request only.
+/// Flag of IHAVE: the sender sends these payloads only on request.
 const FETCH: u8 = 2;
-/// IHAVE: the tree would bring the payload along this link now, if the recipient did not have it already.
+/// Flag of IHAVE: the link belongs to the tree, but the sender skips the payload because the recipient already has it.
 const PASSED: u8 = 4;
-/// DIGEST: all recent rumours, not only those under repair at the sender.
+/// Flag of DIGEST: the list has all recent rumours, not only those that the sender is actively repairing.
 const WHOLE: u8 = 2;
-/// GRAFT: the payload is wanted, not only the next ones.
+/// Flag of GRAFT: send the listed rumours now, in addition to future rumours.
 const SEND: u8 = 1;
-/// PULL: the sender lacks these rumours, but still waits for their trees.
+/// Flag of PULL: the sender lacks these rumours, but still expects them to arrive along their trees.
 const LATER: u8 = 1;
 
 /// A control message about rumours.
@@ -45,11 +50,11 @@ const LATER: u8 = 1;
 pub enum Control<'a> {
     /// The sender has these rumours.
     IHave {
-        /// Whether the recipient shall confirm the rumours that it has.
+        /// Whether the recipient should confirm which of these rumours it has.
         answer: bool,
-        /// The payloads are sent on request only.
+        /// Whether the sender sends these payloads only on request.
         fetch: bool,
-        /// The tree would bring these payloads along this link now, if the recipient did not have them already.
+        /// Whether the sender would have sent the payloads along this link, had the recipient not had them already.
         passed: bool,
         /// Rumours announced.
         entries: Entries<'a, Announced>,
@@ -58,10 +63,10 @@ pub enum Control<'a> {
     Graft {
         /// Send the payloads of the listed rumours at once, too.
         send: bool,
-        /// The trees, each with the rumour that made the sender ask.
+        /// The trees, each with the rumour that triggered the request.
         entries: Entries<'a, Branch>,
     },
-    /// From now on, send ids alone along this link in these trees.
+    /// From now on, send only ids along this link for these trees.
     Prune {
         /// The trees.
         trees: Entries<'a, u8>,
@@ -73,17 +78,17 @@ pub enum Control<'a> {
     },
     /// Recent rumours that the sender has.
     Digest {
-        /// The recipient shall answer with a digest of its own.
+        /// Whether the recipient should reply with its own digest.
         answer: bool,
-        /// The digest lists all recent rumours, not only those whose repair is active at the sender. The answer shall
-        /// do the same.
+        /// Whether the digest lists all recent rumours, and not only those that the sender is actively repairing. If
+        /// so, the reply should list all recent rumours, too.
         whole: bool,
         /// The rumours, each with its tree.
         entries: Entries<'a, Branch>,
     },
     /// Rumours that the sender lacks.
     Pull {
-        /// Whether the sender still waits for the trees, so that payloads are not to be sent yet.
+        /// Whether the sender still expects the rumours along their trees. If so, do not send the payloads yet.
         later: bool,
         /// Short ids.
         ids: Entries<'a, u64>,
@@ -97,7 +102,7 @@ pub struct Announced {
     pub id: u64,
     /// Tree of the rumour.
     pub tree: u8,
-    /// Milliseconds that the sender has had it, saturating.
+    /// Milliseconds between the sender's receipt of the rumour and this announcement, at most 255.
     pub hold_ms: u8,
 }
 
@@ -110,7 +115,7 @@ pub struct Branch {
     pub id: u64,
 }
 
-/// An item of a list, of fixed size.
+/// A fixed-size entry in the list of a message.
 pub trait Entry: Sized {
     /// Size in bytes.
     const LEN: usize;
@@ -155,7 +160,7 @@ impl Entry for u8 {
     }
 }
 
-/// Reads the tree beside a rumour's id.
+/// Reads the tree number of an entry that has a short id. Unlike in PRUNE, `HUB_TREE` is allowed here.
 fn read_rumor_tree(reader: &mut Reader<'_>) -> Result<u8, DecodeError> {
     let tree = reader.u8("tree")?;
     if tree <= HUB_TREE { Ok(tree) } else { Err(DecodeError::OutOfRange { what: "tree" }) }
@@ -197,7 +202,7 @@ pub struct Entries<'a, E> {
 }
 
 impl<'a, E: Entry> Entries<'a, E> {
-    /// Entries out of bytes.
+    /// Validates `bytes` as a list of entries.
     ///
     /// # Errors
     ///
@@ -230,13 +235,13 @@ impl<'a, E: Entry> Entries<'a, E> {
 }
 
 impl<E> Entries<'_, E> {
-    /// No entries.
+    /// Returns an empty list.
     pub(crate) const fn none() -> Self {
         Self { bytes: &[], kind: PhantomData }
     }
 }
 
-/// The kinds' numbers in the envelope.
+/// The value of the envelope's kind field for each control message.
 mod kind {
     pub(super) const IHAVE: u8 = 2;
     pub(super) const GRAFT: u8 = 3;
@@ -247,7 +252,7 @@ mod kind {
 }
 
 impl<'a> Control<'a> {
-    /// Reads the part after the header; `None` for any other kind.
+    /// Decodes the bytes after the envelope's header. Returns `None` if `kind` is not a control message.
     ///
     /// # Errors
     ///
@@ -291,7 +296,7 @@ impl<'a> Control<'a> {
         }
     }
 
-    /// The bytes of its entries.
+    /// Returns the encoded entries of the message.
     pub(super) fn entries(&self) -> &'a [u8] {
         match self {
             Self::IHave { entries, .. } => entries.bytes,

@@ -1,15 +1,19 @@
-//! Messages by which two members find the difference between their tables (`docs/reference/protocol.md#differences`).
+//! The messages with which two members find the differences between their member tables
+//! (`docs/reference/protocol.md#differences`).
 //!
-//! A [`TableDigest`] follows an ack: the envelope's header with kind 10, flags 0 and channel 0, then four bytes.
+//! A member appends a [`TableDigest`], a hash of its table, to each ack. If the prober's own digest differs, the prober
+//! starts a push/pull (an exchange of state) and sends an [`Inventory`], which has a short fingerprint of each live
+//! member. The peer then replies with only the records that differ.
 //!
-//! An [`Inventory`] precedes the application's state in the request of a push/pull:
+//! A digest is the six-byte envelope header with kind 10, flags 0 and channel 0, followed by four bytes. An inventory
+//! precedes the application's state in the push/pull request, and has this layout:
 //!
 //! | size | field |
 //! |---|---|
 //! | 4 | magic `52 4d 44 31` |
 //! | 8 | salt |
 //! | 4 | number of fingerprints |
-//! | 6 each | key of the name (4), checksum of the statement under the salt (2) |
+//! | 6 each | hash of the member's name (4), salted checksum of the member's record (2) |
 
 use super::envelope::Header;
 use super::{DecodeError, Full, Reader, Sink};
@@ -28,7 +32,7 @@ const FINGERPRINT_LEN: usize = 6;
 pub struct TableDigest(pub u32);
 
 impl TableDigest {
-    /// Reads the part after a header. Flags, channel and further bytes are ignored, for later use.
+    /// Decodes the bytes after the header. Flags, channel and trailing bytes are reserved for future use, and ignored.
     pub(super) fn read(mut header: Header<'_>) -> Result<Self, DecodeError> {
         header.body.u32("digest of members").map(Self)
     }
@@ -53,10 +57,10 @@ pub struct Fingerprint {
     pub checksum: u16,
 }
 
-/// Fingerprints of all members that the initiator of a push/pull believes alive or suspect.
+/// The fingerprints of all members that the initiator of a push/pull lists as alive or suspect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Inventory<'a> {
-    /// Salt of the checksums. It is new in each request, so that a collision hides a difference only once.
+    /// The salt of the checksums. Each request has a new salt, so a hash collision hides a difference only once.
     pub salt: u64,
     fingerprints: &'a [[u8; FINGERPRINT_LEN]],
 }

@@ -1,26 +1,40 @@
-//! Rumormill's header inside a memberlist user message.
+//! The *envelope*: Rumormill's header inside a memberlist user message.
 //!
-//! All integers are big endian.
+//! The envelope adds a *kind*, which selects one of Rumormill's message types, and a *channel*, which selects one of
+//! the application's protocols. A message of kind DATA carries a *rumour* (an application broadcast), and the member
+//! that started the rumour is its *origin*. All integers are big endian.
 //!
 //! | offset | size | field |
 //! |---|---|---|
 //! | 0 | 2 | magic `52 4d` |
 //! | 2 | 1 | version (high nibble, 1) and kind (low nibble) |
-//! | 3 | 1 | flags; DATA: 1 = this copy did not come along a tree, 2 = the upper six bits are the tree that its origin chose; others by kind, unknown ones ignored |
+//! | 3 | 1 | flags, which depend on the kind; unknown flags are ignored |
 //! | 4 | 2 | channel |
-//! | 6 | 4 | DATA: the origin's boot epoch |
-//! | 10 | 8 | DATA: sequence number within that boot |
+//! | 6 | 4 | DATA: the origin's boot epoch, a number that differs at each start |
+//! | 10 | 8 | DATA: sequence number since that start |
 //! | 18 | 1 | DATA: hops that this copy has travelled when it arrives, saturating |
 //! | 19 | 2 | DATA: age in milliseconds when it was sent, saturating |
 //! | 21 | 1+n | DATA: the origin's name |
 //! | 22+n | .. | payload |
 //!
-//! DIRECT carries its payload from offset 6 on. The kinds 2 to 5, 7 and 8 are the overlay's (see
-//! [`control`](super::control)), 6 names a sender (see `speaker`), 9 is about near members (see `nearby`), and
-//! 11 and 12 are the relay route's (see `relay`). Release 0.1.3 uses kind 15 and flag 4 of DATA for its hubs. A node
-//! that does not know a kind counts and drops the message. The envelope goes only to members that advertise support (see
-//! [`tags`](super::tags)), so the only possible confusion is with a user message of a plain peer that happens to begin
-//! with the magic.
+//! DATA has two flags. Flag 1 means that this copy did not travel along a broadcast tree. Flag 2 means that the upper
+//! six bits of the flags hold the tree that the origin chose.
+//!
+//! | kind | message |
+//! |---|---|
+//! | 0 | DATA |
+//! | 1 | DIRECT: a message for one member, whose payload starts at offset 6 |
+//! | 2 to 5, 7, 8 | see [`control`](super::control) |
+//! | 6 | see `speaker` |
+//! | 9 | see `nearby` |
+//! | 10 | see `difference` |
+//! | 11, 12 | see `relay` |
+//! | 13 | see `session` |
+//! | 15 | reserved: release 0.1.3 uses this kind, and flag 4 of DATA, for its hubs |
+//!
+//! A node counts and drops a message of an unknown kind. Envelopes are sent only to members that advertise support (see
+//! [`tags`](super::tags)), so a memberlist peer never sees one. However, if such a peer sends a user message that
+//! happens to begin with the magic bytes, the node mistakes it for an envelope.
 
 use super::control::{Control, Entry, TREES};
 use super::{DecodeError, Full, Reader, Sink};
@@ -33,10 +47,10 @@ const VERSION: u8 = 1;
 const KIND_DATA: u8 = 0;
 const KIND_DIRECT: u8 = 1;
 
-/// DATA: this copy did not come along a tree.
+/// Flag of DATA: this copy did not travel along a broadcast tree.
 const OFF_TREE: u8 = 1;
 
-/// DATA: the upper bits are its tree.
+/// Flag of DATA: the upper six bits of the flags hold the rumour's tree.
 const TREE_CHOSEN: u8 = 2;
 const TREE_SHIFT: u32 = 2;
 const _: () = assert!(TREES <= 1 << (u8::BITS - TREE_SHIFT));
@@ -79,7 +93,7 @@ impl<'a> Header<'a> {
         sink.put(&channel.0.to_be_bytes())
     }
 
-    /// The tree that the origin of a [`Data`] chose for it.
+    /// Returns the tree that the origin chose for a [`Data`] message, if the flags specify a tree.
     pub(super) fn chosen_tree(&self) -> Option<u8> {
         (self.flags & TREE_CHOSEN != 0).then_some(self.flags >> TREE_SHIFT)
     }
@@ -90,15 +104,16 @@ impl<'a> Header<'a> {
 pub struct Data<'a> {
     /// Channel of the application's protocol.
     pub channel: Channel,
-    /// Boot of the origin in which the rumour was numbered.
+    /// The origin's boot epoch when it started the rumour.
     pub epoch: BootEpoch,
-    /// Sequence number within that boot.
+    /// The rumour's sequence number within that epoch.
     pub sequence: u64,
-    /// Hops travelled on arrival; 1 from the origin itself.
+    /// Number of hops that this copy has travelled when it arrives. A copy sent by the origin has 1.
     pub hop: u8,
-    /// Milliseconds since the first transmission by the origin, without the time on the links.
+    /// Milliseconds since the origin first sent the rumour, excluding the time in transit on the network.
     pub age_ms: u16,
-    /// Whether this copy, or the first copy of its sender, answers a pull. Its path then says nothing about trees.
+    /// Whether this copy, or the copy that its sender first received, was sent in reply to a request. Such a copy did
+    /// not follow a tree, so the recipient must not adjust its trees because of it.
     pub off_tree: bool,
     /// The origin's name, 1 to 255 bytes.
     pub origin: &'a [u8],
@@ -114,7 +129,7 @@ impl Data<'_> {
     }
 }
 
-/// Content of a user message with our magic.
+/// A decoded user message that has an envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Envelope<'a> {
     /// A rumour.
@@ -137,8 +152,8 @@ impl<'a> Envelope<'a> {
     /// Length of the header of a message for a single node, in bytes.
     pub(crate) const DIRECT_OVERHEAD: usize = Header::LEN;
 
-    /// Reads the bytes of a user message; `None` if they do not begin with the magic and so are
-    /// bare.
+    /// Decodes a user message. Returns `None` if the message does not begin with the magic bytes, and so has no
+    /// envelope.
     ///
     /// # Errors
     ///
@@ -169,7 +184,7 @@ impl<'a> Envelope<'a> {
         self.encode_along(None, sink)
     }
 
-    /// As [`encode`](Self::encode), with the tree that the origin of a [`Data`] chose.
+    /// Like [`encode`](Self::encode), but also writes the tree that the origin chose for a [`Data`] message.
     pub(crate) fn encode_along<S: Sink + ?Sized>(
         &self,
         tree: Option<u8>,
@@ -192,7 +207,7 @@ impl<'a> Envelope<'a> {
         }
     }
 
-    /// Writes a [`Control`] with these entries in place of its own.
+    /// Writes the header of a [`Control`], followed by `entries`. The list in `control` itself should be empty.
     pub(crate) fn encode_control<E: Entry, S: Sink + ?Sized>(
         control: &Control<'_>,
         mut entries: impl Iterator<Item = E>,

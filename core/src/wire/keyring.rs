@@ -1,12 +1,14 @@
-//! Keys, and the encrypted layer of datagrams and streams (`docs/reference/protocol.md#encryption`).
+//! Encryption keys, and the encryption of datagrams and streams (`docs/reference/protocol.md#encryption`).
+//!
+//! To *seal* is to encrypt and authenticate, and to *open* is the reverse. Sealed data has this layout:
 //!
 //! ```text
 //! sealed := version u8 | nonce [12] | ciphertext | tag [16]
 //! ```
 //!
-//! AES-GCM with a key of 16, 24 or 32 bytes. Version 0 pads the plaintext to a multiple of 16 in the manner of PKCS#7,
-//! version 1 does not. The surrounding layer chooses the additional data: the label for datagrams, the frame's header
-//! and the label for streams.
+//! The cipher is AES-GCM with a key of 16, 24 or 32 bytes. Version 0 pads the plaintext to a multiple of 16 bytes with
+//! PKCS#7, and version 1 has no padding. The caller supplies the additional authenticated data (`aad`). For a datagram,
+//! that is the cluster's label. For a stream, it is the frame's header followed by the label.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -16,7 +18,8 @@ use zeroize::Zeroize;
 
 use cipher::Cipher;
 
-/// Maximum number of keys in a ring. Each costs one attempt to decrypt per datagram that none of them opens.
+/// Maximum number of keys in a keyring. The limit bounds the work for an undecryptable datagram, which is tried with
+/// every key.
 pub const KEYS_MAX: usize = 16;
 
 /// The lengths of keys, in bytes: AES-128, AES-192 and AES-256.
@@ -28,17 +31,17 @@ pub const SEAL_HEADER: usize = 1 + NONCE_LEN;
 /// Bytes of a nonce.
 pub const NONCE_LEN: usize = 12;
 
-/// Bytes after the ciphertext.
+/// Length in bytes of the authentication tag, which follows the ciphertext.
 const TAG_LEN: usize = 16;
 
 /// Version 0 pads to a multiple of this.
 const BLOCK_LEN: usize = 16;
 
-/// Error of creating a key from bytes.
+/// The reason why [`Key::new`] failed.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum KeyError {
-    /// A key has 16, 24 or 32 bytes.
+    /// The key's length is not 16, 24 or 32 bytes.
     #[error("a key has 16, 24 or 32 bytes, this one has {len}")]
     Length {
         /// The length given.
@@ -93,14 +96,14 @@ impl Drop for Key {
     }
 }
 
-/// Reason for which a [`Keyring`] did not change.
+/// The reason why a change of a [`Keyring`] was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum KeyringError {
     /// Only an installed key can become the primary one.
     #[error("the key is not installed; install it first")]
     NotInstalled,
-    /// The primary key encrypts everything that is sent.
+    /// The primary key cannot be removed, because it encrypts all outgoing messages.
     #[error("the key is the primary one; use another key first")]
     IsPrimary,
     /// The ring has [`KEYS_MAX`] keys already.
@@ -113,17 +116,19 @@ pub enum KeyringError {
 pub enum KeyChange {
     /// Accept messages encrypted with this key.
     Install(Key),
-    /// Encrypt with this key, which is installed.
+    /// Encrypt with this key from now on. The key must already be installed.
     Use(Key),
     /// Forget this key.
     Remove(Key),
 }
 
-/// The keys of a node in order. The first one, the primary, encrypts; all decrypt. An empty ring
-/// means that nothing is encrypted.
+/// The encryption keys of a node.
 ///
-/// A cluster changes its key in three steps, each on every member before the next: install the new key, use it, remove
-/// the old key.
+/// The first key is the *primary* key, and encrypts outgoing messages. All keys are tried for decryption. An empty
+/// keyring disables encryption.
+///
+/// To rotate a cluster's key, install the new key, then make it the primary key, then remove the old key. Complete each
+/// step on all members before you start the next step.
 ///
 /// ```
 /// use rumormill::{Key, Keyring};
@@ -143,7 +148,7 @@ pub struct Keyring {
     entries: Vec<KeyEntry>,
 }
 
-/// A key with its precomputed schedule.
+/// A key with its precomputed AES key schedule.
 #[derive(Clone)]
 struct KeyEntry {
     key: Key,
@@ -186,7 +191,7 @@ impl Keyring {
         Ok(())
     }
 
-    /// Removes a key. `false` if it was not there.
+    /// Removes a key. Returns `false` if the key was not installed.
     ///
     /// # Errors
     ///
@@ -202,7 +207,7 @@ impl Keyring {
         }
     }
 
-    /// Takes a step of a key rotation. Repeating a step is harmless.
+    /// Applies one step of a key rotation. Repeating a step is harmless.
     ///
     /// # Errors
     ///
@@ -236,10 +241,11 @@ impl Keyring {
         self.keys().position(|installed| installed == key)
     }
 
-    /// Encrypts with the primary key, in place. `buf` has [`SEAL_HEADER`] bytes of room, then
-    /// `len` bytes of plaintext, then room for padding and tag: [`Version::overhead`] bytes
-    /// in all. Returns the length of what is sealed; `None`, with `buf` in an unspecified
-    /// state, if there is no key or no such room.
+    /// Encrypts in place with the primary key, and returns the length of the sealed data.
+    ///
+    /// `buf` must hold [`SEAL_HEADER`] free bytes, then `len` bytes of plaintext, then free bytes for the padding and
+    /// the tag. [`Version::overhead`] free bytes in total are always enough. Returns `None` if the keyring is empty or
+    /// `buf` is too short, and the contents of `buf` are then unspecified.
     #[must_use]
     pub fn seal(
         &self,
@@ -261,8 +267,8 @@ impl Keyring {
         Some(version.sealed_len(len))
     }
 
-    /// Decrypts in place with the first key that fits, in the ring's order, and returns the
-    /// plaintext. `sealed` is as before if no key fits.
+    /// Decrypts in place, trying the keys in order, and returns the plaintext. If no key matches, `sealed` is
+    /// unchanged.
     ///
     /// # Errors
     ///
@@ -299,7 +305,7 @@ impl PartialEq for Keyring {
 
 impl Eq for Keyring {}
 
-/// Layout of sealed data. Both are accepted at all times.
+/// The format version of encrypted data. A node always accepts both versions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Version {
@@ -333,7 +339,7 @@ impl Version {
         }
     }
 
-    /// Length of a sealed text in bytes.
+    /// Returns the length of the sealed data for a plaintext of `len` bytes.
     #[must_use]
     pub const fn sealed_len(self, len: usize) -> usize {
         SEAL_HEADER + len + self.padding(len) + TAG_LEN
@@ -352,7 +358,8 @@ impl Version {
         }
     }
 
-    /// Length of the text without its padding. Go trusts the last byte without a check, and may crash on it.
+    /// Checks the padding, and returns the length of the plaintext without it. memberlist trusts the last byte without
+    /// a check, and can crash if that byte is wrong.
     fn unpadded(self, text: &[u8]) -> Result<usize, SealError> {
         if self == Self::Plain {
             return Ok(text.len());
@@ -366,14 +373,14 @@ impl Version {
     }
 }
 
-/// Reason for which sealed data could not be opened.
+/// The reason why data could not be decrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SealError {
-    /// Shorter than anything that is sealed.
+    /// The data is too short to hold a nonce and an authentication tag.
     #[error("too short to be encrypted")]
     Truncated,
-    /// A layout that does not exist.
+    /// The version byte is neither 0 nor 1.
     #[error("encryption version {0} is unknown")]
     UnknownVersion(u8),
     /// Sealed with another key or for another label, or modified in transit.
@@ -394,7 +401,7 @@ mod cipher {
 
     use super::{NONCE_LEN, TAG_LEN};
 
-    /// A key's schedule.
+    /// An AES-GCM cipher with its expanded key.
     #[derive(Clone)]
     pub(super) enum Cipher {
         Aes128(Box<Aes128Gcm>),
@@ -428,7 +435,7 @@ mod cipher {
             tag.ok().map(Into::into)
         }
 
-        /// Decrypts `text` in place; `None`, with `text` as it was, if the tag does not fit.
+        /// Decrypts `text` in place. If authentication fails, returns `None` and leaves `text` unchanged.
         pub(super) fn decrypt(
             &self,
             nonce: [u8; NONCE_LEN],
@@ -451,7 +458,7 @@ mod cipher {
 mod cipher {
     use super::{NONCE_LEN, TAG_LEN};
 
-    /// Stands for a key's schedule. There are no keys in this build: `Key::new` refuses.
+    /// A stub for builds without the feature `encryption`. It is never used, because `Key::new` fails in such builds.
     #[derive(Clone)]
     pub(super) struct Cipher;
 
@@ -607,7 +614,7 @@ mod tests {
     #[test]
     fn padding_is_checked_whole() {
         let ring = ring(&[key(1)]);
-        // A text that ends as padding should, sealed as if it were padded already.
+        // Seal a plaintext that already ends with valid padding, without adding any padding.
         let open = |text: &[u8]| {
             let mut bytes = sealed(&ring, Version::Plain, b"", text);
             bytes[0] = 0;

@@ -1,8 +1,9 @@
 //! memberlist's compression: LZW as in GIF, least significant bit first, 8-bit literals
 //! (`docs/reference/protocol.md#compression`).
 //!
-//! Here are the limits; the two halves of the codec read and write what the crate weezl does.
-//! Our compressed bytes may differ from Go's behind the first table reset; both read both.
+//! This file has the limits and the entry points. The encoder and the decoder are in submodules, and are compatible
+//! with the crate `weezl`. After the first reset of the code table, our output may differ from Go's, but each side can
+//! decode the other's output.
 
 #[cfg(feature = "compression")]
 mod codes;
@@ -15,22 +16,23 @@ use alloc::vec::Vec;
 
 use thiserror::Error;
 
-/// Maximum length of a decompressed datagram in bytes: four times the largest datagram. A datagram's worth of bytes
-/// could otherwise become 160 MB.
+/// Maximum length of a decompressed datagram in bytes, four times the largest datagram. Without a limit, one datagram
+/// could expand to 160 MB.
 pub const PACKET_UNPACKED_MAX: usize = 4 * 65_536;
 
-/// A stream's message may grow to this many times its compressed length, or to
-/// [`PACKET_UNPACKED_MAX`] if that is more. Members' records compress by a factor of 3 to 10.
+/// Maximum factor by which a message on a stream may expand when it is decompressed.
+///
+/// Any message may expand to [`PACKET_UNPACKED_MAX`] bytes. Real member lists compress by a factor of 3 to 10.
 pub const STREAM_EXPANSION_MAX: usize = 64;
 
 /// Reason for which bytes could not be decompressed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum LzwError {
-    /// Compressed by something else than LZW.
+    /// The message specifies an algorithm other than LZW.
     #[error("compression algorithm {0} is unknown")]
     UnknownAlgorithm(u8),
-    /// A code that is not defined at that point.
+    /// The input has a code that is not in the code table yet.
     #[error("the compressed bytes contain an impossible code")]
     InvalidCode,
     /// The bytes end before the end code.
@@ -47,14 +49,14 @@ pub enum LzwError {
     NotBuiltIn,
 }
 
-/// Number of LZW in memberlist's messages.
+/// The value of the field `Algo` that selects LZW in memberlist's messages.
 pub const ALGORITHM: u8 = 0;
 
-/// Replaces `out` with what `compressed` holds. Bytes after the end code are ignored.
+/// Decompresses `compressed` into `out`, replacing its contents. Bytes after the end code are ignored.
 ///
 /// # Errors
 ///
-/// [`LzwError`], also if there were more than `max` bytes; `out` is empty then.
+/// [`LzwError`] if the input is invalid or expands to more than `max` bytes. `out` is then empty.
 pub fn decompress(
     algorithm: u8,
     compressed: &[u8],
@@ -72,7 +74,7 @@ pub fn decompress(
     result
 }
 
-/// Replaces `out` with `bytes` compressed; empty if there is no compression in this build.
+/// Compresses `bytes` into `out`, replacing its contents. Leaves `out` empty without the feature `compression`.
 pub fn compress(bytes: &[u8], out: &mut Vec<u8>) {
     out.clear();
     codec::compress(bytes, out);
@@ -114,7 +116,8 @@ mod tests {
         decompress(ALGORITHM, bytes, max, &mut out).map(|()| out)
     }
 
-    /// Noise that fills the table: the bytes 16 to 23 of a linear congruence.
+    /// Returns pseudo-random bytes, which fill the code table quickly: bits 16 to 23 of a linear congruential
+    /// generator.
     fn noise() -> Vec<u8> {
         let mut x = 1_u32;
         let next = |_| {
@@ -165,7 +168,7 @@ mod tests {
         for len in 0..whole.len() - 1 {
             assert_eq!(unpacked(&whole[..len], 1_000), Err(LzwError::Truncated), "{len} bytes");
         }
-        // A code of the table before the table has any: clear, then 300.
+        // The clear code, followed by code 300, which is not defined yet.
         assert_eq!(unpacked(&[0x00, 0x59, 0x02, 0x00], 10), Err(LzwError::InvalidCode));
         let mut longer = whole.clone();
         longer.extend_from_slice(b"whatever follows");

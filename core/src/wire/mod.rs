@@ -1,30 +1,34 @@
-//! Bytes to values and back: memberlist's packets and streams, and our envelope inside its user
-//! messages.
+//! Encoding and decoding of the wire protocol: memberlist's datagrams and streams (TCP connections), and the
+//! *envelope*, Rumormill's header inside memberlist's user messages. `docs/reference/protocol.md` specifies the
+//! formats.
 //!
-//! Read `docs/reference/protocol.md` first. Everything here is total (any input gives a value or a [`DecodeError`]), bounded (no
-//! allocation and no loop follows a length merely claimed by a peer) and without policy: `membership` decides on
-//! beliefs, `node` on answers.
+//! All code in this module follows three rules:
+//!
+//! - Decoding never panics. Any input yields a value or a [`DecodeError`].
+//! - A length that a peer claims never sizes an allocation or a loop, unless the bytes have actually arrived.
+//! - There is no policy here. `membership` decides which messages to accept, and `node` decides how to answer.
 //!
 //! | file | contents |
 //! |---|---|
 //! | [`msgpack`] | the subset of MessagePack that memberlist's structs use |
 //! | [`message`] | the structs: ping, ack, alive, suspect, dead, push/pull records, … |
 //! | [`keyring`] | keys, and the encrypted layer of datagrams and streams |
-//! | [`lzw`] | the compressed layer of both |
+//! | [`lzw`] | the compression of datagrams and streams |
 //! | [`packet`] | layers of a datagram: label, encryption, checksum, compression, compound |
 //! | [`stream`] | layers of a stream: label, encryption, compression; push/pull, reliable message |
 //! | [`envelope`] | Rumormill's header inside a user message |
-//! | [`control`] | control messages of the overlay inside that header |
+//! | [`control`] | announcements and requests of broadcasts, and maintenance of broadcast trees |
+//! | `relay` | fragments of relayed broadcasts, with their acknowledgements and repair |
 //! | `session` | handshake, batches and acknowledgements of reliable direct messages |
-//! | `speaker` | the name of a sender |
+//! | `speaker` | identification of a sender whose source address is unknown |
 //! | `nearby` | discovery of nearby members, and links with them |
 //! | [`difference`] | digests and inventories of member tables |
-//! | `user` | dispatch of a user message to these |
+//! | `user` | dispatch of a user message by the kind in its envelope |
 //! | [`sections`] | the application's state in a push/pull, per channel |
 //! | [`serf`] | Serf's join and leave intents |
 //! | [`serf_coordinate`] | Serf's coordinates in acks |
 //! | [`serf_query`] | Serf's queries and their answers |
-//! | [`tags`] | the tags in a member's meta, and the one that advertises the envelope |
+//! | [`tags`] | the tags in a member's metadata, including the tag that advertises the envelope |
 
 pub mod control;
 pub mod difference;
@@ -54,23 +58,24 @@ pub use writer::{Full, Sink, SliceWriter, encoded_len};
 
 use thiserror::Error;
 
-/// Protocol versions that exist: 1 (encryption v0) to 5 (checksums). We understand all.
+/// The lowest and the highest version of memberlist's protocol. This crate understands all of them.
 pub const PROTOCOL_VERSIONS: (usize, usize) = (1, 5);
 
-/// Peers whose highest version is at least this send a nack when asked.
+/// The first protocol version in which a peer sends a nack on request.
 pub const NACK_SINCE: u8 = 4;
 
-/// Protocol version since which messages name ports; version 1 uses the same port for all members.
+/// The first protocol version in which messages contain ports. In version 1, all members use the same port.
 pub const PORTS_SINCE: u8 = 2;
 
-/// The protocol version since which peers answer probes over streams.
+/// The first protocol version in which a peer answers pings over TCP.
 pub const STREAM_PING_SINCE: u8 = 3;
 
-/// Peers whose highest version is at least this understand the checksum layer.
+/// The first protocol version in which a peer understands checksums.
 pub const CRC_SINCE: u8 = 5;
 
-/// Maximum length of the application's meta in bytes, memberlist's `MetaMaxSize`. A longer meta in an alive message
-/// could make that message unsendable for good, so it is refused.
+/// Maximum length of a member's metadata in bytes, memberlist's `MetaMaxSize`.
+///
+/// An alive message with longer metadata is rejected, because it might never fit in a datagram.
 pub const META_LEN_MAX: usize = 512;
 
 /// Reason for which bytes could not be decoded. The sender is at fault; no state was changed.
@@ -83,7 +88,7 @@ pub enum DecodeError {
         /// Name of the value being read.
         what: &'static str,
     },
-    /// A value of another kind than the field takes.
+    /// A value has the wrong MessagePack type for its field.
     #[error("{what} cannot be read from MessagePack type byte {found:#04x}")]
     WrongKind {
         /// Name of the value being read.
@@ -97,7 +102,7 @@ pub enum DecodeError {
         /// Name of the value being read.
         what: &'static str,
     },
-    /// A length or count above the limit for it.
+    /// A length or count exceeds its limit.
     #[error("{what} claims {claimed}, at most {max} is allowed")]
     TooLarge {
         /// Name of the value being read.
@@ -107,7 +112,7 @@ pub enum DecodeError {
         /// The limit.
         max: u64,
     },
-    /// The whole message is nil, which memberlist reads as all zeroes and we refuse.
+    /// The whole message is nil. memberlist reads that as a struct of zeroes, but this crate rejects it.
     #[error("the message is nil")]
     Nil,
     /// A message type that is not allowed here.

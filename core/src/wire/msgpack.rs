@@ -1,9 +1,14 @@
 //! The subset of MessagePack that memberlist's structs need.
 //!
-//! Output is limited to the forms written by memberlist's oldest peers: strings and byte strings of the raw family,
-//! shortest unsigned integers, maps with sorted keys (`docs/reference/protocol.md#messagepack`). Input may have any form accepted
-//! by either generation of its codec, except a message that is nil as a whole. A struct may arrive as a map in any key
-//! order or as an array in declaration order; unknown keys are skipped, a repeated key overrides, nil means zero.
+//! The encoder writes only the forms that the oldest memberlist versions write: strings and byte strings as *raw* (the
+//! string type of the original MessagePack specification), integers in the shortest unsigned form, and maps with sorted
+//! keys. See `docs/reference/protocol.md#messagepack`.
+//!
+//! The decoder accepts every form that any memberlist version accepts, except a message that is entirely nil:
+//!
+//! - A struct may be a map with keys in any order, or an array in Go's order of declaration.
+//! - Unknown keys are skipped, and the last of several equal keys wins.
+//! - A nil value is read as zero.
 
 use alloc::vec::Vec;
 use core::ops::Deref;
@@ -14,16 +19,15 @@ const NIL: u8 = 0xc0;
 const FALSE: u8 = 0xc2;
 const TRUE: u8 = 0xc3;
 
-/// A byte string that distinguishes absent from empty: Go writes a nil slice and an empty slice differently. Borrows
-/// from the packet, except when a peer sent an array of numbers.
+/// A byte string that distinguishes nil from empty, because Go encodes a nil slice and an empty slice differently.
 #[derive(Clone, Debug, Default)]
 pub enum Blob<'a> {
-    /// nil, or no such field.
+    /// The field was nil or absent.
     #[default]
     Nil,
-    /// As it lies in the packet.
+    /// The bytes are borrowed from the packet.
     Borrowed(&'a [u8]),
-    /// Collected from an array of small integers.
+    /// The peer sent the bytes as an array of integers, so they had to be copied.
     Collected(Vec<u8>),
 }
 
@@ -34,7 +38,7 @@ impl<'a> Blob<'a> {
         matches!(self, Self::Nil)
     }
 
-    /// `bytes`, or nil if there are none.
+    /// Borrows `bytes`, or returns nil if `bytes` is empty.
     #[must_use]
     pub const fn nil_if_empty(bytes: &'a [u8]) -> Self {
         if bytes.is_empty() { Self::Nil } else { Self::Borrowed(bytes) }
@@ -73,8 +77,10 @@ impl<'a> From<Option<&'a [u8]>> for Blob<'a> {
     }
 }
 
-/// Reads a struct: calls `field(i, reader)` for each field present, with `i` as its index in `names`, the keys in Go's
-/// declaration order. The callback must read exactly one value.
+/// Reads a struct by calling `field(i, reader)` for each known field that is present.
+///
+/// `names` must list the keys in Go's order of declaration, and `i` is the field's index in `names`. The callback must
+/// read exactly one value.
 ///
 /// # Errors
 ///
@@ -106,7 +112,7 @@ enum ContainerForm {
     List,
 }
 
-/// Reads how many entries a map or a list has; `None` if there is nil instead.
+/// Reads the header of a map or a list, and returns the number of entries. Returns `None` for nil.
 #[inline]
 fn read_header(
     reader: &mut Reader<'_>,
@@ -122,17 +128,17 @@ fn read_header(
         0xdd => (reader.u32(what)?, ContainerForm::List),
         found => return Err(DecodeError::WrongKind { what, found }),
     };
-    // Every entry takes at least a byte, so a larger claim is a lie that need not be walked.
+    // Every entry takes at least one byte, so a count above the remaining input can be rejected at once.
     bounded_by_input(u64::from(entries), reader, what)?;
     Ok(Some((entries, form)))
 }
 
-/// Reads a map with arbitrary keys: calls `value(key, reader)` for each entry, to read exactly one value. nil is an
-/// empty map.
+/// Reads a map with arbitrary keys by calling `value(key, reader)` for each entry. The callback must read exactly one
+/// value. Nil counts as an empty map.
 ///
 /// # Errors
 ///
-/// Any [`DecodeError`] of a key or the callback, and for what is no map.
+/// [`DecodeError`] if the value is not a map, a key is malformed, or the callback fails.
 pub fn read_map<'a>(
     reader: &mut Reader<'a>,
     what: &'static str,
@@ -145,11 +151,12 @@ pub fn read_map<'a>(
     Ok(())
 }
 
-/// Reads a list: calls `value` for each entry, to read exactly one value. nil is an empty list.
+/// Reads a list by calling `value` for each entry. The callback must read exactly one value. Nil counts as an empty
+/// list.
 ///
 /// # Errors
 ///
-/// Any [`DecodeError`] of the callback, and for what is no list.
+/// [`DecodeError`] if the value is not a list, or the callback fails.
 pub fn read_list<'a>(
     reader: &mut Reader<'a>,
     what: &'static str,
@@ -171,11 +178,11 @@ fn read_count(
     }
 }
 
-/// Reads a map key: a string of any form, or nil, which is no key of ours.
+/// Reads a map key, and returns its index in `names`. Returns `None` for an unknown or nil key.
 #[inline]
 fn read_key(reader: &mut Reader<'_>, names: &[&str]) -> Result<Option<usize>, DecodeError> {
-    // All keys of ours are short, and every encoder gives short strings one form: half of the time
-    // of decoding goes into keys.
+    // This fast path matters because keys take half of the decoding time. All known keys are short, and every encoder
+    // writes short strings in this form.
     if let Some((&marker @ 0xa0..=0xbf, _)) = reader.rest().split_first() {
         reader.u8("key")?;
         return Ok(position_of(reader.take(usize::from(marker & 0x1f), "key")?, names));
@@ -183,7 +190,8 @@ fn read_key(reader: &mut Reader<'_>, names: &[&str]) -> Result<Option<usize>, De
     Ok(position_of(&read_bytes(reader, "key")?, names))
 }
 
-/// Length and last byte tell the keys of each struct apart; all bytes are compared once.
+/// Returns the index of `key` in `names`. Comparing the length and the last byte first rules out the other keys of a
+/// struct, so only one full comparison is needed.
 #[inline]
 fn position_of(key: &[u8], names: &[&str]) -> Option<usize> {
     let last = key.last();
@@ -228,7 +236,7 @@ pub fn read_uint<T: TryFrom<u64>>(
     T::try_from(read_u64(reader, what)?).map_err(|_| DecodeError::OutOfRange { what })
 }
 
-/// Reads a bool; memberlist's codec takes 0 and 1 too, nil is false.
+/// Reads a bool. Like memberlist's codec, it also accepts the integers 0 and 1, and reads nil as false.
 ///
 /// # Errors
 ///
@@ -241,7 +249,7 @@ pub fn read_bool(reader: &mut Reader<'_>, what: &'static str) -> Result<bool, De
     }
 }
 
-/// Reads a number that may have a fraction, in either width, or an integer that is not negative; nil is 0.
+/// Reads a 32-bit float, a 64-bit float, or a non-negative integer. Nil is read as 0.
 ///
 /// # Errors
 ///
@@ -257,8 +265,8 @@ pub fn read_f64(reader: &mut Reader<'_>, what: &'static str) -> Result<f64, Deco
     Ok(number)
 }
 
-/// Reads a string or byte string: the raw family, str8, bin, nil, or an array or map of integers
-/// below 256 (a map is read as key, value, key, value, as Go does).
+/// Reads a string or byte string in any form: raw, str8, bin, nil, or an array of integers below 256. Like Go, it even
+/// accepts a map of such integers, and flattens it to key, value, key, value.
 ///
 /// # Errors
 ///
@@ -283,10 +291,11 @@ pub fn read_bytes<'a>(
     }
 }
 
-/// Reads a string in the form that Go and this crate write; `None` for any other value, with the reader at an
-/// unspecified position.
+/// Reads a string in the form that Go and this crate write. For any other value, returns `None` and leaves the reader
+/// at an unspecified position.
 ///
-/// Inlined, like the following functions: a call would spill the reader to memory, at a third of the time of a message.
+/// The `plain_` functions are inlined. A call would force the reader from registers into memory, which costs a third of
+/// the time of decoding a message.
 #[inline(always)]
 pub(super) fn plain_bytes<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
     let len = match reader.byte()? {
@@ -297,13 +306,13 @@ pub(super) fn plain_bytes<'a>(reader: &mut Reader<'a>) -> Option<&'a [u8]> {
     reader.bytes(len)
 }
 
-/// Reads a string in the same way, or nil, which is the inner `None`.
+/// Like `plain_bytes`, but also accepts nil, which it returns as `Some(None)`.
 #[inline(always)]
 pub(super) fn plain_bytes_or_nil<'a>(reader: &mut Reader<'a>) -> Option<Option<&'a [u8]>> {
     if reader.skip_exact(&[NIL]).is_some() { Some(None) } else { plain_bytes(reader).map(Some) }
 }
 
-/// Reads an integer in the same way.
+/// Reads an unsigned integer of at most 32 bits, in the form that Go and this crate write. Returns `None` otherwise.
 #[inline(always)]
 pub(super) fn plain_uint(reader: &mut Reader<'_>) -> Option<u32> {
     match reader.byte()? {
@@ -315,8 +324,8 @@ pub(super) fn plain_uint(reader: &mut Reader<'_>) -> Option<u32> {
     }
 }
 
-/// Reads the header of a string of the raw family, str8 or bin and says how many bytes follow;
-/// `None`, with nothing read, before any other value.
+/// Reads the header of a raw, str8 or bin value, and returns the number of bytes that follow. If the next value has
+/// another type, returns `None` and consumes nothing.
 ///
 /// # Errors
 ///
@@ -366,7 +375,7 @@ fn bounded_by_input(
 ///
 /// # Errors
 ///
-/// [`DecodeError::Truncated`] if it does not end inside the input.
+/// [`DecodeError::Truncated`] if the input ends inside the value.
 pub fn skip(reader: &mut Reader<'_>) -> Result<(), DecodeError> {
     const WHAT: &str = "unknown field";
     let mut pending = 1_u64;
@@ -406,7 +415,7 @@ pub fn skip(reader: &mut Reader<'_>) -> Result<(), DecodeError> {
     Ok(())
 }
 
-/// Writes a map header for fewer than 16 keys; all of memberlist's structs are such.
+/// Writes the header of a map with fewer than 16 keys, which is enough for all of memberlist's structs.
 ///
 /// # Errors
 ///
@@ -427,7 +436,7 @@ pub fn put_list<S: Sink + ?Sized>(sink: &mut S, entries: usize) -> Result<(), Fu
     if entries < 16 { sink.put(&[0x90 | b]) } else { sink.put(&[0xdc, a, b]) }
 }
 
-/// Writes the shortest unsigned form.
+/// Writes an unsigned integer in its shortest form.
 ///
 /// # Errors
 ///
@@ -443,7 +452,7 @@ pub fn put_uint<S: Sink + ?Sized>(sink: &mut S, value: u32) -> Result<(), Full> 
     }
 }
 
-/// Writes the shortest unsigned form of a longer number; memberlist has none, Serf has.
+/// Writes a 64-bit unsigned integer in its shortest form. Only Serf's messages have such integers.
 ///
 /// # Errors
 ///
@@ -456,7 +465,7 @@ pub fn put_u64<S: Sink + ?Sized>(sink: &mut S, value: u64) -> Result<(), Full> {
     sink.put(&value.to_be_bytes())
 }
 
-/// Writes a number that may have a fraction; memberlist has none, Serf has.
+/// Writes a 64-bit float. Only Serf's messages have floats.
 ///
 /// # Errors
 ///
@@ -475,7 +484,7 @@ pub fn put_bool<S: Sink + ?Sized>(sink: &mut S, value: bool) -> Result<(), Full>
     sink.put(&[if value { TRUE } else { FALSE }])
 }
 
-/// Writes a string or byte string of the raw family.
+/// Writes a string or byte string in the raw form.
 ///
 /// # Errors
 ///
@@ -491,7 +500,7 @@ pub fn put_raw<S: Sink + ?Sized>(sink: &mut S, bytes: &[u8]) -> Result<(), Full>
     sink.put(bytes)
 }
 
-/// Writes a byte string, nil as nil.
+/// Writes a byte string, or nil if the blob is nil.
 ///
 /// # Errors
 ///

@@ -1,17 +1,18 @@
-//! Messages between members to find near ones, and to agree on links with them.
+//! The messages with which a member discovers nearby members and sets up *links* to them for forwarding broadcasts.
 //!
-//! After the envelope's header of six bytes, with kind 9 and channel 0, follows by flags:
+//! Distance is estimated from Vivaldi network coordinates, which are encoded as in acks. Each message starts with the
+//! six-byte envelope header, with kind 9 and channel 0. The header's flags select the message:
 //!
 //! | flags | message | body |
 //! |---|---|---|
-//! | 0 | query for nearby members | a number of 4 bytes, the sender's coordinate as an ack carries it |
+//! | 0 | query for nearby members | a sequence number of 4 bytes, the sender's coordinate |
 //! | 1 | answer | the same number, the sender's coordinate, and for each member 22 bytes |
 //! | 2 | request or confirm a link | |
 //! | 3 | accept a link | |
 //! | 4 | reject or end a link | |
 //!
-//! The 22 bytes are an IPv6 address, mapped if it is IPv4, the port, and the microseconds that a round trip
-//! between the recipient and that member should take.
+//! Each entry of 22 bytes holds the member's IPv6 or IPv4-mapped address (16 bytes), its port (2 bytes), and the
+//! estimated round trip between that member and the recipient in microseconds (4 bytes).
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -48,11 +49,11 @@ pub(crate) enum LinkStep {
     Close,
 }
 
-/// A member that is near another.
+/// A member that an answer lists as near the sender of the query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Neighbor {
     pub(crate) addr: SocketAddr,
-    /// The round trip to expect between them.
+    /// The estimated round trip between this member and the sender of the query.
     pub(crate) rtt: Duration,
 }
 
@@ -73,7 +74,7 @@ impl Entry for Neighbor {
     }
 }
 
-/// Reads an IPv6 address, mapped if it is IPv4, and a port.
+/// Reads an IPv6 or IPv4-mapped address of 16 bytes, followed by a port.
 pub(super) fn read_addr(
     reader: &mut Reader<'_>,
     what: &'static str,
@@ -94,7 +95,7 @@ pub(super) fn put_addr<S: Sink + ?Sized>(sink: &mut S, addr: SocketAddr) -> Resu
 }
 
 impl<'a> Nearby<'a> {
-    /// Reads what follows a header.
+    /// Decodes the bytes after the envelope's header.
     ///
     /// # Errors
     ///
@@ -120,7 +121,8 @@ impl<'a> Nearby<'a> {
         })
     }
 
-    /// Writes the bytes of a user message, without memberlist's type byte. `members` are those of an answer.
+    /// Writes the bytes of a user message, without memberlist's type byte. For an answer, pass its entries as
+    /// `members`.
     pub(crate) fn encode<S: Sink + ?Sized>(
         &self,
         members: &[Neighbor],

@@ -1,15 +1,18 @@
-//! The layers of a datagram (`docs/reference/protocol.md#datagrams`).
+//! Encodes and decodes the layers of a datagram (`docs/reference/protocol.md#datagrams`).
+//!
+//! From the outside in, the layers are the cluster's label, encryption (*sealing*), a checksum, and compression. Inside
+//! is either one message or a *compound* of several messages, called its *parts*.
 //!
 //! ```text
 //! packet := [label] [enc] [crc] body
 //! label  := f4 | length u8 | bytes
-//! enc    := sealed by a key, with the label as additional data; nothing marks it
+//! enc    := encrypts all that follows, with the label as additional data; it has no type byte
 //! crc    := 0c | CRC-32 of all that follows, u32
 //! body   := inner | 09 | {Algo, Buf: inner, compressed}
 //! inner  := leaf | 07 | count u8 | count * length u16 | leaf, leaf, ...
 //! ```
 //!
-//! [`Opener`] accepts exactly this grammar: no layer twice, none inside a part.
+//! [`Opener`] accepts exactly this grammar. No layer may occur twice, or inside a part.
 
 use alloc::vec::Vec;
 
@@ -24,27 +27,29 @@ use super::{DecodeError, Full, Reader, Sink, SliceWriter, encoded_len};
 /// Maximum length of a label in bytes: the length is a single byte on the wire.
 pub const LABEL_LEN_MAX: usize = 255;
 
-/// Smallest and largest budget for a datagram, in bytes of UDP payload. At the smaller end, any
-/// membership message still fits beside the longest label; the larger is what UDP over IPv4 holds.
+/// The allowed range of `packet_size_max`, in bytes of UDP payload.
+///
+/// The minimum still fits any membership message together with the longest label. The maximum is the limit of UDP over
+/// IPv4.
 pub const PACKET_SIZES: (usize, usize) = (1_200, 65_507);
 
-/// Maximum number of parts in a compound that we send. The format holds 255, but memberlist up to 0.2.3 mis-slices 128
-/// and more (`docs/reference/protocol.md#datagrams`).
+/// Maximum number of parts in a compound that we send. The format allows 255, but memberlist up to 0.2.3 misparses a
+/// compound with 128 or more parts (`docs/reference/protocol.md#datagrams`).
 pub const PARTS_MAX: usize = 127;
 
-/// Bytes of a part beside its content.
+/// Bytes that each part adds to the header of a compound, for its length.
 pub const PART_OVERHEAD: usize = 2;
 
 /// Bytes of the checksum layer.
 pub const CRC_OVERHEAD: usize = 5;
 
-/// Bytes of the compound layer beside its parts: type and count.
+/// Bytes of a compound's type and count fields.
 pub const COMPOUND_OVERHEAD: usize = 2;
 
-/// Bytes of the label layer beside the label: type and length.
+/// Bytes of a label's type and length fields.
 const LABEL_OVERHEAD: usize = 2;
 
-/// Bytes of a label on every datagram; 0 if the label is empty.
+/// Returns the bytes that `label` adds to every datagram, which is 0 for an empty label.
 #[must_use]
 pub const fn label_overhead(label: &[u8]) -> usize {
     if label.is_empty() { 0 } else { LABEL_OVERHEAD + label.len() }
@@ -65,13 +70,13 @@ const _: () = {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum PacketError {
-    /// No bytes at all, or none after a layer.
+    /// The datagram is empty, or has no message inside its layers.
     #[error("the packet has no message")]
     Empty,
     /// The label header is cut off or has length 0.
     #[error("the label header is malformed")]
     MalformedLabel,
-    /// The label is not this cluster's: a member of another one, or a missing label.
+    /// The label is missing, or is that of another cluster.
     #[error("the packet carries another cluster's label")]
     LabelMismatch,
     /// The checksum does not match.
@@ -80,7 +85,7 @@ pub enum PacketError {
     /// The compound header claims more lengths than there are bytes.
     #[error("the compound header is cut off")]
     TruncatedCompound,
-    /// This node has keys, and the datagram opens with none of them.
+    /// This node has keys, but none of them decrypts the datagram.
     #[error("the packet could not be decrypted: {0}")]
     Sealed(#[from] SealError),
     /// Decompression failed.
@@ -91,7 +96,7 @@ pub enum PacketError {
     Message(#[from] DecodeError),
 }
 
-/// Messages of a datagram, without their layers: an iterator over byte strings that each begin with a type byte.
+/// An iterator over the messages of a datagram whose layers have been removed. Each message begins with its type byte.
 #[derive(Clone, Debug)]
 pub struct Parts<'a> {
     lengths: &'a [u8],
@@ -107,7 +112,7 @@ impl Parts<'_> {
         self.compound
     }
 
-    /// Number of parts announced but cut off; known once the iterator has ended.
+    /// Returns the number of parts that were missing from a truncated compound. Call this after the iterator has ended.
     #[must_use]
     pub const fn cut_off(&self) -> usize {
         self.cut_off
@@ -134,7 +139,7 @@ impl<'a> Iterator for Parts<'a> {
     }
 }
 
-/// Protection that a node demands of incoming data.
+/// The label and the encryption that a node requires of incoming data.
 #[derive(Clone, Copy, Debug)]
 pub struct Protection<'a> {
     /// The cluster's name; empty for none.
@@ -146,7 +151,7 @@ pub struct Protection<'a> {
 }
 
 impl<'a> Protection<'a> {
-    /// A cluster that does not encrypt.
+    /// Returns the requirements of a cluster with this label and without encryption.
     #[must_use]
     pub const fn label(label: &'a [u8]) -> Self {
         static NO_KEYS: Keyring = Keyring::new();
@@ -154,8 +159,7 @@ impl<'a> Protection<'a> {
     }
 }
 
-/// Takes the layers off datagrams. An opener keeps its buffers, so that a single opener for all datagrams seldom
-/// allocates.
+/// Removes the layers from incoming datagrams. Reuse one opener for all datagrams, so that it can reuse its buffers.
 ///
 /// ```
 /// use rumormill::wire::packet::{Opener, Protection};
@@ -172,7 +176,7 @@ pub struct Opener {
 }
 
 impl Opener {
-    /// Takes the outer layers off a datagram.
+    /// Checks and removes the layers of a datagram, and returns its messages.
     ///
     /// # Errors
     ///
@@ -191,8 +195,9 @@ impl Opener {
     }
 }
 
-/// Takes the outer layers off a datagram that is neither encrypted nor compressed, without any buffer. A compressed
-/// message is left unchanged, as a part of its type.
+/// Removes the label and the checksum from an unencrypted datagram, and returns its messages.
+///
+/// Unlike [`Opener`], this function needs no buffer. It does not decompress, so a compressed message is returned as is.
 ///
 /// # Errors
 ///
@@ -205,7 +210,8 @@ pub fn open<'a>(packet: &'a [u8], label: &[u8]) -> Result<Parts<'a>, PacketError
     open_inner(check_crc(rest)?)
 }
 
-/// A packet is encrypted by agreement alone: nothing in it says so.
+/// Decrypts a datagram if the node has keys. No byte of a datagram says whether it is encrypted, so with
+/// `verify_incoming` off, a datagram that fails to decrypt is treated as plaintext.
 fn decrypt<'a>(
     bytes: &'a [u8],
     protection: Protection<'_>,
@@ -250,8 +256,8 @@ pub fn split_label(packet: &[u8]) -> Result<(&[u8], &[u8]), PacketError> {
     if label.is_empty() { Err(PacketError::MalformedLabel) } else { Ok((label, rest)) }
 }
 
-/// Compares labels. Most clusters have none, and comparing empty slices takes some C libraries longer than the rest of
-/// a packet's handling.
+/// Compares labels, with a shortcut for the common case of no label. With some C libraries, `memcmp` on empty slices
+/// takes longer than all the rest of handling a packet.
 fn is_same_label(found: &[u8], expected: &[u8]) -> bool {
     found.len() == expected.len() && (found.is_empty() || found == expected)
 }
@@ -293,7 +299,7 @@ pub enum Checksum {
     Absent,
 }
 
-/// Composes a datagram in the caller's buffer: first the parts, then the headers around them.
+/// Builds a datagram in the caller's buffer. Write the parts first, then call `finish` to fill in the headers.
 ///
 /// ```
 /// use rumormill::wire::packet::{Checksum, Opener, PacketWriter, Protection};
@@ -313,7 +319,7 @@ pub enum Checksum {
 pub struct PacketWriter<'a> {
     out: SliceWriter<'a>,
     limit: usize,
-    /// Start of the sealed layer, and its layout.
+    /// The offset and version of the encryption header, if the datagram is encrypted.
     sealed: Option<(usize, Version)>,
     body: usize,
     checksum: Checksum,
@@ -324,10 +330,10 @@ pub struct PacketWriter<'a> {
 /// Layers added to a datagram after its parts are written.
 #[derive(Debug, Default)]
 pub struct Finish<'a> {
-    /// Compresses the datagram if that makes it shorter; the buffer is for the compressed bytes.
+    /// A scratch buffer for compression. If it is given, the datagram is compressed whenever that makes it shorter.
     pub compress: Option<&'a mut Vec<u8>>,
-    /// Encrypt it with the ring's primary key and a nonce that this key has never seen: for
-    /// a writer made by [`PacketWriter::sealed`].
+    /// The keyring and nonce for encryption, required for a writer created by [`PacketWriter::sealed`]. The nonce must
+    /// never have been used with the primary key.
     pub seal: Option<(&'a Keyring, [u8; NONCE_LEN])>,
 }
 
@@ -358,7 +364,7 @@ impl<'a> PacketWriter<'a> {
         version: Option<Version>,
         checksum: Checksum,
     ) -> Self {
-        // Bytes that sealing appends to the text.
+        // Reserve room for the padding and the tag, which encryption appends.
         let behind = version.map_or(0, |version| version.overhead() - SEAL_HEADER);
         let limit = buf.len().saturating_sub(behind);
         let mut out = SliceWriter::new(buf);
@@ -372,7 +378,7 @@ impl<'a> PacketWriter<'a> {
         Self { out, limit, sealed, body, checksum, lengths: [0; PARTS_MAX], parts: 0 }
     }
 
-    /// Bytes left for further parts together, each with [`PART_OVERHEAD`].
+    /// Returns the bytes left for further parts. Each part takes its length plus [`PART_OVERHEAD`].
     #[must_use]
     pub fn budget(&self) -> usize {
         if self.parts == PARTS_MAX {
@@ -389,7 +395,7 @@ impl<'a> PacketWriter<'a> {
         self.parts
     }
 
-    /// Writes a part; `encode` starts with its type byte.
+    /// Appends a part. `encode` must write the message, starting with its type byte.
     ///
     /// # Errors
     ///
@@ -417,7 +423,7 @@ impl<'a> PacketWriter<'a> {
         }
     }
 
-    /// Puts the headers around the parts and returns the datagram's length; 0 without parts.
+    /// Fills in the headers and returns the length of the datagram, which is 0 if no part was written.
     #[must_use]
     pub fn finish(self) -> usize {
         self.finish_with(Finish::default())
@@ -427,15 +433,14 @@ impl<'a> PacketWriter<'a> {
     ///
     /// # Panics
     ///
-    /// If the writer was made by [`sealed`](Self::sealed) and there is no key to seal with: secret data must not be
-    /// sent as plaintext.
+    /// If the writer was created by [`sealed`](Self::sealed) and `finish` has no key. Continuing would send the
+    /// datagram as plaintext.
     #[must_use]
     pub fn finish_with(mut self, finish: Finish<'_>) -> usize {
         self.complete(finish)
     }
 
-    /// Like [`finish_with`](Self::finish_with), without moving the writer, because of its size. Write no more
-    /// afterwards.
+    /// Like [`finish_with`](Self::finish_with), but avoids moving the large writer. Do not use the writer afterwards.
     pub(crate) fn complete(&mut self, finish: Finish<'_>) -> usize {
         if self.parts == 0 {
             return 0;
@@ -481,7 +486,7 @@ impl<'a> PacketWriter<'a> {
     ) -> usize {
         let len = self.out.len() - start - SEAL_HEADER;
         let (label, sealed) = self.out.buffer_mut().split_at_mut(start);
-        // The label's own header is not part of what is authenticated.
+        // Only the label's bytes are authenticated, not its type and length.
         let label = label.get(LABEL_OVERHEAD..).unwrap_or_default();
         let sealed = keyring.seal(version, nonce, label, sealed, len);
         start + sealed.expect("a ring that seals has a key, and the writer kept room")

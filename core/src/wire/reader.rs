@@ -1,6 +1,10 @@
+//! The cursor from which all decoders of the wire protocol read.
+
 use super::DecodeError;
 
-/// A cursor over bytes: every read either succeeds inside the input or says what was cut off.
+/// A cursor over a byte slice, with bounds-checked reads.
+///
+/// Most methods take an argument `what`, the name of the value, which appears in the error if the input is truncated.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -31,7 +35,7 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// The next `len` bytes.
+    /// Reads the next `len` bytes.
     ///
     /// # Errors
     ///
@@ -41,7 +45,7 @@ impl<'a> Reader<'a> {
         self.bytes(len).ok_or(DecodeError::Truncated { what })
     }
 
-    /// Like [`take`](Self::take), without the name of the value.
+    /// Like [`take`](Self::take), but returns `None` instead of an error.
     #[inline]
     pub(super) fn bytes(&mut self, len: usize) -> Option<&'a [u8]> {
         let (taken, rest) = self.rest.split_at_checked(len)?;
@@ -49,7 +53,7 @@ impl<'a> Reader<'a> {
         Some(taken)
     }
 
-    /// Like [`array`](Self::array), without the name of the value.
+    /// Like [`array`](Self::array), but returns `None` instead of an error.
     #[inline]
     pub(super) fn chunk<const N: usize>(&mut self) -> Option<[u8; N]> {
         let (taken, rest) = self.rest.split_first_chunk()?;
@@ -62,7 +66,7 @@ impl<'a> Reader<'a> {
         self.chunk().map(|[byte]| byte)
     }
 
-    /// Skips these bytes; `None`, with nothing consumed, if other bytes come next.
+    /// Consumes `expected` if the input continues with those bytes. Otherwise returns `None` and consumes nothing.
     #[inline]
     pub(super) fn skip_exact<const N: usize>(&mut self, expected: &[u8; N]) -> Option<()> {
         let (next, rest) = self.rest.split_first_chunk::<N>()?;

@@ -1,6 +1,15 @@
-//! Messages of the relay route: pieces of broadcasts, their acknowledgements, and repair.
+//! The messages of the *relay route*, on which members pass broadcasts on to each other through relays.
 //!
-//! A [`Piece`] has the envelope's kind 11. After the header of six bytes follow:
+//! A broadcast is split into *pieces* that each fit in a datagram. Each piece has a *scope*: the set of members to
+//! which its recipient must deliver it. For example, A sends a piece to B with a scope that covers B, C and D. B
+//! forwards the piece to C and D, and tells A in an ack when the whole scope has it. The ack echoes the piece's
+//! *ticket*.
+//!
+//! A scope is usually a *span*: a range of members in one *region* (a group of nearby members), ordered by *keys*,
+//! which are hashes of their names. The broadcasts of one origin form its *feed*, in which they have consecutive
+//! *serial* numbers. A member can therefore detect a gap and request the missing bytes.
+//!
+//! A [`Piece`] starts with the six-byte envelope header, with kind 11. These fields follow:
 //!
 //! | size | field |
 //! |---|---|
@@ -9,10 +18,12 @@
 //! | 8, 4 | the feed, and the broadcast's serial number in the feed |
 //! | 2 | the number of earlier broadcasts of the feed that were still in flight |
 //! | 4, 4 | only with flag 4: the offset of the bytes, and the length of the whole payload |
-//! | .. | as in DATA from offset 6 on: epoch, sequence, hop, age, origin, bytes |
+//! | .. | the fields of a DATA envelope from offset 6 on: epoch, sequence, hop, age, origin, bytes |
 //!
-//! The lowest two flags are the scope: 0 the recipient, 1 a span, 2 a span by a detour, 3 the cluster. Flag 8 marks a
-//! piece that answers a request.
+//! The lowest two bits of the flags select the scope: 0 is only the recipient, 1 is a span, 2 is a span that the sender
+//! cannot reach, and 3 is the whole cluster. Flag 8 marks a piece that answers a request.
+//!
+//! All other messages have kind 12 and channel 0. Their flags select the message:
 //!
 //! All other messages have kind 12 and channel 0, and the flags select one:
 //!
@@ -21,7 +32,7 @@
 //! | 0, 1 | acks; 1 if the sender is busy | for each: a ticket, and flags (1 done, 2 congested, 4 deferred) |
 //! | 2 | poll | a ticket |
 //! | 3, 4 | ping, pong | a number of 4 bytes |
-//! | 5 | offers | for each: feed, first serial, serial after the last, and its age in tenths of a second (8, 4, 4, 1) |
+//! | 5 | offers | for each: feed (8), first serial (4), end serial (4), age of the newest in tenths of a second (1) |
 //! | 6 | request | a feed, and for each range: first serial, number of serials, first byte, end byte (4 each) |
 
 use super::control::{Entries, Entry};
@@ -42,11 +53,11 @@ const DONE: u8 = 1;
 const CONGESTED: u8 = 2;
 const DEFERRED: u8 = 4;
 
-/// The number by which a sender recognises the acks of a copy, and the transmission of that copy.
+/// Identifies one transmission of a piece. The ack echoes the ticket, so that the sender can match the two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Ticket {
     pub(crate) number: u32,
-    /// Counts the transmissions from 0, so that the ack of a retransmission still measures a round trip.
+    /// The number of earlier transmissions. It lets the sender measure the round trip even for a retransmission.
     pub(crate) attempt: u8,
 }
 
@@ -78,35 +89,36 @@ impl Span {
     }
 }
 
-/// The members for which the recipient of a piece becomes responsible.
+/// The members to which the recipient of a piece must deliver that piece.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
     /// Only the recipient itself.
     Recipient,
     /// A span that contains the recipient.
     Span(Span),
-    /// A span that the sender cannot reach. The recipient must not try a further detour, because detours could circle.
+    /// A span that the sender cannot reach, and asks the recipient to reach instead. The recipient must not delegate it
+    /// as another detour, because detours could then form a loop.
     Detour(Span),
     /// All members.
     Cluster,
 }
 
-/// The place of a broadcast among all that take the relay route.
+/// Identifies a relayed broadcast by its feed and its serial number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
-    /// The random number of the origin's *feed*: its broadcasts on this route since it started.
+    /// The random id of the *feed*, which is the sequence of relayed broadcasts of one run of their origin.
     pub(crate) feed: u64,
-    /// The broadcast's number in the feed, from 0 and without holes. Always below `u32::MAX`.
+    /// The broadcast's number in the feed, counted from 0 without gaps. Always below `u32::MAX`.
     pub(crate) serial: u32,
 }
 
-/// Consecutive bytes of a broadcast's payload, on their way from one member to the next.
+/// A fragment of a broadcast's payload, as one member sends it to the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Piece<'a> {
     pub(crate) ticket: Ticket,
     pub(crate) scope: Scope,
     pub(crate) position: Position,
-    /// Number of serials before this one that were still in flight when the origin sent the piece, saturating.
+    /// Number of earlier broadcasts of the feed that were unacknowledged when the origin sent the piece, saturating.
     pub(crate) unsettled: u16,
     /// Offset of the bytes in the whole payload.
     pub(crate) offset: u32,
@@ -127,7 +139,7 @@ impl<'a> Piece<'a> {
         self.data.payload.len() == self.total as usize
     }
 
-    /// Reads what follows a header.
+    /// Decodes the bytes after the envelope's header.
     pub(super) fn read(header: Header<'a>) -> Result<Self, DecodeError> {
         let Header { flags, channel, mut body, .. } = header;
         let ticket = Ticket::read(&mut body)?;
@@ -195,11 +207,13 @@ fn put_numbers<S: Sink + ?Sized, const N: usize>(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct PieceAck {
     pub(crate) ticket: Ticket,
-    /// Whether every member of the scope has the piece, or has been left to repair. Otherwise a deferred ack will follow.
+    /// Whether the recipient has finished with the scope: each member has the piece, or must request it later. If this
+    /// is false, a second, deferred ack follows when the recipient has finished.
     pub(crate) is_done: bool,
-    /// Whether the piece waited long in a queue somewhere in the scope.
+    /// Whether the piece was delayed in the queue of any member in the scope, which signals congestion.
     pub(crate) is_congested: bool,
-    /// Whether the ack was sent when the scope was done, not on receipt. Such an ack measures no round trip.
+    /// Whether this ack was sent on finishing the scope instead of on receipt. If so, it is no sample of the round
+    /// trip.
     pub(crate) is_deferred: bool,
 }
 
@@ -221,7 +235,7 @@ impl Entry for PieceAck {
     }
 }
 
-/// The serials of a feed that a member keeps, possibly with holes: from `first` to just before `end`.
+/// The range `first..end` of a feed's serials that a member has cached. Some serials in the range may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Offer {
     pub(crate) feed: u64,
@@ -249,7 +263,7 @@ impl Entry for Offer {
     }
 }
 
-/// Bytes that a member lacks: those from `first_byte` to just before `end_byte`, of `count` consecutive broadcasts.
+/// A request for the bytes `first_byte..end_byte` of each of `count` consecutive broadcasts, starting at `serial`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MissingRange {
     pub(crate) serial: u32,
@@ -274,15 +288,15 @@ impl Entry for MissingRange {
 /// A message of the relay route that carries no payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RelayControl<'a> {
-    /// Acknowledges pieces. A member that `is_busy` asks not to be chosen as a relay for a while.
+    /// Acknowledges pieces. With `is_busy`, the sender asks not to be chosen as a relay for a while.
     Acks { is_busy: bool, acks: Entries<'a, PieceAck> },
-    /// Asks for the ack of a piece again, when the deferred ack is overdue.
+    /// Asks the recipient to repeat the ack of a piece, because the deferred ack is overdue.
     Poll(Ticket),
     /// Measures a round trip.
     Ping(u32),
     /// Answers a ping with its number.
     Pong(u32),
-    /// Lists recent broadcasts, so that the recipient can notice those that it lacks.
+    /// Lists the cached broadcasts of each feed, so that the recipient can detect gaps.
     Offers(Entries<'a, Offer>),
     /// Asks for missing bytes of a feed.
     Request { feed: u64, ranges: Entries<'a, MissingRange> },
@@ -292,7 +306,7 @@ impl<'a> RelayControl<'a> {
     /// Maximum length of a message before its entries.
     pub(crate) const OVERHEAD: usize = Header::LEN + 8;
 
-    /// Reads what follows a header.
+    /// Decodes the bytes after the envelope's header.
     pub(super) fn read(header: Header<'a>) -> Result<Self, DecodeError> {
         let Header { flags, mut body, .. } = header;
         Ok(match flags {

@@ -1,16 +1,16 @@
-//! The application's state in a push/pull, one section per channel.
+//! The encoding of the application's state in a push/pull (an exchange of state), with one section per channel.
 //!
-//! memberlist carries an opaque blob. Between members that advertise our envelope, the blob holds
+//! memberlist treats the application's state as one opaque blob. Between Rumormill members, the blob starts with the
+//! magic bytes `52 4d 53 31`. Any number of sections follow, each with this layout:
 //!
 //! | size | field |
 //! |---|---|
-//! | 4 | magic `52 4d 53 31` |
-//! | 2 | channel, big endian; then |
-//! | 4 | length of the section, big endian; then |
-//! | n | the section; and so on to the end |
+//! | 2 | channel, big endian |
+//! | 4 | length `n` of the channel's state, big endian |
+//! | n | the channel's state |
 //!
-//! An empty list of sections (just the magic) says "I understand sections and have none". Other
-//! peers get the state of channel 0 alone, as it is.
+//! A blob with only the magic bytes means that the sender understands sections but has no state. Peers that do not
+//! advertise Rumormill's extensions receive only the state of channel 0, without any header.
 
 use super::{DecodeError, Full, Reader, Sink};
 use crate::identity::Channel;
@@ -39,11 +39,11 @@ pub fn put<'a, S: Sink + ?Sized>(
     Ok(())
 }
 
-/// Calls `section` for each section; `None` if the state is not sectioned.
+/// Calls `section` for each section. Returns `None` if the state does not start with the magic bytes.
 ///
 /// # Errors
 ///
-/// [`DecodeError`] if a section is cut off or there are too many; `section` was not called then.
+/// [`DecodeError`] if a section is truncated or there are too many sections. In that case, `section` is never called.
 pub fn read<'a>(
     state: &'a [u8],
     mut section: impl FnMut(Channel, &'a [u8]),

@@ -1,8 +1,9 @@
-//! Serf's own messages among user messages: joins and leaves, with their times.
+//! Serf's join and leave *intents*, which travel as memberlist user messages.
 //!
-//! Serf orders them by a clock of the cluster, a Lamport time. An agent that gets only memberlist's leave message of a
-//! member shows the member as failed; Serf's leave intent is needed, too. After a leave intent, an agent shows the
-//! member as leaving until a join intent with a later time. Serf has separate clocks for events and queries.
+//! A Serf agent that receives only memberlist's leave message shows the member as failed. To be shown as left, a member
+//! must also send a leave intent. The agent then shows the member as leaving until it receives a newer join intent.
+//!
+//! Serf orders intents by a cluster-wide Lamport clock, `LTime`. Its events and queries have separate clocks.
 
 use super::msgpack::{put_map, put_raw, put_u64, read_bytes, read_map, read_struct, read_u64};
 use super::{DecodeError, Full, Reader, Sink};
@@ -18,25 +19,28 @@ const EVENT: u8 = 3;
 /// First byte of a user message: a query.
 pub(super) const QUERY: u8 = 4;
 
-/// Highest time that is believed: a clock with a million ticks per second takes 290 000 years to reach it. All later
-/// times have room above.
+/// The highest Lamport time that is accepted. It leaves headroom, so that incrementing the clock cannot overflow.
+///
+/// A clock that ticks a million times per second would take 290 000 years to reach this value.
 pub const LTIME_MAX: u64 = u64::MAX >> 1;
 
-/// Times of Serf's clock in a message.
+/// The Lamport times in one of Serf's messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Times {
-    /// The clock's time.
+    /// The sender's Lamport clock.
     pub clock: u64,
-    /// Time at which the member in question left or last changed, as known to the sender: a join intent must lie above
-    /// it. 0 if the message names none.
+    /// The time of the requested member's last change of status, or 0 if the message has no such time. A join intent
+    /// for that member takes effect only if it has a later time.
     pub status: u64,
 }
 
-/// Times in a user message or in the state of a push/pull; `None` if there are none. All other fields are skipped.
+/// Reads the Lamport times from an intent or from Serf's state in a push/pull. Returns `None` for other messages.
+///
+/// `node` is the name of the member whose status time is requested.
 ///
 /// # Errors
 ///
-/// [`DecodeError`] for a malformed message of Serf's, or a time above [`LTIME_MAX`].
+/// [`DecodeError`] if the message is malformed, or has a time above [`LTIME_MAX`].
 pub fn read_times(bytes: &[u8], node: &[u8]) -> Result<Option<Times>, DecodeError> {
     let Some((&kind @ (LEAVE | JOIN | PUSH_PULL), body)) = bytes.split_first() else {
         return Ok(None);
@@ -69,7 +73,7 @@ fn read_time(reader: &mut Reader<'_>) -> Result<u64, DecodeError> {
     if time > LTIME_MAX { Err(DecodeError::OutOfRange { what: WHAT }) } else { Ok(time) }
 }
 
-/// The time of Serf's clock alone; see [`read_times`].
+/// Like [`read_times`], but returns only the sender's clock.
 ///
 /// # Errors
 ///
@@ -78,13 +82,13 @@ pub fn read_ltime(bytes: &[u8]) -> Result<Option<u64>, DecodeError> {
     Ok(read_times(bytes, &[])?.map(|times| times.clock))
 }
 
-/// Returns whether an agent sent a user message to this member alone. Other messages are repeated to all members.
+/// Returns whether a Serf message is meant for this member only. Intents, events and queries are for all members.
 #[must_use]
 pub fn is_private(bytes: &[u8]) -> bool {
     !matches!(bytes, [LEAVE | JOIN | EVENT | QUERY, ..])
 }
 
-/// Writes the user message that `node` leaves, without memberlist's type byte.
+/// Writes a leave intent for `node`, without memberlist's type byte.
 ///
 /// # Errors
 ///
@@ -97,7 +101,7 @@ pub fn put_leave_intent<S: Sink + ?Sized>(
     put_intent(sink, LEAVE, ltime, node)
 }
 
-/// Writes the user message that `node` has joined, without memberlist's type byte.
+/// Writes a join intent for `node`, without memberlist's type byte.
 ///
 /// # Errors
 ///
@@ -154,7 +158,7 @@ mod tests {
         let status = |bytes: &[u8], node: &[u8]| read_times(bytes, node).unwrap().unwrap().status;
         assert_eq!(status(&intent(7), b"node-a"), 7);
         assert_eq!(status(&intent(7), b"node-b"), 0);
-        // As an agent sends it, with one field more and in another order.
+        // An intent as a Serf agent sends it, with an extra field and another order of keys.
         assert_eq!(status(b"\x00\x83\xa4Node\xa1a\xa5LTime\x09\xa5Prune\xc2", b"a"), 9);
         assert_eq!(status(b"\x01\x82\xa5LTime\x07\xa4Node\xa1a", b"a"), 0, "a join asks for none");
         let state = b"\x02\x86\xaaEventLTime\x01\xa6Events\x93\xc0\xc0\xc0\xa5LTime\x09\
@@ -172,7 +176,7 @@ mod tests {
         }
         let join = b"\x01\x83\xa5LTime\x05\xa4Node\xa1b\xa5Prune\xc2";
         assert_eq!(read_ltime(join), Ok(Some(5)));
-        // Of a push/pull, as an agent sends it.
+        // The state that a Serf agent sends in a push/pull.
         let state = b"\x02\x86\xaaEventLTime\x63\xa6Events\x91\xc0\xa5LTime\x09\xabLeftMembers\xc0\
             \xaaQueryLTime\x62\xacStatusLTimes\x81\xa1b\x08";
         assert_eq!(read_ltime(state), Ok(Some(9)));

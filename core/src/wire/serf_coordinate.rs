@@ -1,16 +1,16 @@
-//! Serf's coordinates, which ride in the payloads of acks: a version, and the coordinate as a map.
+//! Serf's encoding of a Vivaldi network coordinate in the payload of an ack: a version byte, then a MessagePack map.
 
 use super::msgpack::{put_f64, put_list, put_map, put_raw, read_f64, read_list, read_struct};
 use super::{DecodeError, Full, Reader, Sink};
 use crate::membership::coordinates::vivaldi::{Coordinate, DIMENSIONS};
 
-/// The first byte of the payload. There has been no other version.
+/// The first byte of the payload. Serf has only ever used this version.
 const VERSION: u8 = 1;
 
-/// Length in bytes of an encoded coordinate; the same for all.
+/// Length in bytes of every encoded coordinate.
 pub const COORDINATE_LEN: usize = 130;
 
-/// Writes a coordinate as an ack carries it.
+/// Writes a coordinate as the payload of an ack.
 ///
 /// # Errors
 ///
@@ -29,8 +29,8 @@ pub fn put_coordinate<S: Sink + ?Sized>(sink: &mut S, coordinate: &Coordinate) -
     coordinate.position().iter().try_for_each(|&part| put_f64(sink, part))
 }
 
-/// The coordinate in an ack's payload; `None` if the payload begins as something else, and belongs to an
-/// application.
+/// Reads the coordinate in an ack's payload. Returns `None` if the payload does not start with the version byte, in
+/// which case it belongs to the application.
 ///
 /// # Errors
 ///
@@ -73,7 +73,7 @@ mod tests {
     use alloc::vec::Vec;
     use proptest::prelude::*;
 
-    /// As an agent sends it before it has probed anybody.
+    /// The coordinate that a Serf agent sends before its first probe.
     const NEW: &[u8; COORDINATE_LEN] = b"\x01\x84\
         \xaaAdjustment\xcb\0\0\0\0\0\0\0\0\
         \xa5Error\xcb\x3f\xf8\0\0\0\0\0\0\

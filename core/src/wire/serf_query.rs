@@ -1,6 +1,8 @@
-//! Serf's queries: requests to many members, each of which answers the sender.
+//! Serf's queries and their answers, which travel as memberlist user messages.
 //!
-//! An answer goes straight to the asker. On request, copies are relayed by other members.
+//! A query is gossiped to all members. Each member that matches the query's filters sends an answer directly to the
+//! *asker*, the agent that started the query. The asker can also request extra copies of each answer, which other
+//! members relay. Serf's key management (`serf keys`) is built on queries.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -21,26 +23,26 @@ const ANSWER: u8 = 5;
 const KEY_REQUEST: u8 = 7;
 /// First byte of an answer's payload: the result of a key command.
 const KEY_ANSWER: u8 = 8;
-/// First byte of a user message: an answer to be passed on.
+/// First byte of a user message: an answer that the recipient should relay to the asker.
 const RELAY: u8 = 9;
 
 /// First byte of a filter: a list of names.
 const BY_NAME: u8 = 0;
 
-/// Flag of queries that ask for acknowledgements, and of answers that are mere acknowledgements.
+/// In a query, the flag that requests an acknowledgement. In an answer, the flag that marks an acknowledgement.
 const ACK: u32 = 1;
 
-/// Fields of a query that a member needs.
+/// The fields of a query that a member needs to answer it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Query<'a> {
-    /// Time of the query, by Serf's clock of queries.
+    /// The Lamport time of the query.
     pub ltime: u64,
-    /// A random number: with the time it tells queries apart.
+    /// A random number. Together with `ltime`, it identifies the query.
     pub id: u32,
     /// Address to which the answer goes.
     pub asker: SocketAddr,
-    /// Whether the filters let the member answer. A filter by tags is a regular expression, and excludes all members of
-    /// ours.
+    /// Whether this member matches all filters. A filter on tags never matches, because it is a regular expression,
+    /// which this crate does not evaluate.
     pub is_for_us: bool,
     /// Whether the asker wants an acknowledgement.
     pub wants_ack: bool,
@@ -55,7 +57,7 @@ pub struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Reads a user message as the member `node` does; `None` if it is no query.
+    /// Decodes a query, and evaluates its filters for the member named `node`. Returns `None` for any other message.
     ///
     /// # Errors
     ///
@@ -113,11 +115,11 @@ impl<'a> Query<'a> {
         Ok(Some(query))
     }
 
-    /// Key command of an operator; `None` if the query is about another subject.
+    /// Returns the `serf keys` command in this query, or `None` if the query is not about keys.
     ///
     /// # Errors
     ///
-    /// [`KeyError`] if the payload is no key.
+    /// [`KeyError`] if the payload does not hold a valid key.
     pub fn key_order(&self) -> Result<Option<KeyOrder>, KeyError> {
         let change = match &*self.name {
             b"_serf_list-keys" => return Ok(Some(KeyOrder::List)),
@@ -126,7 +128,7 @@ impl<'a> Query<'a> {
             b"_serf_remove-key" => KeyChange::Remove,
             _ => return Ok(None),
         };
-        // An unreadable key counts as empty.
+        // A malformed payload yields an empty key, which `Key::new` then rejects.
         let key = read_key(&self.payload).unwrap_or_default();
         Ok(Some(KeyOrder::Change(change(Key::new(&key)?))))
     }
@@ -141,7 +143,7 @@ pub enum KeyOrder {
     Change(KeyChange),
 }
 
-/// Returns whether a filter lets a member answer.
+/// Returns whether the member named `node` matches a filter. Only filters by name can match.
 fn passes_filter(filter: &[u8], node: &[u8]) -> Result<bool, DecodeError> {
     const WHAT: &str = "filter";
     let Some((&BY_NAME, names)) = filter.split_first() else { return Ok(false) };
@@ -167,13 +169,13 @@ fn read_key(payload: &[u8]) -> Result<Blob<'_>, DecodeError> {
 /// An answer to a query.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Answer<'a> {
-    /// The query's time.
+    /// The Lamport time of the query.
     pub ltime: u64,
-    /// The query's number.
+    /// The id of the query.
     pub id: u32,
     /// Name of the answering member.
     pub from: &'a [u8],
-    /// The answer; empty says only that the query arrived.
+    /// The content of the answer. An empty payload is sent as an acknowledgement of the query.
     pub payload: &'a [u8],
 }
 
@@ -199,7 +201,9 @@ impl Answer<'_> {
     }
 }
 
-/// Writes the payload of an answer about keys: all keys, nothing after a successful change, or the reason of a failure.
+/// Writes the payload of the answer to a `serf keys` command.
+///
+/// Pass `Ok(Some(keyring))` to list the keys, `Ok(None)` after a successful change, or `Err(reason)` after a failure.
 ///
 /// # Errors
 ///
@@ -228,7 +232,7 @@ pub fn put_key_answer<S: Sink + ?Sized>(
     put_bool(sink, answer.is_ok())
 }
 
-/// The form in which Serf's operators know keys.
+/// Encodes a key in base64, the format in which Serf shows keys to operators.
 fn to_base64(bytes: &[u8]) -> Vec<u8> {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = Vec::with_capacity(bytes.len().div_ceil(3) * 4);
@@ -242,7 +246,7 @@ fn to_base64(bytes: &[u8]) -> Vec<u8> {
     text
 }
 
-/// An answer on its way through another member.
+/// An answer that another member relays to the asker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Relay<'a> {
     /// Address of the recipient.
@@ -252,11 +256,11 @@ pub struct Relay<'a> {
 }
 
 impl<'a> Relay<'a> {
-    /// Reads a user message; `None` if it is nothing to be passed on.
+    /// Decodes a relayed answer. Returns `None` for any other message.
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if it begins so and then names no address, or holds anything but an answer.
+    /// [`DecodeError`] if the message has no valid address, or wraps anything other than an answer.
     pub fn decode(bytes: &'a [u8]) -> Result<Option<Self>, DecodeError> {
         let Some((&RELAY, body)) = bytes.split_first() else { return Ok(None) };
         let (mut ip, mut port) = (Blob::Nil, 0);
@@ -281,8 +285,7 @@ impl<'a> Relay<'a> {
         }
     }
 
-    /// Writes the user message, without memberlist's type byte; `name` is that of the member at the
-    /// address.
+    /// Writes the user message, without memberlist's type byte. `name` is the name of the member at the address `to`.
     ///
     /// # Errors
     ///
@@ -309,7 +312,7 @@ impl<'a> Relay<'a> {
 mod tests {
     use super::*;
 
-    /// As Serf 0.9.4 writes it: filters by name and by tag, a request for an ack, and two relays.
+    /// A query as Serf 0.9.4 writes it, with filters by name and by tag, a request for an ack, and two relays.
     const QUERY: &[u8] = b"\x04\x8b\xa4Addr\xa4\x7f\0\0\x01\xa7Filters\x92\xb0\0\x92\xa6node-a\xa6node-b\
         \xb4\x01\x82\xa4Expr\xa3web\xa3Tag\xa4role\xa5Flags\x01\xa2ID\xce\x01\x02\x03\x04\xa5LTime\x09\
         \xa4Name\xb1_serf_install-key\xa7Payload\xb7\x07\x81\xa3Key\xb00123456789abcdef\xa4Port\xcd\x1f\x0a\

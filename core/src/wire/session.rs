@@ -1,6 +1,9 @@
-//! Messages of a session, which carries reliable direct messages (`docs/reference/protocol.md#direct-messages`).
+//! The messages of a *session*, which carries numbered reliable messages from one member to another
+//! (`docs/reference/protocol.md#direct-messages`).
 //!
-//! Each begins with the envelope's header of six bytes, with kind 13 and channel 0. The flags name the message:
+//! The sender opens a TCP connection with a hello, and the recipient answers with a welcome. The sender then writes
+//! batches, and the recipient acknowledges them. Each message starts with the six-byte envelope header, with kind 13
+//! and channel 0. The header's flags select the message:
 //!
 //! | flags | message | after the header | travels as |
 //! |---|---|---|---|
@@ -9,9 +12,10 @@
 //! | 2 | [`Batch`] | session u64, first u64, then records: channel u16, length u32, payload | user message |
 //! | 3 | [`BatchAck`] | session u64, next u64 | user message |
 //!
-//! The hello hides in a ping because every member answers a ping. A member without sessions ignores the source and
-//! sends a plain ack, which no broken or refused connection can be mistaken for. Bytes after a hello, a welcome or an
-//! acknowledgement are ignored, for later use.
+//! The hello is embedded in a ping because every member answers pings. A member without sessions ignores the hello and
+//! sends an ordinary ack. The sender can thus distinguish an old member from a broken or rejected connection.
+//!
+//! Bytes after a hello, a welcome or an acknowledgement are reserved for future use, and ignored.
 
 use super::envelope::Header;
 use super::message::{Ack, Ping, Source};
@@ -33,7 +37,7 @@ pub(crate) struct SessionId(pub(crate) u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Hello {
     pub(crate) session: SessionId,
-    /// Sequence number of the oldest message that the sender has not given up.
+    /// Sequence number of the oldest message that the sender still wants to deliver.
     pub(crate) first: u64,
 }
 
@@ -41,7 +45,7 @@ impl Hello {
     /// Reads the hello in a ping; `None` for an ordinary ping.
     pub(crate) fn find(ping: &Ping<'_>) -> Option<Self> {
         let (session, first, _) = read_head(&ping.source.addr, HELLO).ok()?;
-        // An IPv6 address may begin like a hello, but is too short for one.
+        // An IPv6 address could start with the same bytes as a hello, but is too short to have passed `read_head`.
         Some(Self { session, first })
     }
 
@@ -97,7 +101,7 @@ pub(crate) struct Batch<'a> {
     pub(crate) first: u64,
     /// Number of records, at least 1.
     pub(crate) count: u64,
-    /// The records, all of which can be [read](read_record).
+    /// The encoded records. They have been validated, so [`read_record`] cannot fail on them.
     pub(crate) records: &'a [u8],
 }
 
@@ -140,7 +144,7 @@ pub(crate) fn read_record<'a>(reader: &mut Reader<'a>) -> Result<(Channel, &'a [
     Ok((channel, reader.take(len as usize, WHAT)?))
 }
 
-/// Cumulative acknowledgement: the recipient's application has got all messages before `next`.
+/// A cumulative acknowledgement: all messages before `next` have been delivered to the recipient's application.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchAck {
     pub(crate) session: SessionId,
@@ -158,7 +162,7 @@ impl BatchAck {
     }
 }
 
-/// Reads what all four messages begin with: the header, the session and a sequence number.
+/// Reads the fields that all four messages start with: the header, the session id and a sequence number.
 fn read_head(bytes: &[u8], flags: u8) -> Result<(SessionId, u64, Reader<'_>), DecodeError> {
     let header = Header::read(bytes)?.filter(|it| (it.kind, it.flags) == (KIND, flags));
     let mut body = header.ok_or(DecodeError::OutOfRange { what: "kind of session message" })?.body;

@@ -1,8 +1,10 @@
-//! Name of a sender, stated beside messages of the overlay, which carry none.
+//! The SPEAKER message, with which a member identifies itself as the sender of a datagram.
 //!
-//! After the envelope's header of six bytes, with kind 6, flags 0 and channel 0, follow the bytes of the sender's name.
-//! Without a name the message is a question: a node that gets messages from an address of no known member asks there
-//! for a name.
+//! Broadcasts and their control messages do not contain the sender's name, so the recipient looks up the source
+//! address. That fails if the sender is behind NAT or has several addresses. The recipient then sends a SPEAKER message
+//! without a name as a query, and the sender adds a SPEAKER message with its name to its next datagrams.
+//!
+//! The message is the six-byte envelope header, with kind 6, flags 0 and channel 0, followed by the name.
 
 use super::envelope::Header;
 use super::{Full, Sink};
@@ -15,12 +17,12 @@ pub(super) const KIND: u8 = 6;
 pub(crate) enum Speaker<'a> {
     /// The sender has this name.
     Name(&'a [u8]),
-    /// The sender knows no member at the recipient's address, and asks for its name.
+    /// The sender does not know which member uses the recipient's address, and requests that member's name.
     Query,
 }
 
 impl<'a> Speaker<'a> {
-    /// Reads the part after a header. Flags and channel are ignored, for later use.
+    /// Decodes the bytes after the header. Flags and channel are reserved for future use, and ignored.
     pub(super) fn read(header: &Header<'a>) -> Self {
         let name = header.body.rest();
         if name.is_empty() { Self::Query } else { Self::Name(name) }

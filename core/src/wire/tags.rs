@@ -1,19 +1,31 @@
-//! The tag in a member's meta that advertises support of the envelope.
+//! The key-value tags in a member's metadata (its *meta*), and the tag that advertises Rumormill's extensions.
 //!
-//! Serf and Consul keep a map of strings in the meta, as byte `ff` and a MessagePack map: [`Tags`]. Our tag `rm` is
-//! among them, so that their tools show it. The value is text of 32 characters:
+//! Serf and Consul store tags in the meta as the byte `ff` followed by a MessagePack map of strings. [`Tags`] reads
+//! that format. Rumormill adds its own tag `rm`, the *advert*, to the same map, so that Serf's and Consul's tools show
+//! it. The value of that tag has 32 characters:
 //!
 //! ```text
 //! 1-0001-65a1b2c3-0000000000000000
-//! | |    |        zone code, 16 hex digits
-//! | |    boot epoch, 8 hex digits
-//! | capabilities, 4 hex digits: 1 = understands DATA and DIRECT envelopes, 2 = follows links,
-//! | 4 = exchanges differences, 8 = is far from its anchor, 40 = relays, 80 = is an anchor; the first two digits are the region
+//! | |    |        hash of the zone's name, 16 hex digits
+//! | |    boot epoch, which differs at each start, 8 hex digits
+//! | region (2 hex digits), then capabilities (2 hex digits)
 //! version of this tag
 //! ```
 //!
-//! Application meta that is neither empty nor such a map, or has no room, is left alone. The node then states its
-//! capabilities beside its [versions](Versions::marked), and omits its epoch and zone.
+//! A *region* is a group of nearby members for relayed broadcasts. Members measure their distance to a region at one of
+//! its members, the *anchor*. The capabilities are these bits, in hexadecimal:
+//!
+//! | bit | the member |
+//! |---|---|
+//! | 01 | understands Rumormill's header in user messages (the *envelope*), for DATA and DIRECT |
+//! | 02 | forwards broadcasts along links to its neighbours |
+//! | 04 | exchanges the differences between member tables |
+//! | 08 | is far from the anchor of its region |
+//! | 40 | relays broadcasts |
+//! | 80 | is an anchor |
+//!
+//! If the application's meta has another format, or has no room for the tag, the node leaves the meta unchanged. It
+//! then encodes its capabilities in its [version bytes](Versions::marked), and does not advertise its epoch and zone.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -30,24 +42,25 @@ use crate::identity::BootEpoch;
 /// The key of our tag.
 pub const KEY: &[u8] = b"rm";
 
-/// Capability of a member of release 0.1.3 that attaches to a hub. This release has no hubs, and never states it.
+/// Capability of a member of release 0.1.3 that sends broadcasts through a *hub* (a forwarding member). This release
+/// has no hubs, and never sets the bit.
 pub const CAPABILITY_HUBS: u16 = 0x10;
 
-/// Bit among the capabilities of a member of release 0.1.3 that is a hub at present.
+/// The bit with which a member of release 0.1.3 advertises that it is currently a hub.
 pub const ROLE_HUB: u16 = 0x20;
 
-/// Bit among the capabilities of a member that is the anchor of its region.
+/// The bit with which a member advertises that it is the anchor of its region.
 const ROLE_ANCHOR: u16 = 0x80;
 
-/// Bit among the capabilities of a member that is far from the anchor of its region.
+/// The bit with which a member advertises that it is far from the anchor of its region.
 const ROLE_REMOTE: u16 = 8;
 
-/// A member's place on the relay route, which its tag states among the capabilities.
+/// A member's region and its role in that region. Both are encoded in the capability bits of the advert.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Place {
     /// The number of the member's region.
     pub(crate) region: u8,
-    /// Whether other members measure their distance to the region at this member.
+    /// Whether the member is the anchor, at which other members measure their distance to the region.
     pub(crate) is_anchor: bool,
     /// Whether the member is far from its anchor, as happens in the wide regions of a scattered cluster.
     pub(crate) is_remote: bool,
@@ -62,7 +75,7 @@ impl Place {
         }
     }
 
-    /// The bits that state this place.
+    /// Encodes the region and the role as capability bits.
     pub(crate) fn bits(self) -> u16 {
         let role = if self.is_anchor { ROLE_ANCHOR } else { 0 };
         u16::from(self.region) << 8 | role | if self.is_remote { ROLE_REMOTE } else { 0 }
@@ -73,7 +86,7 @@ const WHAT: &str = "tags";
 const MAP_MARKER: u8 = 0xff;
 const VALUE_LEN: usize = 32;
 
-/// Capabilities stated by a member with this meta and these versions.
+/// Returns the capabilities that a member advertises, either in its meta or in its version bytes.
 #[must_use]
 pub fn capabilities(meta: &[u8], versions: Versions) -> u16 {
     versions.capabilities() | Advert::find(meta).map_or(0, |advert| advert.capabilities)
@@ -96,13 +109,13 @@ pub fn takes_envelopes(meta: &[u8], versions: Versions) -> bool {
 /// ```
 #[derive(Clone, Copy)]
 pub struct Tags<'a> {
-    /// Checked: each entry can be read.
+    /// The encoded entries, which have already been validated.
     entries: Reader<'a>,
 }
 
 impl<'a> Tags<'a> {
-    /// The tags in a meta, such as that of [`EventKind::Joined`](crate::EventKind::Joined). A meta of any other
-    /// form has none.
+    /// Parses a member's metadata, such as the `meta` of [`EventKind::Joined`](crate::EventKind::Joined). Metadata that
+    /// is not in Serf's format yields no tags.
     #[must_use]
     pub fn of(meta: &'a [u8]) -> Self {
         let entries = walk(meta, |_, _, _| {}).and_then(|()| open(meta));
@@ -112,11 +125,11 @@ impl<'a> Tags<'a> {
     /// The value of a tag.
     #[must_use]
     pub fn get(&self, key: &str) -> Option<&'a str> {
-        // The last one counts, as for Go.
+        // If a key occurs twice, the last value wins, as in Go.
         self.iter().filter(|(name, _)| *name == key).last().map(|(_, value)| value)
     }
 
-    /// All tags with their values, in the order of the meta, without invalid UTF-8 and without our own tag.
+    /// Iterates over the keys and values in their stored order. Skips the tag `rm` and any tag that is not UTF-8.
     pub fn iter(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
         self.into_iter()
     }
@@ -137,7 +150,7 @@ impl fmt::Debug for Tags<'_> {
     }
 }
 
-/// [Tags](Tags::iter) one after the other.
+/// The iterator behind [`Tags::iter`].
 #[derive(Clone, Debug)]
 pub struct TagsIter<'a>(Reader<'a>);
 
@@ -160,13 +173,14 @@ impl<'a> Iterator for TagsIter<'a> {
 fn text<'a>(bytes: &Blob<'a>) -> Option<&'a str> {
     match bytes {
         Blob::Borrowed(bytes) => core::str::from_utf8(bytes).ok(),
-        // Go writes strings as such.
+        // Go never encodes a string as nil or as an array, so such a tag is skipped.
         Blob::Nil | Blob::Collected(_) => None,
     }
 }
 
-/// Meta with these tags, of any length; `None` if a tag has the key of [our own](KEY). Of values with the same key the
-/// last counts.
+/// Encodes tags as a meta, without checking the length. If a key occurs twice, the last value wins.
+///
+/// Returns `None` if a tag uses the reserved [`KEY`].
 #[must_use]
 pub fn write_tags<K: AsRef<str>, V: AsRef<str>>(
     tags: impl IntoIterator<Item = (K, V)>,
@@ -193,11 +207,11 @@ pub fn write_tags<K: AsRef<str>, V: AsRef<str>>(
 /// Content of our tag in a member's meta.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Advert {
-    /// Bits of the supported capabilities.
+    /// The capability bits, with the region in the upper byte.
     pub capabilities: u16,
-    /// Different at every start.
+    /// The member's boot epoch, which differs at every start.
     pub epoch: BootEpoch,
-    /// The code of the [zone](crate::Zone) that it names; 0: none.
+    /// The hash of the name of the member's [zone](crate::Zone), or 0 for no zone.
     pub zone: u64,
 }
 
@@ -205,14 +219,14 @@ impl Advert {
     /// Length of the tag in the meta in bytes: key and value with their headers.
     pub const TAG_LEN: usize = 1 + KEY.len() + 3 + VALUE_LEN;
 
-    /// Returns whether a meta has Serf's tag form, which has room for our tag.
+    /// Returns whether `meta` is empty or a map of tags in Serf's format, so that our tag can be added.
     #[must_use]
     pub fn is_tag_map(meta: &[u8]) -> bool {
         meta.is_empty() || walk(meta, |_, _, _| {}).is_ok()
     }
 
-    /// Finds the tag in a member's meta. Anything that is not our tag is no advert, not an error:
-    /// the meta belongs to the application.
+    /// Finds our tag in a member's meta. A meta in another format yields `None` and is not an error, because the
+    /// application may store anything there.
     #[must_use]
     pub fn find(meta: &[u8]) -> Option<Self> {
         let mut found = None;
@@ -225,7 +239,8 @@ impl Advert {
         found
     }
 
-    /// `meta` with this tag, replacing an older tag; `None` if the meta is not a map of tags, or has no room.
+    /// Returns `meta` with this advert added, replacing any earlier advert. Returns `None` if the meta is not a map of
+    /// tags, or if the result would be too long.
     #[must_use]
     pub fn add_to(&self, meta: &[u8]) -> Option<Vec<u8>> {
         let mut entries = Vec::new();
@@ -288,12 +303,13 @@ fn put_map_header(out: &mut Vec<u8>, count: usize) {
     match u16::try_from(count).map(u16::to_be_bytes) {
         Ok([0, count @ 0..=15]) => out.push(0x80 | count),
         Ok([a, b]) => out.extend_from_slice(&[0xde, a, b]),
-        // Far more than fit a meta: the error states their length.
+        // This many tags exceed the limit of a meta anyway. The exact count is irrelevant, as the caller rejects the
+        // result.
         Err(_) => out.extend_from_slice(&[0xdf, 0xff, 0xff, 0xff, 0xff]),
     }
 }
 
-/// Number of tags stated in a meta, and a reader at the first one.
+/// Reads the header of a meta. Returns the number of tags, and a reader positioned at the first tag.
 fn open(meta: &[u8]) -> Result<(u16, Reader<'_>), DecodeError> {
     let mut reader = Reader::new(meta);
     let found = reader.u8(WHAT)?;
@@ -308,7 +324,7 @@ fn open(meta: &[u8]) -> Result<(u16, Reader<'_>), DecodeError> {
     Ok((count, reader))
 }
 
-/// Calls `entry(key, value, bytes of both)` for each tag.
+/// Calls `entry(key, value, encoded)` for each tag, where `encoded` is the wire form of the key and the value.
 fn walk<'a>(
     meta: &'a [u8],
     mut entry: impl FnMut(&[u8], &[u8], &'a [u8]),
@@ -362,7 +378,7 @@ mod tests {
     #[test]
     fn tags_have_the_bytes_of_serf() {
         assert_eq!(write(&[]), b"");
-        // The last of two values counts, and the order is that of the keys.
+        // The last of two values for a key wins, and the tags are sorted by key.
         let meta = write(&[("role", "db"), ("role", "web"), ("dc", "")]);
         assert_eq!(meta, b"\xff\x82\xa2dc\xa0\xa4role\xa3web");
         let long = "v".repeat(32);

@@ -1,4 +1,7 @@
-//! Content of a user message: the application's bare bytes, or a message between Rumormill members.
+//! Classifies an incoming memberlist user message.
+//!
+//! A *bare* message holds only the application's bytes. Every other message starts with Rumormill's header, the
+//! *envelope*, whose kind selects the decoder.
 
 use super::DecodeError;
 use super::control::Control;
@@ -14,21 +17,21 @@ use crate::identity::Channel;
 pub(crate) enum UserMessage<'a> {
     /// The application's bytes, without an envelope.
     Bare,
-    /// A rumour, and the tree chosen by its origin.
+    /// A rumour (an application broadcast), and the broadcast tree that its origin chose, if any.
     Rumor(Data<'a>, Option<u8>),
     /// A message for this node alone.
     Direct { channel: Channel, payload: &'a [u8] },
-    /// A control message of the overlay.
+    /// A control message that announces or requests rumours, or changes a broadcast tree.
     Control(Control<'a>),
-    /// Name of a sender.
+    /// The sender's name, or a query for the recipient's name.
     Speaker(Speaker<'a>),
     /// Message about near members, and links with them.
     Nearby(Nearby<'a>),
     /// Digest of the sender's member table.
     TableDigest(TableDigest),
-    /// A piece of a broadcast on the relay route.
+    /// A fragment of a relayed broadcast.
     Piece(Piece<'a>),
-    /// Any other message of the relay route.
+    /// An acknowledgement, a repair request or another control message for relayed broadcasts.
     Relay(RelayControl<'a>),
 }
 

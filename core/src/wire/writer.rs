@@ -1,15 +1,18 @@
+//! The destinations to which all encoders of the wire protocol write.
+
 use alloc::vec::Vec;
 
 use thiserror::Error;
 
-/// The destination has no room for the record; the part already written must be rolled back.
+/// The error for a write that does not fit. The caller must roll back any part of the record that it has already
+/// written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("the buffer has no room for the record")]
 pub struct Full;
 
-/// Destination of encoders: a packet buffer with a limit, a growing stream buffer, a counter.
+/// The destination of an encoder, such as a fixed datagram buffer, a growing `Vec`, or a byte counter.
 pub trait Sink {
-    /// Appends `bytes`, or nothing.
+    /// Appends all of `bytes`, or nothing if they do not fit.
     ///
     /// # Errors
     ///
@@ -17,7 +20,7 @@ pub trait Sink {
     fn put(&mut self, bytes: &[u8]) -> Result<(), Full>;
 }
 
-/// A cursor over a caller's buffer with a limit and roll-back.
+/// A sink that writes into the caller's buffer, and can roll back a partial write.
 #[derive(Debug)]
 pub struct SliceWriter<'a> {
     buf: &'a mut [u8],
@@ -43,7 +46,7 @@ impl<'a> SliceWriter<'a> {
         self.len == 0
     }
 
-    /// Forgets what was written from `len` on: the roll-back of a record that did not fit.
+    /// Discards everything after the first `len` bytes. Use it to roll back a record that did not fit.
     pub fn truncate(&mut self, len: usize) {
         self.len = self.len.min(len);
     }
@@ -66,12 +69,12 @@ impl<'a> SliceWriter<'a> {
         self.buf
     }
 
-    /// The whole buffer, while writing goes on.
+    /// Returns the whole buffer, including the unwritten part, without consuming the writer.
     pub(super) const fn buffer_mut(&mut self) -> &mut [u8] {
         self.buf
     }
 
-    /// Makes room for `len` bytes at `at` by moving what follows.
+    /// Inserts a gap of `len` bytes at offset `at`, by moving the later bytes towards the end.
     ///
     /// # Errors
     ///
@@ -123,7 +126,7 @@ pub fn encoded_len(encode: impl FnOnce(&mut dyn Sink) -> Result<(), Full>) -> us
     counter.0
 }
 
-/// The bytes that `encode` writes.
+/// Runs `encode` on a new vector, and returns the vector.
 pub(crate) fn encoded(encode: impl FnOnce(&mut Vec<u8>) -> Result<(), Full>) -> Vec<u8> {
     let mut bytes = Vec::new();
     let written = encode(&mut bytes);

@@ -1,18 +1,18 @@
-//! The half of the codec that decompresses.
+//! The LZW decoder.
 //!
-//! A string of LZW is the previous string and a further byte, and both were written in succession: so each lies in the
-//! output already, and the table holds only its position.
+//! Each new entry of LZW's code table is the previously decoded string plus the first byte of the next string. Those
+//! bytes are adjacent in the output. The table therefore stores only offsets into the output, and no strings.
 
 use alloc::vec::Vec;
 
 use super::LzwError;
 use super::codes::{CLEAR, CODES, END, FIRST, WIDTHS, lowest};
 
-/// Appends what `compressed` holds, at most until `out` has `max` bytes.
+/// Decompresses `compressed` and appends the result to `out`. Fails if `out` would grow beyond `max` bytes.
 pub(super) fn decompress(compressed: &[u8], max: usize, out: &mut Vec<u8>) -> Result<(), LzwError> {
     let mut codes = CodeReader { rest: compressed.iter(), held: 0, count: 0, width: WIDTHS.0 };
-    // Offsets at which the string of each code since the last reset was written. The string of code `FIRST + n` runs
-    // from the n-th offset up to and including the byte at the next.
+    // `offsets[n]` is the position in `out` of the n-th string decoded since the last reset. Code `FIRST + n` stands
+    // for `out[offsets[n]..=offsets[n + 1]]`.
     let mut offsets = Vec::with_capacity(compressed.len().min(CODES));
     loop {
         let code = codes.next().ok_or(LzwError::Truncated)?;
@@ -37,7 +37,7 @@ pub(super) fn decompress(compressed: &[u8], max: usize, out: &mut Vec<u8>) -> Re
                 return Err(LzwError::TooLarge { max });
             }
             out.extend_from_within(start..last);
-            // This may be the first byte of the string just written.
+            // Copy the last byte separately, because it may be the first byte that the line above has just appended.
             out.push(out[last]);
         }
         if out.len() > max {
@@ -51,7 +51,7 @@ pub(super) fn decompress(compressed: &[u8], max: usize, out: &mut Vec<u8>) -> Re
 struct CodeReader<'a> {
     rest: core::slice::Iter<'a, u8>,
     held: u32,
-    /// Number of bits held.
+    /// Number of valid bits in `held`.
     count: u32,
     width: u32,
 }
@@ -69,8 +69,8 @@ impl CodeReader<'_> {
         Some(code)
     }
 
-    /// Adapts the width of codes after `codes` codes since the last reset. The next code may be that of the string just
-    /// being completed.
+    /// Increases the code width if the next code could need another bit. `codes` is the number of codes read since the
+    /// last reset. The next code may refer to the table entry that is still being defined.
     fn widen(&mut self, codes: usize) {
         if usize::from(END) + codes >= 1 << self.width && self.width < WIDTHS.1 {
             self.width += 1;
@@ -85,7 +85,7 @@ mod tests {
     use crate::wire::lzw;
     use alloc::vec;
 
-    /// What the crate weezl makes of the same bytes.
+    /// Decodes the same bytes with the crate `weezl`, for comparison.
     fn by_weezl(compressed: &[u8], max: usize) -> Result<Vec<u8>, LzwError> {
         let mut out = vec![0; max + 1];
         let mut decoder = weezl::decode::Decoder::new(weezl::BitOrder::Lsb, 8);

@@ -1,16 +1,20 @@
-//! The half of the codec that compresses. Nodes that compress do it to every datagram, and this takes a third of
-//! the time of the crate weezl's.
+//! The LZW encoder. A node with compression enabled runs it on every datagram, so speed matters: it takes a third of
+//! the time of the encoder in the crate `weezl`.
+//!
+//! An *extension* of a string is that string plus one more byte.
 
 use alloc::vec;
 use alloc::vec::Vec;
 
 use super::codes::{CLEAR, CODES, END, FIRST, WIDTHS, lowest};
 
-/// Among the strings that extend another by a byte, the next after so many is never found again. The same holds in
-/// weezl, and our output has to be equal: that costs a few bytes, and recorded runs stay comparable.
+/// The number of extensions that a string has when the encoder leaves the next extension out of its lookup table.
+///
+/// This copies a quirk of `weezl`. It costs a few bytes, but keeps our output identical to that of `weezl`, so that
+/// recorded runs remain comparable.
 const FORGOTTEN: u8 = 16;
 
-/// 2^32 divided by the golden ratio: products with it spread over a table.
+/// The multiplier for Fibonacci hashing: 2^32 divided by the golden ratio.
 const SPREAD: u32 = 0x9e37_79b1;
 
 /// Appends `bytes` in compressed form.
@@ -42,14 +46,14 @@ pub(super) fn compress(bytes: &[u8], out: &mut Vec<u8>) {
     codes.finish();
 }
 
-/// Strings of two bytes and more that have a code.
+/// The code table: the strings of two or more bytes that have a code.
 struct Strings {
-    /// For the string of each code the first one that was seen to be a byte longer. Most have no other.
+    /// The first extension of each string, indexed by the string's code. Most strings have no other extension.
     longer: Vec<Longer>,
-    /// Hash table of the later strings: the code in the lower 12 bits, above that the code of all but the last byte,
-    /// and that byte. 0 is a free slot.
+    /// A hash table of all further extensions. From high to low bits, a slot holds the code of the prefix (12 bits),
+    /// the appended byte (8 bits), and the code of the extension (12 bits). An empty slot is 0.
     others: Vec<u32>,
-    /// The code of the next string.
+    /// The next code to assign.
     next: u16,
 }
 
@@ -57,7 +61,7 @@ struct Strings {
 struct Longer {
     code: u16,
     byte: u8,
-    /// Number of strings that are one byte longer, this one included.
+    /// Number of extensions that the prefix has, including this first one.
     count: u8,
 }
 
@@ -78,7 +82,8 @@ impl Strings {
         self.next = FIRST;
     }
 
-    /// Code of a string extended by a byte; `None` if there was none, and a code is then assigned.
+    /// Returns the code of `string` extended by `byte`. If that extension has no code yet, assigns one and returns
+    /// `None`.
     #[inline]
     fn find_or_add(&mut self, string: u16, byte: u8) -> Option<u16> {
         let longer = self.longer[usize::from(string)];
@@ -118,7 +123,7 @@ impl Strings {
 struct Writer<'a> {
     out: &'a mut Vec<u8>,
     held: u32,
-    /// Number of bits held.
+    /// Number of valid bits in `held`.
     count: u32,
     width: u32,
 }
@@ -140,7 +145,7 @@ impl Writer<'_> {
         self.held >>= 8;
     }
 
-    /// The reader now knows the strings up to this code, and the next code may be that one.
+    /// Increases the code width if `code` does not fit. `code` is the highest code that the decoder can expect next.
     fn widen(&mut self, code: u16) {
         if u32::from(code) >= 1 << self.width && self.width < WIDTHS.1 {
             self.width += 1;

@@ -1,5 +1,5 @@
-//! Messages of streams: the records of a push/pull, reliable messages, refusals; and the compressed message, which
-//! packets carry too.
+//! memberlist's messages on streams (TCP connections): the records of a push/pull (an exchange of state), the header of
+//! a reliable user message, and refusals. Also the compressed message, which can appear in datagrams, too.
 
 use super::{Alive, DecodeError, Full, MessageType, Reader, Sink, put_key, read_body};
 use crate::identity::Incarnation;
@@ -8,7 +8,7 @@ use crate::wire::msgpack::{
     put_uint, read_bool, read_bytes, read_raw_len, read_struct, read_uint,
 };
 
-/// The state of a member in a push/pull record. Numbers beyond these exist only to be ignored.
+/// The state of a member in a push/pull record. A record with an unknown state can be decoded, but is then ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct WireState(pub u32);
 
@@ -28,10 +28,10 @@ impl WireState {
     }
 }
 
-/// Record of a member in a push/pull. The key of the name is `Name`, not `Node`.
+/// A member's record in a push/pull. Unlike in an alive message, the name has the key `Name` instead of `Node`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeState<'a> {
-    /// Alive message of the member.
+    /// The fields that the record shares with an alive message.
     pub alive: Alive<'a>,
     /// State of the member as seen by the sender.
     pub state: WireState,
@@ -193,7 +193,7 @@ impl UserHeader {
 /// A message with another, compressed message inside.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Compress<'a> {
-    /// 0 is LZW; there is no other.
+    /// The compression algorithm. Only 0, LZW, is defined.
     pub algorithm: u8,
     /// The compressed message.
     pub buf: Blob<'a>,
@@ -217,8 +217,10 @@ impl<'a> Compress<'a> {
         Ok(compress)
     }
 
-    /// Reads the body in the usual form up to the compressed bytes, and returns their number; `None` for any other
-    /// form. So a long message need not be complete to be understood.
+    /// Reads the fields that precede the compressed bytes, and returns the algorithm and the number of those bytes.
+    ///
+    /// The caller thus learns the length of a message before all of it has arrived. Returns `None` unless the body has
+    /// exactly the keys `Algo` and `Buf`, in that order.
     ///
     /// # Errors
     ///

@@ -1,8 +1,9 @@
-//! memberlist's messages (`docs/reference/protocol.md#messages`; its vectors are in the tests).
+//! memberlist's message types (`docs/reference/protocol.md#messages`).
 //!
-//! A message borrows from the packet that it was decoded from. Field names are ours; the keys on the wire are Go's.
-//! `decode` reads the body after the type byte and ignores any further bytes, as Go does in packets; `encode` also
-//! writes the type byte, if the message has one.
+//! A decoded message borrows from its packet. The fields have Rust names, while the keys on the wire keep Go's names.
+//!
+//! For each struct, `decode` reads the body that follows the type byte. It ignores trailing bytes, as memberlist does
+//! in datagrams. `encode` writes the type byte, if the message has one, and the body.
 
 mod exchange;
 mod probe;
@@ -19,7 +20,7 @@ pub use statement::{
     CAPABILITY_RELAYS, NodeAddr, Versions,
 };
 
-/// The first byte of a message. Unknown numbers survive decoding and fail where they are used.
+/// The first byte of a message. It can hold any value, and the code that dispatches on it rejects unknown types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct MessageType(pub u8);
 
@@ -56,7 +57,7 @@ impl MessageType {
     pub const HAS_LABEL: Self = Self(244);
 }
 
-/// A message that may lie in a datagram, alone or as a part of a compound.
+/// A message that can appear in a datagram, alone or as a part of a compound message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Message<'a> {
     /// Type 0.
@@ -82,7 +83,8 @@ impl<'a> Message<'a> {
     ///
     /// # Errors
     ///
-    /// [`DecodeError`]; [`DecodeError::UnexpectedType`] for what cannot be a part.
+    /// [`DecodeError::UnexpectedType`] for a type that is not in this enum, or another [`DecodeError`] for a malformed
+    /// body.
     pub fn decode(part: &'a [u8]) -> Result<Self, DecodeError> {
         let mut reader = Reader::new(part);
         let kind = MessageType(reader.u8("message type")?);
@@ -121,8 +123,10 @@ impl<'a> Message<'a> {
     }
 }
 
-/// Reads a body by `sorted` if all keys are present, in the usual order of Go and of this crate: then each key is
-/// compared only once. Any other form, and any error, is left to `any`.
+/// Decodes a body, trying the fast path `sorted` first and falling back to the general decoder `any`.
+///
+/// The fast path expects all keys in sorted order, as Go and this crate write them, so it compares each key only once.
+/// It returns `None` for any other form and for any error.
 #[inline]
 fn read_body<'a, T>(
     reader: &mut Reader<'a>,

@@ -1,4 +1,5 @@
-//! Probes and their answers.
+//! The messages of SWIM's failure detector: ping, indirect ping, ack and nack. A *relay* is the member that probes a
+//! target on behalf of another member.
 
 use core::net::SocketAddr;
 
@@ -9,19 +10,19 @@ use crate::wire::msgpack::{
     put_uint, read_bool, read_bytes, read_struct, read_uint,
 };
 
-/// The sender of a ping as it wants to be answered. Absent from peers before 0.2.0.
+/// The return address and name of a ping's sender. memberlist before 0.2.0 does not send these fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Source<'a> {
-    /// IP address of 4 or 16 bytes, or nothing.
+    /// IP address of 4 or 16 bytes. Empty if absent.
     pub addr: Blob<'a>,
-    /// Port, or 0.
+    /// Port. 0 if absent.
     pub port: u16,
-    /// Name, or nothing.
+    /// Name of the sender. Empty if absent.
     pub node: Blob<'a>,
 }
 
 impl Source<'_> {
-    /// The address to answer to, if the peer gave a whole one.
+    /// Returns the address for the answer, if the peer sent both a valid IP address and a port.
     #[must_use]
     pub fn socket_addr(&self) -> Option<SocketAddr> {
         self.node_addr().map(|addr| addr.socket_addr())
@@ -59,11 +60,11 @@ fn put_unless<S: Sink + ?Sized>(
 /// Direct probe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ping<'a> {
-    /// Returned in the ack.
+    /// Sequence number, which the ack echoes.
     pub seq: SeqNo,
     /// Name of the intended recipient; empty for any recipient.
     pub node: Blob<'a>,
-    /// Source to which the answer goes.
+    /// Return address for the ack.
     pub source: Source<'a>,
 }
 
@@ -128,17 +129,17 @@ impl<'a> Ping<'a> {
 /// Request to probe another member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IndirectPing<'a> {
-    /// Returned in the ack or nack.
+    /// Sequence number, which the ack or nack echoes.
     pub seq: SeqNo,
     /// IP address of the member to probe.
     pub target: Blob<'a>,
-    /// Port of the target; 0 from protocol 1, meaning the relay's own.
+    /// Port of the target. Peers that speak protocol 1 send 0, which means the same port as the relay's.
     pub port: u16,
     /// Name of the target.
     pub node: Blob<'a>,
     /// Whether the relay should report a missing answer.
     pub nack: bool,
-    /// Source to which the answer goes.
+    /// Return address for the ack or nack.
     pub source: Source<'a>,
 }
 
@@ -193,9 +194,9 @@ impl<'a> IndirectPing<'a> {
 /// Answer to a probe.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Ack<'a> {
-    /// The probe's number.
+    /// Sequence number of the ping.
     pub seq: SeqNo,
-    /// The application's, or a coordinate of Serf's kind; nil from plain nodes.
+    /// The application's payload, or the sender's network coordinate in Serf's format. Nil if the sender has neither.
     pub payload: Blob<'a>,
 }
 
@@ -242,10 +243,10 @@ impl<'a> Ack<'a> {
     }
 }
 
-/// A relay got no answer from the member it was asked to probe.
+/// A relay's report that the target of an indirect probe did not answer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Nack {
-    /// The request's number.
+    /// Sequence number of the indirect ping.
     pub seq: SeqNo,
 }
 

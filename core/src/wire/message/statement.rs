@@ -1,4 +1,7 @@
-//! Statements about members: alive, suspect, dead.
+//! The messages that declare a member alive, suspect or dead, with the addresses and versions that they contain.
+//!
+//! This file also defines the *capabilities*: bits with which a member advertises the Rumormill extensions that it
+//! supports. A *rumour* is an application broadcast.
 
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -9,11 +12,12 @@ use crate::wire::msgpack::{
     read_bytes, read_struct, read_uint,
 };
 
-/// A member understands DATA and DIRECT envelopes.
+/// Capability of a member that understands Rumormill's header in user messages (the *envelope*), for the kinds DATA and
+/// DIRECT.
 pub const CAPABILITY_ENVELOPE: u16 = 1;
 
-/// Capability of a member that sends rumours along links, and announces ids there (mode `matching`). Other members send
-/// rumours to random members.
+/// Capability of a member that forwards rumours and their ids along links to fixed neighbours (mode `matching`). A
+/// member without it sends rumours to random members.
 pub const CAPABILITY_LINKS: u16 = 2;
 
 /// Capability of a member that compares digests of member tables, and exchanges their differences.
@@ -22,11 +26,11 @@ pub const CAPABILITY_DIFFERENCES: u16 = 4;
 /// Capability of a member that relays the pieces of broadcasts to any member, and acknowledges them.
 pub const CAPABILITY_RELAYS: u16 = 0x40;
 
-/// An IP address and port exactly as stated by their owner.
+/// An IP address and port, in exactly the form in which the member sent them.
 ///
-/// The 4-byte form and the 16-byte mapped form of an IPv4 address are different values, because Go compares bytes
-/// (`docs/reference/protocol.md#addresses`): both are stored and forwarded verbatim, and only [`socket_addr`](Self::socket_addr)
-/// makes them equal.
+/// An IPv4 address can be written in 4 bytes or, IPv4-mapped, in 16 bytes. memberlist compares the bytes, and so treats
+/// the two forms as different addresses (`docs/reference/protocol.md#addresses`). This type therefore preserves the
+/// form. Only [`socket_addr`](Self::socket_addr) normalises it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeAddr {
     ip: IpBytes,
@@ -41,7 +45,7 @@ enum IpBytes {
 }
 
 impl NodeAddr {
-    /// The address for `addr`; `None` unless it has 4 or 16 bytes.
+    /// Creates an address from its wire form. Returns `None` unless `addr` has 4 or 16 bytes.
     #[must_use]
     pub fn from_wire(addr: &[u8], port: u16) -> Option<Self> {
         let ip = match addr.len() {
@@ -61,7 +65,7 @@ impl NodeAddr {
         }
     }
 
-    /// Address for datagrams: mapped IPv4 becomes IPv4.
+    /// Returns the address to send to. An IPv4-mapped address is converted to IPv4.
     #[must_use]
     pub fn socket_addr(&self) -> SocketAddr {
         let ip = match self.ip {
@@ -71,7 +75,7 @@ impl NodeAddr {
         SocketAddr::new(ip, self.port)
     }
 
-    /// Returns whether [`socket_addr`](Self::socket_addr) is this address.
+    /// Returns whether [`socket_addr`](Self::socket_addr) equals `addr`.
     #[inline]
     pub(crate) fn is_at(&self, addr: SocketAddr) -> bool {
         match (self.ip, addr) {
@@ -96,11 +100,11 @@ impl From<SocketAddr> for NodeAddr {
 /// Body of suspect and dead messages.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Accusation<'a> {
-    /// The accused incarnation.
+    /// Incarnation of the accused member.
     pub incarnation: Incarnation,
-    /// The accused.
+    /// Name of the accused member.
     pub node: Blob<'a>,
-    /// The accuser; equal to `node` in a dead message of a member that leaves.
+    /// Name of the accuser. A dead message in which `from` equals `node` means that the member has left voluntarily.
     pub from: Blob<'a>,
 }
 
@@ -154,13 +158,14 @@ impl<'a> Accusation<'a> {
     }
 }
 
-/// The six version bytes of a member.
+/// The six version bytes of a member: the lowest, highest and spoken version of memberlist's protocol, then the same
+/// three for the application's protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Versions([u8; 6]);
 
 impl Versions {
-    /// Marks of the capabilities beside the highest version of memberlist's protocol, the first in the highest bit. Go
-    /// peers only ask whether that number is high enough, and pass it on unchanged.
+    /// For each capability, the bit that advertises it in the byte of the highest memberlist version. Go peers only
+    /// check that this byte is high enough, and forward it unchanged, so its upper four bits are free.
     const MARKS: [(u16, u8); 4] = [
         (CAPABILITY_ENVELOPE, 0x80),
         (CAPABILITY_LINKS, 0x40),
@@ -169,14 +174,15 @@ impl Versions {
     ];
     const ALL_MARKS: u8 = 0xf0;
 
-    /// From (lowest, highest, spoken) of memberlist's protocol and of the application's.
+    /// Creates the versions from `[lowest, highest, spoken]` of memberlist's protocol and of the application's
+    /// protocol.
     #[must_use]
     pub const fn new(protocol: [u8; 3], delegate: [u8; 3]) -> Self {
         let ([a, b, c], [d, e, f]) = (protocol, delegate);
         Self([a, b, c, d, e, f])
     }
 
-    /// Versions in `vsn`; `None` if shorter than six bytes. Longer values are cut.
+    /// Reads the first six bytes of `vsn`. Returns `None` if there are fewer.
     #[must_use]
     pub fn from_wire(vsn: &[u8]) -> Option<Self> {
         vsn.first_chunk().copied().map(Self)
@@ -189,7 +195,7 @@ impl Versions {
         [a, b & !Self::ALL_MARKS, c]
     }
 
-    /// The same versions with exactly these capabilities.
+    /// Returns the same versions with the capability bits replaced by `capabilities`.
     #[must_use]
     pub fn marked(self, capabilities: u16) -> Self {
         let [a, b, c, d, e, f] = self.0;
@@ -198,7 +204,8 @@ impl Versions {
         Self([a, b & !Self::ALL_MARKS | flags, c, d, e, f])
     }
 
-    /// Capabilities stated here; a member with [our tag](crate::wire::tags) in its meta states them there instead.
+    /// Returns the capabilities encoded in the version bytes. A member whose metadata has [our tag](crate::wire::tags)
+    /// advertises its capabilities in that tag instead.
     #[must_use]
     pub fn capabilities(self) -> u16 {
         let flags = Self::MARKS.iter().filter(|(_, mark)| self.0[1] & mark != 0);
@@ -234,7 +241,7 @@ pub struct Alive<'a> {
     pub node: Blob<'a>,
     /// IP address of the member, 4 or 16 bytes.
     pub addr: Blob<'a>,
-    /// Port of the member; 0 from protocol 1, meaning the receiver's own.
+    /// Port of the member. Peers that speak protocol 1 send 0, which means the same port as the receiver's.
     pub port: u16,
     /// The application's metadata of the member.
     pub meta: Blob<'a>,
@@ -298,15 +305,16 @@ impl<'a> Alive<'a> {
     }
 }
 
-/// An alive message in the usual form of Go and of this crate, without copying. Most of gossip contains no news, and
-/// this suffices to detect that.
+/// A borrowed view of an alive message whose keys are in sorted order, as Go and this crate write them.
+///
+/// Most gossip repeats known information. This view is enough to detect that cheaply, without the general decoder.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PlainAlive<'a> {
     pub(crate) incarnation: Incarnation,
     pub(crate) node: &'a [u8],
     pub(crate) addr: &'a [u8],
     pub(crate) port: u16,
-    /// `None` is nil.
+    /// The member's metadata, or `None` if it is nil on the wire.
     pub(crate) meta: Option<&'a [u8]>,
     pub(crate) vsn: &'a [u8],
 }

@@ -1,4 +1,8 @@
-//! Buffer for a partly received message.
+//! An incremental decoder for one message on a stream (a TCP connection).
+//!
+//! The inbox buffers bytes as they arrive, and removes the layers from the outside in: the cluster's label, encryption,
+//! then compression. After decrypting or decompressing, it replaces its buffer with the result and continues to parse
+//! from the start of that buffer. In the names below, *packed* means compressed.
 
 use alloc::vec::Vec;
 
@@ -14,7 +18,7 @@ use crate::wire::message::{
 use crate::wire::packet::{self, Protection};
 use crate::wire::{DecodeError, Reader};
 
-/// Maximum length of a compressed message's head, as written by peers.
+/// Maximum length of the fields that precede the data of a compressed message, in the form that known peers write.
 pub(super) const PACKED_HEAD_MAX: usize = 32;
 
 /// Whether a message is complete.
@@ -22,18 +26,19 @@ pub(super) const PACKED_HEAD_MAX: usize = 32;
 pub enum Progress {
     /// Bytes are missing.
     Incomplete,
-    /// [`Inbox::message`] will give it.
+    /// The message is complete, and [`Inbox::message`] returns it.
     Complete,
 }
 
-/// Next part of the message that the inbox waits for, with its position in the bytes.
+/// The part of the message that the inbox expects next. The fields of type `usize` are offsets or lengths in the
+/// buffer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ReadStage {
     Label,
     Kind,
     /// The length of an encrypted frame, and the frame.
     Frame,
-    /// The head of a compressed message.
+    /// The fields of a compressed message that precede its data.
     PackedHead,
     /// Compressed bytes.
     Packed {
@@ -67,23 +72,23 @@ enum Done {
 #[derive(Debug)]
 pub struct Inbox {
     bytes: Vec<u8>,
-    /// Bytes before this are decoded.
+    /// The offset in `bytes` up to which the input has been parsed.
     at: usize,
     stage: ReadStage,
-    /// Layers taken off so far. The content of a removed layer is complete.
+    /// Whether encryption and compression have been removed. Once either is set, `bytes` must hold the whole message.
     decrypted: bool,
     unpacked: bool,
     bytes_max: usize,
 }
 
 impl Inbox {
-    /// For the accepting side: a label may precede the request.
+    /// Creates an inbox for the side that accepted the connection. The request may start with a label.
     #[must_use]
     pub const fn for_request(bytes_max: usize) -> Self {
         Self::at_stage(ReadStage::Label, bytes_max)
     }
 
-    /// For the dialling side: a response has no label.
+    /// Creates an inbox for the side that dialled. A response never has a label.
     #[must_use]
     pub const fn for_response(bytes_max: usize) -> Self {
         Self::at_stage(ReadStage::Kind, bytes_max)
@@ -105,11 +110,11 @@ impl Inbox {
         self.bytes.is_empty()
     }
 
-    /// Takes the next piece. Bytes after a whole message are ignored: a connection carries one.
+    /// Appends received bytes, and parses as far as possible. Bytes after the end of the message are ignored.
     ///
     /// # Errors
     ///
-    /// [`StreamError`] as soon as the message cannot become a valid one.
+    /// [`StreamError`] as soon as the input can no longer be the start of a valid message.
     pub fn push(
         &mut self,
         piece: &[u8],
@@ -118,7 +123,7 @@ impl Inbox {
         if matches!(self.stage, ReadStage::Done(_)) {
             return Ok(Progress::Complete);
         }
-        // Bytes beyond the limit do not matter if they come after the message.
+        // Exceeding the limit is an error only if the message is still incomplete at the limit.
         let room = self.bytes_max.saturating_sub(self.bytes.len());
         let (piece, beyond) = piece.split_at(piece.len().min(room));
         self.bytes.extend_from_slice(piece);
@@ -131,7 +136,7 @@ impl Inbox {
         }
     }
 
-    /// The message, once it is whole.
+    /// Returns the message, or `None` while it is incomplete.
     #[must_use]
     pub fn message(&self) -> Option<StreamMessage<'_>> {
         let ReadStage::Done(done) = self.stage else {
@@ -158,7 +163,7 @@ impl Inbox {
         }
     }
 
-    /// Decodes the next piece of structure; `false` if it needs more bytes or is done.
+    /// Parses the next part of the message. Returns `false` if more bytes are needed or the message is complete.
     fn step(&mut self, protection: Protection<'_>) -> Result<bool, StreamError> {
         match self.stage {
             ReadStage::Label => self.step_label(protection.label),
@@ -210,7 +215,8 @@ impl Inbox {
                 return Err(StreamError::Encrypted);
             }
             MessageType::ENCRYPT if is_outermost => ReadStage::Frame,
-            // Text, or an alert of TLS: another service answers, and keys are not what is wrong.
+            // Printable ASCII or a TLS alert means that the peer is some other service. Check this first, so that the
+            // error does not blame missing encryption.
             MessageType(other @ (b' '..=b'~' | 21)) => {
                 return Err(DecodeError::UnexpectedType(other).into());
             }
@@ -261,8 +267,8 @@ impl Inbox {
             }
             Ok(None) | Err(_) => {}
         }
-        // Keys in another order, or further keys: no known peer sends such a head, but it is understood up to the
-        // length of any other struct.
+        // The message has extra keys, or keys in an unusual order. No known peer sends that, so fall back to the
+        // general decoder, which limits the whole message to `STRUCT_LEN_MAX`.
         let mut unpacked = Vec::new();
         let bytes_max = self.bytes_max;
         let found = self.try_decode(|reader| {
@@ -357,14 +363,14 @@ impl Inbox {
         Ok(true)
     }
 
-    /// Decodes at the current position; `None` if the input ends inside and may go on.
+    /// Runs `decode` at the current offset, and advances past the value. Returns `None` if more bytes are needed.
     fn try_decode<T>(
         &mut self,
         decode: impl FnOnce(&mut Reader<'_>) -> Result<T, DecodeError>,
     ) -> Result<Option<T>, StreamError> {
         let arrived = self.bytes.len() - self.at;
-        // No more than the limit of a struct, so that the result does not depend on the number of bytes received after
-        // it.
+        // Pass at most `STRUCT_LEN_MAX` bytes. Otherwise an oversized struct would be accepted or rejected depending on
+        // how TCP happened to split it.
         let input = &self.bytes[self.at..][..arrived.min(STRUCT_LEN_MAX)];
         let mut reader = Reader::new(input);
         match decode(&mut reader) {
@@ -521,7 +527,7 @@ mod tests {
         ));
     }
 
-    /// What a push of all pieces ends with.
+    /// Pushes all pieces into an inbox, and returns the final result.
     fn in_pieces(bytes: &[u8], piece: usize, bytes_max: usize) -> Result<Progress, StreamError> {
         let mut inbox = Inbox::for_request(bytes_max);
         bytes

@@ -1,4 +1,6 @@
-//! The layers of a stream (`docs/reference/protocol.md#streams`).
+//! Encodes and decodes the layers of a *stream*, which is a TCP connection (`docs/reference/protocol.md#streams`).
+//!
+//! From the outside in, the layers are the cluster's label, encryption (*sealed*) and compression (*packed*):
 //!
 //! ```text
 //! dialling side:   [label] frame
@@ -8,8 +10,9 @@
 //! message := type u8 | body
 //! ```
 //!
-//! A connection carries a single request and at most one response. [`Inbox`] collects the incoming bytes, in pieces of
-//! any size, and reports complete messages. Only received bytes are held: no claimed length reserves memory.
+//! In memberlist's protocol, a connection carries one request and at most one response. [`Inbox`] collects the incoming
+//! bytes in chunks of any size, and reports when a message is complete. It buffers only bytes that have arrived, and
+//! never allocates memory for a length that a peer merely claims.
 
 mod inbox;
 
@@ -35,8 +38,8 @@ pub const USER_STATE_MAX: u32 = 20 << 20;
 /// Maximum length of a reliable user message in bytes, as memberlist's newest version accepts.
 pub const USER_MESSAGE_MAX: u32 = 20 << 20;
 
-/// Maximum length of one struct in bytes: far above the largest honest record (about 900 bytes), and low enough that an
-/// endless one is noticed early.
+/// Maximum length of one MessagePack struct in bytes. The largest valid record has about 900 bytes. The limit is far
+/// above that, but low enough to reject an endless struct early.
 pub const STRUCT_LEN_MAX: usize = 64 << 10;
 
 /// Maximum length of an encrypted frame after its header in bytes, memberlist's limit.
@@ -58,7 +61,7 @@ pub enum StreamError {
     /// The peer encrypts and this node has no key.
     #[error("the stream is encrypted and this node has no key")]
     Encrypted,
-    /// The peer does not encrypt and this node demands it.
+    /// The peer sent plaintext, and this node requires encryption.
     #[error("the stream is not encrypted, and this node takes only what is")]
     Plaintext,
     /// The message could not be decrypted.
@@ -73,7 +76,7 @@ pub enum StreamError {
     /// The stream ended inside a message.
     #[error("the stream ended inside a message")]
     Unfinished,
-    /// More bytes than one message may have.
+    /// The message exceeds the maximum length.
     #[error("the message exceeds {max} bytes")]
     MessageTooLong {
         /// The limit in bytes.
@@ -85,28 +88,28 @@ pub enum StreamError {
         /// The limit in bytes.
         max: usize,
     },
-    /// A whole message of a kind that does not belong here.
+    /// The peer sent a valid message of a type that does not answer the request.
     #[error("message type {0} does not answer the request")]
     UnexpectedAnswer(u8),
-    /// The peer refused the request and said so.
+    /// The peer replied with a refusal.
     #[error("the peer refused the request")]
     Refused,
-    /// A member of the exchange speaks a protocol that another one does not understand.
+    /// A member in one of the two lists speaks a protocol version that another member does not understand.
     #[error("the protocol versions of the two clusters do not fit together")]
     IncompatibleVersions,
-    /// The embedder named a stream that is not open; nothing happened.
+    /// The runtime passed the id of a stream that is not open. The call had no effect.
     #[error("no such stream")]
     UnknownStream,
 }
 
-/// A whole message off a stream.
+/// A complete message that was received on a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamMessage<'a> {
-    /// Fallback probe.
+    /// A ping over TCP, which is the fallback when a UDP ping gets no answer.
     Ping(Ping<'a>),
     /// The ack of such a ping.
     Ack(Ack<'a>),
-    /// Half of an exchange of state.
+    /// One side's state in a push/pull (an exchange of state).
     PushPull(PushPull<'a>),
     /// A reliable user message.
     User(&'a [u8]),
@@ -114,7 +117,7 @@ pub enum StreamMessage<'a> {
     Refusal(Refusal<'a>),
 }
 
-/// Half of an exchange of state, as sent by one side.
+/// The member list and the application's state that one side of a push/pull sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PushPull<'a> {
     /// Whether the initiator is joining.
@@ -129,7 +132,7 @@ impl<'a> PushPull<'a> {
     /// The members as the sender sees them.
     pub fn nodes(&self) -> impl Iterator<Item = NodeState<'a>> + Clone + use<'a> {
         let mut reader = Reader::new(self.records);
-        // The inbox has decoded every record before, so none fails.
+        // Decoding cannot fail here, because the inbox has already validated every record.
         (0..self.count).map_while(move |_| NodeState::decode(&mut reader).ok())
     }
 
@@ -152,7 +155,7 @@ pub struct Layers<'a> {
     pub label: &'a [u8],
 }
 
-/// Puts its layers around a message.
+/// Compresses and encrypts a message as `layers` specifies.
 ///
 /// # Panics
 ///
@@ -168,7 +171,8 @@ pub fn frame(message: Vec<u8>, layers: Layers<'_>) -> Vec<u8> {
     }
 }
 
-/// Returns whether compression pays. Data that shrinks too much looks like an attack to peers.
+/// Returns whether the compressed form should be sent. It must be shorter, but not by so large a factor that peers
+/// would reject it as a decompression bomb.
 fn is_worth_compressing(packed: &[u8], message: &[u8]) -> bool {
     let compressed = packed.len().saturating_sub(PACKED_HEAD_MAX);
     packed.len() < message.len() && message.len() <= unpacked_max(compressed, usize::MAX)
