@@ -1,5 +1,5 @@
-//! A member on std's sockets, in one thread. Start it with NAME ADDR [SEED]...: it joins through the seeds,
-//! tells everybody the lines that you type, prints what it hears, and leaves when its input ends.
+//! A chat member that uses only the sockets of `std`. Start it with the arguments NAME ADDR [SEED]...
+//! It joins through the seeds, broadcasts each line that you type, prints all events, and leaves at the end of input.
 
 use rumormill::{BootEpoch, EventKind, Identity, Incarnation, Instant, Node, NodeName};
 use rumormill::{Channel, Output, Params, StreamId, StreamInput};
@@ -39,9 +39,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 }
 
-/// How long a turn listens to datagrams before it looks at the streams.
+/// Maximum time for which a turn waits for a datagram before it polls the streams.
 const MOMENT: Duration = Duration::from_millis(5);
-/// How long a peer may hold up everything else.
+/// Timeout for connecting and writing. Both block the thread, so a slow peer delays everything else.
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(crate) struct Member {
@@ -62,7 +62,7 @@ impl Member {
         if addr.ip().is_unspecified() {
             return Err(format!("others cannot send to {addr}: say an address of this host").into());
         }
-        // std's hash tables are keyed by the operating system: randomness without another crate.
+        // The operating system seeds the hashers of `std`, so they provide randomness without another crate.
         let random = || RandomState::new().hash_one(addr);
         let rng_seed = std::array::from_fn(|_| random().to_le_bytes()[0]);
         let (name, boot_epoch) = (NodeName::new(name)?, BootEpoch(u32::try_from(random() >> 32)?));
@@ -71,12 +71,12 @@ impl Member {
         Ok(Self { node, udp: UdpSocket::bind(addr)?, tcp, streams: BTreeMap::new(), start })
     }
 
-    /// Calls the node; the next turn does what it then wants.
+    /// Calls the node with the current time. The next turn performs the actions that result from the call.
     pub(crate) fn call<R>(&mut self, call: impl FnOnce(&mut Node, Instant) -> R) -> R {
         call(&mut self.node, Instant::ZERO + self.start.elapsed())
     }
 
-    /// Does what the node wants, then listens to each socket for a moment.
+    /// Performs the node's pending actions, then polls each socket briefly. Returns the node's events.
     pub(crate) fn turn(&mut self) -> Vec<EventKind> {
         let (mut buf, mut facts) = ([0; 16_384], Vec::new());
         let wake_at = loop {
@@ -105,7 +105,7 @@ impl Member {
         facts
     }
 
-    /// Tells the node what happened on a stream; one that failed is gone.
+    /// Passes the result of a stream operation to the node. Drops the stream if the operation failed.
     fn on_stream(&mut self, stream: StreamId, input: std::io::Result<StreamInput<'_>>) {
         let input = input.inspect_err(|_| drop(self.streams.remove(&stream)));
         let input = input.unwrap_or(StreamInput::Failed);

@@ -1,23 +1,26 @@
-//! Encoding of messages between peers and of stored data. Decoding any input ends with a value or an error.
+//! A compact binary encoding for the messages and stored data of the crates that build on this one.
+//!
+//! Decoding never panics: any input yields a value or an error. Each method of `Reader` takes an argument `what`, the
+//! name of the value, which appears in the error.
 
 use alloc::vec::Vec;
 
 use bytes::Bytes;
 use thiserror::Error;
 
-/// Error of decoding: names the malformed value.
+/// A decoding error, with the name of the malformed value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("malformed {0}")]
 pub struct Malformed(pub &'static str);
 
-/// Reads values in sequence.
+/// A cursor that decodes one value after another from a byte slice.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    /// Reads from the first byte on.
+    /// Creates a reader at the start of `bytes`.
     #[must_use]
     pub const fn new(bytes: &'a [u8]) -> Self {
         Self { rest: bytes }
@@ -35,11 +38,11 @@ impl<'a> Reader<'a> {
         self.rest.is_empty()
     }
 
-    /// The next byte.
+    /// Reads one byte.
     ///
     /// # Errors
     ///
-    /// [`Malformed`] with the name of the value.
+    /// [`Malformed`] if no byte is left.
     pub fn u8(&mut self, what: &'static str) -> Result<u8, Malformed> {
         let (&first, rest) = self.rest.split_first().ok_or(Malformed(what))?;
         self.rest = rest;
@@ -50,7 +53,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     ///
-    /// As [`u8`](Self::u8), also for any byte but 0 and 1.
+    /// [`Malformed`] if no byte is left, or if the byte is neither 0 nor 1.
     pub fn bool(&mut self, what: &'static str) -> Result<bool, Malformed> {
         match self.u8(what)? {
             0 => Ok(false),
@@ -59,11 +62,11 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A number: seven bits a byte, the lowest first, in its shortest form.
+    /// Reads a varint: seven bits per byte, least significant group first.
     ///
     /// # Errors
     ///
-    /// As [`u8`](Self::u8), also for numbers that do not fit.
+    /// [`Malformed`] if the varint is truncated, overflows 64 bits, or is not in its shortest form.
     pub fn u64(&mut self, what: &'static str) -> Result<u64, Malformed> {
         let mut number = 0_u64;
         for shift in (0..64).step_by(7) {
@@ -81,22 +84,22 @@ impl<'a> Reader<'a> {
         Err(Malformed(what))
     }
 
-    /// An identifier of 16 bytes.
+    /// Reads a 16-byte identifier, big endian.
     ///
     /// # Errors
     ///
-    /// As [`u8`](Self::u8).
+    /// [`Malformed`] if fewer than 16 bytes are left.
     pub fn u128(&mut self, what: &'static str) -> Result<u128, Malformed> {
         let (bytes, rest) = self.rest.split_first_chunk().ok_or(Malformed(what))?;
         self.rest = rest;
         Ok(u128::from_be_bytes(*bytes))
     }
 
-    /// Reads bytes after their length, at most `max`.
+    /// Reads a length-prefixed byte string of at most `max` bytes.
     ///
     /// # Errors
     ///
-    /// As [`u8`](Self::u8), also for more bytes than are allowed or there.
+    /// [`Malformed`] if the length is malformed, exceeds `max`, or exceeds the remaining input.
     pub fn bytes(&mut self, max: usize, what: &'static str) -> Result<&'a [u8], Malformed> {
         let len = self.count(max, what)?;
         let (bytes, rest) = self.rest.split_at_checked(len).ok_or(Malformed(what))?;
@@ -104,7 +107,7 @@ impl<'a> Reader<'a> {
         Ok(bytes)
     }
 
-    /// Like [`bytes`](Self::bytes), but copies, so that the whole message is not kept in memory.
+    /// Like [`bytes`](Self::bytes), but returns a copy, so that the result does not keep the whole message in memory.
     ///
     /// # Errors
     ///
@@ -113,16 +116,18 @@ impl<'a> Reader<'a> {
         self.bytes(max, what).map(Bytes::copy_from_slice)
     }
 
-    /// Text in UTF-8.
+    /// Reads a length-prefixed UTF-8 string of at most `max` bytes.
     ///
     /// # Errors
     ///
-    /// As [`bytes`](Self::bytes).
+    /// As [`bytes`](Self::bytes), and if the bytes are not UTF-8.
     pub fn text(&mut self, max: usize, what: &'static str) -> Result<&'a str, Malformed> {
         core::str::from_utf8(self.bytes(max, what)?).map_err(|_| Malformed(what))
     }
 
-    /// Reads the number of values that follow, at most `max`. Allocate no memory for the values before reading.
+    /// Reads the number of values that follow, which may be at most `max`.
+    ///
+    /// The count is only the sender's claim, so do not use it to allocate memory in advance.
     ///
     /// # Errors
     ///
@@ -132,11 +137,11 @@ impl<'a> Reader<'a> {
         count.filter(|&count| count <= max).ok_or(Malformed(what))
     }
 
-    /// Checks that nothing follows.
+    /// Checks that all input has been read.
     ///
     /// # Errors
     ///
-    /// [`Malformed`] if something does.
+    /// [`Malformed`] if bytes are left.
     pub const fn end(&self, what: &'static str) -> Result<(), Malformed> {
         if self.is_empty() { Ok(()) } else { Err(Malformed(what)) }
     }
@@ -146,13 +151,13 @@ impl<'a> Reader<'a> {
 pub trait Write {
     /// Writes a boolean.
     fn put_bool(&mut self, value: bool);
-    /// A number.
+    /// Writes a varint.
     fn put_u64(&mut self, value: u64);
-    /// An identifier.
+    /// Writes a 16-byte identifier, big endian.
     fn put_u128(&mut self, value: u128);
     /// Writes the number of values or bytes that follow.
     fn put_count(&mut self, count: usize);
-    /// Writes bytes after their length.
+    /// Writes a length-prefixed byte string.
     fn put_bytes(&mut self, bytes: &[u8]);
 }
 
@@ -204,7 +209,7 @@ mod tests {
             prop_assert_eq!(reader.end("end"), Ok(()));
         }
 
-        /// One value has one form, so that equal states are equal bytes.
+        /// Each value has exactly one encoding, so that equal states encode to equal bytes.
         #[test]
         fn a_number_that_is_read_is_written_the_same(bytes: Vec<u8>) {
             let mut reader = Reader::new(&bytes);

@@ -1,7 +1,17 @@
-//! All settings with their presets, and the check that turns a [`Config`] into [`Params`].
+//! The settings of a node, their presets, and the validation that turns a [`Config`] into [`Params`].
 //!
-//! Names, defaults and meanings are memberlist's where possible, so that operators find familiar settings. A value that
+//! Where possible, the settings have the names, defaults and meanings of hashicorp/memberlist. A setting that
 //! memberlist disables with a zero is an [`Option`] here.
+//!
+//! The comments use these terms:
+//!
+//! - A *rumour* is an application broadcast. The [`Mode`] decides how rumours spread.
+//! - A *link* connects two members that forward rumours to each other. Those members are *neighbours*, and all links
+//!   together form the *overlay*.
+//! - A *stream* is a TCP connection, and a *push/pull* is an exchange of member lists over a stream.
+//! - The *envelope* is Rumormill's header inside a memberlist user message. A *bare* message has no envelope, and a
+//!   *plain* member is one that does not understand the envelope, such as a Go program.
+//! - The *thesis modes* reproduce the experiment of the thesis from which this project started.
 
 mod check;
 mod mode;
@@ -26,21 +36,25 @@ pub use check::ConfigError;
 pub use mode::Mode;
 use mode::ModeRules;
 
-/// Start of a node's periodic actions.
+/// The delay before a node first runs each of its periodic actions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Stagger {
-    /// After a uniformly random part of the interval: nodes that start together do not act
-    /// together.
+    /// A uniformly random fraction of the interval, so that nodes that start together do not act in step.
     Random,
-    /// After one whole interval, as memberlist's tickers really do: its random pause runs beside the ticker and does
-    /// not move it. Thesis runs use this to keep the original's phases.
+    /// One whole interval. memberlist behaves this way in practice, because its random pause does not delay its
+    /// ticker. Reruns of the thesis experiment use this value to keep the original timing.
     Start,
 }
 
-/// Settings of a node. Start from a preset, such as [`quick`](Self::quick) or [`wan`](Self::wan), and change what you
-/// need. With a runtime, `NodeOptions::configure` does that and keeps the preset of the options.
+/// The settings of a node.
+///
+/// Start from a preset, such as [`quick`](Self::quick) or [`wan`](Self::wan), and change the fields that you need. If
+/// you use a runtime crate, call `NodeOptions::configure`, which changes fields of the preset that the options hold.
+///
+/// Below, a *rumour* is an application broadcast. A field whose description mentions a mode, such as `matching`, has
+/// an effect only in that [`Mode`].
 ///
 /// ```
 /// use rumormill::{Config, Key, Params};
@@ -72,82 +86,95 @@ pub enum Stagger {
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct Config {
     // ── Set most often ──────────────────────────────────────────────────────────────────────────────
-    /// Encryption keys at the start, the same at all members. Empty: nothing is encrypted.
-    /// [`Node::keyring_mut`](crate::Node::keyring_mut) changes the keys of a running node. With a key, the node's seed
-    /// must come from the operating system, as it does in the runtimes: a repeated seed repeats nonces, which lets an
-    /// eavesdropper decrypt messages and forge others. The feature [`serde`](crate#serde) never writes or reads keys.
+    /// The initial encryption keys, which must be the same on all members. An empty keyring disables encryption.
+    ///
+    /// Use [`Node::keyring_mut`](crate::Node::keyring_mut) to change the keys of a running node. The feature
+    /// [`serde`](crate#serde) never writes or reads keys.
+    ///
+    /// If you set a key, take the node's random seed from the operating system, as the runtimes do. A repeated seed
+    /// repeats nonces, which lets an eavesdropper decrypt messages and forge others.
     #[cfg_attr(feature = "serde", serde(with = "settings::keyring"))]
     pub keyring: Keyring,
-    /// Name of the cluster, at most 255 bytes, on every datagram and stream. Packets with another
-    /// label are refused, so that two clusters never merge by mistake. Empty: none.
+    /// The name of the cluster, at most 255 bytes, or empty for none. The label is sent with every datagram and stream.
+    /// The node rejects traffic with another label, so that two clusters never merge by mistake.
     #[cfg_attr(feature = "serde", serde(with = "text_or_bytes"))]
     pub label: Vec<u8>,
     /// Interval between probes, each of a single member (SWIM §3.1). A shorter interval finds failures sooner and costs
     /// two datagrams per probe. `None` disables probes: this node then detects no failure itself.
     #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub probe_interval: Option<Duration>,
-    /// Timeout of a direct ack, after which other members are asked. Set the 99th percentile of the round trip. Must be
-    /// below `probe_interval`.
+    /// Time to wait for the ack of a direct probe before asking other members to probe indirectly. Set it to the 99th
+    /// percentile of the round-trip time. It must be shorter than `probe_interval`.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub probe_timeout: Duration,
-    /// Shortest suspicion in probe intervals, times log10 of the cluster size, 1 to 64. More gives
-    /// a slow member longer to refute and delays the verdict.
+    /// Multiplier of the minimum suspicion timeout, 1 to 64. That timeout is `suspicion_mult * max(1, log10(n))` probe
+    /// intervals in a cluster of `n` members. A higher value gives a slow member more time to refute, but delays the
+    /// detection of real failures.
     pub suspicion_mult: u32,
-    /// Pause between two gossip ticks. `None` sends news only on probes and push/pulls.
+    /// Interval between two gossip ticks. With `None`, membership updates spread only through probes and push/pulls.
     #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub gossip_interval: Option<Duration>,
-    /// Mode in which broadcasts spread: the one difference between [`lan`](Self::lan) and [`quick`](Self::quick).
+    /// The way in which broadcasts spread. This is the only difference between [`lan`](Self::lan) and
+    /// [`quick`](Self::quick).
     pub rumor_mode: Mode,
-    /// `matching`: zone of this node, if links are found automatically. Near members of the same zone get links before
-    /// members of other zones, whatever the round trips are. `None`: round trips decide.
+    /// The zone of this node, used in mode `matching` when the node [finds its own links](Self::find_links). The node
+    /// prefers links to members of its own zone, even if members of other zones have shorter round trips. With `None`,
+    /// only the round trips count.
     pub zone: Option<Zone>,
-    /// Networks in which members may be, at most [`NETWORKS_MAX`]; `None` allows all. The limit applies to alive
-    /// statements only: to the sender of the datagram and to the address stated. An IPv4 network covers its mapped
-    /// addresses too. This node is always a member, also outside the networks: ask [`Params::allows`] first.
+    /// The networks from which members are accepted, at most [`NETWORKS_MAX`]. `None` allows all networks.
+    ///
+    /// Only alive messages are checked: both the source of the datagram and the address in the message must be allowed.
+    /// An IPv4 network also covers its IPv4-mapped IPv6 addresses. The node does not check its own address, so call
+    /// [`Params::allows`] for that before you start it.
     #[cfg_attr(feature = "serde", serde(with = "settings::networks"))]
     pub allowed_networks: Option<Vec<IpNet>>,
-    /// Largest datagram in bytes of UDP payload, all layers included,
-    /// 1 200 to 65 507. Stay below the path's MTU less 48.
+    /// Maximum UDP payload of a datagram in bytes, including all headers and encryption, 1 200 to 65 507. Keep it at
+    /// least 48 bytes below the path MTU, to leave room for the IP and UDP headers.
     pub packet_size_max: usize,
 
     // ── Failure detection ───────────────────────────────────────────────────────────────────────────
-    /// Maximum suspicion timeout as a multiple of the minimum, 1 to 64: the initial timeout, before independent accusers
-    /// shorten it (Lifeguard §IV-B).
+    /// Maximum suspicion timeout as a multiple of the minimum, 1 to 64: the initial timeout, before independent
+    /// accusers shorten it (Lifeguard §IV-B).
     pub suspicion_max_mult: u32,
     /// Upper bound, exclusive, of the local health score that stretches the probe interval, 1 to 64
     /// (Lifeguard §IV-A).
     pub awareness_max: u32,
-    /// Number of members asked for an indirect probe, 0 to 16. Each is one more path around a lossy link and up to four
-    /// datagrams more per failed direct probe.
+    /// Number of members asked for an indirect probe, 0 to 16. Each of these members adds a path around a lossy link,
+    /// and costs up to four datagrams per failed direct probe.
     pub indirect_checks: usize,
-    /// Enables probes over a stream, beside indirect probes, of a member that did not answer in time, to tell a network
-    /// that loses datagrams from a dead member. memberlist can disable this for single members too, for transports that
-    /// cannot dial some. Here an address that cannot be dialled is merely no contact, so no such list is needed.
+    /// Whether a member that misses a direct probe is also pinged over TCP. This distinguishes a dead member from a
+    /// network that drops UDP.
+    ///
+    /// memberlist can also disable TCP pings for individual members that its transport cannot dial. Rumormill needs no
+    /// such list, because it treats a failed dial as an unanswered ping.
     pub stream_pings: bool,
-    /// Reports each direct ack in time as [`EventKind::Probed`](crate::EventKind::Probed).
+    /// Whether each timely ack of a direct probe is reported as [`EventKind::Probed`](crate::EventKind::Probed).
     pub probe_events: bool,
-    /// Computes this node's coordinate from those in the acks of others, and sends the coordinate in acks, as Serf's
-    /// agents do: see [`Node::rtt`](crate::Node::rtt). An ack is 132 bytes longer then. An ack payload of the
-    /// application has precedence ([`Node::set_ack_payload`](crate::Node::set_ack_payload)).
+    /// Whether the node maintains a Vivaldi network coordinate and sends it in acks, as Serf agents do.
+    ///
+    /// [`Node::rtt`](crate::Node::rtt) estimates round trips from the coordinates. The coordinate adds 132 bytes to an
+    /// ack. If the application calls [`Node::set_ack_payload`](crate::Node::set_ack_payload), acks carry the
+    /// application's payload instead.
     pub coordinates: bool,
 
     // ── Membership gossip ───────────────────────────────────────────────────────────────────────────
     /// Number of targets of a gossip tick, 1 to 64. Load grows linearly with this value, delay shrinks with its
     /// logarithm.
     pub gossip_fanout: usize,
-    /// Multiplier of the number of transmissions of each membership update: this, times log10 of the cluster size, 1 to
-    /// 64.
+    /// Multiplier of the number of times that each membership update is sent, 1 to 64. That number is
+    /// `retransmit_mult * ceil(log10(n + 1))` in a cluster of `n` members.
     pub retransmit_mult: u32,
-    /// Dead members hear gossip, and count as part of the cluster, for this long, so that a member that
-    /// was declared dead by mistake learns of it.
+    /// Time for which a dead member still receives gossip and counts towards the cluster size. A member that was
+    /// wrongly declared dead can thus learn of the mistake and refute it.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub gossip_to_dead: Duration,
-    /// Time for which dead members and members that left are remembered, if longer than `gossip_to_dead`, so that old
-    /// news revives no member. A node remembers as many as the cluster had live members at its largest, at least 32
-    /// and at most 1 024. Zero is memberlist's way: forgotten after `gossip_to_dead`.
+    /// Time for which the node remembers members that died or left, so that stale gossip cannot revive them.
+    ///
+    /// A value below `gossip_to_dead`, such as zero, makes the node forget them after `gossip_to_dead`, as memberlist
+    /// does. The number of remembered members is limited to the peak number of live members, clamped to 32 to 1 024.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub remember_dead: Duration,
-    /// Start of periodic actions.
+    /// The delay before the first run of each periodic action.
     pub stagger: Stagger,
 
     // ── Joins and partitions ────────────────────────────────────────────────────────────────────────
@@ -157,47 +184,60 @@ pub struct Config {
     /// Maximum pause between two attempts to reach a seed.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub join_retry_max: Duration,
-    /// Pause between two exchanges of state with a random member; grows with the cluster. Members of ours also exchange
-    /// the difference as soon as a probe shows that their lists differ. `None` switches both off.
+    /// Interval between two push/pulls (exchanges of state) with a random member. The interval is scaled up in large
+    /// clusters. Rumormill members also exchange the differences between their member lists as soon as a probe reveals
+    /// a mismatch. `None` disables both kinds of exchange.
     #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub push_pull_interval: Option<Duration>,
-    /// Pause between two attempts to reach a peer that was declared dead, or a seed that is no member. In large
-    /// clusters a node skips most of its turns, and a node that is alone tries some seeds each time. This heals
-    /// partitions. `None` disables the search.
+    /// Interval between two attempts to heal a partition. `None` disables healing.
+    ///
+    /// An attempt contacts a peer that was declared dead, or a seed that is not a member. In a large cluster, each node
+    /// skips most of its attempts. A node that is alone tries several seeds at every attempt.
     #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub heal_interval: Option<Duration>,
-    /// Time for which a peer that was declared dead is tried again.
+    /// Time for which the node keeps trying to reach a peer that was declared dead.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub heal_for: Duration,
     /// Timeout of each step of a stream: connecting, the request, the response. Also the time after which an
     /// unacknowledged reliable message fails.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub stream_timeout: Duration,
-    /// Time after a member's death until its name is free for another address. An earlier claim with a newer
-    /// incarnation waits until then. For a claim from the same host, the duration of the suspicion counts. `None`:
-    /// `gossip_to_dead`, memberlist's default. The name of a member that left is free after the shortest suspicion: the
-    /// leave message may be forged, and the owner needs time to contradict.
+    /// Time after a member's death until a node at another address may take over its name.
+    ///
+    /// - `None` means `gossip_to_dead`, as in memberlist's default.
+    /// - A claim that arrives earlier, with a newer incarnation, is held until this time has passed.
+    /// - If the claim comes from the same host, the time that the member spent as a suspect counts towards the wait.
+    /// - The name of a member that left is free after the minimum suspicion timeout. The leave message may be forged,
+    ///   so the owner gets that long to refute it.
     #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub reclaim_after: Option<Duration>,
-    /// Asks the application about every newcomer, returning member and takeover of a name, as memberlist's alive
-    /// delegate does: see [`EventKind::AskJoin`](crate::EventKind::AskJoin). Up to
-    /// [`ASKED_JOINS_MAX`](crate::ASKED_JOINS_MAX) wait; gossip repeats the statements of all others.
+    /// Whether the application must approve each new member, returning member and takeover of a name.
+    ///
+    /// This corresponds to memberlist's alive delegate: see [`EventKind::AskJoin`](crate::EventKind::AskJoin). At most
+    /// [`ASKED_JOINS_MAX`](crate::ASKED_JOINS_MAX) requests wait for approval. Further requests are dropped, and gossip
+    /// delivers them again later.
     pub ask_joins: bool,
-    /// Asks the application before a join merges two clusters, on either side, as memberlist's merge delegate does: see
-    /// [`EventKind::AskMerge`](crate::EventKind::AskMerge). A peer that joins gets our list after the verdict.
-    /// memberlist sends its own before, so that a refused peer believes that it joined.
+    /// Whether the application must approve a join that merges two clusters, whichever side started the join.
+    ///
+    /// This corresponds to memberlist's merge delegate: see [`EventKind::AskMerge`](crate::EventKind::AskMerge). A
+    /// joining peer receives our member list only after the approval. memberlist sends its list before it decides, so
+    /// a peer that it rejects still believes that the join succeeded.
     pub ask_merges: bool,
 
     // ── Adding keys or a label to a running cluster ─────────────────────────────────────────────────
-    /// Refuses plaintext if there are keys. Disable only while a running cluster changes to encryption: first install
-    /// keys everywhere, then enable `verify_outgoing`, then this.
+    /// Whether a node that has keys rejects plaintext.
+    ///
+    /// Disable this only to add encryption to a running cluster. First install the keys on all members, then enable
+    /// `verify_outgoing` on all members, and finally enable `verify_incoming`.
     pub verify_incoming: bool,
-    /// Encrypts outgoing messages if there are keys.
+    /// Whether a node that has keys encrypts its outgoing messages.
     pub verify_outgoing: bool,
-    /// Refuses messages without the label. Disable only while a running cluster gets a label: first set the label
-    /// everywhere with both this and `label_outgoing` off, then enable that, then this.
+    /// Whether the node rejects messages that lack the label.
+    ///
+    /// Disable this only to add a label to a running cluster. First set the label on all members with `label_incoming`
+    /// and `label_outgoing` off, then enable `label_outgoing` on all members, and finally enable `label_incoming`.
     pub label_incoming: bool,
-    /// Sends messages with the label.
+    /// Whether outgoing messages carry the label.
     pub label_outgoing: bool,
 
     // ── Compatibility with memberlist and Serf ──────────────────────────────────────────────────────
@@ -206,82 +246,108 @@ pub struct Config {
     /// The application's protocol as (min, max, current). All members of a cluster must be
     /// compatible; Serf agents need `[2, 5, 4]`.
     pub delegate_version: [u8; 3],
-    /// Sends Serf's join intent, and Serf's leave intent before memberlist's leave message. Without them Serf agents
-    /// show members that left as failed, and returned ones as leaving. The intents are user messages of channel 0,
-    /// spread as `rumor_mode` says.
+    /// Whether the node announces its joins and leaves with Serf's *intent* messages, too.
+    ///
+    /// Without the intents, Serf agents show a member that left as failed, and a member that returned as leaving. The
+    /// intents are user messages on channel 0, and spread according to `rumor_mode`.
     pub serf_intents: bool,
-    /// Advertises that this node understands our envelope, by our tag in its meta or, without room there, beside its
-    /// versions. Without this, members of ours treat this node as a plain memberlist member, with channel 0 only.
+    /// Whether the node advertises that it understands Rumormill's envelope.
+    ///
+    /// The advertisement is a tag in the node's metadata or, if the tag does not fit, spare bits in its version bytes.
+    /// Without the advertisement, other members treat the node as a plain memberlist member and use only channel 0.
     pub advertise: bool,
-    /// Treats a bare user message in a datagram of a plain memberlist member as a rumour: reported once
-    /// ([`EventKind::Rumor`](crate::EventKind::Rumor)) and passed on to all. Otherwise each copy is a message to this
-    /// node alone ([`EventKind::Message`](crate::EventKind::Message)), as in memberlist, whose applications pass on
-    /// messages for all themselves. `None`: only where broadcasts come bare, which is in the thesis modes, without
-    /// `advertise`, and with `serf_intents`. There, messages of Serf's agents to one member stay private.
+    /// Whether a user datagram from a plain memberlist member is treated as a broadcast.
+    ///
+    /// - `Some(true)`: the node reports the message once, as [`EventKind::Rumor`](crate::EventKind::Rumor), and
+    ///   forwards it to all members.
+    /// - `Some(false)`: the node reports each copy as [`EventKind::Message`](crate::EventKind::Message) and forwards
+    ///   nothing. memberlist does the same, and leaves forwarding to the application.
+    /// - `None`: true only where broadcasts arrive without an envelope. That is the case in the thesis modes, with
+    ///   `advertise` off, and with `serf_intents` on. A Serf agent's message to a single member is not forwarded.
     pub spread_bare: Option<bool>,
-    /// Compresses messages that become shorter by that. Compressed incoming messages are always understood.
-    /// memberlist's default is on, ours is off: most datagrams are too short to gain, and compressing costs many times
-    /// as much as composing.
+    /// Whether outgoing messages are compressed when that makes them shorter. Incoming messages may be compressed
+    /// regardless of this setting.
+    ///
+    /// The default is off, unlike in memberlist. Most datagrams are too short to shrink, and compressing a datagram
+    /// takes many times as long as building it.
     pub compression: bool,
 
     // ── Broadcasts ──────────────────────────────────────────────────────────────────────────────────
-    /// Multiplier of the number of transmissions of each rumour by one node: this, times log10 of the number of live
-    /// members, 1 to 64.
+    /// Multiplier of the number of times that one node sends each rumour, 1 to 64. That number is
+    /// `rumor_retransmit_mult * ceil(log10(n + 1))` with `n` live members.
     pub rumor_retransmit_mult: u32,
-    /// Piggybacks rumours on pings and acks, as memberlist does, beside the gossip tick.
+    /// Whether rumours are also piggybacked on pings and acks, as in memberlist, and not only sent at gossip ticks.
     pub rumor_piggyback: bool,
-    /// For the modes that gossip at ticks: drops a copy of a known rumour rather than queueing the rumour again with a
-    /// fresh budget; `None`: as the mode does ([`Mode::drops_duplicates`]). `matching` always drops copies. Kept to
-    /// tell the gain by a mode's targets from the gain by this.
+    /// Whether a duplicate of a known rumour is dropped. Otherwise the rumour is queued again for the full number of
+    /// transmissions.
+    ///
+    /// `None` selects the mode's default, [`Mode::drops_duplicates`]. Mode `matching` always drops duplicates. The
+    /// setting lets an experiment measure the effect of deduplication separately from the effect of a mode's targets.
     pub dedup: Option<bool>,
 
     // ── Broadcasts along links ──────────────────────────────────────────────────────────────────────
-    /// The static links of the matching modes, by advertised address. An address without a member is kept until a
-    /// member has it. At most [`NEIGHBORS_MAX`]. Each link should be listed at both ends.
+    /// The advertised addresses of the members to which this node has static links, at most [`NEIGHBORS_MAX`].
+    ///
+    /// Only the modes `matching` and `thesis-matching` use links. List each link at both of its ends. An address that
+    /// belongs to no member yet takes effect when a member with that address joins.
     pub neighbors: Vec<SocketAddr>,
-    /// `matching`: lets this node find links beside the listed ones: to near members, by round trips, and to its
-    /// neighbours in two rings that follow from the names. `None`: if `neighbors` is empty. Needs `coordinates`.
+    /// Whether the node finds links on its own in mode `matching`, in addition to `neighbors`.
+    ///
+    /// The node links to members with short round trips, which requires `coordinates`. It also links to the members
+    /// next to it in two rings, each of which orders all members by a hash of their names. `None` enables the search
+    /// if `neighbors` is empty.
     pub find_links: Option<bool>,
-    /// `matching`: adds links beside the list, for when the list fails. They form a ring of all members, in an order
-    /// that follows from the names, and a second ring from 1000 members on, until there are fewer than 800. These links
-    /// carry ids until the list fails. A node that [finds its links](Self::find_links) has two rings in any case, and
-    /// their links carry payloads from the start: all of them, or every fifth from 1500 members on.
+    /// Whether mode `matching` adds backup links, which keep the members connected when static links fail.
+    ///
+    /// The backup links, called the *floor*, form a ring that orders all members by a hash of their names. A second
+    /// ring is added at 1000 members, and removed below 800. These links carry only rumour ids until static links fail.
+    ///
+    /// A node that [finds its own links](Self::find_links) always has two rings, and their links carry payloads from
+    /// the start. From 1500 members on, only every fifth ring link does so.
     pub floor: bool,
-    /// `matching`: number of trees, 1 to 64. Each origin's rumours take the same tree. A single tree forms sooner, and
-    /// its paths are up to twice as long. Members that find their links use trees only beside members that do not
-    /// relay, such as those of release 0.1.3. All members must agree.
+    /// Number of broadcast trees in mode `matching`, 1 to 64. All members must use the same number.
+    ///
+    /// All rumours from one origin follow the same tree. A single tree forms sooner than many, but its paths are up to
+    /// twice as long. Members that find their own links use relays instead, and need trees only while the cluster has
+    /// members that cannot relay, such as those of release 0.1.3.
     pub trees: u8,
-    /// `matching`: whether a new rumour is forwarded at once. Otherwise it waits for the tick. Mode `classic` ignores
-    /// this field, and has [`ExtraConfig::classic_immediate`] instead.
+    /// Whether mode `matching` forwards a new rumour at once, instead of at the next gossip tick. The corresponding
+    /// setting of mode `classic` is [`ExtraConfig::classic_immediate`].
     pub immediate: bool,
-    /// `matching`: lets links that brought duplicates carry ids only, so that the rest forms trees: a single payload
-    /// per member and rumour, and nothing repeated (Plumtree). A rumour too large for a datagram is announced along
-    /// every link and fetched over a stream. Needs `immediate`; all members of the mode should agree.
+    /// Whether mode `matching` prunes its links to trees, as in Plumtree.
+    ///
+    /// A link that delivers a duplicate carries only rumour ids from then on. The remaining links form trees, so each
+    /// member receives each payload once. A rumour that does not fit in a datagram is announced on every link and
+    /// fetched over a stream. Pruning requires `immediate`, and all members in this mode should use the same value.
     pub prune: bool,
-    /// `matching`: parameters of the repair at gossip ticks, with digests of ids to a neighbour and to a random member.
-    /// `None` disables the repair.
+    /// Parameters for the repair of lost rumours in mode `matching`. `None` disables the repair.
+    ///
+    /// At gossip ticks, the node sends the ids of recent rumours to a neighbour and to a random member.
     #[cfg_attr(feature = "serde", serde(with = "settings::or_off"))]
     pub repair: Option<Epidemic>,
 
     // ── Limits ──────────────────────────────────────────────────────────────────────────────────────
     /// Maximum number of members in the table, dead ones included; further ones are refused and counted.
     pub members_max: usize,
-    /// Bytes of rumours waiting to be sent; beyond it the rumours sent most often are dropped and
-    /// counted.
+    /// Maximum bytes of rumours that wait to be sent. When the queue is full, the node drops and counts the rumours
+    /// that it has already sent most often.
     pub rumor_queue_bytes_max: usize,
-    /// Number of remembered rumour ids, which reveal duplicates. Up to twice as many are in memory, 16 bytes each.
+    /// Number of rumour ids remembered to detect duplicates. Memory holds up to twice as many ids, of 16 bytes each.
     pub seen_max: usize,
     /// Minimum time for which a rumour id is remembered, unless `seen_max` is reached earlier.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub seen_for: Duration,
-    /// Bytes of recent payloads kept for members that ask for them along trees. A broadcast along trees may have a quarter
-    /// of this size. [`ExtraConfig::relay_bytes_max`] is the limit where members find their links.
+    /// Maximum bytes of recent payloads that are cached for members that request them along trees. One broadcast along
+    /// trees may take a quarter of this size. Members that find their own links use [`ExtraConfig::relay_bytes_max`].
     pub payload_cache_bytes_max: usize,
-    /// Maximum time for which a payload is kept. Default: 30 s. Members offer a payload to others for three quarters of
-    /// this time, which therefore limits the partitions that are repaired and the replays that a new member gets.
+    /// Maximum time for which a payload is cached. Default: 30 s.
+    ///
+    /// Members offer a payload to others for three quarters of this time. That period limits how long a partition can
+    /// last without losing broadcasts, and how far back a new member receives earlier broadcasts.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub payload_cache_for: Duration,
-    /// Maximum number of events that wait to be polled. Beyond that the oldest are dropped, and a `Resync` says so.
+    /// Maximum number of events that wait to be polled. When the queue is full, the node drops the oldest events and
+    /// reports a `Resync` event.
     pub events_max: usize,
     /// Maximum number of open streams, both directions; further ones are refused and counted.
     pub streams_max: usize,
@@ -289,16 +355,18 @@ pub struct Config {
     pub streams_per_peer_max: usize,
     /// Maximum length of an incoming stream message in bytes.
     pub stream_message_max: usize,
-    /// Maximum number of bytes in the buffers of all streams, for partly received messages and waiting output; a stream
-    /// beyond that is ended and counted. Each exchange in progress holds a copy of all members and of the application's
-    /// state. Peers may fill seven eighths. The queues of reliable messages may hold as many bytes again.
+    /// Maximum bytes in the buffers of all streams together, for partly received messages and unsent output.
+    ///
+    /// A stream that would exceed the limit is closed and counted. Streams that peers open may use seven eighths of the
+    /// limit. Each push/pull in progress holds a copy of the member list and of the application's state. The queues of
+    /// outgoing reliable messages have a separate limit of the same size.
     pub stream_buffers_max: usize,
 }
 
 /// Maximum number of networks in [`Config::allowed_networks`]: each costs a comparison per alive statement.
 pub const NETWORKS_MAX: usize = 256;
 
-/// Maximum number of static links of a node. Each forwarded rumour costs one datagram per link at once.
+/// Maximum number of static links of a node. Forwarding a rumour costs one datagram per link.
 pub const NEIGHBORS_MAX: usize = 64;
 
 impl Config {
@@ -370,9 +438,11 @@ impl Config {
         }
     }
 
-    /// The same for a cluster of Rumormill members, where broadcasts travel at once by relays that members choose themselves, in
-    /// milliseconds where [`lan`](Self::lan) takes most of a second. Members with either preset reach each other, and
-    /// members of memberlist; to change a cluster, restart its members in turn.
+    /// The settings of [`lan`](Self::lan) with faster broadcasts, for a cluster of Rumormill members.
+    ///
+    /// Members forward each broadcast at once, through relays that they choose themselves. A broadcast then takes
+    /// milliseconds, instead of most of a second. The two presets interoperate with each other and with memberlist, so
+    /// you can switch a cluster with a rolling restart.
     #[must_use]
     pub fn quick() -> Self {
         Self { rumor_mode: Mode::Matching, ..Self::lan() }
@@ -427,28 +497,36 @@ impl Default for Config {
     }
 }
 
-/// Settings of a node that [`Config`] cannot take, because programs write that struct as a literal.
+/// Further settings of a node, in addition to [`Config`].
 ///
-/// All settings that are added from now on go here. Start from [`default`](Self::default), assign
-/// the fields that you need, and pass the value to [`Params::with`].
+/// Programs may construct `Config` with a struct literal, so a new field there would break them. New settings go here
+/// instead. Start from [`default`](Self::default), assign the fields that you need, and pass the value to
+/// [`Params::with`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(default, deny_unknown_fields))]
 pub struct ExtraConfig {
-    /// `matching`, where members find their links: memory for broadcasts in bytes, 64 KiB to 1 GiB. Default: 20 MiB. A
-    /// higher [`Config::payload_cache_bytes_max`] counts in its place.
+    /// Memory limit for relayed broadcasts in bytes, 64 KiB to 1 GiB. Default: 20 MiB.
     ///
-    /// The limit applies to each of four stores: this node's broadcasts that wait, the pieces that it relays, incomplete
-    /// payloads, and recent payloads for members that have missed them. Payloads that wait for an earlier one take at
-    /// most half as much. A broadcast may have a quarter of this size. All members should agree, because a member does
-    /// not reassemble a payload of more than half its own limit.
+    /// The setting applies in mode `matching` when members find their own links. If
+    /// [`Config::payload_cache_bytes_max`] is higher, the node uses that value instead. The limit applies separately
+    /// to:
+    ///
+    /// - this node's own broadcasts that wait to be sent,
+    /// - the pieces of broadcasts that the node relays,
+    /// - partly received payloads,
+    /// - recent payloads that are cached for members that missed them.
+    ///
+    /// Payloads that wait for an earlier broadcast take at most half of the limit. One broadcast may take a quarter.
+    /// Use the same value on all members, because a member does not reassemble a payload larger than half its own
+    /// limit.
     pub relay_bytes_max: usize,
-    /// `classic`: whether a new rumour goes at once to [`gossip_fanout`](Config::gossip_fanout) random members, instead
-    /// of waiting for the next tick. Default: `false`.
+    /// Whether mode `classic` sends a new rumour to [`gossip_fanout`](Config::gossip_fanout) random members at once,
+    /// instead of at the next gossip tick. Default: `false`.
     ///
-    /// The immediate copies count towards the rumour's transmissions, so the rumour spreads sooner but costs no more. The
-    /// setting is the control that separates the effect of forwarding at once from that of following links.
+    /// The immediate copies count towards the rumour's transmissions, so the rumour spreads sooner but costs no more.
+    /// The setting lets an experiment measure the effect of immediate forwarding separately from the effect of links.
     pub classic_immediate: bool,
 }
 
@@ -458,7 +536,7 @@ impl Default for ExtraConfig {
     }
 }
 
-/// A checked [`Config`]: proof that a node can run with the values.
+/// A validated [`Config`], with which a node can run.
 ///
 /// Dereferences to the configuration for reading.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -468,13 +546,13 @@ pub struct Params {
 }
 
 impl Params {
-    /// Parameters for a local network: [`Config::lan`] unchanged, without the need of a check.
+    /// Returns the parameters of [`Config::lan`], which are known to be valid.
     #[must_use]
     pub fn lan() -> Self {
         Self { config: Config::lan(), extra: ExtraConfig::default() }
     }
 
-    /// Parameters of [`Config::quick`], which need no check either.
+    /// Returns the parameters of [`Config::quick`], which are known to be valid.
     #[must_use]
     pub fn quick() -> Self {
         Self { config: Config::quick(), extra: ExtraConfig::default() }
@@ -505,13 +583,13 @@ impl Params {
         &self.extra
     }
 
-    /// Gives the configuration back, without the [`ExtraConfig`]. [`configure`](Self::configure) keeps that.
+    /// Returns the [`Config`] and discards the [`ExtraConfig`]. To keep both, use [`configure`](Self::configure).
     #[must_use]
     pub fn into_config(self) -> Config {
         self.config
     }
 
-    /// Rules of the mode.
+    /// Returns the rules of the configured broadcast mode.
     pub(crate) fn mode(&self) -> ModeRules {
         self.rumor_mode.rules()
     }
@@ -522,18 +600,19 @@ impl Params {
         self.has_overlay() || self.dedup.unwrap_or(self.mode().drops_duplicates)
     }
 
-    /// Returns whether a bare message in a datagram is for all members.
+    /// Returns whether a bare message in a datagram is treated as a broadcast.
     pub(crate) fn spreads_bare(&self) -> bool {
         let Config { advertise, serf_intents, spread_bare, .. } = self.config;
         spread_bare.unwrap_or(!self.mode().has_envelopes || !advertise || serf_intents)
     }
 
-    /// The interval of probes, or the usual one where this node probes nobody.
+    /// Returns the probe interval, or the default of one second if probing is disabled.
     pub(crate) fn usual_probe_interval(&self) -> Duration {
         self.probe_interval.unwrap_or(Duration::from_secs(1))
     }
 
-    /// Time for which a payload can be requested. Later, the member asked might just have dropped the payload.
+    /// Returns the maximum age at which a payload is requested. An older payload may have left the peer's cache by the
+    /// time that the request arrives.
     pub(crate) fn payloads_found_for(&self) -> Duration {
         self.payload_cache_for * 3 / 4
     }
@@ -551,19 +630,20 @@ impl Params {
         broadcasts | if self.exchanges_differences() { CAPABILITY_DIFFERENCES } else { 0 }
     }
 
-    /// Returns whether this node repairs its member table by digests and differences. Digests ride on probes, and
-    /// exchanges begin at gossip ticks.
+    /// Returns whether this node repairs its member table by comparing digests and exchanging differences. That needs
+    /// probes, whose acks carry the digests, and gossip ticks, which start the exchanges.
     pub(crate) fn exchanges_differences(&self) -> bool {
         let intervals = [self.push_pull_interval, self.probe_interval, self.gossip_interval];
         self.advertise && self.mode().has_envelopes && intervals.iter().all(Option::is_some)
     }
 
-    /// Returns whether this node may send rumours to any member, and has the ticks that the relay route needs.
+    /// Returns whether this node sends broadcasts through relays instead of along trees. The node must be free to send
+    /// to any member, not only to static neighbours, and needs gossip ticks.
     pub(crate) fn relays(&self) -> bool {
         self.advertise && self.finds_links() && self.has_trees() && self.gossip_interval.is_some()
     }
 
-    /// Returns whether rumours follow links at once.
+    /// Returns whether rumours spread over the overlay of mode `matching`.
     pub(crate) fn has_overlay(&self) -> bool {
         self.mode().has_overlay
     }
@@ -592,8 +672,8 @@ impl Params {
         networks.iter().any(|network| network.contains(&ip))
     }
 
-    /// Largest datagram, and so the smallest buffer for [`Node::poll_output`](crate::Node::poll_output),
-    /// in bytes.
+    /// Returns the maximum size of a datagram in bytes. The buffer that you pass to
+    /// [`Node::poll_output`](crate::Node::poll_output) must be at least this large.
     #[must_use]
     pub const fn packet_size_max(&self) -> usize {
         self.config.packet_size_max

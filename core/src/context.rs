@@ -1,8 +1,8 @@
-//! Shared context of a node's parts: the time, the parameters, random numbers, and the queues for outgoing messages and
-//! events.
+//! The state that all components of a node share: the time, the parameters, the random number generators, and the
+//! queues of outgoing messages and events.
 //!
-//! A separate field of the node, so that a part can be borrowed mutably while it reports events, queues datagrams and
-//! counts.
+//! The context is a separate field of the node. A component can therefore be borrowed mutably while it uses the context
+//! to report events, queue datagrams and update counters.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -26,9 +26,9 @@ use crate::wire::packet::{Checksum, PacketWriter};
 /// State shared by all parts of a node; passed as `cx`.
 #[derive(Debug)]
 pub(crate) struct Context {
-    /// Time of the last call.
+    /// The time that the runtime passed in its latest call.
     pub(crate) now: Instant,
-    /// The deadline last handed out, to measure the runtime's lag.
+    /// The latest wake-up time that the node requested. The runtime's *lag* is how late the wake-up comes.
     announced_deadline: Option<Instant>,
     pub(crate) params: Params,
     pub(crate) packing: Packing,
@@ -39,7 +39,7 @@ pub(crate) struct Context {
     pub(crate) stats: Stats,
     /// Cause and content of the datagram that is being composed, or was composed last.
     pub(crate) datagram: Datagram,
-    /// Number of the next question to the application.
+    /// The id of the next event that asks the application for a decision, such as `AskJoin`.
     next_ask: u64,
 }
 
@@ -62,8 +62,10 @@ impl Context {
         }
     }
 
-    /// Advances the time to `now`, never backwards, and measures the runtime's lag. If the lag exceeds the probe
-    /// timeout, returns the time for which the process may have been paused.
+    /// Advances the time to `now`, never backwards, and measures the runtime's lag.
+    ///
+    /// If the lag reaches the probe timeout, the process may have been paused. The method then returns the time since
+    /// the previous call.
     pub(crate) fn advance(&mut self, now: Instant) -> Option<Duration> {
         if now < self.now {
             self.stats.clock_regressions += 1;
@@ -76,7 +78,7 @@ impl Context {
         (self.stats.lag >= self.params.probe_timeout).then(|| now.saturating_since(last))
     }
 
-    /// Records the deadline given to the runtime. If it has passed already, the lag counts from now.
+    /// Records the wake-up time requested from the runtime. If that time has already passed, the lag counts from now.
     pub(crate) fn set_deadline(&mut self, deadline: Option<Instant>) {
         self.announced_deadline = deadline.map(|at| at.max(self.now));
     }
@@ -87,7 +89,7 @@ impl Context {
         self.stats.events_dropped += self.events.push(self.now, fact);
     }
 
-    /// Counts a sign that an earlier boot had this node's epoch, and reports the first sign.
+    /// Counts evidence that an earlier run of this node used the same boot epoch. Emits an event the first time only.
     pub(crate) fn report_reused_epoch(&mut self, epoch: BootEpoch) {
         self.stats.boot_epoch_reuses += 1;
         if self.stats.boot_epoch_reuses == 1 {
@@ -95,7 +97,7 @@ impl Context {
         }
     }
 
-    /// Returns the id for a new question to the application.
+    /// Returns a new id for an event that asks the application for a decision.
     pub(crate) const fn take_ask_id(&mut self) -> AskId {
         let id = AskId(self.next_ask);
         self.next_ask += 1;
@@ -117,23 +119,23 @@ impl Context {
         self.packing.writer(&self.params, buf, checksum)
     }
 
-    /// Encodes a request for a stream, with all layers.
+    /// Adds the label, compression and encryption to a request that is sent on a stream.
     pub(crate) fn frame_request(&mut self, message: Vec<u8>) -> Vec<u8> {
         self.packing.request(&self.params, message)
     }
 
-    /// Returns whether a user message, its type byte included, fits a datagram of ours alone.
+    /// Returns whether a user message of `message_len` bytes, including its type byte, fits in an empty datagram.
     pub(crate) fn fits_datagram(&self, message_len: usize) -> bool {
         message_len + self.packing.datagram_overhead(&self.params) <= self.params.packet_size_max()
     }
 
-    /// The largest payload of one user message that fits a datagram behind a header of our own.
+    /// Returns the largest payload that fits in a datagram as one user message, after a header of `header` bytes.
     pub(crate) fn datagram_room(&self, header: usize) -> usize {
         let around = self.packing.datagram_overhead(&self.params) + 1 + header;
         self.params.packet_size_max().saturating_sub(around)
     }
 
-    /// Completes a datagram and counts it; `None` if nothing was written.
+    /// Completes a datagram and updates the counters. Returns `None` if the datagram is empty.
     pub(crate) fn finish(
         &mut self,
         to: SocketAddr,
@@ -149,7 +151,7 @@ impl Context {
         match self.datagram.cause {
             Cause::Tick => self.stats.rumor_copies_tick += copies,
             Cause::Forward => self.stats.rumor_copies_forwarded += copies,
-            // `count_supplied` counts such copies, because the kind of repair is known there.
+            // `count_supplied` counts these copies, because only that function knows the kind of repair.
             Cause::Repair => {}
             Cause::Control => {
                 self.stats.control_sent += 1;
@@ -161,14 +163,17 @@ impl Context {
         Some(Output::Send { to, len })
     }
 
-    /// Counts a datagram that cannot be sent for lack of room.
+    /// Converts the result of a write into an `Option`, and counts a message that did not fit in its datagram.
     pub(crate) fn expect_fit(&mut self, written: Result<(), Full>) -> Option<()> {
         self.stats.packets_unfit += u64::from(written.is_err());
         written.ok()
     }
 }
 
-/// Numbers of pings. An answer counts if it has the number of a ping, so the next number must be unpredictable.
+/// A generator of sequence numbers for pings.
+///
+/// Any ack with the right number counts as the answer to a ping. The numbers must therefore be unpredictable, or an
+/// attacker could forge acks.
 #[derive(Debug)]
 pub(crate) struct PingNumbers {
     count: u32,

@@ -1,4 +1,7 @@
-//! Purpose and content of the node's datagrams.
+//! A description of each datagram that the node sends, for traces and statistics: why it was sent and what it holds.
+//!
+//! A *rumour* is an application broadcast. In mode `matching`, rumours travel along trees of links (the *overlay*),
+//! which members maintain with *control messages*. On the *relay route*, rumours travel in fragments called *pieces*.
 
 use smallvec::SmallVec;
 
@@ -12,13 +15,13 @@ pub enum Cause {
     Probe,
     /// An indirect probe on behalf of another member.
     RelayedProbe,
-    /// A request to probe for us.
+    /// A request that another member probe a target on our behalf.
     ProbeRequest,
     /// Answer to a probe.
     Ack,
-    /// A relayed probe got no answer.
+    /// A report that the target of an indirect probe did not answer.
     Nack,
-    /// The gossip tick.
+    /// Periodic gossip.
     Tick,
     /// A rumour forwarded at once.
     Forward,
@@ -26,25 +29,24 @@ pub enum Cause {
     Repair,
     /// Control messages of the overlay, without a rumour.
     Control,
-    /// A message for the recipient alone.
+    /// A direct message to a single member.
     Direct,
 }
 
-/// Summary of a control message in a datagram, about a rumour or about the link in a broadcast tree; see
-/// [`Control`](crate::wire::control::Control).
+/// A summary of one [`Control`](crate::wire::control::Control) message in a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum TreeControl {
-    /// IHAVE: announces the rumour. An id that only confirms a receipt does not count.
+    /// IHAVE: announces a rumour. An IHAVE that only confirms the receipt of a payload is not recorded.
     IHave(ShortId),
-    /// GRAFT: asks for this rumour, and for all further ones of its tree.
+    /// GRAFT: requests this rumour and all later rumours of its tree.
     Graft(ShortId),
-    /// GRAFT without the payload: asks for all further rumours of the tree.
+    /// GRAFT without a payload request: requests only the later rumours of the tree.
     Swap(ShortId),
     /// PULL: asks for the payload.
     Pull(ShortId),
     /// IDONTWANT: declines the payload.
     IDontWant(ShortId),
-    /// PRUNE: asks for ids alone in a tree from now on.
+    /// PRUNE: asks the recipient to send only ids, and no payloads, for a tree from now on.
     Prune,
 }
 
@@ -66,14 +68,15 @@ impl Datagram {
         self.pieces
     }
 
-    /// The rumours in the datagram with the number of copies of each. Of a rumour in several pieces, the first counts.
+    /// Returns the rumours in the datagram, each with its number of copies. A rumour that is split into pieces counts
+    /// only in the datagram with its first piece.
     #[must_use]
     pub fn rumors(&self) -> &[(ShortId, u32)] {
         &self.rumors
     }
 
-    /// The control messages in the datagram. Digests and their answers are left out, because all recent rumours are
-    /// in them, for any member.
+    /// Returns the control messages in the datagram. Digests and their answers are omitted, because they list all
+    /// recent rumours regardless of the recipient.
     #[must_use]
     pub fn said(&self) -> &[TreeControl] {
         &self.controls
@@ -90,7 +93,8 @@ impl Datagram {
         self.controls.extend(controls);
     }
 
-    /// Counts a piece, and a copy of the rumour that the piece begins.
+    /// Counts a piece. If the piece is the first of a rumour, `begins` identifies the rumour, and a copy is counted
+    /// too.
     pub(crate) fn add_piece(&mut self, begins: Option<RumorKey>) {
         self.pieces += 1;
         begins.into_iter().for_each(|key| self.add_copy(key));

@@ -1,11 +1,11 @@
-//! The id of a reliable message, and the reasons for which such a message fails.
+//! The ids and failure reasons of reliable messages, which a node sends to one member and which that member
+//! acknowledges.
 
 use core::fmt;
 
 use thiserror::Error;
 
-/// Id of a reliable message that this node has accepted; unique for the life of the node. A later message has a
-/// greater id.
+/// The id of a reliable message that this node has queued. Ids increase, and are unique for the lifetime of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct MessageId(pub(crate) u64);
 
@@ -15,8 +15,9 @@ impl fmt::Display for MessageId {
     }
 }
 
-/// Reason for which the recipient did not acknowledge a reliable message. The message may have arrived all the same,
-/// because an acknowledgement can be lost, too.
+/// The reason why a reliable message was not acknowledged.
+///
+/// The message may still have arrived, because the acknowledgement can be lost, too.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum MessageFailure {
@@ -34,8 +35,8 @@ pub enum MessageFailure {
     /// [`Config::stream_timeout`](crate::Config::stream_timeout).
     #[error("the recipient acknowledged no message within the stream timeout")]
     TimedOut,
-    /// The stream to a member of memberlist or of release 0.1.3 broke. Such a member cannot detect a duplicate, so the
-    /// message is not sent again.
+    /// The stream broke, and the recipient runs memberlist or release 0.1.3. Such a recipient cannot detect duplicates,
+    /// so the message is not sent again.
     #[error("the stream broke while it carried the message")]
     Interrupted,
     /// The message exceeds the recipient's [`Config::stream_message_max`](crate::Config::stream_message_max) or

@@ -1,10 +1,8 @@
-//! Errors of calls by the application, and the form in which errors print.
+//! The errors that a node's methods return to the application.
 //!
-//! Errors that programs meet first print their message in `Debug`, too.
-//!
-//! A `main` that returns an error shows its `Debug` form, and so does `unwrap`. The derived form, such as `TooLong {
-//! len: 610, max: 512 }`, would hide the sentence that names the fix. Nothing is lost: the messages name all values,
-//! and programs tell errors apart by their variants.
+//! The most common errors print their `Display` message for `Debug`, too. Both `unwrap` and a `main` that returns an
+//! error show the `Debug` form. The derived form, such as `TooLong { len: 610, max: 512 }`, would hide the sentence
+//! that explains the fix. No information is lost, because each message includes all fields of its error.
 
 use thiserror::Error;
 
@@ -12,7 +10,7 @@ use crate::config::ConfigError;
 use crate::identity::NameError;
 use crate::wire::keyring::{KeyError, KeyringError};
 
-/// Gives errors a `Debug` that prints their message. Also used by the runtimes.
+/// Implements `Debug` for errors by printing their `Display` message. The runtime crates use this macro, too.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! debug_as_message {
@@ -36,15 +34,16 @@ debug_as_message! {
     SendError,
 }
 
-/// Maximum length of an ack's payload in bytes. The smallest datagram then has room for the longest label and for news.
+/// Maximum length of an ack's payload in bytes. Even the smallest allowed datagram then has room for the ack, the
+/// longest label, and membership updates.
 pub const ACK_PAYLOAD_MAX: usize = 512;
 
-/// Reason for which [`Node::set_meta`](crate::Node::set_meta) or [`Node::set_tags`](crate::Node::set_tags) failed;
-/// nothing changed.
+/// An error of [`Node::set_meta`](crate::Node::set_meta) or [`Node::set_tags`](crate::Node::set_tags). The member's
+/// metadata is unchanged.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum MetaError {
-    /// Longer than a member's meta may be.
+    /// The metadata exceeds the maximum length.
     #[error("the tags or the meta take {len} bytes, {max} fit: keep the rest elsewhere")]
     TooLong {
         /// Length in bytes.
@@ -60,7 +59,7 @@ pub enum MetaError {
     Left,
 }
 
-/// Refusal of [`Node::set_ack_payload`](crate::Node::set_ack_payload); nothing changed.
+/// The error of [`Node::set_ack_payload`](crate::Node::set_ack_payload). The previous payload stays in effect.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[error("the payload has {len} bytes, an ack carries at most {ACK_PAYLOAD_MAX}")]
 pub struct AckPayloadTooLong {
@@ -68,12 +67,12 @@ pub struct AckPayloadTooLong {
     pub len: usize,
 }
 
-/// Reason for which [`Node::broadcast`](crate::Node::broadcast) failed; nothing changed.
+/// An error of [`Node::broadcast`](crate::Node::broadcast). Nothing was sent.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BroadcastError {
-    /// The payload is longer than [`Node::broadcast_len_max`](crate::Node::broadcast_len_max): one datagram, or with
-    /// [`Config::quick`](crate::Config::quick) 5 MiB by default.
+    /// The payload is longer than [`Node::broadcast_len_max`](crate::Node::broadcast_len_max). By default, that limit
+    /// is 5 MiB with [`Config::quick`](crate::Config::quick), and one datagram otherwise.
     #[error(
         "the payload has {len} bytes, and this node broadcasts at most {max}: split it, or broadcast a reference to it"
     )]
@@ -83,10 +82,10 @@ pub enum BroadcastError {
         /// The limit.
         max: usize,
     },
-    /// The thesis modes know plain memberlist messages only.
+    /// The channel is not 0, and the node runs in a thesis [`Mode`](crate::Mode), which supports only channel 0.
     #[error("the thesis modes broadcast on channel 0 only")]
     ChannelInThesisMode,
-    /// No other member advertises our envelope, without which only channel 0 travels.
+    /// The channel is not 0, and no other member advertises support for Rumormill's header, which carries the channel.
     #[error("no other member understands messages of any channel but 0")]
     NotUnderstood,
     /// The node has left.
@@ -94,17 +93,18 @@ pub enum BroadcastError {
     Left,
 }
 
-/// Reason for which [`Node::send`](crate::Node::send) failed; nothing changed.
+/// An error of [`Node::send`](crate::Node::send). Nothing was sent.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SendError {
-    /// Nobody of this name is alive or suspect.
+    /// No alive or suspect member has this name.
     #[error("no live member has this name")]
     UnknownMember,
-    /// The member does not advertise our envelope, and only channel 0 travels without it.
+    /// The channel is not 0, and the recipient does not advertise support for Rumormill's header, which carries the
+    /// channel.
     #[error("the member understands messages of channel 0 only")]
     NotUnderstood,
-    /// Longer than the kind of delivery allows.
+    /// The payload exceeds the limit for the chosen kind of delivery.
     #[error("the payload has {len} bytes, at most {max} can be delivered this way")]
     TooLarge {
         /// Length in bytes.
@@ -116,7 +116,7 @@ pub enum SendError {
     /// waits for its stream.
     #[error("too many streams are open")]
     TooManyStreams,
-    /// The queue of reliable messages for this member is full, or the queues for all members together are.
+    /// The recipient's queue of reliable messages is full, or all queues together have reached their shared limit.
     #[error(
         "the queued messages have reached the limit of {max} bytes: send again when some are acknowledged"
     )]

@@ -1,4 +1,12 @@
-//! Events that a node reports to its application: numbered, with their time and cause.
+//! The events that a node reports to its application, and the queue in which they wait to be polled.
+//!
+//! The comments use these terms:
+//!
+//! - A member's *meta* is the metadata that its application publishes, such as its tags.
+//! - A *boot* is one run of a member's process. Its *boot epoch* is a number that differs at each start.
+//! - A *rumour* is an application broadcast, and its *origin* is the member that started it.
+//! - A *bare* message is an ordinary memberlist user message, without Rumormill's header.
+//! - A *seed* is an address through which a node joins, and a *stream* is a TCP connection.
 
 use alloc::collections::VecDeque;
 use alloc::string::String;
@@ -16,11 +24,11 @@ use crate::membership::member::{MemberState, Reach};
 use crate::time::Instant;
 use crate::wire::keyring::KeyChange;
 
-/// Event of a node, for its application.
+/// An event that a node reports to its application.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// Counts up from 0 with each event, dropped events included. A [`EventKind::Resync`] has the number of the last
-    /// dropped event.
+    /// The sequence number of the event, starting at 0. Dropped events use up numbers, too. An [`EventKind::Resync`]
+    /// has the number of the last dropped event.
     pub number: u64,
     /// Time of the event.
     pub at: Instant,
@@ -38,7 +46,7 @@ pub enum EventKind {
         name: NodeName,
         /// Address of the member.
         addr: SocketAddr,
-        /// The application's bytes about the member.
+        /// The metadata that the member's application publishes.
         meta: Arc<[u8]>,
     },
     /// A member's meta changed.
@@ -50,7 +58,7 @@ pub enum EventKind {
         /// Present meta.
         meta: Arc<[u8]>,
     },
-    /// A member's process restarted unnoticed: the boot epoch changed.
+    /// A member restarted without having been declared dead. The node noticed because the boot epoch changed.
     Restarted {
         /// Name of the member.
         name: NodeName,
@@ -63,35 +71,35 @@ pub enum EventKind {
         name: NodeName,
         /// Member that raised the suspicion: the local node if its own probe failed.
         accuser: NodeName,
-        /// The incarnation that is accused.
+        /// The incarnation under suspicion.
         incarnation: Incarnation,
     },
-    /// A suspect refuted in time.
+    /// A suspected member refuted the suspicion in time.
     Recovered {
         /// Name of the member.
         name: NodeName,
         /// Incarnation of the refutation.
         incarnation: Incarnation,
     },
-    /// A member acked a direct probe in time; told with
-    /// [`Config::probe_events`](crate::Config::probe_events) only.
+    /// A member acknowledged a direct probe in time. Reported only if
+    /// [`Config::probe_events`](crate::Config::probe_events) is set.
     Probed {
         /// Name of the member.
         name: NodeName,
         /// Round trip of this probe. Unlike [`Member::rtt`](crate::Member::rtt), the value is not smoothed.
         rtt: Duration,
         /// Ack payload set by the member's application; see [`Node::set_ack_payload`](crate::Node::set_ack_payload).
-        /// Empty if a member of ours sent its [`coordinate`](crate::Node::coordinate_of), which nodes do by themselves.
+        /// Empty if the ack carried only a Rumormill member's automatic [`coordinate`](crate::Node::coordinate_of).
         payload: Bytes,
     },
-    /// A member answers over streams, but no datagram gets through, neither directly nor through relays: a firewall,
-    /// perhaps. The state of the member does not change. Reported for every such probe.
+    /// A member answered a probe over TCP, but neither directly nor indirectly over UDP. A firewall may be blocking
+    /// UDP. The member's state does not change. Reported for every such probe.
     DatagramsLost {
         /// Name of the member.
         name: NodeName,
     },
-    /// Datagrams or streams get through to a member that did not before, or no more. Told once for each change; a
-    /// stream has to fail twice.
+    /// A member has become reachable or unreachable over UDP or TCP. Reported once per change. TCP counts as
+    /// unreachable after two failed streams.
     ReachChanged {
         /// Name of the member.
         name: NodeName,
@@ -116,16 +124,18 @@ pub enum EventKind {
         /// Last address of the member.
         addr: SocketAddr,
     },
-    /// A dead or left member was forgotten: see
+    /// A member that had died or left was removed from the member table. See
     /// [`Config::remember_dead`](crate::Config::remember_dead).
     Reaped {
         /// Name of the member.
         name: NodeName,
     },
-    /// A member not known as live states that it is alive: a newcomer, a member that was dead or had left, or another
-    /// address that takes over a free name. Answer with [`Node::answer`](crate::Node::answer) within
-    /// [`ASK_TIMEOUT`](crate::ASK_TIMEOUT), or the newcomer counts as refused; until then the statement is neither
-    /// believed nor passed on. Reported with [`Config::ask_joins`](crate::Config::ask_joins) only.
+    /// A node wants to become a member, and needs the application's approval.
+    ///
+    /// The node is a newcomer, a member that had died or left, or a new address that takes over a free name. Call
+    /// [`Node::answer`](crate::Node::answer) within [`ASK_TIMEOUT`](crate::ASK_TIMEOUT), or the node is rejected. Until
+    /// you answer, its alive message is neither applied nor forwarded. Reported only if
+    /// [`Config::ask_joins`](crate::Config::ask_joins) is set.
     AskJoin {
         /// Id of the question, for the answer.
         ask: AskId,
@@ -136,28 +146,30 @@ pub enum EventKind {
         /// Meta that the newcomer states.
         meta: Arc<[u8]>,
     },
-    /// A cluster wants to merge with ours by joining, or the cluster that this node joins does. Answer with
-    /// [`Node::answer`](crate::Node::answer) within the shorter of [`ASK_TIMEOUT`](crate::ASK_TIMEOUT) and
-    /// [`Config::stream_timeout`](crate::Config::stream_timeout), or the merge counts as refused. Reported with
-    /// [`Config::ask_merges`](crate::Config::ask_merges) only.
+    /// A join would merge another cluster with ours, and needs the application's approval.
+    ///
+    /// Either side may have started the join. Call [`Node::answer`](crate::Node::answer) within the shorter of
+    /// [`ASK_TIMEOUT`](crate::ASK_TIMEOUT) and [`Config::stream_timeout`](crate::Config::stream_timeout), or the merge
+    /// is rejected. Reported only if [`Config::ask_merges`](crate::Config::ask_merges) is set.
     AskMerge {
         /// Id of the question, for the answer.
         ask: AskId,
         /// The other end of the stream.
         peer: SocketAddr,
-        /// The seed, if this node joins.
+        /// The seed that this node contacted, or `None` if the peer started the join.
         seed: Option<SocketAddr>,
         /// The members of the other side, dead ones included, up to
         /// [`ASK_MEMBERS_MAX`](crate::ASK_MEMBERS_MAX).
         members: Vec<RemoteMember>,
-        /// Number of members that the other side lists in all.
+        /// Total number of members in the other side's list.
         total: u32,
     },
-    /// An operator of Serf's agents changes the cluster's keys. Do it where the keys are kept, then
-    /// through [`Node::keyring_mut`](crate::Node::keyring_mut), and tell the outcome with
-    /// [`Node::answer_key_change`](crate::Node::answer_key_change): until all members did, the
-    /// operator sees a failure. Told with [`Config::serf_intents`](crate::Config::serf_intents) only,
-    /// and only where nothing goes or comes unencrypted.
+    /// An operator has requested a change of the cluster's keys through a Serf agent.
+    ///
+    /// First update your stored keys, then apply the change to [`Node::keyring_mut`](crate::Node::keyring_mut), and
+    /// report the outcome with [`Node::answer_key_change`](crate::Node::answer_key_change). The operator's command
+    /// fails unless all members answer. Reported only if [`Config::serf_intents`](crate::Config::serf_intents) is set
+    /// and the node neither sends nor accepts plaintext.
     AskKeyChange {
         /// Id of the question, for the answer.
         ask: AskId,
@@ -166,12 +178,14 @@ pub enum EventKind {
         /// Change of the keyring.
         change: KeyChange,
     },
-    /// Two nodes use the same name. Every member keeps the name for the first known node, and for each of the two that
-    /// is itself. So this event does not say which node has lost the name; [`NameTaken`](Self::NameTaken) does.
+    /// Two nodes claim the same name.
+    ///
+    /// Each member assigns the name to the node that it knew first, and each of the two nodes assigns it to itself. So
+    /// this event does not say which node has lost the name. The loser receives [`NameTaken`](Self::NameTaken).
     Conflict {
         /// The name.
         name: NodeName,
-        /// Address that this node knows by the name, perhaps its own.
+        /// The address that this node has recorded for the name. This may be its own address.
         existing: SocketAddr,
         /// The other address that claims the name.
         other: SocketAddr,
@@ -179,24 +193,28 @@ pub enum EventKind {
     /// Another live member owns this node's name. The cluster knows only that member, and messages of this node may be
     /// lost. Report this to the operator, [`leave`](crate::Node::leave), and start again under another name.
     ///
-    /// When a node joins, this comes before the [`SeedReached`](Self::SeedReached) of the same seed, delayed up to
-    /// three seconds for that. The rightful owner of the name gets no such event, nor does a node that restarted at
-    /// another address while its earlier boot still counts as alive: other members accept the new address soon after
-    /// the old boot is found dead.
+    /// During a join, this event precedes the [`SeedReached`](Self::SeedReached) of the same seed. The node delays
+    /// `SeedReached` by up to three seconds to check the name first.
+    ///
+    /// The rightful owner of the name never receives this event. Neither does a node that restarted at a new address
+    /// while its previous boot still counts as alive. The other members accept the new address soon after they declare
+    /// the previous boot dead.
     NameTaken {
         /// The address of the other member.
         by: SocketAddr,
     },
     /// This node refuted an accusation, or a false statement about itself, with a higher incarnation.
     Refuted {
-        /// The accuser, if the message named one. For a leave message or an entry of a peer's member list, this is the
-        /// local node's name.
+        /// The accuser, if the message specified one. If the node refuted a leave message or an entry in a peer's
+        /// member list, this is the node's own name.
         accuser: Option<NodeName>,
         /// Incarnation of the refutation.
         incarnation: Incarnation,
     },
-    /// A seed answered: the two clusters know each other. Broadcasts of this node from now on reach both clusters;
-    /// where [the application is asked about newcomers](crate::Config::ask_joins), only after their approval.
+    /// A seed answered, and this node's cluster has merged with the seed's cluster.
+    ///
+    /// From now on, this node's broadcasts reach the members of both. With [`ask_joins`](crate::Config::ask_joins),
+    /// they reach the new members only once the application has approved those members.
     SeedReached {
         /// Address of the seed.
         seed: SocketAddr,
@@ -212,38 +230,40 @@ pub enum EventKind {
         /// Reason of the failure.
         reason: StreamFailure,
     },
-    /// The request of a peer was refused before reading: the label or the keys differ from ours. Reported at most once
-    /// in ten seconds.
+    /// This node rejected a peer's request because the peer has another label or other keys. Reported at most once in
+    /// ten seconds.
     StrangerRefused {
         /// The other end of the stream.
         from: SocketAddr,
         /// Reason of the refusal.
         reason: crate::wire::stream::StreamError,
     },
-    /// A channel's state arrived in a push/pull.
+    /// A peer sent the application's state for one channel, during a push/pull (an exchange of state).
     PeerState {
         /// The other end of the stream.
         from: SocketAddr,
-        /// Channel of the state; [`Channel::BARE`] for a peer's blob.
+        /// Channel of the state. State from a peer without channels, such as a Go program, has [`Channel::BARE`].
         channel: Channel,
         /// The state.
         bytes: Bytes,
         /// Whether the exchange was part of a join.
         join: bool,
     },
-    /// The states given to [`Node::set_channel_state`](crate::Node::set_channel_state) are too long for peers, so the
-    /// list of members was sent without them. Reported once for each call.
+    /// The state passed to [`Node::set_channel_state`](crate::Node::set_channel_state) is longer than peers accept, so
+    /// the member list was sent without it. Reported once per call of that method.
     StateTooLong {
         /// Length of the state in bytes.
         len: usize,
         /// Available room in bytes.
         max: usize,
     },
-    /// A broadcast of another member, reported once in each boot of this node. A node that has just joined or restarted
-    /// also gets broadcasts from before, which [`Node::is_replayed`](crate::Node::is_replayed) tells apart. [Who
-    /// receives a broadcast](crate#who-receives-a-broadcast) has the rules and their limits.
+    /// A broadcast from another member. Each broadcast is reported once per boot of this node.
     ///
-    /// The channel tells the application's protocols apart:
+    /// A node that has just joined or restarted also receives earlier broadcasts, which you can recognise with
+    /// [`Node::is_replayed`](crate::Node::is_replayed). For the guarantees, see [Who receives a
+    /// broadcast](crate#who-receives-a-broadcast).
+    ///
+    /// Use the channel to distinguish your application's protocols:
     ///
     /// ```
     /// use rumormill::{Channel, Event, EventKind};
@@ -261,9 +281,9 @@ pub enum EventKind {
         id: RumorId,
         /// Channel of the application's protocol.
         channel: Channel,
-        /// Number of hops of the rumour; `None` for a bare message, without a count.
+        /// Number of hops that the rumour travelled. `None` for a bare message, which carries no hop count.
         hop: Option<u8>,
-        /// Address that passed the rumour on, seldom that of its origin.
+        /// Address of the member that forwarded the rumour to this node. This is usually not the origin.
         #[deprecated(
             note = "ask `EventKind::via` who passed it on, or `EventKind::origin` who wrote it"
         )]
@@ -271,13 +291,15 @@ pub enum EventKind {
         /// The application's bytes.
         payload: Bytes,
     },
-    /// This node will not get some broadcasts of a member: it was cut off for longer than others keep payloads, or the
-    /// origin dropped them because its writers ignored [`Node::is_backlogged`](crate::Node::is_backlogged). Fetch the
-    /// application's state anew if the broadcasts changed it.
+    /// This node has permanently missed some broadcasts of a member.
     ///
-    /// Only the relay route can tell, and only for an origin from which this node had a broadcast in the last ten
-    /// minutes. The event comes three quarters of [`Config::payload_cache_for`](crate::Config::payload_cache_for) after
-    /// the gap was noticed.
+    /// Either this node was disconnected for longer than other members cache payloads, or the origin dropped the
+    /// broadcasts because its application ignored [`Node::is_backlogged`](crate::Node::is_backlogged). If your state
+    /// depends on the broadcasts, fetch that state again.
+    ///
+    /// The node detects gaps only in relayed broadcasts, as with [`Config::quick`](crate::Config::quick), and only if
+    /// it received a broadcast from the origin in the last ten minutes. It tries to fill a gap for three quarters of
+    /// [`Config::payload_cache_for`](crate::Config::payload_cache_for) before it reports this event.
     #[non_exhaustive]
     RumorsMissed {
         /// Name of the member that started the broadcasts.
@@ -285,13 +307,14 @@ pub enum EventKind {
         /// Number of broadcasts.
         count: u64,
     },
-    /// The list of neighbours has fallen apart: told when all of them are lost, and when a rumour
-    /// had to be fetched from elsewhere while some are. At most once in
-    /// [`Config::payload_cache_for`](crate::Config::payload_cache_for) for the latter.
+    /// The static links in [`Config::neighbors`](crate::Config::neighbors) no longer connect the cluster.
+    ///
+    /// Reported when all listed neighbours are lost. Also reported when some are lost and a rumour had to be fetched
+    /// from another member, but then at most once per [`Config::payload_cache_for`](crate::Config::payload_cache_for).
     OverlayDegraded {
-        /// The neighbours of the list that are dead, gone, or do not answer: where it is cut.
+        /// The listed neighbours that have died, have left, or do not answer.
         lost: Vec<SocketAddr>,
-        /// Member beyond the cut that supplied the rumour, if this node fetched it.
+        /// The member from which this node had to fetch a rumour, if any.
         beyond: Option<NodeName>,
     },
     /// A message for this node alone. A broadcast arrives as [`Rumor`](Self::Rumor).
@@ -305,10 +328,10 @@ pub enum EventKind {
         /// Kind of delivery.
         delivery: Delivery,
     },
-    /// The leave message has been sent as often as the cluster's size requires, there was no recipient, or the timeout
-    /// expired: the process may end.
+    /// The node has finished leaving, and the process may exit. The leave message was sent often enough for the size of
+    /// the cluster, or there was nobody to send it to, or the timeout expired.
     LeaveDone,
-    /// Events were dropped because nobody polled them in time; look at the members anew.
+    /// Events were dropped because the application did not poll them in time. Read the member list again.
     Resync {
         /// Number of dropped events.
         dropped: u64,
@@ -327,15 +350,17 @@ pub enum EventKind {
         payload: Bytes,
         /// Reason of the failure.
         reason: MessageFailure,
-        /// Whether the message was written to a stream. If not, sending it again cannot deliver it twice.
+        /// Whether the message was written to a stream. If it was not, you can resend it without risking a duplicate.
         may_have_arrived: bool,
     },
-    /// An earlier boot of this node had the same [`BootEpoch`], which is a bug of the program: choose a new epoch at
-    /// each start. Reported once. Other members may have dropped this boot's broadcasts so far as duplicates. The node
-    /// gives further broadcasts numbers that the earlier boot has not used.
+    /// An earlier boot of this node used the same [`BootEpoch`]. This is a bug in the program, which must choose a new
+    /// epoch at each start.
     ///
-    /// The node notices the reuse only if a member shows it a broadcast of the earlier boot, or an entry in a member
-    /// list that this boot cannot have caused. So the absence of this event proves nothing.
+    /// Other members may have dropped this boot's broadcasts so far as duplicates. From now on, the node uses sequence
+    /// numbers that the earlier boot did not use. The event is reported once.
+    ///
+    /// The node detects the reuse only if it receives a broadcast of the earlier boot, or a member list with a record
+    /// that only the earlier boot can have caused. The absence of this event therefore proves nothing.
     #[non_exhaustive]
     BootEpochReused {
         /// The epoch of both boots.
@@ -344,8 +369,8 @@ pub enum EventKind {
 }
 
 impl EventKind {
-    /// Origin of a rumour, regardless of the path; `None` for a bare rumour, without an origin, and for all other
-    /// events.
+    /// Returns the member that started a rumour. Returns `None` for a bare rumour, which carries no origin, and for all
+    /// other events.
     #[must_use]
     pub const fn origin(&self) -> Option<&NodeName> {
         match self {
@@ -354,8 +379,8 @@ impl EventKind {
         }
     }
 
-    /// Address that passed a rumour on to this node, seldom that of [its origin](Self::origin); `None` for all other
-    /// events.
+    /// Returns the address of the member that forwarded a rumour to this node, which is usually not [the
+    /// origin](Self::origin). Returns `None` for all other events.
     #[must_use]
     #[allow(deprecated, reason = "this method replaces the field")]
     pub const fn via(&self) -> Option<SocketAddr> {
@@ -375,18 +400,18 @@ pub struct RemoteMember {
     pub addr: SocketAddr,
     /// State of the member in the peer's list.
     pub state: MemberState,
-    /// The application's bytes about it. The merge drops members with more than 512.
+    /// The member's metadata. The merge skips members whose metadata exceeds 512 bytes.
     pub meta: Bytes,
 }
 
 /// Sender of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Sender {
-    /// The member that a reliable message names as its sender, even if this node does not list it, or the member at a
-    /// datagram's source address.
+    /// A member, by name. A reliable message contains its sender's name, which may not be in this node's member list.
+    /// For a datagram, the node looks up the source address.
     Member(NodeName),
-    /// No member is known at that address. Reliable messages of memberlist and of release 0.1.3 come from arbitrary
-    /// ports.
+    /// An address that belongs to no known member. Reliable messages from memberlist and release 0.1.3 have such a
+    /// sender, because they contain no name and come from an ephemeral port.
     Addr(SocketAddr),
 }
 
@@ -407,11 +432,11 @@ pub enum StreamFailure {
     Connection,
     /// The stream timeout expired.
     TimedOut,
-    /// The peer took the request and hung up: so it does with another cluster's label.
+    /// The peer closed the stream without answering. A peer with a different label behaves this way.
     HungUp,
-    /// The peer's answer was refused.
+    /// This node rejected the peer's answer.
     Answer(crate::wire::stream::StreamError),
-    /// The peer refused, with its reason cut to 256 bytes and escaped.
+    /// The peer rejected the request. The text is the peer's reason, truncated to 256 bytes and escaped.
     Refused(String),
     /// This node holds the maximum number of streams.
     TooManyStreams,
@@ -449,7 +474,7 @@ impl EventQueue {
         Self { events: VecDeque::new(), next_number: 0, dropped: 0, last_dropped: 0, events_max }
     }
 
-    /// Queues an event; the oldest one goes if there is no room. Returns how many were dropped.
+    /// Queues an event, and drops the oldest event if the queue is full. Returns the number of dropped events.
     pub(crate) fn push(&mut self, at: Instant, fact: EventKind) -> u64 {
         let number = self.next_number;
         self.next_number += 1;
@@ -468,7 +493,7 @@ impl EventQueue {
         self.events.len()
     }
 
-    /// The oldest event; first of all a [`EventKind::Resync`] if any were dropped.
+    /// Removes the oldest event. If events were dropped since the last call, returns an [`EventKind::Resync`] first.
     pub(crate) fn pop(&mut self, now: Instant) -> Option<Event> {
         if self.dropped > 0 {
             let dropped = core::mem::take(&mut self.dropped);
@@ -476,7 +501,7 @@ impl EventQueue {
             return Some(Event { number, at: now, fact: EventKind::Resync { dropped } });
         }
         if self.events.is_empty() {
-            // A join reports thousands of members at once.
+            // Release memory, because a join can grow the queue to thousands of events.
             self.events.shrink_to(IDLE_CAPACITY);
         }
         self.events.pop_front()

@@ -1,4 +1,7 @@
-//! Hashes: an agreed one, equal at all nodes, and a keyed one, unpredictable for peers.
+//! Hash functions of two kinds.
+//!
+//! The *agreed* hash has a fixed key, so all nodes compute the same value. The *keyed* hashes have secret per-node
+//! keys, so peers cannot predict their values.
 
 use core::hash::Hasher as _;
 use core::net::SocketAddr;
@@ -8,11 +11,11 @@ use siphasher::sip128;
 
 use crate::rng::{Rng, RngStream};
 
-/// The key of the agreed hash. Part of our wire: never change it.
+/// The key of the agreed hash. It is part of the wire protocol, so it must never change.
 const AGREED_KEY: &[u8; 16] = b"rumormill-agreed";
 
-/// SipHash-1-3-128 under a fixed public key: the same number at every node, for rumour ids, trees, proxies and
-/// positions in the floor's rings.
+/// Hashes the concatenation of `parts` with SipHash-1-3-128 and the fixed key. Nodes use it wherever they must reach
+/// the same result without communicating, such as for the id of a broadcast.
 pub(crate) fn agreed(parts: &[&[u8]]) -> u128 {
     let mut hasher = sip128::SipHasher13::new_with_key(AGREED_KEY);
     for part in parts {
@@ -21,7 +24,7 @@ pub(crate) fn agreed(parts: &[&[u8]]) -> u128 {
     sip128::Hasher128::finish128(&hasher).as_u128()
 }
 
-/// Position of a name in a ring of the floor.
+/// Returns a member's position in one of the hash rings from which members derive their backup links for broadcasts.
 pub(crate) fn ring_position(ring: u8, name: &[u8]) -> u128 {
     agreed(&[b"ring", &[ring], name])
 }
@@ -33,8 +36,9 @@ pub(crate) const fn mix(word: u64) -> u64 {
     word ^ word >> 31
 }
 
-/// SipHash-1-3 under a key from this node's own seed, for tables whose keys a peer chooses: no peer can aim at a single
-/// bucket.
+/// SipHash-1-3 with a key derived from this node's random seed.
+///
+/// Use it for hash tables whose keys come from peers. A peer then cannot craft keys that all fall into one bucket.
 #[derive(Clone, Debug)]
 pub(crate) struct Keyed(SipHasher13);
 
@@ -49,7 +53,7 @@ impl Keyed {
         self.0.hash(bytes)
     }
 
-    /// Hashes several byte strings, each with its length, so that their boundaries matter.
+    /// Hashes several byte strings. Each is prefixed with its length, so `ab`, `c` and `a`, `bc` hash differently.
     pub(crate) fn parts(&self, parts: &[&[u8]]) -> u64 {
         let mut hasher = self.0;
         for part in parts {
@@ -60,10 +64,11 @@ impl Keyed {
     }
 }
 
-/// A hash for addresses under a key from this node's own seed: a product for each eight bytes, of whose sum the upper
-/// half counts (multiply-shift; Thorup, High Speed Hashing for Integers and Strings, §3). Every packet needs such a
-/// hash, and SipHash takes several times as long. Two addresses collide as rarely as by chance, unless chosen with
-/// knowledge of the key.
+/// A fast keyed hash for socket addresses, with a key derived from this node's random seed.
+///
+/// Every received packet needs an address lookup, and SipHash takes several times as long. The algorithm is
+/// multiply-shift (Thorup, High Speed Hashing for Integers and Strings, §3): multiply each 64-bit word by a part of the
+/// key, add the products, and keep the upper half. Without the key, a peer cannot cause more collisions than chance.
 #[derive(Clone, Debug)]
 pub(crate) struct KeyedAddr {
     factors: [u128; 3],

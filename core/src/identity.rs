@@ -1,4 +1,4 @@
-//! Identity of a node: name, address, incarnation, boot epoch; and the small numbers of the protocol.
+//! The identity of a node (name, address, incarnation and boot epoch), and the protocol's other identifier types.
 
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -11,16 +11,18 @@ use thiserror::Error;
 
 use crate::hash;
 
-/// Maximum length of a node name in bytes. memberlist sets no limit, Serf 128; a length byte of our envelope must hold
-/// the number.
+/// Maximum length of a node name in bytes.
+///
+/// Rumormill's message header stores the length in one byte. For comparison, memberlist has no limit and Serf allows
+/// 128.
 pub const NAME_LEN_MAX: usize = 255;
 
 /// A node's name: 1 to 255 arbitrary bytes, unique in its cluster, chosen by the node.
 ///
-/// Names are bytes because Go strings are: a lossy conversion to UTF-8 would change a foreign name's identity.
-/// [`Display`](fmt::Display) escapes all but printable ASCII.
+/// Names are bytes because Go strings need not be UTF-8. A lossy conversion would change the identity of a Go peer.
+/// [`Display`](fmt::Display) escapes every byte that is not printable ASCII.
 ///
-/// Cloning shares the bytes. A name compares with text:
+/// Clones share the same bytes. A name can be compared with a string:
 ///
 /// ```
 /// let name = rumormill::NodeName::new("ada")?;
@@ -34,7 +36,7 @@ pub struct NodeName(Arc<[u8]>);
 /// Invalid node name.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 pub enum NameError {
-    /// The empty name; on the wire it means "whoever receives this".
+    /// The name is empty. On the wire, an empty name means "any recipient".
     #[error("a node name must not be empty")]
     Empty,
     /// Longer than [`NAME_LEN_MAX`] bytes.
@@ -81,8 +83,8 @@ impl AsRef<[u8]> for NodeName {
     }
 }
 
-/// Compares names with text. The name stands on the left only: an implementation for `str` would break the inference
-/// of types in programs that compare text alone.
+/// Implements `PartialEq` between a name and string types, with the name on the left only. The reverse implementation
+/// for `str` would break type inference in programs that compare two strings.
 macro_rules! eq_text {
     ($($text:ty),+) => {$(
         impl PartialEq<$text> for NodeName {
@@ -121,23 +123,25 @@ impl fmt::Display for Incarnation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Default)]
 pub struct SeqNo(pub u32);
 
-/// A value that differs at every start of a process, so that its rumour numbers may begin anew.
+/// A number that must differ at every start of a process. It distinguishes the broadcasts of different runs.
 ///
-/// **Never use a constant outside tests**, nor the default. Take a random number from the operating system, as the
-/// runtimes do, or a counter that is stored on disk. A broadcast is identified by the origin's name, its epoch and a
-/// number that starts at 0. After a restart with the same epoch, other members therefore drop the new broadcasts as
-/// duplicates of the old ones, and do not report the restart. A node that notices the mistake reports
-/// [`EventKind::BootEpochReused`](crate::EventKind::BootEpochReused), but it cannot always notice.
+/// **Never use a constant or the default value outside tests.** Take a random number from the operating system, as the
+/// runtimes do, or use a counter that is stored on disk.
+///
+/// A broadcast is identified by its sender's name, the epoch, and a sequence number that starts at 0. If a node
+/// restarts with the same epoch, other members drop its new broadcasts as duplicates and do not report the restart. A
+/// node that detects this mistake reports [`EventKind::BootEpochReused`](crate::EventKind::BootEpochReused), but
+/// detection is not guaranteed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct BootEpoch(pub u32);
 
-/// Number of the application's protocol to which a user message belongs.
+/// A number that separates the messages of an application's protocols, much like a port number.
 ///
-/// [`Channel::BARE`] is plain memberlist traffic, sent and understood by Go peers. Every other channel travels in
-/// Rumormill's envelope, and only to peers that advertise support.
+/// [`Channel::BARE`] is ordinary memberlist traffic, which Go peers send and understand. Messages on all other channels
+/// carry Rumormill's header (the *envelope*), and go only to peers that advertise support for it.
 ///
 /// Applications may use the channels 1 to `0xffef`. The channels from `0xfff0` on are reserved for Rumormill's own
-/// crates, which may take an application's message there for theirs:
+/// crates, which could mistake an application's message on those channels for their own:
 ///
 /// | channel | carries, in `rumormill-tokio` |
 /// |---|---|
@@ -146,8 +150,7 @@ pub struct BootEpoch(pub u32);
 /// | `0xfff2` | maps |
 /// | `0xfff3` | requests and their answers |
 ///
-/// In a cluster with Rumormill's servers, also avoid the channels 1 to 9, which those programs use as any other
-/// application would.
+/// If the cluster includes Rumormill's server programs, also avoid the channels 1 to 9, which those programs use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Channel(pub u16);
 
@@ -158,12 +161,12 @@ impl Channel {
 
 /// A part of the network whose members are near each other, such as a rack or a data centre.
 ///
-/// Members tell each other a number that stands for its name, the same at every node.
+/// Members exchange a 64-bit hash of the zone's name, not the name itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Zone(NonZeroU64);
 
 impl Zone {
-    /// The zone of this name.
+    /// Returns the zone with this name.
     #[must_use]
     pub fn named(name: &str) -> Self {
         let hash = hash::agreed(&[b"zone", name.as_bytes()]);
@@ -177,7 +180,7 @@ impl Zone {
         NonZeroU64::new(code).map(Self)
     }
 
-    /// Number on the wire, where 0 stands for no zone.
+    /// Returns the zone's number on the wire, or 0 for no zone.
     pub(crate) const fn code(zone: Option<Self>) -> u64 {
         match zone {
             Some(Self(code)) => code.get(),
@@ -186,7 +189,7 @@ impl Zone {
     }
 }
 
-/// A stream that this node opened or accepted; unique for the life of the node.
+/// The id of a stream (a TCP connection) that this node opened or accepted. The node never reuses an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct StreamId(pub(crate) u64);
 
@@ -196,7 +199,7 @@ impl fmt::Display for StreamId {
     }
 }
 
-/// A question that this node asked its application; unique for the life of the node.
+/// The id of an event that asks the application for a decision, such as `AskJoin`. The node never reuses an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AskId(pub(crate) u64);
 
@@ -209,7 +212,7 @@ impl fmt::Display for AskId {
 /// Name, address and incarnation of a node.
 #[derive(Clone, Debug)]
 pub struct Identity {
-    /// Unique, stable, chosen.
+    /// The node's name. It must be unique in the cluster, and should stay the same across restarts.
     pub name: NodeName,
     /// Advertised address, at which others reach this node. The bound address may differ.
     ///
@@ -217,10 +220,12 @@ pub struct Identity {
     /// and declare this node dead. The runtimes check the address, but [`Node::new`](crate::Node::new) cannot fail, and
     /// only logs a warning with the feature `tracing`.
     pub addr: SocketAddr,
-    /// The first incarnation, at least 1. A value above all that the cluster may remember of an
-    /// earlier boot under the same name saves a refutation; wall-clock seconds do.
+    /// The initial incarnation, at least 1.
+    ///
+    /// After a restart, the cluster may remember a higher incarnation for this name, which the node must then refute.
+    /// To avoid that step, use the Unix time in seconds.
     pub incarnation: Incarnation,
-    /// Different at every start, or else broadcasts are lost: see [`BootEpoch`].
+    /// A number that must differ at every start, or broadcasts are lost. See [`BootEpoch`].
     pub boot_epoch: BootEpoch,
 }
 

@@ -1,22 +1,26 @@
-//! Cluster membership, failure detection and broadcast as one pure state machine, on the wire of
+//! Cluster membership, failure detection and broadcast as a sans-IO state machine, wire-compatible with
 //! hashicorp/memberlist.
 //!
-//! A [`Node`] knows no socket, no clock, no thread and no random source. Bytes, time and calls go in through a few
-//! methods; all requested actions come out of [`Node::poll_output`]. Programs use a crate with sockets:
-//! `rumormill-tokio` for programs on tokio, its module `blocking` for programs with threads, `rumormill-mio` for
-//! programs with an event loop. This crate alone is `no_std` with `alloc`, so it also runs in a simulator or a browser.
+//! A [`Node`] has no sockets, clock, threads or source of randomness. You pass it received bytes and the current time,
+//! and it returns the actions to perform from [`Node::poll_output`]. The code that does this is called the *runtime*.
+//! Most programs use an existing runtime:
 //!
-//! The crate links for microcontrollers, but fits only large ones, and has not been run on any. It takes about half a
-//! megabyte of flash, a busy member can take megabytes of heap unless you lower its limits, and a join needs streams
-//! such as TCP. `docs/benchmarks.md#footprint` in the repository has the measurements.
+//! - `rumormill-tokio` for programs that use tokio,
+//! - the module `blocking` of that crate for programs that use threads,
+//! - `rumormill-mio` for programs with their own event loop.
+//!
+//! This crate itself is `no_std` and needs only `alloc`, so it also runs in a simulator or a browser. It can be built
+//! for microcontrollers, but has not been run on one, and fits only on large ones. The code takes about half a megabyte
+//! of flash, and a busy member can take megabytes of heap unless you lower its limits. Joining a cluster requires a
+//! stream transport such as TCP. The measurements are in `docs/benchmarks.md#footprint` in the repository.
 //!
 //! # A whole member
 //!
-//! This program needs nothing else. It shows all that an embedding does, in `Member::turn`. Copy `Member` and the
-//! imports if you want no other crate, or have other sockets.
+//! The following program depends only on this crate. Its method `Member::turn` is a complete runtime. Copy `Member` and
+//! the imports if you want no further dependency, or need to use other sockets.
 //!
-//! [`Node::join`] returns at once. Until [`EventKind::SeedReached`] comes the member is alone, and its broadcasts reach
-//! no other, unless [`Mode::Matching`] makes up for that.
+//! [`Node::join`] returns at once, and the member stays alone until [`EventKind::SeedReached`] is reported. Broadcasts
+//! sent before that event reach nobody, except that [`Mode::Matching`] can deliver them later.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/std_udp.rs")]
@@ -24,72 +28,78 @@
 //!
 //! # What runs where
 //!
-//! Members say what they do with [`Node::set_tags`]. `node.members().live().with("role", "web")` are those that serve
-//! the web now, and a [`Watch`] tells when that changes.
+//! Members publish their roles with [`Node::set_tags`]. For example, `node.members().live().with("role", "web")`
+//! returns the current web servers. A [`Watch`] detects when that set changes.
 //!
 //! # Who receives a broadcast
 //!
-//! A broadcast is a message, not state: nobody stores it for members that are absent. The times below are those of the
-//! default [`Config::payload_cache_for`], 30 s.
+//! A broadcast is a message, not replicated state: members cache it only briefly for others that are absent. The times
+//! below assume the default [`Config::payload_cache_for`] of 30 s. A *replay* is a broadcast that was started before
+//! the receiving member joined.
 //!
 //! | member | with [`Config::quick`] | with [`Config::lan`] |
 //! |---|---|---|
-//! | is present and reachable | receives the broadcast; losses are repaired | usually receives the broadcast. Gossip may pass a member over, especially in a burst, and nothing is repaired |
-//! | is cut off for a while | fetches the broadcast if it is back within about 20 s, else misses it; see [`EventKind::RumorsMissed`] | misses the broadcast without notice, unless gossip still repeats it |
-//! | joins later, or restarts | fetches the broadcasts of about the last 20 s as *replays*, and may get older ones that members still keep | gets those as replays that gossip still repeats: usually of the last second or two |
-//! | started the broadcast | never receives it, even after a restart under the same name | the same |
+//! | is present and reachable | Receives the broadcast. Lost datagrams are repaired. | Usually receives the broadcast. Gossip can miss a member, especially in a burst, and nothing is repaired. |
+//! | is disconnected for a while | Fetches the broadcast if it reconnects within about 20 s. Otherwise see [`EventKind::RumorsMissed`]. | Misses the broadcast without notice, unless gossip is still repeating it. |
+//! | joins later, or restarts | Fetches the broadcasts of about the last 20 s as replays. May also receive older ones that are still cached. | Receives replays of the broadcasts that gossip is still repeating, usually those of the last second or two. |
+//! | started the broadcast | Never receives it, even after a restart under the same name. | The same. |
 //!
 //! A restarted member has forgotten what it received, so **it can receive a broadcast a second time**.
-//! [`Node::is_replayed`] tells a replay from a fresh broadcast. Replays are neither complete nor in order, and a
-//! missing replay is not reported. Give new members their state by [`Node::set_channel_state`] instead.
+//! [`Node::is_replayed`] distinguishes a replay from a new broadcast. Replays may be incomplete and out of order, and a
+//! missing replay is not reported. To give new members your state, use [`Node::set_channel_state`] instead.
 //!
-//! Within one boot, a member receives each broadcast once, for as long as it remembers the id: see [`Config::seen_for`]
-//! and [`Config::seen_max`]. Broadcasts may overtake each other. `rumormill-group` has ordered, reliable multicast.
+//! Between restarts, a member receives each broadcast once, as long as it remembers the broadcast's id: see
+//! [`Config::seen_for`] and [`Config::seen_max`]. Broadcasts may arrive out of order. For ordered, reliable multicast,
+//! use `rumormill-group`.
 //!
-//! A bare message names no origin and no age, so it can return to its restarted origin and is never known to be a
-//! replay. Broadcasts are bare in the thesis modes, and on channel 0 once a plain memberlist member has passed them on.
+//! A *bare* broadcast is an ordinary memberlist user message, which carries neither its origin nor its age. It can
+//! therefore return to its origin after a restart, and is never recognised as a replay. Broadcasts are bare in the two
+//! thesis modes (see [`Mode`]), and on channel 0 once a plain memberlist member has forwarded them.
 //!
 //! # The contract
 //!
-//! 1. **Drain.** After any `handle_*` or user call, poll until [`Output::Timer`]; only that reveals
-//!    when to wake. Calling the node inside that loop is fine.
-//! 2. **The buffer is yours.** It holds at least [`Params::packet_size_max`] bytes, or
-//!    `poll_output` panics: the embedder's bug. Contents outside `..len` are unspecified. A larger
-//!    buffer makes for larger pieces on streams.
-//! 3. **Outputs borrow nothing**, and `now` never goes back: an older `now` is clamped and counted.
-//! 4. **No allocation for a packet that teaches nothing new.** A new member or payload allocates
-//!    once; an event shares its payload with the queue.
-//! 5. **`Err` means refused.** [`PacketError`] says that nothing of the datagram was applied. A bad
-//!    message beside good ones is skipped and counted, as memberlist does. Everything dropped has a
-//!    counter in [`Stats`]; the caller may ignore every error.
-//! 6. **Inputs without draining are legal.** Intents, events, queues and tables have limits; what
-//!    overflows is dropped by a documented rule and counted.
-//! 7. **Same parameters, seed and inputs, same outputs**, on every platform: no float in a
-//!    decision, no `usize` on the wire, no hash order.
-//! 8. **Work and memory are bounded by [`Params`]**, never by what a peer claims. Stream ids come
-//!    from the node alone.
+//! 1. **Drain the output.** After every call that can change the node, poll until you get [`Output::Timer`], which says
+//!    when to wake the node next. You may call other methods of the node inside that loop.
+//! 2. **You provide the buffer.** It must hold at least [`Params::packet_size_max`] bytes, or `poll_output` panics.
+//!    After a call, the bytes beyond `len` are unspecified. A larger buffer allows larger writes on streams.
+//! 3. **Outputs borrow nothing, and time never goes back.** If you pass an earlier `now` than before, the node keeps
+//!    its current time and counts the regression.
+//! 4. **A packet without new information causes no allocation.** A new member or payload allocates once, and an event
+//!    shares its payload with the queue.
+//! 5. **`Err` means that the input was rejected.** After a [`PacketError`], no part of the datagram has been applied.
+//!    If only some messages in a datagram are invalid, the node skips those, as memberlist does. [`Stats`] counts
+//!    everything that is dropped, so you may ignore these errors.
+//! 6. **You may pass several inputs before you drain.** All queues and tables are bounded. When one overflows, the node
+//!    drops entries by a documented rule and counts them.
+//! 7. **The node is deterministic.** The same parameters, seed and inputs produce the same outputs on every platform.
+//!    No decision depends on platform-specific floating point, the size of `usize`, or the order of a hash table.
+//! 8. **[`Params`] bounds work and memory**, regardless of the sizes that a peer claims. Only the node assigns stream
+//!    ids.
 //!
-//! A peer can cause an `Err`; only a bug of ours can panic. Debug builds check the whole state
-//! against itself at every drain ([`Node::check_invariants`]).
+//! A peer can cause an `Err`, but not a panic, unless this crate has a bug. Debug builds verify the consistency of the
+//! whole state at every drain, with [`Node::check_invariants`].
 //!
 //! # Errors
 //!
 //! | error | caused by | effect on the node |
 //! |---|---|---|
-//! | [`PacketError`] | the sender of the datagram | none, counted |
-//! | [`StreamError`] | the peer on the stream | the stream is closed, counted; [`StreamError::UnknownStream`]: the embedder's, none |
-//! | [`ConfigError`], [`NameError`] | the configuration | there is no node yet |
+//! | [`PacketError`] | the sender of the datagram | a counter is incremented |
+//! | [`StreamError`] | the peer on the stream | the stream is closed, and a counter is incremented |
+//! | [`StreamError::UnknownStream`] | the runtime | none |
+//! | [`ConfigError`], [`NameError`] | the configuration | no node is created |
 //! | [`MetaError`], [`BroadcastError`], [`SendError`] | the application | none |
 //!
 //! # Time and randomness
 //!
-//! [`Instant`] counts microseconds from a start of your choice; with the feature `std` it comes from
-//! `std::time::Instant` and becomes one. All random numbers follow from one 32-byte seed: from the
-//! operating system for real nodes, fixed for simulations that must replay. Lints of the workspace ban
-//! clocks, other random numbers and iteration over hash tables.
+//! [`Instant`] counts microseconds from a starting point of your choice. With the feature `std`, you can convert it to
+//! and from `std::time::Instant`.
 //!
-//! A real node needs a new seed and a new [`BootEpoch`] at each start. With a repeated seed, encryption is broken. With
-//! a repeated epoch, broadcasts are lost.
+//! All random numbers are derived from one 32-byte seed. A simulation uses a fixed seed to be reproducible. To keep the
+//! node deterministic, the workspace's lints forbid clocks, other sources of randomness, and iteration over hash
+//! tables.
+//!
+//! A real node needs a new seed from the operating system, and a new [`BootEpoch`], at each start. A repeated seed
+//! breaks the encryption, and a repeated epoch causes lost broadcasts.
 //!
 //! # Serde
 //!
@@ -107,13 +117,15 @@
 //!
 //! | value | form |
 //! |---|---|
-//! | a setting that is left out | takes the value of [`Config::lan`]. An unknown setting is an error. [`Params::try_from`] checks the ranges afterwards |
+//! | an omitted setting | takes the value of [`Config::lan`] |
+//! | an unknown setting | is an error |
+//! | a value out of range | is reported later, by [`Params::try_from`] |
 //! | durations | whole numbers of `h`, `m`, `s`, `ms`, `us` or `ns`, such as `"1m30s"` |
 //! | an optional duration, and [`Config::repair`] | `"off"` stands for `None` |
 //! | modes and states | names such as `"thesis-classic"` or `"alive"` |
 //! | names and labels | text, or a list of bytes if they are not UTF-8. An invalid name is an error |
-//! | zones | are read from their name, and written as its hash, which can be read again |
-//! | members | `name`, `addr`, `state`, `tags`, and the bytes of the `meta`. One of the last two suffices for reading |
+//! | zones | are read as a name or as the hash of a name, and written as the hash |
+//! | members | the fields `name`, `addr`, `state`, `tags` and `meta` (bytes). When reading, either `tags` or `meta` is enough |
 //! | keys | **are never written or read.** `keyring` is `"none"` or `"redacted"`. Reading `"redacted"` is an error, so that a member cannot lose its encryption unnoticed. Install the keys after loading |
 //!
 //! A later release may add fields, so store settings in a format that names its fields.
@@ -130,7 +142,8 @@ extern crate alloc;
 extern crate std;
 
 mod broadcast;
-// For our own protocols and servers. The core has it so that none of them needs another one for it.
+// The encoding of Rumormill's higher-level protocols and servers. It lives here because all of them depend on this
+// crate.
 #[doc(hidden)]
 pub mod codec;
 mod config;
@@ -158,7 +171,7 @@ mod streams;
 mod time;
 mod transmit_queue;
 mod watch;
-// For our own simulator, fuzzers and programs: it changes with the protocol.
+// Public only for Rumormill's own simulator, fuzzers and programs. It is not a stable API.
 #[doc(hidden)]
 pub mod wire;
 
@@ -200,7 +213,7 @@ pub use wire::{
     tags::Tags,
 };
 
-/// Compiles the README.
+/// Runs the examples in the README as doc tests.
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;

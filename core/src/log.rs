@@ -1,7 +1,7 @@
-//! Log lines for people who watch the protocol: changes of members and trees with their reasons, and datagrams.
+//! Debug logging of the protocol: changes of membership and of broadcast trees, with their reasons, and each datagram.
 //!
-//! The feature `tracing` enables the lines. Without it both macros expand to nothing, and the arguments are not
-//! evaluated.
+//! The feature `tracing` enables logging. Without that feature, the macros `debug!` and `trace!` expand to nothing, and
+//! their arguments are not evaluated.
 
 #[cfg(feature = "tracing")]
 macro_rules! debug {
@@ -29,7 +29,7 @@ use core::net::SocketAddr;
 
 use crate::event::EventKind;
 
-/// Warns of an advertised address to which other hosts cannot send.
+/// Logs a warning if the advertised address is `0.0.0.0` or `[::]`, which other hosts cannot reach.
 pub(crate) fn warn_if_unspecified(addr: SocketAddr) {
     if addr.ip().to_canonical().is_unspecified() {
         #[cfg(feature = "tracing")]

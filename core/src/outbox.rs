@@ -1,4 +1,9 @@
-//! Queue of outgoing actions as short intents. Their bytes are composed when polled, with the freshest news.
+//! The queue of actions that the node wants its runtime to perform.
+//!
+//! The queue holds *intents*, which are short descriptions such as "ping this member". The node builds the bytes of a
+//! datagram only when the runtime polls for it, so that the datagram can carry the latest membership updates.
+//!
+//! Below, a *rumour* is an application broadcast, and *links* connect the members that forward rumours to each other.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -12,11 +17,13 @@ use crate::broadcast::unlinked::repeats::Repeat;
 use crate::identity::{SeqNo, StreamId};
 use crate::membership::member::MemberId;
 
-/// Maximum number of datagrams pending between two drains. A runtime drains after each input, so a full outbox means
-/// that it does not; the newest datagrams are dropped then, as a network would.
+/// Maximum number of datagrams in the outbox. Further datagrams are dropped, as on a congested network.
+///
+/// A runtime should empty the outbox after each input, so the limit is normally never reached.
 pub(crate) const DATAGRAMS_MAX: usize = 4_096;
 
-/// Cached lookup of the member at the address that an answer goes to, valid while the table has this version.
+/// The cached result of looking up which member sent a ping. It is valid only while the member table has this
+/// `version`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Asker {
     pub(crate) member: Option<MemberId>,
@@ -26,40 +33,41 @@ pub(crate) struct Asker {
 /// A pending datagram or stream action.
 #[derive(Debug)]
 pub(crate) enum Intent {
-    /// Our own probe.
+    /// Send a direct probe.
     Ping { target: MemberId, seq: SeqNo },
-    /// An indirect probe on behalf of another member.
+    /// Probe `target` on behalf of another member.
     RelayedPing { target: MemberId, seq: SeqNo },
     /// Ask `relay` to probe `target` for us.
     AskRelay { relay: MemberId, target: MemberId, seq: SeqNo },
-    /// Tell a suspect of the accusation.
+    /// Notify a member that it is suspected, so that it can refute.
     Accuse { suspect: MemberId },
-    /// Answer a probe; `to` need not be a member. `reports_death`: also report its death to a member that is a
-    /// tombstone.
+    /// Answer a probe. `to` need not be a member. A prober that our table lists as dead is notified of that, too. If
+    /// the prober has been dead for so long that only a tombstone remains, it is notified only with `reports_death`.
     Ack { to: SocketAddr, asker: Asker, seq: SeqNo, reports_death: bool },
     /// Forward the ack of an indirect probe to its requester.
     RelayedAck { to: SocketAddr, seq: SeqNo },
     /// Tell a requester that the target did not answer.
     Nack { to: SocketAddr, seq: SeqNo },
-    /// A gossip tick's datagram.
+    /// Send the datagram of a gossip tick.
     Gossip { to: MemberId, load: Load },
-    /// A rumour along links.
+    /// Forward a rumour along a set of links.
     Forward { rumor: Arc<Rumor>, to: LinkSet, off_tree: bool },
-    /// A new rumour to a random member.
+    /// Send a new rumour to a random member.
     Push { to: MemberId, rumor: Arc<Rumor> },
-    /// A rumour to a member that asked for it.
+    /// Send a rumour to a member that requested it.
     Supply { to: MemberId, rumor: Arc<Rumor>, off_tree: bool },
-    /// A rumour to the plain members for which this node is a proxy, from index `next` on, but not back to its sender.
+    /// Send a rumour to the plain memberlist members that this node serves as their proxy, starting at index `next`.
+    /// Skip `except`, from which the rumour came.
     Plain { rumor: Arc<Rumor>, except: Option<MemberId>, next: usize },
-    /// Repeat messages to a plain member at a tick, from index `next` on.
+    /// Retransmit rumours to a plain memberlist member at a gossip tick, starting at index `next`.
     Repeat { to: MemberId, repeats: Arc<[Repeat]>, next: usize },
-    /// Ask an unknown address for the name of its member.
+    /// Ask the node at an unknown address for its name.
     QueryName { to: SocketAddr },
-    /// Control messages of the overlay.
+    /// Send the pending control messages about rumours and links, such as IHAVE and PRUNE.
     Control { to: SocketAddr },
-    /// A message of the discovery of nearby members.
+    /// Send a message that serves to discover nearby members.
     Nearby { to: MemberId, message: Bytes },
-    /// A message for one member.
+    /// Send a direct message to one member.
     Direct { to: MemberId, message: Bytes },
     /// Open a stream.
     Connect { stream: StreamId, to: SocketAddr },
@@ -75,7 +83,7 @@ impl Intent {
     }
 }
 
-/// Kind of news in a datagram.
+/// The content of a gossip datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Load {
     /// Membership updates.
@@ -86,15 +94,15 @@ pub(crate) enum Load {
     Both,
 }
 
-/// Intents in order. Stream actions are always taken: each stream has few, and streams are
-/// limited in number.
+/// A FIFO queue of intents. Only datagrams count towards its limit. Stream actions are never dropped, and need no limit
+/// because the number of streams is bounded and each stream has few pending actions.
 #[derive(Debug, Default)]
 pub(crate) struct Outbox {
     intents: VecDeque<Intent>,
     datagrams: usize,
 }
 
-/// The outbox is full; this datagram is dropped.
+/// The error for a datagram that was dropped because the outbox is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Overflow;
 

@@ -1,4 +1,4 @@
-//! Outputs of a node to its runtime.
+//! The actions that a node requests from its runtime, which is the code that owns the sockets and the clock.
 
 use core::net::SocketAddr;
 
@@ -6,7 +6,9 @@ use crate::event::Event;
 use crate::identity::StreamId;
 use crate::time::Instant;
 
-/// Action requested from the runtime. It borrows nothing: carry it out, then poll again.
+/// An action that the runtime must perform. Perform the action, then poll the node again.
+///
+/// `buf` below is the buffer that you passed to `poll_output`. A *stream* is a TCP connection.
 #[derive(Debug)]
 #[must_use]
 pub enum Output {
@@ -14,32 +16,33 @@ pub enum Output {
     Send {
         /// Destination address.
         to: SocketAddr,
-        /// Bytes of the buffer.
+        /// Number of bytes to send from the buffer.
         len: usize,
     },
-    /// Open a stream; answer with [`StreamInput::Connected`](crate::StreamInput::Connected) or [`StreamInput::Failed`](crate::StreamInput::Failed).
+    /// Open a stream. Report the result with [`StreamInput::Connected`](crate::StreamInput::Connected) or
+    /// [`StreamInput::Failed`](crate::StreamInput::Failed).
     Connect {
         /// Id of the new stream.
         stream: StreamId,
         /// Destination address.
         to: SocketAddr,
     },
-    /// Write `buf[..len]` to a stream; answer with [`StreamInput::Written`](crate::StreamInput::Written) when all of it has
-    /// been taken. No other write comes for the stream until then.
+    /// Write `buf[..len]` to a stream, and report [`StreamInput::Written`](crate::StreamInput::Written) once the socket
+    /// has accepted all bytes. Until then, the node requests no further write on this stream.
     Write {
         /// Id of the stream.
         stream: StreamId,
-        /// Bytes of the buffer.
+        /// Number of bytes to write from the buffer.
         len: usize,
     },
-    /// Close a stream after what was written has been sent. The id means nothing from here on.
+    /// Flush and close a stream. Its id is invalid from now on.
     Close {
         /// Id of the stream.
         stream: StreamId,
     },
-    /// Something for the application.
+    /// Deliver an event to the application.
     Event(Event),
-    /// Nothing is left to do. Wake the node with [`Node::handle_tick`](crate::Node::handle_tick) no later than this; `None`
-    /// asks for no wake-up.
+    /// No more actions are pending. Call [`Node::handle_tick`](crate::Node::handle_tick) no later than this time.
+    /// `None` means that the node needs no wake-up.
     Timer(Option<Instant>),
 }

@@ -1,4 +1,5 @@
-//! Layers around messages: added to outgoing data, removed from incoming data.
+//! Applies a node's settings to the *layers* around its messages: the cluster's label, encryption (*sealing*), the
+//! checksum and compression. The formats themselves are in `wire::packet` and `wire::stream`.
 
 use alloc::vec::Vec;
 
@@ -12,7 +13,7 @@ use crate::wire::packet::{
 };
 use crate::wire::stream::{FRAME_HEADER, FRAME_LEN_MAX, Layers, frame};
 
-/// Whether a message bears the cluster's label. While a running cluster gets a label, some messages lack it.
+/// Whether a message carries the cluster's label. While a label is being added to a running cluster, some do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Label {
     Present,
@@ -20,12 +21,12 @@ pub(crate) enum Label {
 }
 
 impl Label {
-    /// Label of outgoing messages.
+    /// Returns whether outgoing messages carry the label.
     pub(crate) fn sent(params: &Params) -> Self {
         if params.label_outgoing { Self::Present } else { Self::Absent }
     }
 
-    /// Label expected in a datagram or a stream that begins with these bytes.
+    /// Returns whether a datagram or stream that begins with `bytes` must carry the label.
     pub(crate) fn received(params: &Params, bytes: &[u8]) -> Self {
         let has_one = bytes.first() == Some(&MessageType::HAS_LABEL.0);
         if params.label_incoming || has_one { Self::Present } else { Self::Absent }
@@ -54,7 +55,7 @@ impl Packing {
         Self { keyring, nonce_rng, opener: Opener::default(), packed: Vec::new() }
     }
 
-    /// Protection required of incoming datagrams and streams.
+    /// Returns the label and keys against which incoming datagrams and streams are checked.
     pub(crate) fn protection<'a>(&'a self, params: &'a Params, label: Label) -> Protection<'a> {
         Protection {
             label: label.bytes(params),
@@ -63,7 +64,7 @@ impl Packing {
         }
     }
 
-    /// Returns whether all messages are encrypted, both sent and accepted ones.
+    /// Returns whether the node encrypts all outgoing messages and also rejects incoming plaintext.
     pub(crate) fn is_sealed(&self, params: &Params) -> bool {
         params.verify_incoming && self.seal_version(params).is_some()
     }
@@ -76,8 +77,8 @@ impl Packing {
 
     // ── Datagrams ───────────────────────────────────────────────────────────────────────────────
 
-    /// Bytes of a datagram with one message beyond the message itself. The message counts as a part of a compound, as
-    /// in memberlist's budget.
+    /// Returns the bytes that the layers add to a datagram with one message. As in memberlist, this includes the
+    /// headers of a compound message, even though a single message does not need them.
     pub(crate) fn datagram_overhead(&self, params: &Params) -> usize {
         packet::label_overhead(Label::sent(params).bytes(params))
             + self.seal_version(params).map_or(0, Version::overhead)
@@ -99,7 +100,7 @@ impl Packing {
         }
     }
 
-    /// Completes what a [`writer`](Self::writer) wrote. Returns the length of the datagram.
+    /// Compresses and encrypts a datagram that was started with [`writer`](Self::writer). Returns its final length.
     pub(crate) fn finish(&mut self, params: &Params, writer: &mut PacketWriter<'_>) -> usize {
         let nonce = self.seal_version(params).map(|_| self.nonce_rng.bytes());
         writer.complete(Finish {
@@ -110,8 +111,8 @@ impl Packing {
 
     // ── Streams ─────────────────────────────────────────────────────────────────────────────────
 
-    /// Returns the longest message that takes at most `bytes_max` bytes on a stream and fits the frames that peers
-    /// accept.
+    /// Returns the maximum length of a message that, with its layers, takes at most `bytes_max` bytes on a stream. The
+    /// result also respects the peers' limit on encrypted frames.
     pub(crate) fn stream_room(&self, params: &Params, bytes_max: usize) -> usize {
         let bytes_max = bytes_max - packet::label_overhead(&params.label);
         self.seal_version(params).map_or(bytes_max, |version| {
@@ -119,7 +120,7 @@ impl Packing {
         })
     }
 
-    /// Encodes a request: the label, and the message in its layers.
+    /// Encodes a request for a stream: the label, followed by the compressed and encrypted message.
     pub(crate) fn request(&mut self, params: &Params, message: Vec<u8>) -> Vec<u8> {
         let sent = Label::sent(params);
         let frame = self.answer(params, sent, message);
@@ -134,13 +135,13 @@ impl Packing {
         bytes
     }
 
-    /// Encodes an answer: the message in its layers. An answer has no label, but its encryption depends on that of the
-    /// request.
+    /// Encodes an answer for a stream. An answer is sent without a label, but its encryption authenticates the label of
+    /// the request, which `label` specifies.
     pub(crate) fn answer(&mut self, params: &Params, label: Label, message: Vec<u8>) -> Vec<u8> {
         self.frame(params, label, message, params.compression)
     }
 
-    /// Puts a message into its layers, for a stream whose request has this label.
+    /// Compresses and encrypts a message. `label` says whether the request on this stream carried the label.
     pub(crate) fn frame(
         &mut self,
         params: &Params,

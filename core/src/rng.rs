@@ -1,32 +1,33 @@
 //! Random number generators, all derived from one 32-byte seed.
 //!
-//! A child is the same ChaCha8 key with another stream number, so that more draws in a part of the node (say, another
-//! probe) never shift the draws of other parts. AES-GCM nonces come from a separate child for the same reason.
+//! Each purpose has its own *child* generator. All children use the seed as their ChaCha8 key, with different stream
+//! numbers. An extra draw for one purpose, such as one more probe or AES-GCM nonce, therefore never changes the numbers
+//! that the other purposes get.
 
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng as _, SeedableRng};
 
-/// Purpose of a child stream. The discriminant is the ChaCha stream number.
+/// The purpose of a child generator. The discriminant is the ChaCha stream number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u64)]
 pub(crate) enum RngStream {
-    /// Members to probe and to ask, and the phases of the periodic actions.
+    /// The choice of members for direct and indirect probes, and the initial delays of periodic actions.
     Membership = 1,
     /// Targets of gossip ticks.
     Gossip = 2,
-    /// The keys of hash tables whose keys a peer supplies.
+    /// The secret keys of the hash functions for tables that peers can fill.
     HashKeys = 3,
     /// Partners of push/pulls, and the pauses between attempts to join.
     PushPull = 4,
     /// The nonces of encrypted datagrams and streams.
     Nonces = 5,
-    /// Lost peers to search for, and the times of the searches.
+    /// The choice and timing of attempts to reconnect to dead peers.
     Healing = 6,
-    /// Direction in which two nodes at the same position separate.
+    /// The direction in which a network coordinate moves when two nodes have the same position.
     Coordinates = 7,
     /// The key of the hash for addresses.
     AddrKeys = 8,
-    /// The relay route's feed, tickets and choices.
+    /// The ids and the choices of relays for relayed broadcasts.
     Relay = 9,
 }
 
@@ -79,7 +80,7 @@ impl Rng {
         core::time::Duration::from_micros(self.below(micros) as u64)
     }
 
-    /// Fisher-Yates: every order is equally likely.
+    /// Shuffles `items` with the Fisher-Yates algorithm, so that every order is equally likely.
     pub(crate) fn shuffle<T>(&mut self, items: &mut [T]) {
         for last in (1..items.len()).rev() {
             items.swap(last, self.below(last + 1));
@@ -97,7 +98,8 @@ pub(crate) struct Rngs {
 }
 
 impl Rngs {
-    /// Creates the generators. `membership` is passed in because building the member table has used it.
+    /// Creates the generators. The caller passes `membership`, because it has already used that generator to build the
+    /// member table.
     pub(crate) fn new(seed: [u8; 32], membership: Rng) -> Self {
         Self {
             membership,

@@ -1,12 +1,11 @@
-//! Limits and timeouts by the size of the cluster, in integers.
+//! The limits and timeouts that scale with the size of the cluster (`docs/reference/protocol.md#formulas`).
 //!
-//! memberlist computes these with floating-point logarithms (`docs/reference/protocol.md#formulas`). Floats
-//! may differ between platforms, so this file computes the same values in fixed point. The tests
-//! hold every cluster size up to 2^20 against values that Go printed.
+//! memberlist computes them with floating-point logarithms, whose results may differ between platforms. This file
+//! computes the same values in fixed point. The tests compare them with Go's output for every cluster size up to 2^20.
 
 use core::time::Duration;
 
-/// `mult * ceil(log10(n + 1))`: how often a broadcast is sent in a cluster of `n` nodes.
+/// Returns how often a broadcast is sent in a cluster of `n` nodes: `mult * ceil(log10(n + 1))`.
 pub(crate) fn retransmit_limit(mult: u32, nodes: usize) -> u32 {
     let mut digits = 0_u32;
     let mut power = 1_u64;
@@ -17,15 +16,17 @@ pub(crate) fn retransmit_limit(mult: u32, nodes: usize) -> u32 {
     mult.saturating_mul(digits)
 }
 
-/// `mult * trunc(1000 * max(1, log10(max(1, n)))) * interval / 1000`: the shortest time that a
-/// member stays suspect in a cluster of `n` nodes.
+/// Returns the minimum suspicion timeout in a cluster of `n` nodes: `mult * max(1, log10(n)) * interval`. The logarithm
+/// is truncated to three decimal places.
 pub(crate) fn suspicion_timeout(mult: u32, nodes: usize, interval: Duration) -> Duration {
     let scale = milli_log10(nodes).max(1_000);
     interval.saturating_mul(mult).saturating_mul(scale) / 1_000
 }
 
-/// `n <= 32: interval; else interval * (ceil(log2(n) - 5) + 1)`: the pause between two push/pulls
-/// in a cluster of `n` nodes, so that their number in the cluster grows slower than `n`.
+/// Returns the interval between two push/pulls (exchanges of state) in a cluster of `n` nodes.
+///
+/// Up to 32 nodes, the result is `interval`. Each doubling of the cluster adds another `interval`, so that the
+/// cluster's total rate of push/pulls grows more slowly than `n`.
 pub(crate) fn push_pull_interval(interval: Duration, nodes: usize) -> Duration {
     const THRESHOLD: usize = 32;
     if nodes <= THRESHOLD {
@@ -35,8 +36,10 @@ pub(crate) fn push_pull_interval(interval: Duration, nodes: usize) -> Duration {
     interval.saturating_mul(ceil_log2 - THRESHOLD.ilog2() + 1)
 }
 
-/// Total duration of a suspicion after `confirmations` of `expected` independent accusers (Lifeguard §IV-B): from `max`
-/// down to `min` with the logarithm of their number, cut to whole milliseconds as memberlist does.
+/// Returns the total suspicion timeout after `confirmations` independent accusers have confirmed it (Lifeguard §IV-B).
+///
+/// The timeout falls logarithmically from `max`, and reaches `min` at `expected` confirmations. It is truncated to
+/// whole milliseconds, as in memberlist.
 pub(crate) fn confirmed_timeout(
     min: Duration,
     max: Duration,
@@ -55,12 +58,12 @@ pub(crate) fn confirmed_timeout(
     Duration::from_millis(millis).max(min)
 }
 
-/// `floor(1000 * log10(n))`, 0 for `n` of 0.
+/// Returns `floor(1000 * log10(nodes))`, or 0 if `nodes` is 0.
 fn milli_log10(nodes: usize) -> u32 {
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX).max(1);
     let exact = nodes.ilog10();
     if 10_u32.pow(exact) == nodes {
-        // The fixed-point product lies a hair below these whole numbers.
+        // For a power of ten, the fixed-point result is slightly too small and would be rounded down.
         return exact * 1_000;
     }
     /// `log10(2) * 2^64`.
@@ -69,7 +72,7 @@ fn milli_log10(nodes: usize) -> u32 {
     u32::try_from((scaled * 1_000) >> 64).unwrap_or(u32::MAX)
 }
 
-/// `log2(n) * 2^57` by repeated squaring: each squaring of a mantissa in [1, 2) yields one bit.
+/// Returns `log2(n) * 2^57`. Each squaring of the mantissa, which lies in [1, 2), yields one bit of the fraction.
 fn log2_q57(n: u32) -> u64 {
     const FRACTION_BITS: u32 = 57;
     let whole = n.max(1).ilog2();
@@ -120,8 +123,8 @@ mod tests {
         }
     }
 
-    /// CRC-32 (IEEE) over the little-endian u32 values that `suspicionTimeout(1, n, 1s)` of
-    /// memberlist's formula gives in Go, in milliseconds, for n = 0..=2^20.
+    /// The CRC-32 (IEEE) of Go's results for `suspicionTimeout(1, n, 1s)` with n = 0..=2^20. Each result is in
+    /// milliseconds, as a little-endian u32.
     #[test]
     fn suspicion_timeout_equals_go_for_every_cluster_size() {
         let mut crc = crc32fast::Hasher::new();
@@ -168,7 +171,8 @@ mod tests {
         assert!(suspicion_timeout(u32::MAX, usize::MAX, Duration::MAX) > Duration::from_secs(1));
     }
 
-    /// memberlist's cases: k = 3, 2 to 30 s; what remains of the total after the time that passed.
+    /// The cases of memberlist's test, with 3 expected confirmations and timeouts from 2 to 30 s. Each case gives the
+    /// time that remains after some time has elapsed.
     #[test]
     fn what_remains_of_a_suspicion_is_what_memberlist_computes() {
         let (min, max) = (2 * SECOND, 30 * SECOND);

@@ -1,16 +1,25 @@
-//! Counters of a node. Everything dropped has a counter here.
+//! The counters of a node. Every input or output that the node drops is counted here.
 
 use core::time::Duration;
 
-/// Plain counters since the node's start, and a few levels.
+/// Counters since the node's start, and two measurements of the runtime's lag.
+///
+/// The descriptions use these terms:
+///
+/// - A *statement* says that a member is alive, suspect, dead or has left.
+/// - A *rumour* is an application broadcast.
+/// - A *link* connects two *neighbours* that forward rumours to each other. It carries either whole payloads or only
+///   the ids of rumours. All links form the *overlay*, which members maintain with *control messages*.
+/// - On the *relay route*, rumours travel through relays instead of links, in fragments called *pieces*.
+/// - A *stream* is a TCP connection, and a *push/pull* is an exchange of state over a stream.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Stats {
-    /// Datagrams handed in.
+    /// Datagrams passed to the node.
     pub packets_received: u64,
     /// Bytes of UDP payload received.
     pub bytes_received: u64,
-    /// Datagrams handed out.
+    /// Datagrams that the node asked the runtime to send.
     pub packets_sent: u64,
     /// Bytes of UDP payload sent.
     pub bytes_sent: u64,
@@ -18,67 +27,67 @@ pub struct Stats {
     pub packets_refused: u64,
     /// Refused datagrams with another cluster's label.
     pub label_mismatches: u64,
-    /// Datagrams and streams that no installed key opens: another cluster's, or a key that was not
-    /// installed everywhere before it was used.
+    /// Datagrams and streams that no installed key could decrypt. They come from another cluster, or a key was used
+    /// before it was installed on all members.
     pub undecryptable: u64,
     /// Messages inside datagrams that could not be decoded or are not allowed there.
     pub messages_malformed: u64,
-    /// Parts that a compound announced and did not hold.
+    /// Messages that were missing from a truncated compound datagram.
     pub parts_cut_off: u64,
-    /// Statements about members that are invalid, or whose versions do not fit ours.
+    /// Statements rejected because they are invalid or have incompatible protocol versions.
     pub claims_refused: u64,
-    /// Statements about members with an implausibly high incarnation; they are ignored, and the member itself is asked.
+    /// Statements ignored because their incarnation is implausibly high. The node asks the member directly instead.
     pub implausible_incarnations: u64,
-    /// New members refused because of a full table, or of 16 members at the same address.
+    /// New members rejected because the member table is full, or because 16 members already have the same address.
     pub members_refused: u64,
-    /// Newcomers refused by the application, and repetitions of their statements.
+    /// Alive statements of newcomers that the application rejected, including repeated statements.
     pub joins_refused: u64,
     /// Merges that the application refused.
     pub merges_refused: u64,
-    /// Questions about newcomers and merges that the application did not answer in time.
+    /// Requests to approve a newcomer or a merge that the application did not answer in time.
     pub asks_expired: u64,
-    /// Newcomers and merges dropped because too many questions were open.
+    /// Newcomers and merges dropped because too many requests for approval were pending.
     pub asks_dropped: u64,
     /// Takeovers of a name that were delayed because its owner could still refute the leave message.
     pub takeovers_held: u64,
     /// Alive statements from or about addresses outside
     /// [`Config::allowed_networks`](crate::Config::allowed_networks).
     pub outsiders_refused: u64,
-    /// Statements that two nodes share a name.
+    /// Statements that revealed two nodes with the same name.
     pub conflicts: u64,
 
     /// Probes begun.
     pub probes: u64,
     /// Probes that nobody answered.
     pub probes_failed: u64,
-    /// Probes that a member answered over a stream only: datagrams to or from it are lost.
+    /// Probes that were answered only over a stream, which means that datagrams to or from the member are being lost.
     pub probes_by_stream_only: u64,
-    /// Times that datagrams or streams began or ceased to get through to a member.
+    /// Times that a member became reachable or unreachable over UDP or TCP.
     pub reach_changes: u64,
-    /// Acks and nacks that answer nothing outstanding.
+    /// Acks and nacks that match no pending probe.
     pub acks_unmatched: u64,
     /// Coordinates in acks that are malformed or out of range, or that arrived after more than 10 s.
     pub coordinates_refused: u64,
-    /// Number of restarts of this node's coordinate, after coordinates of other members led it too far out.
+    /// Resets of this node's network coordinate, after other members' coordinates had pushed it out of range.
     pub coordinate_resets: u64,
-    /// Pings for another name; they get no answer.
+    /// Pings ignored because they were addressed to another name.
     pub pings_for_others: u64,
-    /// Pings and requests to probe that were not answered because their datagram had reached its limit of answers.
+    /// Pings and requests for indirect probes that were ignored because one datagram contained too many of them.
     pub questions_ignored: u64,
     /// Accepted requests for an indirect probe.
     pub relays: u64,
-    /// Requests to probe that were refused: not about a known member, or too many at once.
+    /// Requests for an indirect probe that were rejected because the target is unknown or too many were in progress.
     pub relays_refused: u64,
-    /// Times that this node refuted.
+    /// Times that this node refuted a statement about itself.
     pub refutations: u64,
     /// Refutations that were repeated for a member that had not received them.
     pub refutations_repeated: u64,
-    /// Suspicions that ran out here.
+    /// Suspicions that timed out on this node.
     pub suspicions_expired: u64,
-    /// Expired suspicions with fewer accusers than expected: this node may be at fault.
+    /// Suspicions that timed out with fewer accusers than expected. A high count suggests that this node is at fault.
     pub suspicions_expired_lonely: u64,
 
-    /// Rumours started here.
+    /// Rumours that this node started.
     pub rumors_started: u64,
     /// Rumours received for the first time.
     pub rumors_received: u64,
@@ -87,60 +96,63 @@ pub struct Stats {
     /// Received rumours whose age showed that they were started before this node joined; see
     /// [`Node::is_replayed`](crate::Node::is_replayed).
     pub rumors_replayed: u64,
-    /// Rumours of an earlier boot of this node that came back, and were not reported to the application. They count as
-    /// duplicates, too.
+    /// Rumours that this node had started before a restart and then received again. They are not reported to the
+    /// application, and also count as duplicates.
     pub own_rumors_ignored: u64,
     /// Signs that an earlier boot had this node's boot epoch; see
     /// [`EventKind::BootEpochReused`](crate::EventKind::BootEpochReused).
     pub boot_epoch_reuses: u64,
-    /// Copies sent by the gossip tick.
+    /// Copies of rumours sent at gossip ticks.
     pub rumor_copies_tick: u64,
-    /// Copies forwarded at once.
+    /// Copies of rumours forwarded immediately.
     pub rumor_copies_forwarded: u64,
-    /// Copies that rode on probes, acks and the like.
+    /// Copies of rumours piggybacked on probes, acks and other datagrams.
     pub rumor_copies_piggybacked: u64,
-    /// Copies sent on request along a link, streams included.
+    /// Copies of rumours sent to a neighbour on request, in a datagram or over a stream.
     pub rumor_copies_grafted: u64,
-    /// Copies sent on request of members without a link, and to plain members whose proxies had died.
+    /// Copies of rumours sent on request outside links. Includes copies for plain memberlist members whose usual
+    /// suppliers (their *proxies*) had died.
     pub rumor_copies_pulled: u64,
     /// Datagrams with control messages of the overlay.
     pub control_sent: u64,
-    /// Bytes of UDP payload in these datagrams.
+    /// Bytes of UDP payload in the datagrams that `control_sent` counts.
     pub control_bytes_sent: u64,
     /// Control messages from non-members, or that this node's mode does not use.
     pub controls_refused: u64,
-    /// Control messages dropped because their queue was full. Repair makes up for them.
+    /// Control messages dropped because their queue was full. The periodic repair of rumours compensates for them.
     pub controls_dropped: u64,
-    /// Ids, requests and control messages of the overlay that were dropped because a member had used up its share of a
-    /// common limit. Repair makes up for that.
+    /// Ids, requests and control messages dropped because one member had exhausted its quota of a shared queue. The
+    /// periodic repair of rumours compensates for them.
     pub shares_spent: u64,
-    /// Links that began to carry payloads, or ids only, in some tree.
+    /// Times that a link switched between carrying payloads and carrying only ids, in any broadcast tree.
     pub eager_flips: u64,
-    /// Payloads asked for along a link because only the id had come.
+    /// GRAFT messages sent: requests for a payload of which a neighbour had sent only the id.
     pub grafts_sent: u64,
-    /// Members asked to send no more payloads of a tree: they brought a duplicate, or another link is faster.
+    /// PRUNE messages sent: requests that a neighbour stop sending the payloads of a tree. The neighbour had delivered
+    /// a duplicate, or another link is faster.
     pub prunes_sent: u64,
-    /// Links taken into a tree because they were faster.
+    /// Links that replaced a slower link in a broadcast tree.
     pub swaps: u64,
-    /// Neighbours informed in time that a large payload is not needed.
+    /// Large payloads that this node declined in time, before a neighbour sent them.
     pub payloads_declined: u64,
     /// Payloads requested from members other than neighbours.
     pub pulls_sent: u64,
-    /// Requests for payloads that are no longer cached, that found the queue of requests full, or that waited for 2 s.
+    /// Requests for payloads that this node did not serve. The payload had left the cache, the queue of requests was
+    /// full, or the request had waited for 2 s.
     pub pulls_unanswered: u64,
-    /// Rumours known by id that nobody sent. Digests may name them again.
+    /// Rumours whose id was announced but whose payload never arrived. A later announcement can start a new attempt.
     pub rumors_given_up: u64,
-    /// Links with near members that began or ended.
+    /// Links to nearby members that were established or closed.
     pub links_changed: u64,
-    /// Links that did not answer and carry ids only since.
+    /// Links that were switched to carrying only ids because the neighbour stopped answering.
     pub links_silenced: u64,
-    /// Rumours not passed on: no room in the queue, too large for our datagrams, or no recipient
-    /// that understands them.
+    /// Rumours that were not forwarded. The queue was full, the rumour did not fit in a datagram, or no recipient could
+    /// understand it.
     pub rumors_dropped: u64,
-    /// Rumours not sent to the end because a newer rumour on the same topic replaced them, or the application withdrew
-    /// them.
+    /// Rumours removed from the queue early, because a newer rumour on the same topic replaced them or the application
+    /// withdrew them.
     pub rumors_replaced: u64,
-    /// Broadcasts of other members that this node knows of and has given up; see
+    /// Broadcasts of other members that this node missed and has stopped requesting; see
     /// [`EventKind::RumorsMissed`](crate::EventKind::RumorsMissed).
     pub rumors_missed: u64,
     /// Pieces of broadcasts sent on the relay route, retransmissions included.
@@ -159,19 +171,20 @@ pub struct Stats {
     pub query_answers_dropped: u64,
     /// Membership updates dropped for lack of room.
     pub updates_dropped: u64,
-    /// Membership updates that were not gossiped to the end, because exchanges of differences spread so many faster.
+    /// Membership updates removed from the gossip queue early. During mass changes, exchanging the differences between
+    /// member tables spreads the updates faster than gossip.
     pub updates_shed: u64,
-    /// User messages whose envelope is unknown or malformed.
+    /// User messages whose Rumormill header is malformed or of an unknown kind.
     pub envelopes_refused: u64,
 
-    /// Datagrams not sent because even their first message does not fit: names or a label too long for
+    /// Datagrams not sent because even their first message did not fit. The names or the label are too long for
     /// `packet_size_max`.
     pub packets_unfit: u64,
     /// Datagrams that were not sent because too many were pending.
     pub outbox_overflows: u64,
     /// Events dropped because nobody polled them.
     pub events_dropped: u64,
-    /// Addresses to join that were refused because the maximum number of seeds is pending.
+    /// Seed addresses rejected because the maximum number of joins was already pending.
     pub seeds_refused: u64,
     /// Streams opened and accepted.
     pub streams: u64,
@@ -195,22 +208,21 @@ pub struct Stats {
     pub heals_answered: u64,
     /// Push/pulls that this node answered.
     pub push_pulls_served: u64,
-    /// Exchanges in which this node asked only for the difference between member tables, and got the answer.
+    /// Completed push/pulls in which this node requested only the differences between the member tables.
     pub differences_pulled: u64,
-    /// Requests for such a difference that this node answered.
+    /// Requests for the differences between member tables that this node answered.
     pub differences_served: u64,
-    /// Halves of push/pulls that went out without the application's state because it is longer than
-    /// peers accept.
+    /// Push/pull messages sent without the application's state, because the state is longer than peers accept.
     pub channel_states_unsent: u64,
-    /// Push/pulls refused because protocol versions do not fit together.
+    /// Push/pulls rejected because of incompatible protocol versions.
     pub push_pulls_incompatible: u64,
 
-    /// Calls with a `now` before that of an earlier call.
+    /// Calls whose `now` was earlier than the `now` of a previous call.
     pub clock_regressions: u64,
-    /// Pauses of the process for longer than `probe_timeout`: its host or its runtime is overloaded.
+    /// Times that the process was paused for longer than `probe_timeout`, a sign of an overloaded host or runtime.
     pub pauses: u64,
-    /// Delay of the runtime at the last deadline that passed.
+    /// Time by which the runtime was late for the node's most recent deadline.
     pub lag: Duration,
-    /// The longest such delay.
+    /// The maximum of `lag` so far.
     pub lag_max: Duration,
 }

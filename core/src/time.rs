@@ -1,7 +1,7 @@
-//! Time as the core sees it: microseconds since a start that the runtime chose.
+//! The node's representation of time: microseconds since a starting point that the runtime chooses.
 //!
-//! There is no `now()` here. Time enters through the `now` argument of the methods of [`Node`](crate::Node) and nowhere
-//! else.
+//! This crate never reads a clock. The caller passes the time as the `now` argument of the methods of
+//! [`Node`](crate::Node).
 
 #[cfg(feature = "std")]
 mod std_clock;
@@ -10,7 +10,7 @@ use core::fmt;
 use core::ops::{Add, AddAssign};
 use core::time::Duration;
 
-/// A point in time: microseconds since an arbitrary start, the same for all calls on one node.
+/// A point in time, in microseconds since an arbitrary start. All calls on one node must use the same start.
 ///
 /// Arithmetic saturates: a deadline that lies beyond the representable range (584 000 years)
 /// never comes due, and an earlier instant minus a later one is zero.
@@ -30,7 +30,7 @@ impl Instant {
     /// The start itself.
     pub const ZERO: Self = Self(0);
 
-    /// The end of time, which does not come.
+    /// The largest instant. A deadline with this value never expires.
     pub(crate) const NEVER: Self = Self(u64::MAX);
 
     /// The instant `micros` microseconds after the start.
@@ -45,8 +45,8 @@ impl Instant {
         self.0
     }
 
-    /// First of several optional deadlines. Some twenty are compared after each packet, so they are handled as plain
-    /// numbers.
+    /// Returns the earliest of several optional deadlines. About twenty deadlines are compared after each packet, so
+    /// `None` is mapped to `NEVER` to allow plain integer comparisons.
     #[inline(always)]
     pub(crate) fn first(deadlines: impl IntoIterator<Item = Option<Self>>) -> Option<Self> {
         let or_never = |at: Option<Self>| at.unwrap_or(Self::NEVER);
@@ -54,7 +54,7 @@ impl Instant {
         (first != Self::NEVER).then_some(first)
     }
 
-    /// The instant so long before this one, but not before the start.
+    /// Subtracts `duration` from this instant, saturating at `ZERO`.
     pub(crate) fn before(self, duration: Duration) -> Self {
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         Self(self.0.saturating_sub(micros))

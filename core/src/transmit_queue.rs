@@ -1,9 +1,13 @@
-//! The transmit-limited queue (SWIM §4.1, `docs/reference/protocol.md#news`).
+//! The gossip queue, which sends each entry a limited number of times (SWIM §4.1, `docs/reference/protocol.md#news`).
 //!
-//! The least often sent entry goes first, then the longest, then the newest; each entry is sent a limited number of
-//! times. Copies for recipients that may be dead are counted separately: in memberlist they use up the limit, so that
-//! with a few dead members no live one may get the entry. An entry with a key replaces the queued entry of the same
-//! key. All operations cost O(log n) per entry touched, and the bytes are bounded.
+//! To fill a datagram, the caller *collects* entries: the queue offers them one by one, and the caller takes or skips
+//! each. The entry with the fewest transmissions is offered first. Ties go to the longest entry, then to the newest.
+//!
+//! Transmissions to recipients that may be dead are counted separately. In memberlist they count towards the normal
+//! limit, so an entry can use up all its transmissions on dead members and never reach a live one.
+//!
+//! A new entry replaces the queued entry with the same key. The total size of the entries is bounded, and every
+//! operation costs O(log n) per entry that it touches.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -12,7 +16,7 @@ use core::ops::Bound;
 
 use crate::wire::packet::PacketWriter;
 
-/// Order of an entry: urgent ones first, then ascending by transmits, then the longest, then the newest.
+/// The sort key of an entry: urgent entries first, then the fewest transmissions, then the longest, then the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     priority: Priority,
@@ -21,7 +25,7 @@ struct Rank {
     id: Reverse<u64>,
 }
 
-/// Priority of an entry: urgent entries precede all others until sent often enough.
+/// The priority of an entry. An urgent entry precedes all normal entries for as long as it is queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Priority {
     Urgent,
@@ -36,42 +40,42 @@ struct QueueEntry<T, K> {
     item: T,
 }
 
-/// Counter that a collection increments.
+/// Selects which transmission counter `collect` increments.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Account {
-    /// The regular budget: the recipient is believed alive.
+    /// The normal counter, for a recipient that is believed to be alive. An entry that reaches the limit is removed.
     Budget,
-    /// A separate counter with the same limit, for recipients that may be dead. An entry at that limit waits for other
-    /// recipients.
+    /// A separate counter with the same limit, for recipients that may be dead. An entry that reaches this limit stays
+    /// queued for live recipients.
     MaybeDead,
 }
 
-/// Outcome of offering an entry.
+/// The caller's decision about an entry that `collect` offered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Offer {
     /// The entry was sent.
     Taken,
-    /// Not for this recipient; the entry stays as it is.
+    /// The entry is not for this recipient, and stays in the queue.
     Skipped,
-    /// The entry stays as it is, and the collection ends.
+    /// The entry stays in the queue, and no further entries are offered.
     Stop,
     /// The entry is removed unsent.
     Drop,
 }
 
-/// Result of a collection: number of entries sent, and the room left.
+/// The result of `collect`: the number of entries taken, and the remaining budget in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Collection {
     pub(crate) taken: usize,
     pub(crate) budget: usize,
 }
 
-/// Items with a length in bytes, to be sent a limited number of times each.
+/// A priority queue of items, each of which is sent a limited number of times.
 #[derive(Debug)]
 pub(crate) struct TransmitQueue<T, K = u64> {
     entries: BTreeMap<Rank, QueueEntry<T, K>>,
     keyed: BTreeMap<K, Rank>,
-    /// Entries sent in the current collection, kept for its allocation.
+    /// Scratch space for the entries taken during `collect`. It is a field so that its allocation is reused.
     collected: Vec<(Rank, QueueEntry<T, K>)>,
     next_id: u64,
     bytes: usize,
@@ -113,15 +117,17 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         self.keyed.contains_key(&key)
     }
 
-    /// Queues an item of `len` bytes that was sent `transmits` times already, in place of the entry with the same key.
-    /// Returns the number of entries dropped to stay within the byte limit: first the most often sent, then the
-    /// shortest, then the oldest.
+    /// Queues an item of `len` bytes that has already been sent `transmits` times. Replaces any entry with the same
+    /// key.
+    ///
+    /// Returns the number of entries that were evicted to stay within the byte limit. Eviction starts with the entry
+    /// that would be sent last.
     #[must_use = "dropped entries are counted"]
     pub(crate) fn insert(&mut self, key: Option<K>, len: usize, item: T, transmits: u32) -> usize {
         self.insert_with(Priority::Normal, key, len, item, transmits)
     }
 
-    /// As [`insert`](Self::insert), for an entry that goes before all others.
+    /// Like [`insert`](Self::insert), but the entry is sent before all normal entries.
     #[must_use = "dropped entries are counted"]
     pub(crate) fn insert_urgent(&mut self, key: K, len: usize, item: T) -> usize {
         self.insert_with(Priority::Urgent, Some(key), len, item, 0)
@@ -151,7 +157,7 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         dropped
     }
 
-    /// Drops the entries that would be sent last, until `len` remain. Returns how many.
+    /// Drops the entries that would be sent last, until `len` entries remain. Returns the number of dropped entries.
     pub(crate) fn truncate(&mut self, len: usize) -> usize {
         let surplus = self.len().saturating_sub(len);
         for _ in 0..surplus {
@@ -162,13 +168,13 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         surplus
     }
 
-    /// Removes the entry of a key; `false` if there is none.
+    /// Removes the entry with this key. Returns `false` if there is no such entry.
     pub(crate) fn remove(&mut self, key: K) -> bool {
         let rank = self.keyed.get(&key).copied();
         rank.is_some_and(|rank| self.take(rank).is_some())
     }
 
-    /// Drops the entries that `keep` does not name. Returns how many.
+    /// Drops the entries for which `keep` returns false. Returns the number of dropped entries.
     pub(crate) fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) -> usize {
         let unwanted = self.entries.iter().filter(|(_, entry)| !keep(&entry.item));
         let unwanted: Vec<Rank> = unwanted.map(|(&rank, _)| rank).collect();
@@ -178,9 +184,10 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         unwanted.len()
     }
 
-    /// Offers entries that fit `budget` bytes, each costing `overhead` more than its length, and counts a transmission
-    /// for each entry taken, as `account` says. An entry is offered at most once per call and dropped after `limit`
-    /// transmissions.
+    /// Calls `offer` for each entry, in order, that still fits in `budget` bytes.
+    ///
+    /// A taken entry uses its length plus `overhead` bytes of the budget, and the counter that `account` selects is
+    /// incremented. An entry is offered at most once per call, and is removed after `limit` normal transmissions.
     pub(crate) fn collect(
         &mut self,
         mut budget: usize,
@@ -208,7 +215,7 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
             }
             budget -= overhead + rank.len.0;
             taken += 1;
-            // Most entries are reinserted below, so their bytes and keys stay counted.
+            // Most entries are reinserted below, so leave `self.bytes` and `self.keyed` unchanged for now.
             if let Some(entry) = self.entries.remove(&rank) {
                 self.collected.push((rank, entry));
             }
@@ -234,8 +241,10 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         Collection { taken, budget }
     }
 
-    /// First entry after `from` whose length fits. Tiers are walked in order; inside a tier the longer entries come
-    /// first, so all that do not fit are skipped in a single step.
+    /// Returns the first entry after `from` that fits in the budget.
+    ///
+    /// Entries with the same priority and number of transmissions are sorted by descending length. One lookup therefore
+    /// skips all entries of such a group that are too long.
     fn next_fitting(&self, mut from: Bound<Rank>, budget: usize, overhead: usize) -> Option<Rank> {
         let len_max = Reverse(budget.checked_sub(overhead)?);
         loop {
@@ -262,7 +271,7 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         Some(entry)
     }
 
-    /// Removes an entry from the counters after its removal from the queue.
+    /// Updates `bytes` and `keyed` for an entry that has been removed from `entries`.
     fn forget(&mut self, rank: Rank, entry: &QueueEntry<T, K>) {
         self.bytes -= rank.len.0;
         if let Some(key) = entry.key {
@@ -270,7 +279,7 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
         }
     }
 
-    /// Puts an entry back that is still counted.
+    /// Reinserts an entry that `collect` took out. The entry is still included in `bytes` and `keyed`.
     fn put_back(&mut self, rank: Rank, entry: QueueEntry<T, K>) {
         if let Some(index) = entry.key.and_then(|key| self.keyed.get_mut(&key)) {
             *index = rank;
@@ -289,7 +298,8 @@ impl<T, K: Copy + Ord> TransmitQueue<T, K> {
     }
 }
 
-/// Returns the outcome of an attempt to write an entry into a datagram.
+/// Converts the result of writing an entry into an `Offer`. A failed write stops the collection if the datagram is
+/// full.
 pub(crate) fn offer(written: bool, writer: &PacketWriter<'_>) -> Offer {
     match written {
         true => Offer::Taken,
@@ -454,7 +464,7 @@ mod tests {
         queue.check();
     }
 
-    /// The rule of `docs/reference/protocol.md#news`, word by word, on a plain list.
+    /// A literal implementation of the rule in `docs/reference/protocol.md#news`, on a plain list.
     #[derive(Default)]
     struct Oracle(Vec<(u32, usize, u64)>);
 

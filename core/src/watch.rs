@@ -1,4 +1,4 @@
-//! Watching for changes among the members with a tag.
+//! Detects changes in the set of live members that have a given tag.
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -6,8 +6,9 @@ use alloc::vec::Vec;
 use crate::Node;
 use crate::membership::member::OwnedMember;
 
-/// Observer of the members with a tag. It calls no function of yours: pass the node after each turn of a loop, or after
-/// each event.
+/// A watcher of the live members that have a given tag.
+///
+/// A watch has no callback. Call [`look`](Self::look) after each event, or in each iteration of your event loop.
 ///
 /// ```
 /// # use rumormill::{BootEpoch, Config, Identity, Incarnation, Instant, Node, NodeName, Params, Watch};
@@ -29,7 +30,7 @@ use crate::membership::member::OwnedMember;
 pub struct Watch {
     key: String,
     value: String,
-    /// The version of the node's members at the last look; `None` before the first.
+    /// The version of the node's member table at the last call of `look`, or `None` before the first call.
     version: Option<u64>,
     /// The list that was returned last.
     members: Vec<OwnedMember>,
@@ -42,11 +43,13 @@ impl Watch {
         Self { key: key.into(), value: value.into(), version: None, members: Vec::new() }
     }
 
-    /// All live members with the tag, including this one, in the order of their names, if the list has changed: at the
-    /// first call, and after a member came, went, moved or changed its tags. A suspicion is no change, and after the
-    /// node leaves there are none.
+    /// Returns the live members that have the tag, sorted by name, if that list has changed since the last call.
     ///
-    /// Show it the same node each time. While nothing happens to the members, a look compares two numbers.
+    /// The first call returns the list in any case. The list includes the local node if it has the tag. It changes when
+    /// a member joins, goes away, changes its address or changes its tags, but not when a member is suspected. Once the
+    /// local node has left, the method always returns `None`.
+    ///
+    /// Always pass the same node. The call is cheap while the membership is unchanged: it compares two numbers.
     pub fn look(&mut self, node: &Node) -> Option<&[OwnedMember]> {
         let is_first = self.version.is_none();
         let version = Some(node.members_version());
@@ -62,7 +65,8 @@ impl Watch {
     }
 }
 
-/// Compares tags, not the meta, because the meta changes with each boot.
+/// Compares two members by name, address and tags. The raw metadata is not compared, because it changes at each
+/// restart.
 fn is_unchanged(new: &OwnedMember, old: &OwnedMember) -> bool {
     new.name == old.name && new.addr == old.addr && new.tags().iter().eq(old.tags().iter())
 }

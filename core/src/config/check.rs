@@ -1,4 +1,4 @@
-//! The rules that turn a [`Config`] into [`Params`].
+//! Validation of a node's settings: turns a [`Config`] into [`Params`], or reports the first invalid setting.
 
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -14,7 +14,7 @@ use crate::wire::{self, packet};
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum ConfigError {
-    /// The direct probe must leave time for the indirect one.
+    /// `probe_timeout` is not shorter than `probe_interval`, which leaves no time for indirect probes.
     #[error("probe_timeout ({timeout:?}) must be below probe_interval ({interval:?})")]
     ProbeTimeoutNotBelowInterval {
         /// The timeout given.
@@ -30,14 +30,14 @@ pub enum ConfigError {
         /// Name of the setting.
         knob: &'static str,
     },
-    /// A duration so long that sums could overflow.
+    /// A duration is so long that arithmetic on deadlines could overflow.
     #[error("{knob} ({value:?}) is longer than {}", humantime(*max))]
     TooLong {
         /// Name of the setting.
         knob: &'static str,
         /// The duration given.
         value: Duration,
-        /// The longest allowed.
+        /// The maximum allowed duration.
         max: Duration,
     },
     /// A number outside its range.
@@ -55,7 +55,7 @@ pub enum ConfigError {
     /// The application's current version must lie within its own range.
     #[error("delegate_version [min, max, current] = {0:?} must have min <= current <= max")]
     DelegateVersion([u8; 3]),
-    /// Support for the setting is missing in this build.
+    /// The setting requires a Cargo feature that is not enabled in this build.
     #[error("{knob} needs a program built with the feature `{feature}`")]
     NotBuiltIn {
         /// Name of the setting.
@@ -66,15 +66,15 @@ pub enum ConfigError {
     /// `prune` requires `immediate`: broadcast trees are built from eager pushes.
     #[error("prune needs immediate: broadcast trees are built from eager pushes")]
     PruneWithoutImmediate,
-    /// Near members are found by coordinates.
+    /// `find_links` requires `coordinates`, because the node finds nearby members by their coordinates.
     #[error("find_links needs coordinates, to find nearby members")]
     FindLinksWithoutCoordinates,
-    /// The first pause must not exceed the longest.
+    /// `join_retry`, the first pause between attempts to join, exceeds the maximum pause `join_retry_max`.
     #[error("join_retry ({first:?}) must not exceed join_retry_max ({max:?})")]
     JoinRetryAboveMax {
-        /// The first pause given.
+        /// The value of `join_retry`.
         first: Duration,
-        /// The longest pause given.
+        /// The value of `join_retry_max`.
         max: Duration,
     },
 }
@@ -120,7 +120,7 @@ impl Params {
     }
 }
 
-/// Maximum duration of a setting: sums of a few must stay meaningful.
+/// Maximum value of any duration setting. It is low enough that adding several settings cannot overflow.
 const DURATION_MAX: Duration = Duration::from_secs(365 * 86_400);
 
 fn check_durations(config: &Config) -> Result<(), ConfigError> {

@@ -1,43 +1,55 @@
-//! Modes of broadcasts, with their rules.
+//! The modes in which application broadcasts (*rumours*) spread, and the rules of each mode.
+//!
+//! A node sends rumours either to random members or along *links*, which connect it to a few fixed *neighbours*. All
+//! links together form the *overlay*. A rumour's *budget* is the number of times that a node may send it.
 
-/// Mode in which user broadcasts (rumours) spread. In the thesis modes, membership spreads exactly as memberlist's
-/// does.
+/// The way in which application broadcasts (rumours) spread.
+///
+/// The two *thesis modes* reproduce the experiment of the thesis from which this project started. In those modes,
+/// membership updates spread exactly as in memberlist.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 #[cfg_attr(feature = "serde", serde(rename_all = "kebab-case"))]
 pub enum Mode {
-    /// The thesis' baseline: `fanout` random members at each tick, every received copy queued again with a fresh
-    /// budget, even of a known rumour. Kept so that the thesis' tables can be rerun; not for use.
+    /// The baseline of the thesis, not meant for production. At each gossip tick, the node sends rumours to
+    /// `gossip_fanout` random members. Every received copy is queued again with a fresh budget, even a duplicate.
     ThesisClassic,
-    /// The thesis' improvement: `fanout` of the static neighbours at each tick, duplicates
-    /// dropped.
+    /// The improvement that the thesis proposed. At each gossip tick, the node sends rumours to `gossip_fanout` of its
+    /// static neighbours. Duplicates are dropped.
     ThesisMatching,
-    /// memberlist with duplicates dropped: the fair baseline.
+    /// Random gossip as in memberlist, except that duplicates are dropped. This is the baseline for fair comparisons.
     Classic,
-    /// Along the overlay's links, in steps that can be switched one by one: forwarded at once
-    /// ([`immediate`](crate::Config::immediate)), along trees ([`prune`](crate::Config::prune)), repaired by digests
-    /// ([`repair`](crate::Config::repair)), over links that hold when the listed ones fail
-    /// ([`floor`](crate::Config::floor)). Duplicates are dropped. Members that [find their
-    /// links](crate::Config::find_links) use relays in place of trees, with congestion control and
-    /// [backpressure](crate::Node::is_backlogged).
+    /// Rumours travel along the links of the overlay, and duplicates are dropped.
+    ///
+    /// Four features can be switched on or off individually:
+    ///
+    /// - [`immediate`](crate::Config::immediate) forwards a rumour as soon as it arrives.
+    /// - [`prune`](crate::Config::prune) reduces the links to broadcast trees.
+    /// - [`repair`](crate::Config::repair) recovers lost rumours by exchanging their ids.
+    /// - [`floor`](crate::Config::floor) adds backup links in case the static links fail.
+    ///
+    /// Members that [find their own links](crate::Config::find_links) use relays instead of trees, with congestion
+    /// control and [backpressure](crate::Node::is_backlogged).
     Matching,
 }
 
-/// Behaviour of a mode where modes differ. The settings of [`Config`](crate::Config) that name a mode refine it.
+/// The properties in which the modes differ. Fields of [`Config`](crate::Config) adjust a mode further.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ModeRules {
-    /// Rumours go along links; otherwise to random members, at each tick.
+    /// Whether rumours travel along links. Otherwise they go to random members at each gossip tick.
     pub(crate) follows_links: bool,
-    /// Rumours go along the [overlay](crate::broadcast::overlay)'s links when they come, not only at ticks.
+    /// Whether the [overlay](crate::broadcast::overlay) forwards rumours as they arrive, and not only at ticks.
     pub(crate) has_overlay: bool,
-    /// A copy of a known rumour is dropped; otherwise it is queued again with a fresh budget.
+    /// Whether a duplicate of a known rumour is dropped. Otherwise the rumour is queued again with a fresh budget.
     pub(crate) drops_duplicates: bool,
-    /// Rumours have numbers and travel in our envelope, on any channel; otherwise bare user messages on channel 0,
-    /// identified by the hash of their bytes.
+    /// Whether rumours carry Rumormill's header (the *envelope*), with a sequence number and a channel. Otherwise they
+    /// are ordinary memberlist user messages on channel 0, identified by the hash of their bytes.
     pub(crate) has_envelopes: bool,
-    /// Gossip repeats memberlist's behaviour at the time of the thesis. A tick draws its targets with replacement, so
-    /// some may be missed. Copies to suspect and dead members use up a rumour's budget. A rumour without recipients
-    /// waits for ever.
+    /// Whether gossip behaves as memberlist did at the time of the thesis:
+    ///
+    /// - A tick draws its targets with replacement, so it may reach fewer members than intended.
+    /// - Copies sent to suspect and dead members use up a rumour's budget.
+    /// - A rumour without recipients stays in the queue indefinitely.
     pub(crate) gossips_as_original: bool,
 }
 
@@ -88,14 +100,14 @@ impl Mode {
         self.rules().has_overlay
     }
 
-    /// Returns whether the mode repeats how the thesis' programs gossip, faults included, so that their figures can be
-    /// reproduced.
+    /// Returns whether the mode gossips exactly as the programs of the thesis did, including their flaws, so that their
+    /// results can be reproduced.
     #[must_use]
     pub const fn gossips_as_original(self) -> bool {
         self.rules().gossips_as_original
     }
 
-    /// Returns whether rumours travel as the bare user messages of the original experiment.
+    /// Returns whether this is a thesis mode, in which rumours are ordinary memberlist user messages.
     #[must_use]
     pub const fn is_thesis(self) -> bool {
         !self.rules().has_envelopes

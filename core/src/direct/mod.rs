@@ -1,25 +1,35 @@
-//! Reliable direct messages (`docs/reference/protocol.md#direct-messages`): queued for each recipient, delivered in order and at
-//! most once, and either acknowledged or reported as failed.
+//! Reliable direct messages from one member to another (`docs/reference/protocol.md#direct-messages`).
 //!
-//! A sends three messages to B. A dials B and says hello, and B answers with the id of a new session. A writes the
-//! messages 0 to 2 as one batch. B hands 0 and 1 to its application, and then the stream breaks before any
-//! acknowledgement has left. A dials again and names the session. B answers that 2 is next, so A counts 0 and 1 as
-//! acknowledged and writes only 2 again. Had B restarted, it would not know the session. Nobody could then tell which
-//! messages B's application got, so A would report all three as failed rather than risk a duplicate.
+//! Messages are queued per recipient, and delivered in order and at most once. Each message is either acknowledged or
+//! reported as failed. The messages to one recipient are numbered within a *session*, which can outlive its TCP
+//! connection (its *stream*).
 //!
-//! Members of memberlist and of release 0.1.3 have no sessions. They get one stream for each message, and the next
-//! stream only when they have closed the last. That keeps the order, and stays below their limit of streams.
+//! For example, A sends three messages to B:
+//!
+//! 1. A dials B and sends a hello. B replies with the id of a new session.
+//! 2. A writes messages 0 to 2 as one batch.
+//! 3. B delivers 0 and 1 to its application. The stream breaks before B has acknowledged them.
+//! 4. A dials again and sends the session id. B replies that it expects message 2 next.
+//! 5. A treats 0 and 1 as acknowledged, and retransmits only 2.
+//!
+//! If B had restarted, it would not know the session, and A could not tell which messages were delivered. A would then
+//! report all three messages as failed rather than risk a duplicate.
+//!
+//! Members that run memberlist or release 0.1.3 have no sessions. The node opens one stream per message to such a
+//! member, and waits for the member to close it before opening the next. This preserves the order, and stays within the
+//! member's limit on streams.
 //!
 //! | file | contents |
 //! |---|---|
-//! | `mod` | the part, and the dispatch of stream inputs |
+//! | `mod` | the `Direct` component, which dispatches stream inputs |
 //! | `queue` | the messages for one recipient with their sequence numbers, and the reports of failures |
 //! | `recipient` | the stream to one recipient: handshake, batches, retries and timeouts |
 //! | `sending` | all recipients, with the limits of memory and of streams that they share |
 //! | `receiving` | the sessions of other members, and their messages until the application takes them |
 //!
-//! Received messages and failures wait here, and become events one at a time when the event queue is empty. That queue
-//! drops its oldest events, so a burst that went through it would be acknowledged and lost.
+//! Received messages and failures are buffered in this module. They are turned into events one at a time, and only when
+//! the node's event queue is empty. The event queue drops its oldest events on overflow, so a burst of messages in that
+//! queue could be acknowledged and then lost.
 
 mod queue;
 mod receiving;
@@ -46,20 +56,22 @@ use crate::wire::stream::StreamError;
 use receiving::Sessions;
 use sending::Recipients;
 
-/// Bytes that a message counts beyond its payload, in queues and in the window. It limits the number of short messages.
+/// Bytes added to each payload's length when it is counted against a queue limit or the window. This also bounds the
+/// number of very short messages.
 const MESSAGE_OVERHEAD: usize = 128;
 
-/// Unacknowledged bytes from which a sender writes no further batch. It bounds what a paused recipient holds.
+/// The flow-control window: a sender stops writing once this many bytes are unacknowledged. This bounds the memory that
+/// a recipient needs while its application is paused.
 const WINDOW: usize = 2 << 20;
 
-/// Number of events after which batches and acknowledgements are written although more events wait.
+/// Number of events after which pending batches and acknowledgements are written, even if more events are waiting.
 const EVENTS_PER_FLUSH: usize = 1_024;
 
-/// Error for a frame that does not continue its session.
+/// The error for a frame with the wrong session id or an unexpected sequence number.
 const OUT_OF_SEQUENCE: StreamError =
     StreamError::Message(DecodeError::OutOfRange { what: "session or sequence number" });
 
-/// Maximum length of the records of one batch in bytes, by this node's limits.
+/// Returns the maximum total length in bytes of the records in one batch, according to this node's limits.
 fn batch_room(cx: &Context) -> usize {
     user_message_max(cx) - Batch::OVERHEAD
 }
@@ -69,7 +81,7 @@ fn batch_room(cx: &Context) -> usize {
 pub(crate) struct Direct {
     recipients: Recipients,
     sessions: Sessions,
-    /// Whether the application takes no messages and no failures at present.
+    /// Whether the application has paused the delivery of messages and failures.
     is_paused: bool,
     events_since_flush: usize,
 }
@@ -84,12 +96,12 @@ impl Direct {
         }
     }
 
-    /// Maximum payload length of a message to a member that may have sessions.
+    /// Returns the maximum payload length of a message that is sent in a session.
     pub(crate) fn payload_max(cx: &Context) -> usize {
         batch_room(cx) - Batch::RECORD_OVERHEAD
     }
 
-    /// Queues a message. The next [`flush`](Self::flush) writes it, together with all that was queued meanwhile.
+    /// Queues a message. The next [`flush`](Self::flush) writes all queued messages together.
     pub(crate) fn enqueue(
         &mut self,
         cx: &mut Context,
@@ -114,8 +126,9 @@ impl Direct {
 
     // ── Inputs ──────────────────────────────────────────────────────────────────────────────────
 
-    /// Closes a stream of ours if a peer's new stream would be refused otherwise. The peer may want to join or to
-    /// probe, which matters more, and the session can be resumed.
+    /// Closes a session's stream if the limit on streams would otherwise reject a new connection from `from`.
+    ///
+    /// The new connection may be a join or a probe, which is more important. The session can be resumed later.
     pub(crate) fn make_room(&mut self, cx: &mut Context, streams: &mut Streams, from: SocketAddr) {
         if streams.is_full_for(cx, from.ip()) {
             self.sessions.evict_stream(cx, streams, Some(from.ip()));
@@ -137,7 +150,8 @@ impl Direct {
         self.sessions.on_hello(cx, streams, stream, sender, hello)
     }
 
-    /// Applies an input to a duplex stream. Returns the recipient's address if it has answered on the stream.
+    /// Handles an input on a stream that carries reliable messages. If the input completes a reply from a recipient,
+    /// returns the recipient's address.
     pub(crate) fn on_stream(
         &mut self,
         cx: &mut Context,
@@ -215,7 +229,7 @@ impl Direct {
         membership: &Membership,
         streams: &mut Streams,
     ) -> Option<EventKind> {
-        // A leaving node reports its failures even when paused, because they must come before its last event.
+        // A leaving node reports failures even while paused, because they must precede its final event.
         let reports_failures = !self.is_paused || membership.leaving().has_begun();
         let failure = reports_failures.then(|| self.recipients.take_failure()).flatten();
         if failure.is_some() || self.is_paused {
@@ -229,7 +243,7 @@ impl Direct {
         Some(message)
     }
 
-    /// Dials, and writes batches and acknowledgements. Returns whether the node may have new output.
+    /// Dials recipients, and writes pending batches and acknowledgements. Returns whether the node may have new output.
     pub(crate) fn flush(
         &mut self,
         cx: &mut Context,
@@ -247,12 +261,12 @@ impl Direct {
 
     // ── Leaving ─────────────────────────────────────────────────────────────────────────────────
 
-    /// Returns whether a message of ours, or our acknowledgement of a message, is still under way.
+    /// Returns whether an outgoing message or an outgoing acknowledgement is still pending.
     pub(crate) fn is_busy(&self, streams: &Streams) -> bool {
         self.recipients.has_messages() || self.sessions.owes_ack(streams)
     }
 
-    /// Fails all queued messages, because this node ends.
+    /// Fails all queued messages, because this node is shutting down.
     pub(crate) fn give_up(&mut self, cx: &mut Context, streams: &mut Streams) {
         self.recipients.remove_where(cx, streams, |_| Some(MessageFailure::Left));
     }

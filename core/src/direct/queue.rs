@@ -1,4 +1,7 @@
-//! The messages for one recipient, from the call that queues them until they are acknowledged or have failed.
+//! The queue of reliable messages for one recipient. A message stays queued until it is acknowledged or fails.
+//!
+//! Messages are written in batches to a stream (a TCP connection). If the stream breaks, the unacknowledged messages
+//! are written again on the next stream. The queue therefore has three sections:
 //!
 //! ```text
 //! oldest ─► │ written on this stream │ written on an earlier stream │ never written │ ◄─ newest
@@ -6,7 +9,10 @@
 //!           └────────────────────── attempted ──────────────────────┘
 //! ```
 //!
-//! A message gets its sequence number when it is first written. One that fails before that leaves no gap.
+//! A message gets its sequence number when it is first written. A message that fails earlier therefore leaves no gap in
+//! the numbers.
+//!
+//! The *cost* of a message is its payload length plus `MESSAGE_OVERHEAD`. All memory limits count costs.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
@@ -20,7 +26,7 @@ use crate::identity::{Channel, NodeName};
 use crate::time::Instant;
 use crate::wire::session::Batch;
 
-/// Length in bytes beyond which no further message joins a batch.
+/// Maximum length of a batch in bytes. A longer message is sent in a batch of its own.
 const BATCH_LEN_MAX: usize = 60_000;
 
 #[derive(Debug)]
@@ -41,10 +47,10 @@ impl QueuedMessage {
     }
 }
 
-/// Account of all queues: their memory, and the failures that the application has yet to poll.
+/// The state that all queues share: their total cost, and the failures that the application has not polled yet.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
-    /// Cost of all queued messages. A failed message counts until it is reported, which bounds `failures`.
+    /// Total cost of all queued messages. A failed message counts until it is reported, so `failures` is bounded, too.
     pub(super) bytes: usize,
     pub(super) failures: BTreeMap<MessageId, EventKind>,
 }
@@ -77,9 +83,9 @@ pub(super) struct MessageQueue {
     bytes: usize,
     /// Sequence number of the oldest message.
     first: u64,
-    /// Number of messages that the recipient may have got.
+    /// Number of messages that were written at least once, and that the recipient may therefore have received.
     attempted: usize,
-    /// Number of messages that were written on the present stream, and their cost.
+    /// Number of unacknowledged messages written on the current stream. `in_flight_bytes` is their cost.
     in_flight: usize,
     in_flight_bytes: usize,
 }
@@ -120,8 +126,8 @@ impl MessageQueue {
         self.messages.push_back(message);
     }
 
-    /// Returns the sequence number and the messages of the next batch, whose records take at most `room` bytes. The
-    /// batch is empty if the window is full.
+    /// Returns the first sequence number and the messages of the next batch, which takes at most `room` bytes. The
+    /// batch is empty while the unacknowledged messages fill the flow-control window.
     pub(super) fn next_batch(
         &self,
         room: usize,
@@ -151,15 +157,15 @@ impl MessageQueue {
         (self.in_flight, self.in_flight_bytes) = (0, 0);
     }
 
-    /// Begins the sequence numbers of a new session. The attempted messages fail, because the recipient can no longer
-    /// tell them from duplicates.
+    /// Resets the sequence numbers for a new session. Messages that were already written fail, because the recipient
+    /// could not detect them as duplicates if they were sent again.
     pub(super) fn restart(&mut self, cx: &mut Context, ledger: &mut Ledger) {
         self.fail_attempted(cx, ledger, MessageFailure::RecipientRestarted);
         self.first = 0;
     }
 
-    /// Removes the messages before the sequence number `next`. Returns their number, or `None` if the recipient cannot
-    /// have got exactly those.
+    /// Removes the messages before the sequence number `next`, and returns how many were removed. Returns `None` if
+    /// `next` is below an earlier acknowledgement, or beyond the messages that were written.
     pub(super) fn acknowledge(
         &mut self,
         cx: &mut Context,
@@ -186,7 +192,7 @@ impl MessageQueue {
         }
     }
 
-    /// Fails the oldest message for as long as `must_fail` returns true for it.
+    /// Fails messages from the front of the queue for as long as `must_fail` returns true.
     pub(super) fn fail_while(
         &mut self,
         cx: &mut Context,
@@ -223,7 +229,7 @@ impl MessageQueue {
         Some(message)
     }
 
-    /// Checks only what takes constant time, because a queue may hold tens of thousands of messages.
+    /// Checks the invariants that take constant time. A full check would be too slow for tens of thousands of messages.
     pub(super) fn check(&self) {
         assert!(self.in_flight <= self.attempted && self.attempted <= self.messages.len());
         assert_eq!(self.bytes == 0, self.is_empty(), "the bytes of a queue are counted");

@@ -1,10 +1,12 @@
-//! The sessions in which other members send to this node.
+//! The receiving side of reliable direct messages.
 //!
-//! A message is acknowledged when the application has polled it, not when it arrives. While the application is paused,
-//! the sender therefore fills its window and then waits.
+//! Each sender numbers its messages within a *session*, and sends them in batches over a stream (a TCP connection).
 //!
-//! A session outlives its stream, so that a sender that dials again learns which messages were delivered. Its id is
-//! unpredictable and stands in every frame, so that a recorded stream cannot be replayed into another session.
+//! This node acknowledges a message when the application polls it, not when it arrives. This provides backpressure: if
+//! the application pauses, the sender fills its window of unacknowledged bytes and then waits.
+//!
+//! A session outlives its stream, so a sender that reconnects can learn which messages were delivered. Every frame
+//! contains the session's id. The id is unpredictable, so a recorded stream cannot be replayed into another session.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -24,11 +26,12 @@ use crate::wire::session::{Batch, BatchAck, Hello, SessionId, Welcome, read_reco
 use crate::wire::stream::{StreamError, StreamMessage, put_user_message};
 use crate::wire::{Reader, encoded};
 
-/// Maximum number of sessions, as a multiple of `streams_max`. Beyond it the least recently used one is forgotten.
+/// Maximum number of sessions, as a multiple of `streams_max`. At the limit, the least recently used session without a
+/// stream is evicted.
 const SESSIONS_PER_STREAM: usize = 8;
 
-/// Bytes that a waiting batch counts beyond its records. The sender counts more for each message, so an honest sender
-/// fills its window first.
+/// Bytes added to the length of each buffered batch when it is counted against the window. The sender adds a larger
+/// overhead per message, so a correct sender stops before it reaches this node's limit.
 const BATCH_OVERHEAD: usize = 64;
 
 /// The stream of a session.
@@ -36,8 +39,8 @@ const BATCH_OVERHEAD: usize = 64;
 struct Attachment {
     stream: StreamId,
     ip: IpAddr,
-    /// Whether a message of this stream was delivered. Only then may the stream be evicted: senders that compete for
-    /// streams would otherwise evict each other for ever.
+    /// Whether a message from this stream has been delivered. Only then may the stream be evicted. Otherwise, senders
+    /// that compete for streams could evict each other forever without delivering anything.
     has_delivered: bool,
 }
 
@@ -49,7 +52,7 @@ struct Session {
     received: u64,
     delivered: u64,
     acknowledged: u64,
-    /// Records that the application has yet to poll, and the bytes that they count.
+    /// The batches that the application has not polled yet. `bytes` is their size, including `BATCH_OVERHEAD`.
     batches: VecDeque<Bytes>,
     bytes: usize,
     active_at: Instant,
@@ -59,7 +62,8 @@ struct Session {
 pub(super) struct Sessions {
     by_id: BTreeMap<SessionId, Session>,
     by_stream: BTreeMap<StreamId, SessionId>,
-    /// Sessions with messages for the application. They take turns, so that a burst does not delay other senders.
+    /// Sessions with messages for the application. They are served round-robin, so that one sender's burst does not
+    /// delay other senders.
     ready: VecDeque<SessionId>,
     /// Sessions that may have an acknowledgement to write.
     unacknowledged: BTreeSet<SessionId>,
@@ -92,7 +96,7 @@ impl Sessions {
         hello: Hello,
     ) -> Result<(), StreamError> {
         let known = self.by_id.get(&hello.session).filter(|session| session.sender == sender);
-        // The sender has given up the messages before `first`, and sends again all that were not delivered.
+        // The sender has abandoned the messages before `first`. It retransmits all later undelivered messages.
         let resumed_at = known.map(|session| session.delivered.max(hello.first));
         let id = if resumed_at.is_some() { hello.session } else { self.draw_id(cx, streams) };
         self.remove(cx, streams, id);
@@ -115,11 +119,11 @@ impl Sessions {
         accepted.inspect_err(|_| self.close_stream(cx, streams, stream))
     }
 
-    /// Makes room for a new session, and returns its id.
+    /// Returns the id for a new session. First evicts the oldest disconnected session if it is stale or space is short.
     fn draw_id(&mut self, cx: &mut Context, streams: &mut Streams) -> SessionId {
         let detached = self.by_id.iter().filter(|(_, session)| session.attachment.is_none());
         let oldest = detached.map(|(&id, session)| (session.active_at, id)).min();
-        // A sender gives up its messages after one timeout, so nobody needs a much older session.
+        // A sender abandons its messages after one stream timeout, so it will not resume a much older session.
         if let Some((active_at, id)) = oldest
             && (self.by_id.len() >= SESSIONS_PER_STREAM * cx.params.streams_max
                 || active_at + cx.params.stream_timeout * 4 <= cx.now)
@@ -141,7 +145,7 @@ impl Sessions {
         self.unacknowledged.remove(&id);
     }
 
-    /// Closes the stream of a session, if this is one. The messages that have arrived are still delivered.
+    /// Closes `stream` if it belongs to a session. Messages that have already arrived are still delivered.
     pub(super) fn close_stream(
         &mut self,
         cx: &mut Context,
@@ -155,7 +159,8 @@ impl Sessions {
         }
     }
 
-    /// Closes the least recently used stream, among those from `ip` if it is given. Returns `false` if there is none.
+    /// Closes the least recently used stream that has delivered a message. If `ip` is given, considers only streams
+    /// from that address. Returns `false` if no stream qualifies.
     pub(super) fn evict_stream(
         &mut self,
         cx: &mut Context,
@@ -173,14 +178,14 @@ impl Sessions {
         sessions.filter_map(|session| Some((session, session.attachment?)))
     }
 
-    /// Gives a new frame the whole timeout, however long the stream was idle before.
+    /// Restarts the stream timeout at the start of a frame, so that earlier idle time does not count against the frame.
     pub(super) fn on_frame_begun(&mut self, cx: &Context, stream: StreamId) {
         if let Some(session) = self.by_stream.get(&stream).and_then(|id| self.by_id.get_mut(id)) {
             session.active_at = cx.now;
         }
     }
 
-    /// Keeps a batch for the application. On an error the caller must end the stream.
+    /// Buffers a received batch for the application. On an error, the caller must close the stream.
     pub(super) fn on_frame(
         &mut self,
         cx: &mut Context,
@@ -197,7 +202,8 @@ impl Sessions {
             self.by_id.get_mut(&batch.session).filter(|it| is_own && it.received == batch.first);
         let session = session.ok_or(OUT_OF_SEQUENCE)?;
         let received = batch.first.checked_add(batch.count).ok_or(OUT_OF_SEQUENCE)?;
-        // Half of the buffers stays free for exchanges of state, however long the application pauses.
+        // Undelivered messages may fill only half of the stream buffers, so a paused application cannot block
+        // push/pulls.
         for (held, max) in
             [(session.bytes, WINDOW), (streams.undelivered(), cx.params.stream_buffers_max / 2)]
         {
@@ -230,7 +236,7 @@ impl Sessions {
         let records = session.batches.front_mut()?;
         let (channel, payload) = read_record(&mut Reader::new(records)).ok()?;
         let mut cost = Batch::RECORD_OVERHEAD + payload.len();
-        // A copy, so that an application that keeps one short payload does not keep the whole batch.
+        // Copy the payload, so that an application that keeps it does not keep the whole batch in memory.
         let payload = Bytes::copy_from_slice(payload);
         records.advance(cost);
         if records.is_empty() {
@@ -275,7 +281,7 @@ impl Sessions {
         }
     }
 
-    /// Returns whether the network has yet to take the acknowledgement of a delivered message.
+    /// Returns whether the acknowledgement of a delivered message has not been written completely yet.
     pub(super) fn owes_ack(&self, streams: &Streams) -> bool {
         self.attached().any(|(session, attachment)| {
             session.acknowledged != session.delivered || streams.is_writing(attachment.stream)
@@ -286,7 +292,8 @@ impl Sessions {
         self.attached().map(|(session, _)| session.active_at + cx.params.stream_timeout).min()
     }
 
-    /// Closes the streams on which no frame has begun or ended, and no message was delivered, for the stream timeout.
+    /// Closes the streams that have been idle for the stream timeout. Receiving a frame or delivering a message counts
+    /// as activity.
     pub(super) fn close_silent_streams(&mut self, cx: &mut Context, streams: &mut Streams) {
         let silent =
             self.attached().filter(|(it, _)| it.active_at + cx.params.stream_timeout <= cx.now);

@@ -1,12 +1,16 @@
-//! The sender's state for one recipient: the queue of messages, and the stream that carries them.
+//! The sender's state for one recipient of reliable messages: the queue, and the stream (TCP connection) to it.
+//!
+//! If the recipient supports *sessions*, the stream starts with a handshake and then carries numbered batches. The
+//! handshake is a ping that contains a *hello*, answered by an ack that contains a *welcome*. A recipient without
+//! sessions gets one stream per message. The stream passes through these stages:
 //!
 //! ```text
 //! with sessions:  Connecting ─► Greeting ─► Session, until it is idle or breaks
 //! without:        Connecting ─► Single, until the recipient closes it
 //! ```
 //!
-//! Only a plain answer to the hello shows that a member of ours has no sessions. A stream that ends without an answer
-//! shows nothing, because a member at its limit of streams hangs up, too.
+//! The sender concludes that a Rumormill member has no sessions only if the member answers the hello with an ordinary
+//! ack. A stream that closes without an answer proves nothing, because a member at its stream limit also hangs up.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -28,33 +32,35 @@ use crate::wire::message::UserHeader;
 use crate::wire::session::{Batch, BatchAck, Hello, SessionId, Welcome};
 use crate::wire::stream::{StreamError, StreamMessage, put_user_message};
 
-/// Pause before a recipient is dialled again after a failure. It doubles up to a sixteenth of the stream timeout.
+/// Initial pause before a recipient is dialled again. The pause doubles with each failure, up to a sixteenth of the
+/// stream timeout.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 
-/// Length in bytes from which a message is compressed. For shorter ones, latency matters more than bandwidth.
+/// Minimum length in bytes of a message that is compressed. For shorter messages, latency matters more than bandwidth.
 const COMPRESSED_LEN_MIN: usize = 16 << 10;
 
-/// How a recipient takes reliable messages.
+/// The protocol in which a recipient accepts reliable messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Dialect {
     /// The recipient is assumed to support sessions, until a handshake shows otherwise.
     Sessions,
-    /// The recipient takes one enveloped message per stream, as release 0.1.3 and earlier do.
+    /// The recipient accepts one message per stream, with Rumormill's header (the *envelope*). Releases up to 0.1.3 do
+    /// so.
     Enveloped,
-    /// The recipient takes one bare message per stream, on channel 0 only, as memberlist does.
+    /// The recipient accepts one message per stream, without the envelope and on channel 0 only. memberlist does so.
     Bare,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum LinkStage {
     Connecting,
-    /// The hello waits for its answer.
+    /// The hello has been sent, and the sender waits for the answer.
     Greeting,
-    /// Batches flow, each with at most `room` bytes of records.
+    /// The session is established. Each batch may hold at most `room` bytes of records.
     Session {
         room: usize,
     },
-    /// The stream carries the oldest message alone.
+    /// The stream carries only the oldest message, because the recipient has no sessions.
     Single,
 }
 
@@ -66,8 +72,9 @@ struct Link {
     dialled_at: Instant,
 }
 
-/// The address, boot epoch and capability of a recipient, from the member table. If any of them changes, the recipient may
-/// have restarted, so the open stream and the known dialect can no longer be trusted.
+/// The fields of the member table that identify the recipient's current process.
+///
+/// If any field changes, the recipient may have restarted. The open stream and the known dialect are then outdated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Process {
     addr: SocketAddr,
@@ -94,7 +101,7 @@ pub(super) struct Recipient {
     dialect: Dialect,
     session: SessionId,
     link: Option<Link>,
-    /// Last time at which a message was acknowledged, or the oldest message was written for the first time.
+    /// The last time at which a message was acknowledged, or at which the oldest message was first written.
     progress_at: Instant,
     /// End of the pause after a failure.
     retry_at: Option<Instant>,
@@ -129,8 +136,8 @@ impl Recipient {
         self.link.is_none() && self.retry_at.is_none() && !self.queue.is_empty()
     }
 
-    /// Follows a change of the recipient's record. If the process is another one, a new handshake shows whether the
-    /// session has survived.
+    /// Applies a change of the recipient's record in the member table. If the recipient may have restarted, the stream
+    /// is closed, and the next handshake shows whether the session still exists.
     pub(super) fn follow_record(
         &mut self,
         cx: &mut Context,
@@ -142,7 +149,7 @@ impl Recipient {
             return;
         }
         (self.dialect, self.retry_at) = (process.first_dialect(), None);
-        // A single message cannot be sent again, so its stream runs to the end.
+        // A message outside a session cannot be retransmitted, so its stream is allowed to finish.
         if self.link.is_some_and(|link| link.stage != LinkStage::Single) {
             self.close_stream(cx, streams);
         }
@@ -163,7 +170,7 @@ impl Recipient {
         }
     }
 
-    /// Ends the stream as failed, and pauses before the next one.
+    /// Closes the stream after a failure, and schedules the next attempt with exponential backoff.
     pub(super) fn on_broken(
         &mut self,
         cx: &mut Context,
@@ -182,8 +189,8 @@ impl Recipient {
         }
     }
 
-    /// Handles the end of the recipient's side. A member without sessions closes its side when it has read the message,
-    /// and that is the only acknowledgement that it gives.
+    /// Handles the recipient closing the stream. A member without sessions closes the stream once it has read the
+    /// message, so the close counts as its acknowledgement.
     pub(super) fn on_closed(
         &mut self,
         cx: &mut Context,
@@ -228,9 +235,10 @@ impl Recipient {
         }
     }
 
-    /// Encodes the oldest message that a member without sessions can take.
+    /// Encodes the oldest message for a recipient without sessions. Messages that it cannot accept fail first.
     fn encode_single(&mut self, cx: &mut Context, ledger: &mut Ledger) -> Option<Vec<u8>> {
-        // The member may have had sessions, or the envelope, before a restart.
+        // Before a restart, the recipient may have supported sessions or the envelope. Fail the messages that relied on
+        // that.
         self.session = SessionId::default();
         self.queue.restart(cx, ledger);
         if self.dialect == Dialect::Bare {
@@ -291,7 +299,7 @@ impl Recipient {
         Ok(())
     }
 
-    /// Writes the next batch, unless the last one is still being written.
+    /// Writes the next batch, unless the previous batch is still being written.
     pub(super) fn write_batch(
         &mut self,
         cx: &mut Context,
@@ -326,7 +334,8 @@ impl Recipient {
         }
     }
 
-    /// A message that has waited long for a stream still gets the whole timeout for its acknowledgement.
+    /// Records that `count` messages were written. The timeout restarts at the first write, so that time spent waiting
+    /// for a stream does not count against the acknowledgement.
     fn mark_written(&mut self, cx: &Context, count: usize) {
         if !self.queue.has_attempted() {
             self.progress_at = cx.now;
@@ -336,16 +345,18 @@ impl Recipient {
 
     // ── Time ────────────────────────────────────────────────────────────────────────────────────
 
-    /// Time at which the oldest message fails, or at which a recipient without messages is forgotten.
+    /// Returns the time at which the oldest message fails. With an empty queue, returns the time at which this state
+    /// is discarded.
     fn expires_at(&self, cx: &Context) -> Instant {
         match self.queue.oldest() {
             Some(oldest) => self.progress_at.max(oldest.queued_at) + cx.params.stream_timeout,
-            // The recipient closes a silent stream after the whole timeout, so the sender closes first.
+            // The recipient closes an idle stream after the full timeout. Half the timeout lets the sender close first.
             None => self.progress_at + cx.params.stream_timeout / 2,
         }
     }
 
-    /// Time at which an unfinished handshake is given up. While other recipients wait for a stream, it has one turn.
+    /// Returns the deadline of an unfinished handshake. If other recipients wait for a stream (`is_contended`), the
+    /// handshake gets only the shorter time of `turn`.
     fn handshake_ends_at(&self, cx: &Context, is_contended: bool) -> Option<Instant> {
         let link = self.link?;
         let timeout = if is_contended { turn(cx) } else { cx.params.stream_timeout };
@@ -353,7 +364,8 @@ impl Recipient {
             .then(|| link.dialled_at + timeout)
     }
 
-    /// Returns whether the session has just made progress after a whole turn, and should yield its stream to others.
+    /// Returns whether the stream has been open for a full `turn` and has made progress since. It should then be closed
+    /// in favour of waiting recipients.
     pub(super) fn has_had_turn(&self, cx: &Context) -> bool {
         self.link.is_some_and(|link| link.dialled_at + turn(cx) <= self.progress_at)
     }
@@ -367,7 +379,7 @@ impl Recipient {
         Instant::first([Some(self.expires_at(cx)), self.retry_at, handshake])
     }
 
-    /// Applies the timeouts that are due. Returns whether a stream has timed out or failed until messages were lost.
+    /// Applies the timeouts that are due. Returns whether messages timed out although the recipient had been dialled.
     pub(super) fn run_timers(
         &mut self,
         cx: &mut Context,
@@ -379,7 +391,8 @@ impl Recipient {
         let is_retrying = self.retry_at.is_some();
         self.retry_at.take_if(|at| *at <= now);
         let is_expired = !self.queue.is_empty() && self.expires_at(cx) <= now;
-        // A message that was never written says nothing about a young stream, which may serve the later messages.
+        // The timeout of an unwritten message does not mean that the stream is dead. The stream may be new, and can
+        // still carry the later messages.
         let is_stream_silent = is_expired && self.queue.has_attempted()
             || self.handshake_ends_at(cx, is_contended).is_some_and(|at| at <= now);
         let has_tried = is_retrying || self.link.is_some();
@@ -403,7 +416,7 @@ impl Recipient {
     }
 }
 
-/// Time for which a recipient may keep its stream while others wait for one.
+/// Returns the time for which a recipient may keep its stream while other recipients wait for a stream.
 fn turn(cx: &Context) -> Duration {
     cx.params.stream_timeout / 8
 }

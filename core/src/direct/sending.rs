@@ -1,10 +1,11 @@
-//! All recipients of this node's messages, and the two limits that they share.
+//! The sending side of reliable direct messages: one queue per recipient, and the two limits that all recipients share.
 //!
-//! Memory: the queues together hold at most `stream_buffers_max` bytes. Long queues may use only three quarters of
-//! that, so that a few slow recipients cannot make the node refuse messages for the others.
+//! **Memory.** All queues together hold at most `stream_buffers_max` bytes. A long queue may grow only while the total
+//! is below three quarters of that limit. A few slow recipients therefore cannot block messages to the others.
 //!
-//! Streams: at most half of `streams_max` go to recipients. Further recipients wait in order. They get the streams of
-//! idle recipients at once, and those of busy or silent recipients after a turn.
+//! **Streams.** At most half of `streams_max` streams (TCP connections) go to recipients. Further recipients wait in
+//! FIFO order. A waiting recipient takes over an idle stream at once. A busy or unresponsive recipient must give up its
+//! stream after an eighth of the stream timeout.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -29,10 +30,10 @@ use crate::streams::Streams;
 use crate::time::Instant;
 use crate::wire::stream::{StreamError, StreamMessage};
 
-/// Bytes in the queue of one recipient from which further messages for it are refused.
+/// Size in bytes at which one recipient's queue is full, so that further messages to that recipient are rejected.
 const QUEUE_BYTES_MAX: usize = 8 << 20;
 
-/// Bytes from which a queue counts as long.
+/// Size in bytes at which a queue counts as long, and may use only three quarters of the shared memory limit.
 const LONG_QUEUE_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Default)]
@@ -41,11 +42,11 @@ pub(super) struct Recipients {
     by_stream: BTreeMap<StreamId, NodeName>,
     /// Recipients that may have a batch to write, or may need a stream.
     changed: BTreeSet<NodeName>,
-    /// Recipients that need a stream, in the order in which they get one.
+    /// Recipients that wait for a stream, in FIFO order.
     waiting: VecDeque<NodeName>,
     ledger: Ledger,
     next_id: u64,
-    /// Version of the member table with which the recipients were last compared.
+    /// The version of the member table when `follow_members` last ran.
     table_version: u64,
 }
 
@@ -74,7 +75,7 @@ impl Recipients {
         cx.stats.messages_sent += 1;
         let recipient = self.by_name.entry(record.name.clone());
         let recipient = recipient.or_insert_with(|| Recipient::new(cx.now, member, record));
-        // The name may have been forgotten and taken again since the last flush.
+        // The member's id changes if the table has removed the name and added it again since the last flush.
         recipient.member = member;
         let payload = Bytes::copy_from_slice(payload);
         let message = QueuedMessage { id, channel, payload, queued_at: cx.now };
@@ -104,7 +105,7 @@ impl Recipients {
         self.ledger.take_failure()
     }
 
-    /// Changes a recipient, keeps the index of streams right, and has the next flush look at the recipient.
+    /// Applies `change` to a recipient, updates the index `by_stream`, and marks the recipient for the next flush.
     fn update(&mut self, name: &NodeName, change: &mut dyn FnMut(&mut Recipient, &mut Ledger)) {
         let Some(recipient) = self.by_name.get_mut(name) else { return };
         let before = recipient.stream();
@@ -170,7 +171,8 @@ impl Recipients {
 
     // ── Flushing ────────────────────────────────────────────────────────────────────────────────
 
-    /// Fails the messages for members that are gone, and follows members that have moved or restarted.
+    /// Applies changes of the member table: fails the messages to members that died or left, and reconnects to members
+    /// that moved or restarted.
     pub(super) fn follow_members(
         &mut self,
         cx: &mut Context,
@@ -196,7 +198,7 @@ impl Recipients {
         }
     }
 
-    /// Forgets the recipients for which `reason_for` returns a reason, and fails their messages with it.
+    /// Removes each recipient for which `reason_for` returns a reason, and fails its messages with that reason.
     pub(super) fn remove_where(
         &mut self,
         cx: &mut Context,
@@ -236,7 +238,7 @@ impl Recipients {
         }
     }
 
-    /// Dials the waiting recipients, as far as there are streams for them.
+    /// Dials waiting recipients for as long as streams are available.
     pub(super) fn dial_waiting(
         &mut self,
         cx: &mut Context,
@@ -258,7 +260,7 @@ impl Recipients {
         }
     }
 
-    /// Closes the oldest stream of a recipient without messages. Returns `false` if there is none.
+    /// Closes the oldest stream whose recipient has no queued messages. Returns `false` if there is no such stream.
     pub(super) fn close_idle_stream(&mut self, cx: &mut Context, streams: &mut Streams) -> bool {
         let idle = self.by_stream.iter().find(|(_, name)| self.queued_bytes(name) == 0);
         let Some((&id, _)) = idle else { return false };

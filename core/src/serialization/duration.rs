@@ -1,4 +1,4 @@
-//! Durations as whole numbers with units, as Go writes them: `200ms`, `30s`, `1h30m`.
+//! Serializes durations as whole numbers with units, in Go's notation: `200ms`, `30s`, `1h30m`.
 
 use alloc::format;
 use alloc::string::String;
@@ -20,7 +20,7 @@ const UNITS: [(&str, u128); 6] = [
     ("ns", 1),
 ];
 
-/// Writes a duration in the longest unit that loses nothing.
+/// Formats a duration in the largest unit that represents it exactly.
 fn to_text(duration: Duration) -> String {
     let nanos = duration.as_nanos();
     let unit = UNITS.into_iter().find(|&(_, len)| nanos >= len && nanos.is_multiple_of(len));
@@ -72,7 +72,7 @@ pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Duratio
 #[serde(transparent)]
 struct DurationText(#[serde(with = "self")] Duration);
 
-/// The form of a duration that can be switched off.
+/// Serializes an optional duration, with `"off"` for `None`.
 pub(crate) mod optional {
     use super::{Deserializer, Duration, DurationText, Serializer};
     use crate::serialization::settings::or_off;

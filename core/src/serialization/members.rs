@@ -1,4 +1,4 @@
-//! Names and members.
+//! The `serde` implementations for node names and members.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -27,7 +27,8 @@ impl<'de> Deserialize<'de> for NodeName {
     }
 }
 
-/// The serialised form of a member. The tags are for readers, and the meta restores the member exactly.
+/// The serialized form of a member. `meta` holds the member's exact metadata bytes, and `tags` shows the same data in
+/// readable form.
 #[derive(Serialize, Deserialize)]
 #[serde(rename = "Member", deny_unknown_fields)]
 struct MemberForm {
@@ -52,7 +53,7 @@ impl Serialize for OwnedMember {
     }
 }
 
-/// Has the form of an [`OwnedMember`], as which it can be read again.
+/// Serializes in the same form as an [`OwnedMember`], so the output can be deserialized as that type.
 impl Serialize for Member<'_> {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         OwnedMember::from(*self).serialize(out)

@@ -1,4 +1,4 @@
-//! The feature `serde`: the forms of names, members and settings that a derived implementation would get wrong.
+//! Hand-written `serde` implementations for the names, members and settings whose derived form would be unsuitable.
 //!
 //! The [crate documentation](crate#serde) describes the forms for users.
 //!
@@ -6,8 +6,8 @@
 //! |---|---|
 //! | `duration` | durations as text, such as `1m30s` |
 //! | `members` | names and members |
-//! | `settings` | the other fields of [`Config`](crate::Config) that have a form of their own |
-//! | `text_or_bytes` | bytes that are nearly always text |
+//! | `settings` | the other fields of [`Config`](crate::Config) that need a custom form |
+//! | `text_or_bytes` | byte strings that are usually UTF-8, such as names |
 
 pub(crate) mod duration;
 mod members;

@@ -1,4 +1,4 @@
-//! The fields of [`Config`](crate::Config), besides durations, that have a form of their own.
+//! Custom `serde` forms for fields of [`Config`](crate::Config): zones, the keyring, networks and optional settings.
 
 use alloc::format;
 use alloc::string::String;
@@ -8,8 +8,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::identity::Zone;
 
-/// A zone is read from its name. Only the hash of the name is kept, so a zone is written as `#` and 16 hexadecimal
-/// digits, and that form can be read, too.
+/// Serializes a zone as `#` and 16 hexadecimal digits, because a `Zone` stores only the hash of its name.
+/// Deserialization accepts either that form or a name.
 impl Serialize for Zone {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
         out.serialize_str(&format!("#{:016x}", Self::code(Some(*self))))
@@ -28,10 +28,10 @@ impl<'de> Deserialize<'de> for Zone {
     }
 }
 
-/// The keyring, of which only the presence of keys is written.
+/// Serializes a keyring as `"none"` or `"redacted"`, and never writes the keys.
 ///
-/// A field that was simply left out would turn an encrypted member into an unencrypted one when its settings are saved
-/// and loaded. So the placeholder for keys is an error when it is read.
+/// Deserializing `"redacted"` is an error. Otherwise, saving and loading the settings of an encrypted member would
+/// silently disable its encryption.
 pub(crate) mod keyring {
     use super::{Deserialize, Deserializer, Serializer, String};
     use crate::wire::keyring::Keyring;
@@ -85,9 +85,9 @@ pub(crate) mod networks {
     }
 }
 
-/// A setting that is on by default, and that `"off"` or null switches off.
+/// Serializes a setting that is enabled by default, and that `"off"` or null disables.
 ///
-/// TOML has no null, and a field that is left out takes its default. So `None` needs a word of its own.
+/// `None` needs an explicit word, because TOML has no null and an omitted field takes its default.
 pub(crate) mod or_off {
     use core::fmt;
     use core::marker::PhantomData;

@@ -1,7 +1,7 @@
-//! Bytes that are nearly always text, such as names and labels.
+//! Serializes byte strings that are usually text, such as names and labels.
 //!
-//! A format for people gets a string if the bytes are UTF-8, and a list of numbers otherwise. A lossy conversion would
-//! change the identity of a member.
+//! In a human-readable format, valid UTF-8 becomes a string, and other bytes become a list of numbers. A lossy
+//! conversion to a string would change the identity of a member.
 
 use alloc::vec::Vec;
 use core::fmt;
@@ -18,7 +18,7 @@ pub(crate) fn serialize<S: Serializer>(bytes: &[u8], out: S) -> Result<S::Ok, S:
 }
 
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(input: D) -> Result<Vec<u8>, D::Error> {
-    // Compact formats do not state the type of a value, so they must be asked for the type that was written.
+    // Binary formats are not self-describing, so the deserializer must request the type that was written.
     match input.is_human_readable() {
         true => input.deserialize_any(BytesVisitor),
         false => input.deserialize_byte_buf(BytesVisitor),

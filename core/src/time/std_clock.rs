@@ -1,12 +1,12 @@
-//! Between the core's time and that of `std`, for programs that have both. No clock is read here.
+//! Conversions between this crate's `Instant` and `std::time::Instant`. They never read a clock.
 
 use std::time::Instant as StdInstant;
 
 use super::Instant;
 
 impl Instant {
-    /// Converts a moment of `std`'s clock, for a node whose time began at `start`. Earlier moments become
-    /// [`ZERO`](Self::ZERO).
+    /// Converts from `std`'s clock. `start` is the moment that corresponds to [`ZERO`](Self::ZERO), and earlier moments
+    /// also become `ZERO`.
     ///
     /// ```
     /// use rumormill::Instant;
@@ -23,8 +23,8 @@ impl Instant {
         Self::ZERO + moment.saturating_duration_since(start)
     }
 
-    /// Converts to `std`'s clock, for a node whose time began at `start`; `None` if beyond the range of that clock, as
-    /// for a deadline that never comes.
+    /// Converts to `std`'s clock. `start` is the moment that corresponds to [`ZERO`](Self::ZERO). Returns `None` if the
+    /// result is beyond the range of that clock, which can happen for a deadline that never expires.
     #[must_use]
     pub fn to_std(self, start: StdInstant) -> Option<StdInstant> {
         start.checked_add(self.saturating_since(Self::ZERO))
