@@ -53,8 +53,7 @@ pub enum Stagger {
 /// Start from a preset, such as [`quick`](Self::quick) or [`wan`](Self::wan), and change the fields that you need. If
 /// you use a runtime crate, call `NodeOptions::configure`, which changes fields of the preset that the options hold.
 ///
-/// Below, a *rumour* is an application broadcast. A field whose description mentions a mode, such as `matching`, has
-/// an effect only in that [`Mode`].
+/// Below, a *rumour* is an application broadcast, and `classic` and `matching` are values of [`Mode`].
 ///
 /// ```
 /// use rumormill::{Config, Key, Params};
