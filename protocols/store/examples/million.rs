@@ -1,11 +1,12 @@
-//! What a million keys cost: memory beside Redis', a newcomer, and a difference of a hundred keys.
+//! Measures a store with a million keys: its memory compared with Redis, the first synchronization of a new node, and
+//! the traffic that repairs a difference of a hundred keys.
 //!
 //! ```sh
 //! cargo run --release -p rumormill-store --example million
 //! ```
 //!
-//! Two replicas live in this process, without a network between them. Redis gets the same keys by a socket
-//! in a folder for temporary files; without `redis-server` its row is left out.
+//! Two replicas run in this process, without a network between them. Redis receives the same keys through a Unix socket
+//! in a temporary directory. If `redis-server` is not installed, the comparison is skipped.
 
 #![allow(clippy::disallowed_methods, reason = "a machine is measured here, not a node")]
 
@@ -89,7 +90,7 @@ impl Pair {
         store.set(self.now, key.as_bytes(), &value, SetOptions::default()).expect("there is room");
     }
 
-    /// Lets them talk until both hold the same. Returns how many bytes they said.
+    /// Exchanges messages until both nodes hold the same data. Returns the number of bytes that they sent.
     fn meet(&mut self) -> usize {
         let mut said = 0;
         for (node, other) in [(0, 1), (1, 0)] {
@@ -116,7 +117,7 @@ impl Pair {
     }
 }
 
-/// How much memory a process has, in bytes.
+/// Returns the resident memory of a process, in bytes.
 fn resident(process: u32) -> Result<usize, Box<dyn Error>> {
     let status = fs::read_to_string(format!("/proc/{process}/status"))?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
@@ -124,7 +125,7 @@ fn resident(process: u32) -> Result<usize, Box<dyn Error>> {
     Ok(kilobytes.parse::<usize>()? * 1024)
 }
 
-/// What Redis needs for one of the same keys, in bytes.
+/// Measures the memory per key that Redis needs for the same keys, in bytes.
 fn redis() -> Result<usize, Box<dyn Error>> {
     let folder = std::env::temp_dir().join(format!("kv-store-million-{}", std::process::id()));
     fs::create_dir(&folder)?;

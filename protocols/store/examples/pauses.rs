@@ -1,5 +1,8 @@
-//! How long one call holds up a node at most while a set of a million members is filled, fetched by another node, expires,
-//! is copied, deleted and forgotten: two nodes in one process.
+//! Measures the longest time for which a single call blocks a node.
+//!
+//! Two nodes run in one process. One node fills a set with a million members, and the other node fetches the set. The
+//! set then gets an expiry and is copied. Finally the copy is deleted, the set expires, and the tombstones are
+//! collected.
 //!
 //! `cargo run --release -p rumormill-store --example pauses -- 1000000`
 
@@ -47,7 +50,7 @@ impl Pair {
         result
     }
 
-    /// Lets both work and talk until nothing is left to do, or for so long.
+    /// Runs both nodes until `is_done` returns true. Panics if that takes more than `ms` of virtual time.
     fn run(&mut self, ms: u64, is_done: impl Fn(&[Replica; 2]) -> bool) {
         let end = self.now_ms + ms;
         while self.now_ms < end && !is_done(&self.replicas) {

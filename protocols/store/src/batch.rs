@@ -1,12 +1,16 @@
-//! Batches of missing writes, from the side of the node that has them.
+//! Builds and applies the batches in which a node fetches missing writes from another node.
 //!
-//! A request contains the version vector of its sender. The batches contain every item with a write that the vector
-//! lacks, and only the last one contains the vector that the receiver may claim afterwards. An item that changes
-//! meanwhile gets a new number, so it is sent again before the end. So a node always has each write that its vector
-//! claims, or a later one of the same key, whichever node dies in between.
+//! Each writer (an *origin*) numbers its writes. A *version vector* holds, for each origin, the number up to which a
+//! node has all writes. An *item* is the state of one key, and a write is *current* while it is still part of an item.
 //!
-//! A node that was away for so long that the others have dropped tombstones has a vector below their floor. It first
-//! fetches the list of writes that are still current, and drops all others at the end.
+//! Suppose that A fetches from B. A sends its version vector. B replies with batches that contain every item with a
+//! write that A lacks. If an item changes during the fetch, the change has a higher number, so B sends the item again.
+//! Only the last batch contains the vector that A may adopt, called the *cover*. So even if B dies halfway, A's vector
+//! never includes a write unless A has that write or a later write to the same key.
+//!
+//! B's *floor* is the vector up to which B has dropped tombstones. If A's vector is below that floor, A may hold keys
+//! that were deleted while A was away. A then first fetches the list of B's current writes. At the end of the fetch, A
+//! drops the writes that B has received but no longer lists.
 
 use std::collections::BTreeSet;
 
@@ -18,12 +22,13 @@ use crate::store::Store;
 use crate::vector::VersionVector;
 use crate::wire::{self, BatchRequest, CurrentWrites, Record, RecordEncoder, WriteRange};
 
-/// Maximum number of writes in one list of current writes: about as many bytes.
+/// Maximum number of writes in one list of current writes. Each write takes about one byte in the message.
 const LISTED_WRITES_MAX: usize = 200_000;
 
 impl Store {
-    /// Encodes this node's writes after a number for all members. A part exceeds `room` bytes only if a single item
-    /// does.
+    /// Encodes this node's writes with numbers above `after` as messages for a broadcast.
+    ///
+    /// The records of a message exceed `room` bytes only if a single item is that large.
     #[must_use]
     pub fn news(&mut self, after: u64, room: usize) -> Vec<Bytes> {
         self.mark_published();
@@ -47,7 +52,7 @@ impl Store {
         parts
     }
 
-    /// Keys that this node has written after a number, without those that a later write has changed.
+    /// Returns the keys of this node's writes with numbers above `after`, except for writes that have been superseded.
     pub fn keys_written(&self, after: u64) -> impl Iterator<Item = &[u8]> {
         let own = self.origins.get(Origins::OWN);
         let is_current = |&(number, cell): &_| self.table.has_dot(cell, Origins::OWN, number);
@@ -98,8 +103,8 @@ impl Store {
             }
             sent.raise(known.id, frontier);
         }
-        // Writes beyond a gap may have superseded those that were left out above. They are sent unless the receiver has
-        // the same ones.
+        // The loop above skipped superseded writes, and the writes that superseded them may lie beyond a gap. So we
+        // also send the writes beyond gaps, unless the checksum shows that the receiver has the same ones.
         let is_rest_known = *out_of_order == self.out_of_order_sum();
         let mut cover: Vec<(OriginIndex, u64)> = Vec::new();
         let mut is_in_parts = false;
@@ -127,8 +132,8 @@ impl Store {
             }
         }
         if is_in_parts {
-            // More writes may have arrived beyond the gap since the first batch. The vector follows with the next
-            // fetch.
+            // The writes beyond a gap took several batches, and more may have arrived since the first batch. The
+            // receiver may lack those writes, so it must not advance its vector before its next fetch.
             cover.clear();
         }
         wire::encode_batch(*exchange, records, &self.origins, &sent, floor, Some(&cover))
@@ -139,7 +144,7 @@ impl Store {
         records.into_iter().all(|(key, item)| self.merge(&key, item))
     }
 
-    /// Drops writes that other nodes have forgotten.
+    /// Drops writes whose keys other nodes have deleted and whose tombstones they have already collected.
     pub(crate) fn drop_missing(&mut self, missing: &[(CellId, Dot)]) {
         for &(cell, dot) in missing {
             if self.table.has_dot(cell, dot.writer, dot.number) {
@@ -148,21 +153,21 @@ impl Store {
         }
     }
 
-    /// Ends a fetch: takes over the vector and the floor of the last batch.
+    /// Completes a fetch by adopting the version vector and the floor from the last batch.
     pub(crate) fn complete(&mut self, cover: &[(OriginIndex, u64)], floor: &VersionVector) {
         for &(writer, number) in cover {
             self.learn(writer, |received| received.raise(number));
         }
         if !cover.is_empty() {
             self.is_cover_raised = true;
-            // A node that has forgotten writes of an origin names the origin. Unknown ids are left out, since a peer
-            // could send any number of them.
+            // Ignore origins that we do not know, since a peer could send any number of ids. An honest peer's floor
+            // only refers to origins that its batches have introduced.
             let is_known = |(id, _): &(OriginId, u64)| self.origins.find(*id).is_some();
             self.collector.raise_floor(&floor.iter().filter(is_known).collect());
         }
     }
 
-    /// Lists the writes that are current here, from one on.
+    /// Lists the writes that are current at this node, starting after the given write.
     pub(crate) fn current_writes(&self, (origin, number): (OriginId, u64)) -> CurrentWrites {
         let mut origins: Vec<(OriginId, OriginIndex)> =
             self.origins.iter().map(|(writer, known)| (known.id, writer)).collect();
@@ -196,7 +201,7 @@ impl Store {
         left
     }
 
-    /// Writes of a range that are logged here, behind a number, at most `count`.
+    /// Returns up to `count` writes from the local log that lie in the range `run` and have numbers above `after`.
     pub(crate) fn logged_writes(
         &self,
         run: &WriteRange,
@@ -209,7 +214,7 @@ impl Store {
         noted.map(|(number, cell)| (cell, Dot { writer, number })).collect()
     }
 
-    /// Selects the writes that are current here and not in the range of the other node.
+    /// Filters `noted` down to the writes that are current here but absent from the other node's list `run`.
     pub(crate) fn missing_from(
         &self,
         run: &WriteRange,

@@ -1,8 +1,11 @@
-//! Sets of cells. Most cells of a set have neighbouring numbers.
+//! A compact set of cell ids. A *cell* is the slot of the store's table that holds one key.
+//!
+//! The set is a bitmap, because the cells of one collection mostly have neighbouring ids. The bitmap is split into
+//! *pieces* of a fixed size, and empty pieces take no memory.
 
 use crate::log::CellId;
 
-/// Words of 64 bits in a piece.
+/// Number of 64-bit words in a piece.
 const WORDS: usize = 64;
 /// Number of neighbouring cells that share a piece.
 const PIECE_LEN: usize = WORDS * 64;
@@ -14,7 +17,7 @@ pub(crate) struct CellSet {
     len: usize,
 }
 
-/// Piece of a cell, and the word and bit in that piece.
+/// Returns the index of a cell's piece, the index of the word in that piece, and the bit mask.
 const fn position(cell: CellId) -> (usize, usize, u64) {
     let at = cell.0 as usize;
     (at / PIECE_LEN, at % PIECE_LEN / 64, 1 << (at % 64))
@@ -72,7 +75,7 @@ impl CellSet {
         }
     }
 
-    /// The first cell of the set from a given one on.
+    /// Returns the lowest cell in the set that is not below `from`.
     pub(crate) fn next(&self, from: CellId) -> Option<CellId> {
         let (first, start, bit) = position(from);
         let pieces = self.pieces.iter().enumerate().skip(first);

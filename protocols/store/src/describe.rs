@@ -1,4 +1,4 @@
-//! Description of a key's state in words, for people who look into a difference between nodes.
+//! Describes the replicated state of a key as text, for operators who investigate why two nodes differ.
 
 use crate::element::Element;
 use crate::item::{CounterSlot, Expiry};
@@ -6,13 +6,15 @@ use crate::origin::{OriginIndex, Stamp};
 use crate::store::Store;
 
 impl Store {
-    /// State of an element, in the form of [`describe`](Self::describe).
+    /// Describes the state of a collection's element, in the same format as [`describe`](Self::describe).
     #[must_use]
     pub fn describe_element(&self, element: &Element<'_>) -> Vec<String> {
         self.describe(&element.item_key())
     }
 
-    /// State of a key, a line for each part. Empty if the key is unknown.
+    /// Describes the state of a key, with one line each for its value, its delete and each writer's increments.
+    ///
+    /// The result is empty if the key is unknown.
     #[must_use]
     pub fn describe(&self, key: &[u8]) -> Vec<String> {
         let Some(item) = self.table.find(key).and_then(|id| self.table.item(id)) else {

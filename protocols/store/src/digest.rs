@@ -6,11 +6,11 @@ use smallvec::SmallVec;
 /// Version of a key's visible value, which changes with the value and the expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct VisibleVersion {
-    /// Time of the value that was set, as a packed [`Hlc`](crate::hlc::Hlc). 0 for a counter that began at nothing.
+    /// Timestamp of the value that was set, as a packed [`Hlc`](crate::hlc::Hlc). 0 if the key only has increments.
     pub(crate) at: u64,
     /// Id of the value's writer.
     pub(crate) writer: u64,
-    /// Sum of hashes over the counter slots.
+    /// Sum of the hashes of the counter slots, each of which holds one writer's increments.
     pub(crate) added: u64,
     /// Expiry of the value, in milliseconds since the Unix epoch. 0: never.
     pub(crate) expires: u64,

@@ -1,9 +1,11 @@
 //! Runs a [`Replica`] on a gossip [`Node`], in any runtime.
 //!
-//! New local writes are broadcast at once, or together a moment later if the node is busy or backlogged. Beyond a limit
-//! they are not broadcast at all: other members then notice them through anti-entropy, which travels in messages to
-//! single members, and fetch them by streams. Anti-entropy also repairs every loss, so nothing here retransmits or reports
-//! a lost message.
+//! The driver broadcasts new local writes in *rounds*. A round normally starts right after a write. If the node writes
+//! often, or is *backlogged* (the cluster has not yet taken its earlier broadcasts), writes wait for a later round.
+//!
+//! The number of broadcasts per second is limited, and the driver skips the writes beyond that limit. Other members
+//! notice skipped writes through anti-entropy, and fetch them over streams. Anti-entropy also repairs lost messages, so
+//! the driver never retransmits a message or reports a loss.
 
 use core::time::Duration;
 
@@ -14,37 +16,40 @@ use crate::exchange::{OutgoingMessage, Replica, SHORT_MAX};
 use crate::store::{Now, VALUE_LEN_MAX};
 use crate::wire::WireError;
 
-/// Average time between two rounds of broadcasts. The writes of a busier node wait for the next round, and share datagrams.
+/// Average time between two rounds of broadcasts. The writes of a busier node wait for the next round, and share
+/// datagrams.
 const ROUND_INTERVAL: Duration = Duration::from_millis(10);
-/// Time whose rounds a node may use up in advance, so that the writes of a short burst do not wait.
+/// Burst allowance: a node may run this far ahead of its schedule of rounds, so that a short burst is not delayed.
 const ROUND_BURST: Duration = Duration::from_secs(1);
 /// Maximum number of broadcasts per second, so that other broadcasts keep their place in the node's queue.
 const BROADCASTS_PER_SECOND: usize = 100;
-/// The same limit for a node that paces its broadcasts: about a megabyte. On a narrower link the node is backlogged
-/// first, which slows the writers down. On a wider link, streams carry more writes with less work.
+/// Maximum number of broadcasts per second on a node that paces its broadcasts. This is about one megabyte per second.
+///
+/// On a slower link, the node becomes backlogged before it reaches the limit, which slows the writers down. On a faster
+/// link, streams carry the additional writes more cheaply than broadcasts would.
 const PACED_BROADCASTS_PER_SECOND: usize = 1_000;
-/// Number of writes that may wait, for each broadcast of that limit. Larger batches are not even encoded.
+/// Maximum number of waiting writes per allowed broadcast. If more are waiting, all are skipped without being encoded.
 const WRITES_PER_BROADCAST_MAX: u64 = 10;
-/// Interval between requests for the members' status during a handoff.
+/// Interval between status requests during a handoff, in which a leaving node waits until a member has its writes.
 const STATUS_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Carries the messages of one replica over one channel of a node. Every call must be given the same replica.
 #[derive(Debug)]
 pub struct ReplicaDriver {
     channel: Channel,
-    /// Prefix of every message, which tells apart replicas that share the channel.
+    /// Prefix of every message, which distinguishes replicas that share the channel.
     header: Bytes,
-    /// Local writes up to this sequence number have been broadcast, or are left to be fetched.
+    /// Local writes up to this sequence number have been broadcast or skipped.
     broadcast_up_to: u64,
-    /// Last local write that is left to be fetched.
+    /// Sequence number of the last local write that was skipped, and that other members must therefore fetch.
     skipped_up_to: u64,
-    /// Limit of broadcasts in the present second, and the number that are left of it.
+    /// Maximum number of broadcasts in the current second. `broadcasts_left` counts down from this number.
     broadcasts_max: usize,
     broadcasts_left: usize,
     /// True if writes have exceeded the limit in the present second.
     is_over_limit: bool,
     refill_at: Instant,
-    /// Time up to which the rounds of broadcasts are used up.
+    /// State of the rate limiter for rounds. Each round advances this time by `ROUND_INTERVAL`.
     rounds_spent_until: Instant,
     /// Time of the next round, while writes wait for it.
     round_at: Option<Instant>,
@@ -94,8 +99,10 @@ impl ReplicaDriver {
         })
     }
 
-    /// Encodes the local writes that are due, as far as the limits allow. The caller broadcasts the returned payloads on
-    /// the driver's channel. Writes wait while the node is backlogged, so call this again when that ends.
+    /// Encodes the local writes that are due for a broadcast, within the rate limits.
+    ///
+    /// The caller must broadcast the returned payloads on the driver's channel. Writes are held back while the node is
+    /// backlogged, so call this method again when the backlog has cleared.
     ///
     /// A write of more than [`SHORT_MAX`] bytes is included only if `admit_large` returns true for its length.
     pub fn take_broadcasts(
@@ -111,7 +118,7 @@ impl ReplicaDriver {
         let is_too_many = waiting > self.broadcasts_max as u64 * WRITES_PER_BROADCAST_MAX;
         let mut payloads = Vec::new();
         if waiting == 0 {
-            // There is nothing to send, but the replica may not know of the last skipped writes yet.
+            // There is nothing to send. We go on, because the replica may not know about the last skipped writes yet.
         } else if replica.members() == 0 {
             // Members that join later fetch the whole store.
             self.skip_broadcasts(replica);
@@ -133,9 +140,10 @@ impl ReplicaDriver {
         if now < self.refill_at {
             return;
         }
-        // Only the relay route takes payloads of this size, and only the relay route paces itself.
+        // We recognize the relay route, the only route that paces itself, by the large payloads that it accepts.
         let is_paced = node.broadcast_len_max() > VALUE_LEN_MAX;
-        // While members fetch anyway, a broadcast only duplicates what they fetch.
+        // After an overrun the members have to fetch anyway, and broadcasts would duplicate the fetched writes. So
+        // the lower limit applies in the next second.
         let was_over_limit = core::mem::take(&mut self.is_over_limit)
             && now < self.refill_at + Duration::from_secs(1);
         self.broadcasts_max = if is_paced && !was_over_limit {
@@ -157,7 +165,7 @@ impl ReplicaDriver {
         let after = core::mem::replace(&mut self.broadcast_up_to, written);
         let len_max = node.broadcast_len_max().saturating_sub(self.header.len());
         let mut payloads = Vec::new();
-        // A part may exceed the room for its records by the names of their origins.
+        // A message holds the names of the writers in addition to its records, so leave room for our name.
         let room = len_max.min(SHORT_MAX).saturating_sub(replica.store().own().name.len() + 16);
         for part in replica.store_mut().news(after, room) {
             if self.broadcasts_left == 0 {
@@ -174,13 +182,13 @@ impl ReplicaDriver {
         payloads
     }
 
-    /// Leaves all local writes so far to be fetched.
+    /// Skips the broadcast of all local writes made so far. Other members will fetch those writes.
     pub fn skip_broadcasts(&mut self, replica: &Replica) {
         self.broadcast_up_to = replica.store().last_write();
         self.skipped_up_to = self.broadcast_up_to;
     }
 
-    /// Sends a message from [`Replica::poll`]: by stream if the message asks for that, or does not fit a datagram.
+    /// Sends a message from [`Replica::poll`]. Uses a stream if the message requires one or does not fit a datagram.
     pub fn send(&self, node: &mut Node, now: Instant, message: &OutgoingMessage) {
         let Ok(to) = NodeName::new(&message.to) else { return };
         let payload = self.add_header(&message.message);
@@ -188,12 +196,14 @@ impl ReplicaDriver {
         if message.by_stream
             || matches!(send(Delivery::BestEffort), Err(SendError::TooLarge { .. }))
         {
-            // The replica asks again for what is lost.
+            // Errors can be ignored, because the replica repeats unanswered requests.
             let _ = send(Delivery::Reliable);
         }
     }
 
-    /// Starts the handoff of a node that leaves. Call [`poll_handoff`](Self::poll_handoff) in every turn from now on.
+    /// Starts the handoff, in which a leaving node waits until another member has all of its writes.
+    ///
+    /// From now on, call [`poll_handoff`](Self::poll_handoff) in every turn of the event loop.
     pub fn start_handoff(&mut self, replica: &mut Replica, now: Instant) {
         self.status_request_at.get_or_insert(now);
         replica.start_handoff();

@@ -1,12 +1,14 @@
-//! Elements of hashes, sets and sorted sets. Each is an item of its own, under a key that names the collection and the
-//! element. So single elements are replicated, merged, saved and forgotten, and nodes of older releases carry them
-//! like any other key.
+//! Elements of collections: the fields of hashes, and the members of sets and sorted sets.
+//!
+//! The store holds each element as a separate *item*, like an ordinary key. The key of that item, the *item key*,
+//! encodes the collection's type and key and the element's name. So replication, merging, saving and garbage collection
+//! need no special code for collections, and nodes of older releases replicate elements as ordinary keys.
 
 use bytes::Bytes;
 
 /// Prefix of elements' item keys. These bytes are not valid UTF-8, so no text begins with them.
 pub(crate) const MARK: [u8; 3] = [0xff, 0xe1, 0x00];
-/// Number of bytes in an item key beside the collection's key and the element's name.
+/// Number of bytes that an item key needs in addition to the collection's key and the element's name.
 pub(crate) const HEAD_LEN: usize = MARK.len() + 3;
 
 /// Type of a collection.
@@ -18,8 +20,8 @@ pub enum CollectionKind {
     Set,
     /// Sorted set: members with scores.
     Sorted,
-    /// HyperLogLog: like a hash, with a sketch for each of the nodes that have written concurrently. Earlier releases
-    /// carry its elements as keys.
+    /// HyperLogLog: stored like a hash, with one sketch for each node that has written concurrently. Earlier releases
+    /// replicate these elements as ordinary keys.
     Sketches,
 }
 
@@ -37,7 +39,7 @@ impl CollectionKind {
     }
 }
 
-/// Name of an element: collection, and field or member.
+/// Identifies an element by its collection and its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Element<'a> {
     /// Type of the collection.
@@ -83,7 +85,7 @@ impl<'a> Element<'a> {
         [&MARK, &[self.kind.tag()][..], &len, self.key, self.name].concat().into()
     }
 
-    /// Parses the key of an item. `None` if the item is no element.
+    /// Parses an item key. Returns `None` if the item is not an element.
     #[must_use]
     pub fn of(item_key: &'a [u8]) -> Option<Self> {
         let (&tag, rest) = item_key.strip_prefix(&MARK)?.split_first()?;
@@ -93,7 +95,8 @@ impl<'a> Element<'a> {
         Some(Self { kind, key, name }).filter(|element| !element.key.is_empty())
     }
 
-    /// Key under which clients find an item: that of the collection, if there is any.
+    /// Returns the key by which clients know an item: the collection's key for an element, otherwise the item key
+    /// itself.
     pub(crate) fn owner(item_key: &[u8]) -> &[u8] {
         Element::of(item_key).map_or(item_key, |element| element.key)
     }

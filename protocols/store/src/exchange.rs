@@ -1,15 +1,22 @@
 //! Anti-entropy between the stores of a cluster, over messages that may be lost.
 //!
-//! Every second a node sends its status (version vector, checksum and clock) to the next member, and more often while it
-//! has writes that were not broadcast. A node that lacks writes requests them in batches. The caller sends the messages,
-//! passes on those that arrive, and calls [`Replica::tick`] at the time of [`Replica::wake_at`].
+//! Each writer numbers its writes. A node's *version vector* holds, for each writer, the number up to which the node
+//! has all writes. A node's *status* consists of that vector, a checksum of the writes that arrived out of order, and
+//! its wall clock.
 //!
-//! A status has two forms. The full form has the whole vector, and its receiver fetches at once whatever it lacks. It is
-//! sent when members meet or leave, and to older releases. All other statuses are summaries, which are short and leave
-//! time for broadcasts to arrive.
+//! Once a second, node A sends its status to another member, B. If the status shows writes that B lacks, B *fetches*
+//! them from A in batches. B also replies with its own status, so that A can do the same. A sends statuses more often
+//! while it has writes that were not broadcast.
 //!
-//! A firewall may drop datagrams of a live member, in one direction or both, at any time. So each message in a datagram
-//! requests a reply, and a stream repeats the request if none arrives.
+//! A status has two forms. A *full status* contains the whole vector, and its receiver fetches missing writes at once.
+//! Nodes send it when they meet or leave, and to older releases. Otherwise they send a *summary*, which is shorter and
+//! lets the receiver wait for broadcasts that are still in flight.
+//!
+//! A firewall may start to drop a member's datagrams at any time, in one direction or both. So every request in a
+//! datagram expects a reply, and is repeated over a stream if no reply arrives.
+//!
+//! This module does no I/O. The caller sends the outgoing messages, passes in the received ones, and calls
+//! [`Replica::tick`] at the time that [`Replica::wake_at`] returns.
 
 mod acks;
 mod early_requests;
@@ -37,21 +44,22 @@ use crate::wire::{self, Message, Record, ReplicaStatus, SummaryKind, WireError};
 
 /// Time between two status messages while broadcasts carry all writes.
 const IDLE_INTERVAL_MS: u64 = 1_000;
-/// Time between two status messages while members depend on them for news.
+/// Time between two status messages while there are writes that members can only learn about from a status.
 const BUSY_INTERVAL_MS: u64 = 100;
 /// Maximum rate of periodic statuses, in bytes per second. A long status lengthens the pause after it.
 const STATUS_BYTES_PER_SECOND: u64 = 4_000;
-/// Timeout for the reply to a datagram. Afterwards a stream repeats the request.
+/// Timeout for the reply to a datagram. After the timeout, the request is repeated over a stream.
 const REPLY_TIMEOUT_MS: u64 = 700;
 /// Timeout for the reply to a request by stream. No request is lost on a stream, but a batch may take long on a slow
 /// path. Afterwards the node may fetch from another member.
 const STREAM_REPLY_TIMEOUT_MS: u64 = 5_000;
-/// Difference to the median of the members' wall clocks above which the median counts instead of the own clock.
+/// Tolerated clock skew. If the wall clock is further from the median of the members' clocks, the store uses the
+/// median.
 pub const CLOCK_TOLERANCE_MS: u64 = 500;
-/// Time for which the tombstones wait for a member that has left. A node that returns later costs a list of all current
-/// writes.
+/// Time for which garbage collection of tombstones waits for a member that has left. If the member returns later, it
+/// must fetch the list of all current writes to find out which keys were deleted.
 const DEPARTED_TIMEOUT_MS: u64 = 600_000;
-/// Maximum number of silent members that get a request again with each status message.
+/// Maximum number of unanswered status requests that are repeated along with each periodic status.
 const SILENT_RETRIES_MAX: usize = 4;
 /// Size of a batch, in bytes.
 const BATCH_LEN: usize = 256 << 10;
@@ -70,27 +78,28 @@ pub struct OutgoingMessage {
     pub by_stream: bool,
 }
 
-/// State of another member with a store.
+/// Information about another member that has a store.
 #[derive(Clone, Debug, Default)]
 struct Peer {
     /// Number up to which the member has all writes of this node.
     acknowledged: u64,
-    /// Lead of the member's wall clock over this node's, in milliseconds. Negative if behind.
+    /// Milliseconds by which the member's wall clock is ahead of ours. Negative if the member's clock is behind.
     ahead_ms: i64,
     has_clock: bool,
-    /// Time at which a stream repeats a status request that has no reply yet.
+    /// Time at which an unanswered status request is repeated over a stream.
     retry_at: Option<u64>,
-    /// True if the member's last message has shown that it reads summaries and ack requests.
+    /// True if the member's last message showed that it understands summaries and ack requests.
     reads_summaries: bool,
     /// Random position in the order in which members get this node's status.
     rank: u64,
     ack_requests: AckRequests,
-    /// Number and checksum of the last request that came by datagram and was answered by stream, and its time.
+    /// The last batch request that arrived by datagram and was answered over a stream, for deduplication.
+    /// The format is `((request number, checksum of its vector), time)`.
     streamed_batch: Option<((u64, u64), u64)>,
 }
 
 impl Peer {
-    /// Records the arrival of a status in either form, which shows the member's wall clock.
+    /// Records the member's wall clock from a full status or a summary. A reply also cancels the pending retry.
     fn on_status(&mut self, now: Now, wall_ms: u64, is_reply: bool) {
         self.ahead_ms = wall_ms.cast_signed().wrapping_sub(now.wall_ms.cast_signed());
         self.has_clock = true;
@@ -108,7 +117,7 @@ const fn reply_timeout_ms(is_by_stream: bool) -> u64 {
     if is_by_stream { STREAM_REPLY_TIMEOUT_MS } else { REPLY_TIMEOUT_MS }
 }
 
-/// A store with the anti-entropy that keeps it equal to those of the other members.
+/// A store, together with the anti-entropy protocol that synchronizes it with the stores of the other members.
 #[derive(Debug)]
 pub struct Replica {
     store: Store,
@@ -120,16 +129,16 @@ pub struct Replica {
     /// Number of batches requested so far.
     exchanges: u64,
     full_until: u64,
-    /// Whether a fetch continues after a write for which there is no room.
+    /// Whether a fetch skips a write that does not fit into the store, instead of stopping at that write.
     fetches_when_full: bool,
-    /// Size of the store in bytes below which the pause after such a fetch ends early.
+    /// A full store pauses its fetches. The pause ends early when the store shrinks below this size in bytes.
     resume_below: usize,
-    /// Members that have left, with the last state and the time on the steady clock.
+    /// Members that have left, each with its last state and the time of its departure on the steady clock.
     departed: BTreeMap<Box<[u8]>, (Peer, u64)>,
     next_status_at: u64,
-    /// Time to which news may bring the next status forward.
+    /// Earliest time at which the rate limit allows the next periodic status.
     earliest_status_at: u64,
-    /// Time up to which statuses are frequent because of a fetch.
+    /// After a fetch, statuses are sent at the shorter interval until this time.
     busy_until: u64,
     /// Rank of the member that got the last status.
     last_rank: u64,
@@ -195,7 +204,8 @@ impl Replica {
         let mut met: Vec<Box<[u8]>> = Vec::new();
         for name in names {
             let peer = before.remove(name).unwrap_or_else(|| {
-                // After a partition both have news, and perhaps another clock.
+                // The member is new or back after a partition. We request its status, as its writes and clock may
+                // differ.
                 met.push(name.into());
                 let peer = self.departed.remove(name).map(|(peer, _)| peer).unwrap_or_default();
                 self.draws += 1;
@@ -212,8 +222,9 @@ impl Replica {
         self.answer_early_requests(now);
     }
 
-    /// Hides the ephemeral keys of absent writers at once if a writer is new, or after
-    /// [`set_generations`](Store::set_generations). Otherwise such keys are visible until the next [`tick`](Self::tick).
+    /// Hides the ephemeral keys of absent writers without waiting for the next [`tick`](Self::tick).
+    ///
+    /// This has an effect only if a new writer has appeared, or after [`set_generations`](Store::set_generations).
     #[doc(hidden)]
     pub fn check_new_writers(&mut self) {
         if self.store.has_unchecked_writers() {
@@ -226,7 +237,9 @@ impl Replica {
         self.out.pop_front()
     }
 
-    /// Time of the next [`tick`](Self::tick), on the steady clock. 0: as soon as other clients have been served.
+    /// Returns the time of the next [`tick`](Self::tick), on the steady clock.
+    ///
+    /// 0 means that work is pending: serve the waiting clients, and then call `tick` without sleeping.
     #[must_use]
     pub fn wake_at(&self) -> u64 {
         let store = &self.store;
@@ -238,7 +251,7 @@ impl Replica {
         self.next_status_at.min(again)
     }
 
-    /// Does what is due, and a small part of long tasks.
+    /// Handles expired timers, and does a bounded amount of background work.
     pub fn tick(&mut self, now: Now) {
         self.check_clock_jump(now);
         let wrong_by =
@@ -258,7 +271,8 @@ impl Replica {
         self.store
             .collector
             .keep_members(|name| peers.contains_key(name) || departed.contains_key(name));
-        // Without memory for tombstones, members that return get the list of current writes instead.
+        // If tombstones take too much memory, we do not wait for departed members. Such a member will need the list of
+        // current writes when it returns.
         let awaited = departed.keys().filter(|_| !is_crowded);
         self.is_busy =
             self.store.collect(peers.keys().chain(awaited).map(AsRef::as_ref), earliest_ms);
@@ -280,7 +294,7 @@ impl Replica {
         let len = self.next_member().map_or(0, |to| self.send_status(now, &to));
         self.earliest_status_at = now.steady_ms + BUSY_INTERVAL_MS.max(pause_after_ms(len));
         self.next_status_at = self.earliest_status_at.max(now.steady_ms + IDLE_INTERVAL_MS);
-        // A crowded store drops its tombstones as soon as it has the statuses of all members.
+        // A store that is crowded with tombstones needs the status of every member before it can drop them.
         if now.steady_ms < self.busy_until
             || self.has_unbroadcast_news(now)
             || self.store.is_crowded()
@@ -294,7 +308,7 @@ impl Replica {
         self.next_status_at = self.earliest_status_at;
     }
 
-    /// Repeats unanswered requests by stream. A silent member has no such store, or datagrams to or from it are lost.
+    /// Repeats unanswered status requests over streams, in case the datagrams to or from a member are being dropped.
     fn retry_silent(&mut self, now: Now) {
         let asked = self.peers.iter();
         let asked = asked.filter_map(|(name, peer)| Some((peer.retry_at?, name.clone())));
@@ -304,7 +318,8 @@ impl Replica {
         for (_, name) in silent.into_iter().take(SILENT_RETRIES_MAX) {
             let Some(peer) = self.peers.get_mut(&name) else { continue };
             peer.retry_at = None;
-            // The member may have restarted with an older release, so it gets summaries again only after it has replied.
+            // The member may have restarted with an older release, so it gets summaries again only after it has
+            // replied.
             if core::mem::take(&mut peer.reads_summaries) {
                 self.send_summary(now, &name, SummaryKind::Recent);
             } else {
@@ -314,8 +329,8 @@ impl Replica {
         self.by_stream = false;
     }
 
-    /// Sends the status to all members at once if the wall clock was set, since keys expire by the median of the
-    /// clocks.
+    /// Sends the status to all members at once if the wall clock has jumped. The members need to know, because keys
+    /// expire by the median of all clocks.
     fn check_clock_jump(&mut self, now: Now) {
         let before = core::mem::replace(&mut self.ticked, now);
         let passed = now.steady_ms - before.steady_ms;
@@ -333,8 +348,10 @@ impl Replica {
         }
     }
 
-    /// Returns the member whose turn it is to get a status. Members take turns in a random order that is fixed, because
-    /// tombstones wait for a status of every member, and independent draws would miss some member for a long time.
+    /// Returns the member that gets the next periodic status.
+    ///
+    /// Members take turns in a fixed random order. Independent random draws would miss some member for a long time, and
+    /// tombstones cannot be collected until every member has reported its status.
     fn next_member(&mut self) -> Option<Box<[u8]>> {
         let first = self.last_rank.wrapping_add(1);
         let (name, peer) =
@@ -354,7 +371,7 @@ impl Replica {
         }
     }
 
-    /// Sends the status in the shortest form that the member reads. Returns its length in bytes.
+    /// Sends the status in the shortest form that the member understands. Returns the message's length in bytes.
     fn send_status(&mut self, now: Now, to: &[u8]) -> usize {
         if self.peers.get(to).is_some_and(|peer| peer.reads_summaries) {
             return self.send_summary(now, to, SummaryKind::Recent);
@@ -390,7 +407,7 @@ impl Replica {
         len
     }
 
-    /// Queues a message. Returns whether a stream carries it.
+    /// Queues a message. Returns whether the message will be sent over a stream.
     fn send(&mut self, to: &[u8], message: Bytes) -> bool {
         let by_stream = self.by_stream || message.len() > SHORT_MAX;
         self.out.push_back(OutgoingMessage { to: to.into(), message, by_stream });
@@ -417,37 +434,39 @@ impl Replica {
         self.peers.len()
     }
 
-    /// Number of members without a reported status.
+    /// Number of members that have not reported a status yet.
     #[must_use]
     pub fn silent_members(&self) -> usize {
         self.peers.values().filter(|peer| !peer.has_clock).count()
     }
 
-    /// Lead of the median of all wall clocks over this node's, in milliseconds. `None` while fewer than two members
-    /// have reported. The median includes this node's clock, or two of three nodes would follow the third.
+    /// Returns the milliseconds by which this node's wall clock is behind the median of all clocks.
+    ///
+    /// Returns `None` until two other members have reported their clocks. The median includes this node's clock.
+    /// Otherwise, in a cluster of three, the two correct nodes could follow the one skewed clock.
     #[must_use]
     pub fn clock_behind_ms(&self) -> Option<i64> {
         let mut ahead: Vec<i64> = self.clocks().chain([0]).collect();
         ahead.sort_unstable();
-        // Between two middle clocks the one nearer to this clock counts.
+        // With an even number of clocks, we choose the middle clock that is nearer to ours.
         let middle = [ahead[(ahead.len() - 1) / 2], ahead[ahead.len() / 2]];
         middle.into_iter().min_by_key(|ahead| ahead.unsigned_abs()).filter(|_| ahead.len() > 2)
     }
 
-    /// Difference in milliseconds between this wall clock and the median, or the only other clock.
+    /// Returns the distance in milliseconds from our wall clock to the median. With one other member, uses its clock.
     #[must_use]
     pub fn clock_skew_ms(&self) -> u64 {
         let off = self.clock_behind_ms().or_else(|| self.clocks().next());
         off.map_or(0, i64::unsigned_abs)
     }
 
-    /// Lead of a member's wall clock over this node's, in milliseconds. 0 if unknown.
+    /// Returns the milliseconds by which a member's wall clock is ahead of ours, or 0 if that is unknown.
     #[must_use]
     pub fn clock_ahead_ms(&self, member: &[u8]) -> i64 {
         self.peers.get(member).map_or(0, |peer| peer.ahead_ms)
     }
 
-    /// Lead of each reported wall clock over this node's, in milliseconds.
+    /// Returns the milliseconds by which each reported wall clock is ahead of ours.
     fn clocks(&self) -> impl Iterator<Item = i64> {
         let departed = self.departed.values().map(|(peer, _)| peer);
         let peers = self.peers.values().chain(departed).filter(|peer| peer.has_clock);
@@ -460,7 +479,7 @@ impl Replica {
     ///
     /// # Errors
     ///
-    /// [`WireError`]: the sender's fault.
+    /// Returns [`WireError`] if the message is invalid.
     pub fn receive(&mut self, now: Now, message: &Bytes) -> Result<(), WireError> {
         self.check_clock_jump(now);
         self.store.pass_time(now);
@@ -480,12 +499,12 @@ impl Replica {
         Ok(())
     }
 
-    /// Applies a message that a stream has carried. Replies go by streams, too, because datagrams may not reach the
+    /// Applies a message that arrived over a stream. Replies also use a stream, because datagrams may not reach the
     /// sender.
     ///
     /// # Errors
     ///
-    /// [`WireError`]: the sender's fault.
+    /// Returns [`WireError`] if the message is invalid.
     pub fn receive_by_stream(&mut self, now: Now, message: &Bytes) -> Result<(), WireError> {
         self.by_stream = true;
         let taken = self.receive(now, message);
@@ -520,7 +539,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Advances the clock to the latest timestamp of the records, or refuses all of them if that is too far ahead.
+    /// Advances the clock to the latest timestamp in the records. Fails if that timestamp is too far in the future.
     fn check_times(&mut self, records: &[Record]) -> Result<(), WireError> {
         let times = records.iter().flat_map(|(_, item)| {
             let set = item.set.iter().flat_map(|set| [set.stamp.at, set.end.stamp.at]);
@@ -545,14 +564,15 @@ impl Replica {
             peer.reads_summaries = reads_summaries;
             peer.on_status(now, have.wall_ms, have.is_reply);
             self.note_holder(from, &have.vector);
-            // A request may come without a vector, which says nothing about what its sender has.
+            // A request may omit the vector, so an empty vector in a request does not mean that the sender's store is
+            // empty.
             if !have.wants_reply || !have.vector.is_empty() {
                 self.note_first_vector(now, from, &have.vector);
             }
         }
         let (own, out_of_order) = (self.store.vector(), self.store.out_of_order_sum());
-        // The origin of a gap may be dead, so that nobody can fill the gap. Writes beyond it must reach all members
-        // nevertheless.
+        // The vector does not show writes beyond a gap, and the gap never closes if their writer has died. Those writes
+        // must still reach all members, so we also fetch when their checksums differ.
         let is_more_out_of_order = have.out_of_order != 0 && have.out_of_order != out_of_order;
         if !own.covers(&have.vector) || is_more_out_of_order {
             self.start_fetch(now, from);

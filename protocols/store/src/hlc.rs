@@ -1,9 +1,9 @@
 //! A hybrid logical clock: timestamps that stay near the wall clock, never run backwards, and put a
 //! cause before its effects on every node.
 //!
-//! Read first: Kulkarni et al., *Logical Physical Clocks* (2014). The paper carries the physical
-//! part and the counter as two numbers; here they are packed into one `u64`, so that "the next
-//! timestamp" is plus one and a full counter carries into the milliseconds by itself.
+//! The design follows Kulkarni et al., *Logical Physical Clocks* (2014). The paper keeps the physical time and the
+//! counter as two numbers. We pack both into one `u64`, so the next timestamp is simply the last one plus 1, and a
+//! counter that overflows carries into the milliseconds.
 //!
 //! No clock is read here: wall-clock milliseconds since the Unix epoch come in as an argument.
 
@@ -13,9 +13,9 @@ use thiserror::Error;
 
 /// Maximum distance of a remote timestamp ahead of the local wall clock: 500 ms.
 ///
-/// Hosts that run NTP agree within tens of milliseconds, so half a second leaves honest clocks room. More would let one
-/// skewed clock win every conflict for longer: under last-writer-wins a timestamp from the future blocks its key until
-/// that time comes.
+/// Hosts that run NTP agree within tens of milliseconds, so half a second is enough for correct clocks. A higher limit
+/// would let a skewed clock win conflicts for longer. Under last-writer-wins, a timestamp from the future beats all
+/// other writes to its key until the other clocks catch up.
 pub const SKEW_MAX_MS: u32 = 500;
 
 /// One point in hybrid time: 48 bits of milliseconds since the Unix epoch, then a 16-bit counter.
@@ -40,7 +40,7 @@ impl Hlc {
         Self(ms << COUNTER_BITS | u64::from(counter))
     }
 
-    /// The timestamp with this packed form. Every `u64` is one.
+    /// Unpacks a timestamp. Every `u64` is a valid input.
     #[must_use]
     pub const fn from_bits(bits: u64) -> Self {
         Self(bits)
@@ -70,7 +70,7 @@ impl Hlc {
     }
 }
 
-/// Milliseconds since the Unix epoch, `+`, the counter.
+/// Formats the timestamp as `milliseconds+counter`.
 impl fmt::Display for Hlc {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}+{}", self.ms(), self.counter())
@@ -134,12 +134,13 @@ impl Clock {
         Ok(())
     }
 
-    /// Takes note of a timestamp that may lie far ahead, so that later writes of this node win over the write with that
-    /// timestamp: clock skew elsewhere can neither block a key nor silence its node. Returns `false`, without a
-    /// change, if the timestamp is more than a century ahead of `wall_ms`.
+    /// Advances the clock to a peer's timestamp, even if that timestamp exceeds the allowed skew.
     ///
-    /// The limit moves with time, and faster than timestamps are issued. With a fixed limit, a single message could
-    /// bring all clocks so close to it that every node refuses what the others write then.
+    /// Later local writes then win over the peer's write. So a skewed peer cannot block a key, and its own writes are
+    /// still accepted. Returns `false` and changes nothing if the timestamp is more than a century ahead of `wall_ms`.
+    ///
+    /// The limit is relative to the wall clock on purpose. With a fixed limit, a single message could push all clocks
+    /// up to the limit, and every node would then reject the next writes of the others.
     pub fn follow(&mut self, remote: Hlc, wall_ms: u64) -> bool {
         let is_possible = remote.ms() <= wall_ms.min(WALL_MS_MAX) + AHEAD_MAX_MS;
         if is_possible {
@@ -171,15 +172,15 @@ pub struct FarFuture {
 const COUNTER_BITS: u32 = 16;
 const COUNTER_MASK: u64 = (1 << COUNTER_BITS) - 1;
 
-/// A wall clock past the year 6429 is read as that year. The upper half of the 48 bits is room to
-/// count in, so that no wall clock, however wrong, and no peer can bring a clock to its last
-/// timestamp.
+/// Cap on wall clock readings, in the year 6429. The upper half of the 48 bits is left as headroom, so that neither a
+/// wrong wall clock nor a peer can make the clock overflow.
 const WALL_MS_MAX: u64 = Hlc::MS_MAX / 2;
 
-/// A century: clocks without a battery show 1970, and must accept today's writes.
+/// Maximum lead of a followed timestamp: a century. A host without a clock battery starts in 1970, and must still
+/// accept today's writes.
 const AHEAD_MAX_MS: u64 = 100 * 366 * 24 * 3_600_000;
 
-// Room above the furthest wall clock and the widest skew: 2^46 ms of 2^16 ticks each.
+// Even the highest wall clock plus the largest skew leaves 2^46 ms of headroom, with 2^16 ticks in each.
 const _: () = assert!(WALL_MS_MAX + u32::MAX as u64 <= Hlc::MS_MAX / 4 * 3);
 const _: () = assert!(WALL_MS_MAX + AHEAD_MAX_MS <= Hlc::MS_MAX / 4 * 3);
 

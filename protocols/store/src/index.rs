@@ -1,10 +1,10 @@
-//! Index from the hash of a key to its cell.
+//! Hash index that maps a key to its *cell*, the slot of the store's table that holds the key.
 
 use hashbrown::HashTable;
 
 use crate::log::CellId;
 
-/// Number of a hash's highest bits that choose its shard.
+/// Number of high bits of a hash that select the shard.
 const SHARD_BITS: u32 = 6;
 
 /// Cell of a key, with the key's hash, so that the index can grow without reading all keys.
@@ -57,7 +57,7 @@ const fn shard(hash: u32) -> usize {
     (hash >> (u32::BITS - SHARD_BITS)) as usize
 }
 
-/// Spreads a hash over 64 bits, since a shard uses both the highest and the lowest ones.
+/// Spreads a 32-bit hash over 64 bits, because the hash table of a shard uses both the highest and the lowest bits.
 const fn spread(hash: u32) -> u64 {
     (hash as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }

@@ -1,8 +1,16 @@
-//! State of one key as a CRDT, and the merge of two replicas of it.
+//! The *item*: the state of one key as a CRDT.
 //!
-//! An item consists of parts that only grow: the last value that was set, the last delete, and a counter slot for each
-//! writer. A merge takes the greater version of each part, so the order, number and path of deliveries do not matter.
-//! The value that readers see follows from the parts and the time, because each part has a separate expiry.
+//! An item has three kinds of *parts*: the last value that was set, the last delete, and one *counter slot* for each
+//! writer that has incremented the key. A merge keeps the newer version of each part, so replicas converge even if
+//! updates arrive twice or out of order. Each part has its own expiry, so the value that readers see depends on the
+//! time.
+//!
+//! For example, A sets a key to 10. Then A adds 1 while B concurrently adds 2. After the merge, both nodes have the
+//! value 10, A's slot with 1 and B's slot with 2, and readers see 13. If A deletes the key before it has received B's
+//! slot, the delete removes only the value and A's slot, and readers see 2.
+//!
+//! A write is identified by its *dot*, which is its writer and that writer's sequence number. Writes are ordered by
+//! their *stamp*, which is a timestamp with the writer as the tie-breaker.
 
 use core::cmp::Ordering;
 
@@ -16,12 +24,12 @@ use crate::store::WriteError;
 /// State of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Item {
-    /// The last value that was set. After a later delete the entry stays without its bytes, because all earlier
-    /// increments are void.
+    /// The last value that was set. A later delete removes only the bytes. The stamp stays, because it still cancels
+    /// the increments from before the value.
     pub(crate) set: Option<LastSet>,
     /// The last delete, unless a value was set after it.
     pub(crate) del: Option<LastDelete>,
-    /// Increments since then, a slot for each writer, ascending by writer. So no increment overwrites another.
+    /// Increments since the last value, sorted by writer. Each writer has its own slot, so no increment is overwritten.
     pub(crate) slots: Vec<CounterSlot>,
 }
 
@@ -47,22 +55,22 @@ pub(crate) struct LastDelete {
 /// Increments by one writer (a PN-counter entry).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct CounterSlot {
-    /// Time and writer of the first increment. A value that is set later voids the slot.
+    /// Time and writer of the first increment. A value with a later stamp cancels the whole slot.
     pub(crate) since: Stamp,
-    /// Number of the writer's last increment.
+    /// Sequence number of the writer's last increment.
     pub(crate) number: u64,
     /// Sum of all increments.
     pub(crate) sum: i64,
-    /// Number of the last increment that a delete has seen.
+    /// Sequence number of the last increment that has been deleted.
     pub(crate) deleted_number: u64,
-    /// Sum up to that increment.
+    /// Sum of the deleted increments. The slot contributes `sum - deleted_sum` to the value.
     pub(crate) deleted_sum: i64,
     /// The write that deleted these increments. Number 0: none.
     pub(crate) deleted_by: Dot,
     pub(crate) end: Expiry,
 }
 
-/// Expiry of a part, and the write with that expiry.
+/// Expiry of a part, with the stamp and sequence number of the write that set the expiry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Expiry {
     /// Milliseconds since the Unix epoch. 0: never.
@@ -110,14 +118,14 @@ impl Expiry {
 }
 
 impl CounterSlot {
-    /// The first increment of a writer, or the first after its earlier ones were deleted or expired.
+    /// Creates a slot for a writer's first increment, or for its first increment after a delete or an expiry.
     pub(crate) const fn new(stamp: Stamp, number: u64, sum: i64, expires: u64) -> Self {
         Self {
             since: stamp,
             number,
             sum,
-            // Other replicas may still have earlier increments of this writer that have expired here, or were deleted
-            // or forgotten. All of them have lower numbers, so they count as deleted.
+            // Other replicas may still hold this writer's earlier increments, which are deleted or expired here. They
+            // all have lower numbers, so this marks them as deleted.
             deleted_number: number - 1,
             deleted_sum: 0,
             deleted_by: Dot { writer: stamp.writer, number: 0 },
@@ -131,13 +139,13 @@ impl CounterSlot {
         hash_numbers([id, self.number, self.deleted_number, self.end.expires])
     }
 
-    /// Returns whether the last write of this slot deleted everything in it. Writes of other programs may lack a
-    /// number.
+    /// Returns whether the slot's last write is also the delete that emptied the slot. This is never the case for a
+    /// write without a sequence number.
     pub(crate) fn is_deleted_by_itself(&self) -> bool {
         self.number > 0 && self.deleted_by == Dot { writer: self.since.writer, number: self.number }
     }
 
-    /// Sum of a writer's increments with numbers in `deleted_number + 1..=number`.
+    /// Creates a slot that holds the sum of a writer's increments with numbers in `deleted_number + 1..=number`.
     pub(crate) const fn of_sum(stamp: Stamp, deleted_number: u64, number: u64, sum: i64) -> Self {
         Self { number, ..Self::new(stamp, deleted_number + 1, sum, 0) }
     }
@@ -148,7 +156,7 @@ impl CounterSlot {
         number > deleted_number && *self == Self::of_sum(since, deleted_number, number, sum)
     }
 
-    /// Returns whether the slot only states that a member of a set is present.
+    /// Returns whether the slot is a single increment by 0, which is how the store represents a member of a set.
     pub(crate) fn is_member(&self) -> bool {
         self.is_sum() && self.sum == 0 && self.number == self.deleted_number + 1
     }
@@ -159,7 +167,7 @@ impl CounterSlot {
 
     fn join(&mut self, other: &Self, origins: &Origins) {
         match other.since.at.cmp(&self.since.at) {
-            // The writer has started a new count, so earlier deletes and expiries of the slot are void.
+            // The writer has restarted its slot, so the old slot's deletes and expiry no longer apply.
             Ordering::Greater => *self = *other,
             Ordering::Equal => {
                 self.end.join(other.end, origins);
@@ -179,7 +187,7 @@ impl CounterSlot {
 }
 
 impl Item {
-    /// An item with a new value, which must be later than all that is known of the key.
+    /// Creates an item that holds only a value. `stamp` must be later than all known writes to the key.
     pub(crate) fn of_value(
         stamp: Stamp,
         number: u64,
@@ -222,11 +230,11 @@ impl Item {
         self.tidy(origins);
     }
 
-    /// Drops parts that later parts have voided.
+    /// Drops the parts that later parts have superseded.
     fn tidy(&mut self, origins: &Origins) {
         let Some(set) = &mut self.set else { return };
         if let Some(del) = self.del {
-            // At the same time the delete wins.
+            // If the stamps are equal, the delete wins.
             if origins.compare(del.stamp, set.stamp).is_lt() {
                 self.del = None;
             } else {
@@ -253,13 +261,13 @@ impl Item {
     ) {
         let index = self.slot(stamp.writer);
         match index.ok().map(|index| &mut self.slots[index]).filter(|slot| slot.is_live(clock_ms)) {
-            // Sums may wrap: only differences count, and the caller has checked those.
+            // A slot's sum may wrap. Only the total is visible, and the caller has checked the total for overflow.
             Some(slot) => (slot.number, slot.sum) = (number, raise(slot.sum)),
             None => self.begin(stamp, number, raise(0), expires),
         }
     }
 
-    /// Starts a new count of a writer. The earlier count is void.
+    /// Restarts a writer's slot with the given sum, discarding the writer's earlier increments.
     pub(crate) fn begin(&mut self, stamp: Stamp, number: u64, sum: i64, expires: u64) {
         let slot = CounterSlot::new(stamp, number, sum, expires);
         match self.slot(stamp.writer) {
@@ -268,7 +276,7 @@ impl Item {
         }
     }
 
-    /// Deletes the value and all increments that are known here, and every value that was set earlier.
+    /// Deletes the value and the increments that are known here. Older values that arrive later are deleted too.
     pub(crate) fn delete(&mut self, stamp: Stamp, number: u64, origins: &Origins) {
         let by = Dot { writer: stamp.writer, number };
         for slot in &mut self.slots {
@@ -278,8 +286,9 @@ impl Item {
         self.tidy(origins);
     }
 
-    /// The state that [`delete_known`](Self::delete_known) leaves of a value with this stamp and number, or of
-    /// increments by the deleting writer alone.
+    /// Builds the item that results from [`delete_known`](Self::delete_known) if no other writer has a slot.
+    ///
+    /// `value` is the stamp and sequence number of the deleted value, if there was one.
     pub(crate) fn deleted_known(stamp: Stamp, number: u64, value: Option<(Stamp, u64)>) -> Self {
         let by = Dot { writer: stamp.writer, number };
         let slot = CounterSlot {
@@ -295,11 +304,14 @@ impl Item {
         Self { set, del, slots: vec![slot] }
     }
 
-    /// Deletes only the value and the increments that are known here. A value that another node set earlier and that
-    /// has not arrived yet survives, unless the value known here is later.
+    /// Deletes only the value and the increments that are known here.
+    ///
+    /// The delete takes the stamp of the known value. So a newer value from another node survives when it arrives, even
+    /// if it was set before this call.
     pub(crate) fn delete_known(&mut self, stamp: Stamp, number: u64, origins: &Origins) {
         let by = Dot { writer: stamp.writer, number };
-        // Some part must name this write whatever other nodes delete, or no replica would request it.
+        // Record this write in our own slot, which no other node's delete can replace. Anti-entropy only transfers a
+        // write while some part carries its dot.
         self.begin(stamp, number, 0, 0);
         for slot in &mut self.slots {
             (slot.deleted_number, slot.deleted_sum, slot.deleted_by) = (slot.number, slot.sum, by);
@@ -308,7 +320,7 @@ impl Item {
         self.tidy(origins);
     }
 
-    /// Sets the expiry of all that readers see now. 0: never.
+    /// Sets the expiry of all parts that are visible at `clock_ms`. An expiry of 0 means never.
     pub(crate) fn end(&mut self, clock_ms: u64, stamp: Stamp, number: u64, expires: u64) {
         let slots = self.slots.iter_mut().filter(|slot| slot.is_live(clock_ms));
         let ends = slots.map(|slot| &mut slot.end);
@@ -318,8 +330,8 @@ impl Item {
         }
     }
 
-    /// Returns whether a visible part is older than an expiry that was set at `at` for the whole key and does not have
-    /// it yet.
+    /// Returns whether a visible part lacks the expiry that a client set for the whole key at the time `at`. Only parts
+    /// that were last written before `at` count.
     pub(crate) fn has_missed_expiry(&self, clock_ms: u64, at: Hlc, expires: u64) -> bool {
         let set = self.base(clock_ms).map(|set| (set.stamp, set.end));
         let slots = self.live_slots(clock_ms).map(|slot| (slot.since, slot.end));
@@ -336,8 +348,10 @@ impl Item {
         self.slots.iter().filter(move |slot| slot.is_live(clock_ms))
     }
 
-    /// The expiry that a writer's slot lacks because another node set it for the key before it had received the slot.
-    /// Only the writer itself may add it, or all nodes would.
+    /// Returns the expiry that a writer's slot has missed, if any.
+    ///
+    /// A slot misses an expiry when another node sets the key's expiry before it has received the slot. Only the slot's
+    /// writer may repair this, or every node would make the same write.
     pub(crate) fn missed_expiry(&self, writer: OriginIndex) -> Option<u64> {
         let slot = &self.slots[self.slot(writer).ok()?];
         let set = self.set.iter().map(|set| set.end);
@@ -366,7 +380,7 @@ impl Item {
         base.into_iter().chain(self.live_slots(clock_ms).map(|slot| slot.since.at)).min()
     }
 
-    /// Times of changes of the visible value without a write.
+    /// Returns the expiry times of the parts. At these times the visible value may change without a write.
     pub(crate) fn ends(&self) -> impl Iterator<Item = u64> {
         let set = self.set.iter().map(|set| set.end.expires);
         set.chain(self.slots.iter().map(|slot| slot.end.expires)).filter(|&expires| expires != 0)
@@ -381,7 +395,7 @@ impl Item {
         let start = match base.map(|bytes| (bytes, parse_integer(bytes))) {
             None => 0,
             Some((_, Some(start))) => start,
-            // A text was set while other nodes still added to a number.
+            // One node set a value that is not a number while others incremented the key. The value wins.
             Some((bytes, None)) => return VisibleValue::Bytes(bytes.clone()),
         };
         VisibleValue::Count(
@@ -436,7 +450,8 @@ impl Item {
         stamps.max_by(|a, b| origins.compare(*a, *b))
     }
 
-    /// Dots of all writes that the item consists of. A replica that lacks any of them needs the item.
+    /// Returns the dots of all writes that are part of the item. A replica that lacks any of these writes needs the
+    /// item.
     pub(crate) fn dots(&self) -> impl Iterator<Item = Dot> + '_ {
         let of = |stamp: Stamp, number| Dot { writer: stamp.writer, number };
         let of_end = move |end: Expiry| of(end.stamp, end.number);
@@ -449,14 +464,17 @@ impl Item {
         set.chain(del).chain(added).filter(|dot| dot.number > 0)
     }
 
-    /// Drops parts that this node has received before and no longer has. Their sender was away for long and wrote to a
-    /// key that the other nodes had deleted and forgotten.
+    /// Removes the parts of a received item that this node has already garbage-collected.
+    ///
+    /// A node that was away for long may write to a key that the others have deleted and collected. Its item then still
+    /// contains the old parts. We recognize such a part because we have received its write (`is_known`), but our own
+    /// item (`held`) no longer contains the part.
     pub(crate) fn drop_collected_parts(
         &mut self,
         held: Option<&Self>,
         is_known: impl Fn(Dot) -> bool,
     ) {
-        // A later expiry may be news, and then the part had not expired everywhere.
+        // Keep a part whose expiry comes from an unknown write, since that write may have extended the part's life.
         let are_known = |stamp: Stamp, number, end: Expiry| {
             let dot = |stamp: Stamp, number| Dot { writer: stamp.writer, number };
             number > 0 && is_known(dot(stamp, number)) && is_known(dot(end.stamp, end.number))
@@ -465,13 +483,13 @@ impl Item {
         self.set.take_if(|set| !has_set && are_known(set.stamp, set.number, set.end));
         self.slots.retain(|slot| {
             let is_held = held.is_some_and(|held| held.slot(slot.since.writer).is_ok());
-            // Without this delete, the part would come back from nodes that have not received it.
+            // Keep a slot that carries a new delete. Other nodes may still hold the slot, and need that delete.
             let is_deleted_anew = !is_known(slot.deleted_by);
             is_held || is_deleted_anew || !are_known(slot.since, slot.number, slot.end)
         });
     }
 
-    /// Drops the parts that a write began, because other nodes have forgotten them.
+    /// Drops the parts that the given write created. Used when other nodes have already garbage-collected those parts.
     pub(crate) fn remove(&mut self, dot: Dot) {
         let is_it = |stamp: Stamp, number| stamp.writer == dot.writer && number == dot.number;
         self.set.take_if(|set| is_it(set.stamp, set.number));
@@ -484,8 +502,9 @@ impl Item {
     }
 }
 
-/// Orders values by time, then by writer. Equal stamps come only from programs that do not number their writes; between
-/// those the greater bytes win.
+/// Orders values by time, then by writer, then by their bytes.
+///
+/// Different values have equal stamps only if they come from programs that do not number their writes.
 fn compare_sets(ours: &LastSet, theirs: &LastSet, origins: &Origins) -> Ordering {
     origins.compare(ours.stamp, theirs.stamp).then_with(|| match (&ours.bytes, &theirs.bytes) {
         (Some(ours), Some(theirs)) => ours.cmp(theirs),
@@ -493,7 +512,7 @@ fn compare_sets(ours: &LastSet, theirs: &LastSet, origins: &Origins) -> Ordering
     })
 }
 
-/// Bits of a score, since counter slots hold sums as 64 bits.
+/// Converts a score to its bit pattern, because counter slots store their sums as `i64`.
 pub(crate) const fn score_bits(score: f64) -> i64 {
     score.to_bits().cast_signed()
 }

@@ -1,42 +1,55 @@
 //! A replicated key-value store as a state machine: it has no socket, clock, thread or file.
 //!
-//! | module | holds |
+//! Every node holds all keys. A [`Store`] is one node's copy, and a [`Replica`] adds the anti-entropy protocol that
+//! synchronizes the copies. The modules use these terms:
+//!
+//! - An *origin* is one incarnation of a node that writes. Each origin numbers its writes from 1.
+//! - A *version vector* holds, for each origin, the number up to which a node has received all writes.
+//! - An *item* is the replicated state of one key, and a *cell* is the slot of the table that holds an item.
+//! - A *collection* is a hash, a set or a sorted set. Each of its *elements* is a separate item.
+//!
+//! | module | contents |
 //! |---|---|
-//! | [`store`] | one replica: reads, writes, merges |
+//! | [`store`] | reads, writes and merges on one node |
 //! | [`exchange`] | anti-entropy between replicas |
-//! | `exchange::summary`, `recency` | short statuses; which writes are late, and which are lost |
-//! | `exchange::fetch`, `exchange::acks` | fetches of missing writes; acknowledgements of local writes |
+//! | `exchange::summary` | short status messages |
+//! | `recency` | distinguishes delayed writes from lost writes |
+//! | `exchange::fetch` | fetches missing writes |
+//! | `exchange::acks` | acknowledgements of local writes |
 //! | `exchange::initial_sync`, `exchange::handoff` | the first synchronization, and the handoff before a node leaves |
 //! | `driver` | runs a replica on a gossip node |
 //! | [`hlc`] | the hybrid logical clock that orders writes |
-//! | [`vector`], [`origin`], `received` | version vectors, and the writes that have arrived from each node |
-//! | `out_of_order` | checksum of the writes beyond a gap |
-//! | [`Element`] | elements of hashes, sets and sorted sets, each of which is an item |
+//! | [`vector`], [`origin`], `received` | version vectors, and the writes that have arrived from each origin |
+//! | `out_of_order` | checksum of the writes that arrived ahead of missing ones |
+//! | [`Element`] | elements of collections |
 //! | `item` | the state of a key as a CRDT |
-//! | `table`, `index`, `segments` | items by key, and their memory |
-//! | `log`, `schedule`, `digest` | items by the number of a write, by expiry; the digest of all values |
+//! | `table`, `index`, `segments` | storage of items, and lookup by key |
+//! | `log` | lookup of items by the number of a write |
+//! | `schedule` | lookup of items by expiry time |
+//! | `digest` | a hash of all visible values |
 //! | `batch`, `wire` | batches of missing writes, and the encoding of messages |
-//! | `cells` | sets of cells of the table |
+//! | `cells` | sets of cells |
 //! | `store::limits` | limits, and the errors of writes |
-//! | `store::overflow` | whether writes of other nodes are missing for lack of room |
-//! | `store::bookkeeping` | updates of all that is derived from items |
-//! | `store::collect`, `store::ephemeral` | garbage collection of tombstones; keys that are deleted when their writer leaves |
-//! | `store::elements`, `store::bulk` | writes to single elements, and to all elements of a key |
-//! | `store::collections`, `ranked` | index of hashes, sets and sorted sets |
+//! | `store::overflow` | detects that the store is too full for the writes of other nodes |
+//! | `store::bookkeeping` | updates counts and indexes when an item changes |
+//! | `store::collect` | garbage collection of tombstones |
+//! | `store::ephemeral` | keys that are deleted when their writer leaves |
+//! | `store::elements`, `store::bulk` | writes to single elements, and to all elements of a collection |
+//! | `store::collections`, `ranked` | index of collections |
 //! | `store::requested_expiry` | expiries for values that have not arrived yet |
 //! | `store::evict` | support for evictions |
-//! | `store::events`, `store::latest` | events of keys, and the last writes |
-//! | `listing` | sorted keys, page by page |
+//! | `store::events`, `store::latest` | change events, and the most recently written keys |
+//! | `listing` | paginated listing of sorted keys |
 //! | [`saved`] | conversion to records for a disk |
 //! | `snapshot` | conversion of a whole store to bytes |
-//! | [`plain`] | entries of programs that do not number their writes |
+//! | [`plain`] | entries from programs that do not number their writes |
 //! | `former_names` | deprecated names of methods |
 
 mod batch;
 mod cells;
 mod describe;
 mod digest;
-// For our own runtimes and programs: it changes with them.
+// This module is public only for our own runtimes and programs, and its API may change with them.
 #[doc(hidden)]
 pub mod driver;
 mod element;
@@ -56,7 +69,7 @@ mod recency;
 pub mod saved;
 mod schedule;
 mod segments;
-// For our own runtimes.
+// This module is public only for our own runtimes.
 #[doc(hidden)]
 pub mod snapshot;
 pub mod store;

@@ -1,4 +1,4 @@
-//! Sorted listing of keys for requests page by page, since the table is not sorted.
+//! Paginated listing of keys. The store's table is unsorted, so a sorted listing keeps its own copy of the keys.
 
 use core::ops::Bound::{Excluded, Included, Unbounded};
 use std::collections::BTreeSet;
@@ -12,18 +12,19 @@ use crate::vector::VersionVector;
 /// Minimum number of items that a scan examines before it returns fewer keys than requested.
 const SCANNED_MIN: u32 = 10_000;
 
-/// Sorted keys of a store. They take memory a second time, so drop the listing when it is not used.
+/// A sorted copy of a store's keys. The copy takes memory, so drop the listing when it is no longer needed.
 #[derive(Clone, Debug, Default)]
 pub struct Listing {
-    /// Deleted keys stay for a while.
+    /// The keys. Deleted keys stay in this set until it is rebuilt, and are filtered out of each page.
     keys: BTreeSet<Box<[u8]>>,
     /// Version vector up to which the listing has all keys.
     listed: VersionVector,
 }
 
 impl Listing {
-    /// The first keys with a prefix that come after a given one. The first page reads all keys of the store, a later
-    /// one only those that were written since.
+    /// Returns up to `limit` keys that start with `prefix` and sort after `after`.
+    ///
+    /// The first call reads all keys of the store. Later calls read only the keys that were written since.
     pub fn page(&mut self, store: &Store, prefix: &[u8], after: &[u8], limit: usize) -> Vec<Bytes> {
         if self.keys.len() / 2 > store.table.len() {
             *self = Self::default();
@@ -43,9 +44,10 @@ impl Listing {
 }
 
 impl Store {
-    /// Scans the table from a cursor on. Returns about `count` keys that have a value of their own, and the next
-    /// cursor, which is `None` at the end. Pages may be short or empty where there are many elements or tombstones. A
-    /// scan from cursor 0 finds every key that exists throughout.
+    /// Scans the table from the cursor `from`. Returns up to `count` keys and the next cursor, or `None` at the end.
+    ///
+    /// Collections are not included. A page may be short or empty if the scan passes many elements or tombstones. A
+    /// scan that starts at cursor 0 finds every key that exists during the whole scan.
     #[must_use]
     pub fn scan(&self, from: u32, count: usize) -> (Vec<Bytes>, Option<u32>) {
         let mut keys = Vec::new();
@@ -69,9 +71,9 @@ impl Store {
         self.table.find(key).is_some_and(|id| self.is_live(id))
     }
 
-    /// Keys with writes beyond a vector. Some may come more than once.
+    /// Returns the keys with writes that the version vector `listed` does not include. A key may occur more than once.
     fn keys_beyond(&self, listed: &VersionVector) -> impl Iterator<Item = &[u8]> {
-        // Plain entries have no numbers, so all keys are read.
+        // Plain entries have no sequence numbers and so appear in no log. If the store has any, we read all keys.
         let plain = if self.has_plain { self.table.capacity() } else { 0 };
         let numbered = self
             .origins

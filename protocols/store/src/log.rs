@@ -1,17 +1,22 @@
-//! Index of the current writes of one origin, by number. A write is current while the item that it went to still
-//! consists of it.
+//! Index from the sequence numbers of one writer's writes to the keys that they changed.
+//!
+//! Anti-entropy uses this log to find the writes that another node lacks. The log refers to a key by its *cell*, the
+//! slot of the table that holds the key's state. A write is *current* while it is part of that state, and *superseded*
+//! afterwards. The log only needs the current writes.
 
 /// Index of a cell in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct CellId(pub(crate) u32);
 
-/// Maximum number of entries of a page. No change of the log moves or reads more than that.
+/// Maximum number of entries in a page. This bounds the work of a single change to the log.
 const PAGE_LEN: usize = 1_024;
-/// Number of superseded writes that may stay in the last page, where a key that is written again and again leaves them.
+/// Number of superseded writes that the last page may hold before it is compacted. Without this minimum, a key that is
+/// overwritten repeatedly would cause a compaction on almost every write.
 const SUPERSEDED_MIN: usize = 64;
 
-/// Cells to which an origin's writes went, in pages, ascending by number. Superseded writes stay until they fill half
-/// of a page, so readers ask the cell whether the item still has the dot.
+/// The cells that one writer's writes changed, in pages, sorted by sequence number.
+///
+/// Superseded writes stay until they fill half of a page. So a reader must check in the table that a write is current.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct DotLog {
     pages: Vec<LogPage>,
@@ -22,7 +27,7 @@ pub(crate) struct DotLog {
 struct LogPage {
     /// Number of the first entry, or a lower one.
     first: u64,
-    /// Distance of each number from `first`, in half the memory of the number, and the write's cell.
+    /// For each write, its number as an offset from `first`, and its cell. An offset takes half the memory of a number.
     entries: Vec<(u32, CellId)>,
     superseded: usize,
 }
@@ -39,7 +44,7 @@ impl LogPage {
         Some(self.entries.binary_search_by_key(&behind, |&(held, _)| held))
     }
 
-    /// Lowers `first`. Returns `false` if the last entry is too far from that.
+    /// Lowers `first` and adjusts the offsets. Returns `false` and changes nothing if an offset would overflow.
     fn begin_at(&mut self, first: u64) -> bool {
         let last = self.entries.last().map_or(0, |&(behind, _)| behind);
         let more = u32::try_from(self.first - first).unwrap_or(u32::MAX);
@@ -56,7 +61,7 @@ impl LogPage {
         let mut entries = self.entries.split_off(PAGE_LEN / 2);
         let less = entries.first().map_or(0, |&(behind, _)| behind);
         entries.iter_mut().for_each(|(behind, _)| *behind -= less);
-        // The superseded ones may be in either half.
+        // We do not know which half has the superseded writes, so both halves keep the full count.
         Self { first: self.first + u64::from(less), entries, superseded: self.superseded }
     }
 
@@ -99,13 +104,13 @@ impl DotLog {
                 return None;
             }
             if page.entries.len() == page.entries.capacity() {
-                // Doubling would leave a quarter of the memory empty.
+                // Grow in small steps, since doubling would waste a quarter of the memory on average.
                 page.entries.reserve_exact(page.entries.len() / 8 + 8);
             }
             let behind = u32::try_from(number - page.first).expect("it was found so");
             page.entries.insert(index, (behind, cell));
         } else if is_last && index == PAGE_LEN {
-            // Writes mostly arrive in order, and leave full pages behind.
+            // Writes mostly arrive in order. Starting a new page instead of splitting keeps the old pages full.
             self.pages.push(LogPage::new(number, cell));
         } else {
             let rest = page.split();
@@ -115,7 +120,7 @@ impl DotLog {
         None
     }
 
-    /// Counts a superseded write, and drops all of its page if there are many.
+    /// Counts a write as superseded. Compacts its page once more than half of the page's entries are superseded.
     pub(crate) fn note_superseded(
         &mut self,
         number: u64,

@@ -1,4 +1,7 @@
-//! Origins: the nodes that have written, and how many of their writes have arrived here.
+//! Tracks the origins of writes, and which writes have arrived from each origin.
+//!
+//! An *origin* is one incarnation of a node that writes. Each origin numbers its writes from 1, so an origin and a
+//! sequence number identify a write in the whole cluster.
 
 use core::cmp::Ordering;
 use core::hash::Hasher as _;
@@ -13,8 +16,10 @@ use crate::received::ReceivedWrites;
 use crate::recency::Recency;
 use crate::vector::VersionVector;
 
-/// One incarnation of a node that writes: its name, and a generation that is new whenever the node may have lost some
-/// of its writes.
+/// One incarnation of a node that writes.
+///
+/// A node takes a new generation whenever it may have lost some of its writes, so that it never reuses a sequence
+/// number.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Origin {
     /// Name of the node.
@@ -44,8 +49,9 @@ pub struct OriginId(pub u64);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct OriginIndex(pub(crate) u32);
 
-/// Identifier of a write, as in dotted version vectors: the n-th write of its origin, from 1 on. 0 stands for writes
-/// without a number.
+/// Identifier of a write, as in dotted version vectors: its origin and its sequence number.
+///
+/// Numbers start at 1. The number 0 marks a write from a program that does not number its writes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Dot {
     pub(crate) writer: OriginIndex,
@@ -66,7 +72,7 @@ pub(crate) struct OriginState {
     pub(crate) id: OriginId,
     /// Numbers of the writes that have arrived.
     pub(crate) received: ReceivedWrites,
-    /// Cells of the writes that are current, by number.
+    /// Maps the sequence number of each write that has not been superseded to the table cell of its key.
     pub(crate) log: DotLog,
     /// Checksum of the writes that have arrived although earlier ones are missing.
     pub(crate) out_of_order: OutOfOrderSum,
@@ -132,7 +138,7 @@ impl Origins {
         dot.number == 0 || self.get(dot.writer).received.has(dot.number)
     }
 
-    /// Orders stamps by time, then by the writer's name, as among [plain entries](crate::plain::Entry).
+    /// Orders stamps by time, then by the writer's name. [Plain entries](crate::plain::Entry) have the same order.
     pub(crate) fn compare(&self, a: Stamp, b: Stamp) -> Ordering {
         a.at.cmp(&b.at).then_with(|| {
             if a.writer == b.writer {

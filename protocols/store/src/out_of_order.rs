@@ -1,5 +1,7 @@
-//! Checksum of the writes that are stored although earlier ones of the same origin are missing. Nodes compare the sum
-//! with every status message, so each write updates it.
+//! Checksum of the writes that arrived out of order, ahead of missing writes from the same origin (writer).
+//!
+//! A version vector does not show such writes, so nodes compare this checksum in every status message. The checksum is
+//! updated with each write, because recomputing it for every message would be too slow.
 
 use crate::digest::hash_numbers;
 

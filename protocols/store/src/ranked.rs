@@ -1,5 +1,7 @@
-//! Sorted lists of cells, with search by key and by rank: the elements of a collection by name hash, and the members of
-//! a sorted set by score.
+//! A sorted list that supports lookup by sort key and by rank (position).
+//!
+//! Each entry refers to a *cell*, a slot of the store's table. The store uses these lists to order the elements of a
+//! collection by the hash of their names, and the members of a sorted set by score.
 
 use core::cmp::Ordering;
 use core::ops::Range;
@@ -19,7 +21,7 @@ pub(crate) struct RankedList<K> {
 /// Neighbouring entries. Never empty.
 #[derive(Clone, Debug)]
 struct RankedPage<K> {
-    /// Copy of the first entry, so that a search reads only the heads of the pages.
+    /// Copy of the first entry, so that a search for the right page does not have to load each page's entries.
     first: (K, CellId),
     entries: Vec<(K, CellId)>,
 }
@@ -36,7 +38,7 @@ impl<K: Copy> RankedPage<K> {
     }
 }
 
-/// The argument `order` compares an entry with the search key.
+/// In these methods, the argument `order` compares an entry of the list with the entry that is being searched for.
 impl<K: Copy> RankedList<K> {
     pub(crate) const fn len(&self) -> usize {
         self.len
@@ -46,7 +48,7 @@ impl<K: Copy> RankedList<K> {
         self.len == 0
     }
 
-    /// Page and position of an entry, or of its insertion.
+    /// Returns the page and position of the matching entry. `Err` holds the place where the entry would be inserted.
     fn find(
         &self,
         order: impl Fn(&(K, CellId)) -> Ordering,
@@ -60,7 +62,7 @@ impl<K: Copy> RankedList<K> {
             .map_err(|position| (at, position))
     }
 
-    /// Rank of an entry, or of its insertion.
+    /// Returns the rank of the matching entry. `Err` holds the rank at which the entry would be inserted.
     pub(crate) fn rank(&self, order: impl Fn(&(K, CellId)) -> Ordering) -> Result<usize, usize> {
         let before =
             |at: usize| self.pages[..at].iter().map(|page| page.entries.len()).sum::<usize>();
@@ -94,7 +96,7 @@ impl<K: Copy> RankedList<K> {
         if page.entries.len() < PAGE_LEN {
             page.insert(position, entry);
         } else if is_last && position == PAGE_LEN {
-            // A list that grows at its end leaves full pages behind.
+            // Starting a new page instead of splitting keeps the pages full when entries arrive in order.
             self.pages.extend(RankedPage::new(vec![entry]));
         } else {
             let mut rest = page.entries.split_off(PAGE_LEN / 2);
@@ -109,7 +111,7 @@ impl<K: Copy> RankedList<K> {
         None
     }
 
-    /// Removes the equal entry if that refers to this cell. Returns `true` if so.
+    /// Removes the matching entry if it refers to `cell`. Returns whether an entry was removed.
     pub(crate) fn remove(
         &mut self,
         order: impl Fn(&(K, CellId)) -> Ordering,
@@ -147,7 +149,7 @@ impl<K: Copy> RankedList<K> {
         found.into_iter().for_each(|(at, position)| self.remove_at(at, position));
     }
 
-    /// Removes the entries of all other cells.
+    /// Keeps only the entries for whose cell `is_kept` returns true.
     pub(crate) fn retain(&mut self, is_kept: impl Fn(CellId) -> bool) {
         self.len = 0;
         self.pages.retain_mut(|page| {
@@ -189,7 +191,7 @@ impl<K: Copy> RankedList<K> {
 impl<K: Copy> RankedPage<K> {
     fn insert(&mut self, position: usize, entry: (K, CellId)) {
         if self.entries.len() == self.entries.capacity() {
-            // Doubling would leave a quarter of the memory empty.
+            // Grow in small steps, since doubling would waste a quarter of the memory on average.
             self.entries.reserve_exact(self.entries.len() / 8 + 2);
         }
         self.entries.insert(position, entry);

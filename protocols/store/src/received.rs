@@ -1,7 +1,10 @@
-//! Numbers of the writes that have arrived from one origin: all up to a frontier, and ranges beyond it.
+//! Tracks the sequence numbers of the writes that have arrived from one writer.
+//!
+//! The *frontier* is the number up to which all writes have arrived. Higher numbers are kept as ranges. For example,
+//! after the writes 1, 2, 5 and 6, the frontier is 2 and there is one range, `5..=6`.
 
-/// Maximum number of ranges beyond the frontier. A write that would begin a further range is stored, but fetched once
-/// more when the gap before it is filled.
+/// Maximum number of ranges beyond the frontier. If a write would need another range, its number is not recorded. The
+/// store still keeps the write, but will fetch it a second time.
 const RANGES_MAX: usize = 1_024;
 
 /// Set of numbers from 1 on.
@@ -68,7 +71,7 @@ mod tests {
         fn it_is_the_set_of_what_was_added(steps in vec((1..60_u64, any::<bool>()), 0..80)) {
             let (mut received, mut model) = (ReceivedWrites::default(), BTreeSet::new());
             for (number, is_frontier) in steps {
-                // Low frontiers leave numbers to add.
+                // Keep the frontiers low, so that there are still higher numbers to add.
                 if is_frontier && number < 8 {
                     received.raise(number);
                     model.extend(1..=number);

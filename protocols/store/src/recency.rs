@@ -1,16 +1,22 @@
-//! Tracks which of an origin's writes have arrived so recently that their broadcasts may still be under way to others.
+//! Tracks when the writes of one origin (writer) arrived, to distinguish delayed broadcasts from lost ones.
+//!
+//! If another member lacks a write that we have only just received, the broadcast is probably still in flight. Once we
+//! have had the write for a while, it is *overdue*, and the member should fetch it. The *frontier* is the sequence
+//! number up to which we have all of the origin's writes.
 
 /// Time after which a write that one member has should have reached all others, in milliseconds. On a congested
 /// network a broadcast is late by some hundred milliseconds, and a repair would only add to the congestion.
 pub(crate) const OVERDUE_AFTER_MS: u64 = 1_500;
-/// Longest pause between two broadcasts that still counts as a flow, in milliseconds.
+/// An origin's broadcasts count as still arriving if the last one came within this many milliseconds.
 const ARRIVING_WITHIN_MS: u64 = 1_000;
 
-/// Arrival times of one origin's writes, on the steady clock. Two samples of the frontier stand for its whole history,
-/// so the write of an origin that keeps writing is overdue after one to three times [`OVERDUE_AFTER_MS`].
+/// Approximate arrival times of one origin's writes, on the steady clock.
+///
+/// Only two samples of the frontier are kept. So while an origin keeps writing, a write becomes overdue after one to
+/// three times [`OVERDUE_AFTER_MS`].
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Recency {
-    /// Frontier at an earlier sample, which is overdue.
+    /// Frontier at an earlier sample. All writes up to this number are overdue.
     overdue: u64,
     /// Frontier at the last sample.
     sample: u64,
@@ -38,8 +44,8 @@ impl Recency {
         self.was_fetched = true;
     }
 
-    /// Returns whether broadcasts of the origin are arriving in order. Its missing writes then wait in some queue, and
-    /// are not lost.
+    /// Returns whether the origin's broadcasts are still arriving in order. If so, its missing writes are probably
+    /// queued somewhere rather than lost.
     pub(crate) fn is_arriving(&self, now_ms: u64) -> bool {
         !self.was_fetched && self.has_advanced_within(now_ms, ARRIVING_WITHIN_MS)
     }

@@ -1,7 +1,8 @@
 //! Conversion of a store to records for a disk, and back.
 //!
-//! The changes since the last call come together with the version vector. The disk must save both in one transaction: a
-//! store that claims a write which it has lost would never request that write again.
+//! The store hands out its changed keys together with its version vector, which says which writes it has received. The
+//! caller must save both in one transaction. Otherwise the vector could include a write that a crash has lost, and the
+//! store would never fetch that write again.
 
 use bytes::Bytes;
 
@@ -10,15 +11,15 @@ use crate::origin::{Origin, OriginIndex};
 use crate::store::{Limits, Store};
 use crate::wire::{self, Message, RecordEncoder, WireError};
 
-/// Number of changed cells that are read from memory at the same time, before they are encoded.
+/// Number of changed items that are prefetched into the CPU's cache together before they are encoded.
 const PREFETCHED_CELLS: usize = 64;
 
-/// Changes since the last call.
+/// Changes to a store that have not been saved yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
-    /// Keys with their encoded items. `None`: the key was forgotten.
+    /// Changed keys, each with its encoded state. `None` means that the key's record must be removed from the disk.
     pub keys: Vec<(Bytes, Option<Bytes>)>,
-    /// Encoded version vector. Replaces the previous.
+    /// Encoded version vector, which replaces the saved one.
     pub known: Bytes,
 }
 
@@ -36,7 +37,7 @@ impl Changes {
 ///
 /// # Errors
 ///
-/// [`WireError`] if no store wrote these bytes.
+/// Returns [`WireError`] if the bytes are not an encoded version vector.
 pub fn writer(known: &Bytes) -> Result<Origin, WireError> {
     wire::first_origin(known)
 }
@@ -106,12 +107,14 @@ impl Store {
         )
     }
 
-    /// Restores a store from the last record of each key and the last version vector. `own` may be the origin of
-    /// [`writer`] only if no write was lost.
+    /// Restores a store from the last record of each key and the last version vector.
+    ///
+    /// Pass the origin from [`writer`] as `own` only if all of its writes were saved. Otherwise pass a new origin, or
+    /// the store would reuse sequence numbers.
     ///
     /// # Errors
     ///
-    /// [`WireError`] if no store wrote these bytes.
+    /// Returns [`WireError`] if the vector or a record cannot be decoded.
     pub fn restore(
         known: &Bytes,
         records: impl IntoIterator<Item = Bytes>,

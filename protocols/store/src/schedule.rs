@@ -1,20 +1,23 @@
-//! Schedule of expiries.
+//! Schedule of the times at which items (keys and elements of collections) expire.
 //!
-//! A million items may expire in the same millisecond. So the totals of the store count them as expired a few at a
-//! time, while readers go by the clock. A clock may also be set back, which revives items that had expired.
+//! Readers compare an item's expiry with the clock, so they never see an expired item. The store's *totals*, such as
+//! the key count and the digest, must be updated for each expired item. A million items may expire in the same
+//! millisecond, so the totals catch up in small steps, and the schedule records the *position* that they have reached.
+//!
+//! If the clock is set back, the position moves backwards, and expired items become live again.
 
 use std::collections::BTreeSet;
 
 use crate::log::CellId;
 
-/// Expiry of an item or a part, in milliseconds since the Unix epoch. At the same time, lower cells come first.
+/// An expiry time in milliseconds since the Unix epoch, and the item's cell in the table. The cell breaks ties.
 type ScheduledExpiry = (u64, CellId);
 
-/// Expiries of items and parts.
+/// All expiry times in order, and the position that the totals have reached.
 #[derive(Clone, Debug)]
 pub(crate) struct Schedule {
     ends: BTreeSet<ScheduledExpiry>,
-    /// Expiries before this point are counted as expired, all others as live.
+    /// The position. The totals count the entries before it as expired, and all others as live.
     reached: ScheduledExpiry,
 }
 
@@ -33,14 +36,15 @@ impl Schedule {
         self.ends.remove(&(expires, cell));
     }
 
-    /// The time by which the totals count an item.
+    /// Returns the time at which the totals evaluate an item. It differs from the clock while the totals catch up.
     pub(crate) fn clock_of(&self, cell: CellId) -> u64 {
         let (ms, reached) = self.reached;
         if cell < reached { ms } else { ms.saturating_sub(1) }
     }
 
-    /// Returns the next item whose expiry lies between the schedule's position and the clock, in either direction, and
-    /// the position to [`reach`](Self::reach) with it.
+    /// Returns the next item whose expiry lies between the position and the clock, in either direction.
+    ///
+    /// The caller must update the totals for that item, and pass the returned position to [`reach`](Self::reach).
     pub(crate) fn next_due(&mut self, clock_ms: u64) -> Option<(CellId, ScheduledExpiry)> {
         let now = (clock_ms.saturating_add(1), CellId(0));
         let due = if self.reached <= now {
@@ -55,7 +59,7 @@ impl Schedule {
         due
     }
 
-    /// Returns whether the totals may count any item by another time than the clock's.
+    /// Returns whether the position has yet to catch up with the clock.
     pub(crate) fn is_behind(&self, clock_ms: u64) -> bool {
         self.reached != (clock_ms.saturating_add(1), CellId(0))
     }
@@ -70,7 +74,7 @@ impl Schedule {
         self.ends.range(self.reached..).next().map(|&(ms, _)| ms)
     }
 
-    /// Items that expire after a time, in that order.
+    /// Returns the items that expire after `clock_ms`, earliest first.
     pub(crate) fn after(&self, clock_ms: u64) -> impl Iterator<Item = CellId> + '_ {
         self.ends.range((clock_ms.saturating_add(1), CellId(0))..).map(|&(_, cell)| cell)
     }

@@ -1,16 +1,20 @@
-//! A whole store as bytes: its items with their versions, its tombstones, its version vector and its floor.
+//! Serializes a whole store to bytes, and restores it.
 //!
-//! A restored store is in the position of a node that was cut off since the snapshot. For example, A saves a snapshot
-//! with the key `k`. B deletes `k`, and later collects the tombstone, which raises B's floor. When A restores the
-//! snapshot, its vector is below that floor, so A fetches the list of current writes and drops `k`. B never takes `k`
-//! from A, because B's vector shows that it has had that write.
+//! A snapshot contains the items, the tombstones, the version vector and the *floor*, which is the vector up to which
+//! tombstones have been collected.
+//!
+//! A restored store behaves like a node that has been partitioned since the snapshot. For example, A saves a snapshot
+//! with the key `k`. B deletes `k` and later collects the tombstone, which raises B's floor. When A restores the
+//! snapshot, its vector is below that floor. So A fetches the list of the writes that B still holds, and drops `k`. B
+//! never accepts `k` from A, because B's vector shows that B has already seen that write.
 //!
 //! ```text
 //! snapshot:  "RMSS" | version 1 | label | vector and floor | record... | checksum
 //! ```
 //!
-//! The label, the vector and each record have a varint for their length in front. Vector and records are encoded as
-//! [for a disk](crate::saved). The checksum is the SipHash-1-3 of all earlier bytes with a key of zeros, big-endian.
+//! The label, the vector and each record are prefixed with their length as a varint. The vector and the records have
+//! the [disk encoding](crate::saved). The checksum is the big-endian SipHash-1-3 of all earlier bytes, with an all-zero
+//! key.
 
 use bytes::Bytes;
 use rumormill::codec::{Malformed, Reader, Write as _};
@@ -30,7 +34,7 @@ const VERSION: u8 = 1;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum SnapshotError {
-    /// The bytes do not begin as a snapshot does.
+    /// The bytes do not start with the magic number of a snapshot.
     #[error("the bytes are not a snapshot: pass exactly what `snapshot` returned")]
     NotASnapshot,
     /// A later release wrote the snapshot.
@@ -39,7 +43,7 @@ pub enum SnapshotError {
     /// The checksum or the content is wrong.
     #[error("the snapshot is damaged or cut off: restore another one, or start without")]
     Damaged,
-    /// The snapshot has this other label.
+    /// The snapshot's label, given here, is not the expected one.
     #[error("the snapshot was taken of {0:?}: restore it under that name")]
     Label(String),
 }
@@ -60,7 +64,7 @@ fn checksum(bytes: &[u8]) -> [u8; 8] {
     SipHasher13::new().hash(bytes).to_be_bytes()
 }
 
-/// Encodes a store. The label names the data, because the versions of unrelated stores must never mix.
+/// Encodes a store. The label identifies the data set, so that the snapshot cannot be restored into an unrelated one.
 #[must_use]
 pub fn encode(store: &Store, label: &str) -> Vec<u8> {
     let mut out = [MAGIC, &[VERSION]].concat();
@@ -78,12 +82,14 @@ pub fn encode(store: &Store, label: &str) -> Vec<u8> {
     out
 }
 
-/// Restores a store from a snapshot with this label. The generation of `own` is raised above that of the snapshot's
-/// writer, which may have used further numbers for its writes after the snapshot.
+/// Restores a store from a snapshot, which must have the given label.
+///
+/// The generation of `own` is raised above that of the snapshot's writer. That writer may have kept writing after the
+/// snapshot, and its sequence numbers must not be reused.
 ///
 /// # Errors
 ///
-/// [`SnapshotError`].
+/// Returns [`SnapshotError`] if the bytes are not an intact snapshot of a known version with this label.
 pub fn decode(
     snapshot: &[u8],
     label: &str,

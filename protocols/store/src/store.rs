@@ -1,4 +1,11 @@
-//! One replica of the key-value store: reads and writes of clients, and merges of other nodes' writes.
+//! One node's copy of the key-value store: reads and writes of clients, and merges of other nodes' writes.
+//!
+//! The state of a key is an *item*, which lives in a *cell* of the table. An item without a visible value is a
+//! *tombstone*. Each element of a hash, set or sorted set is a separate item. The store also maintains *totals* over
+//! all items: the number of live items, their memory, and a digest.
+//!
+//! Each writer, or *origin*, numbers its writes. The store records which numbers have arrived, so that anti-entropy can
+//! find the missing writes.
 
 mod bookkeeping;
 mod bulk;
@@ -41,7 +48,7 @@ use crate::schedule::Schedule;
 use crate::table::{Dots, KEY_OVERHEAD, Table};
 use crate::vector::VersionVector;
 
-/// Time at the caller, by two clocks.
+/// The current time, as the caller reads it from its wall clock and its monotonic (steady) clock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Now {
     /// Wall clock: milliseconds since the Unix epoch. May step back.
@@ -91,13 +98,13 @@ pub struct Store {
     live_bytes: usize,
     /// True while clients' values are refused because no key could be evicted for them.
     has_eviction_failed: bool,
-    /// Last write of another node for which there was no room.
+    /// The last write from another node that was rejected because the store was full.
     refused: Option<RefusedWrite>,
     collections: Collections,
     bulk: BulkWrites,
     /// Items that changed since the last call of [`take_changes`](Store::take_changes), for the disk.
     pub(crate) changed: Vec<CellId>,
-    /// Keys that were forgotten since then.
+    /// Keys whose items were removed from the table since that call.
     pub(crate) removed: Vec<Bytes>,
     pub(crate) is_cover_raised: bool,
     /// True if changes are recorded for the disk.
@@ -108,9 +115,9 @@ pub struct Store {
     requested_expiries: RequestedExpiries,
     /// Number of this node's last write that may have been sent to other nodes.
     published: u64,
-    /// True if there may be plain entries without a number.
+    /// True if the store may hold plain entries, which come from programs that do not number their writes.
     pub(crate) has_plain: bool,
-    /// The current time, with the wall clock corrected.
+    /// The current time. Its wall clock includes `correction_ms`, the correction for clock skew.
     pub(crate) now: Now,
     correction_ms: i64,
     /// True if expired items are still in the totals, which [`do_background_work`](Self::do_background_work) removes.
@@ -169,7 +176,7 @@ impl Store {
         self.table.prefetch(keys);
     }
 
-    /// Returns whether the key is ephemeral and the writer has left.
+    /// Returns whether the key is hidden from readers because it is ephemeral and its writer has left.
     pub(crate) fn is_hidden(&self, id: CellId) -> bool {
         self.table.ephemeral_writer(id).is_some_and(|writer| self.ephemeral.is_away(writer))
     }
@@ -194,7 +201,7 @@ impl Store {
         Some((expires != 0).then_some(expires))
     }
 
-    /// Number of keys without hashes, sets and sorted sets.
+    /// Number of keys, not counting hashes, sets and sorted sets.
     #[must_use]
     pub const fn len(&self) -> usize {
         self.live - self.collections.live
@@ -212,7 +219,7 @@ impl Store {
         self.len() == 0
     }
 
-    /// Number of tombstones: deleted keys and elements that not all members are known to have deleted.
+    /// Number of tombstones: deleted or expired keys and elements that have not been garbage-collected yet.
     #[must_use]
     pub fn deleted(&self) -> usize {
         self.table.len() - self.live
@@ -241,7 +248,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`WriteError`].
+    /// Returns [`WriteError`] if the key or the value is invalid, or if the store is full.
     pub fn set(
         &mut self,
         now: Now,
@@ -254,7 +261,7 @@ impl Store {
         self.check_room(key.len() + value.len() + KEY_OVERHEAD)?;
         let (stamp, number) = self.next();
         let (value, expires) = (Bytes::copy_from_slice(value), options.expires.unwrap_or(0));
-        // The new value is later than all that is known of the key, so nothing of that is kept.
+        // The new value is later than every known write to the key, so it replaces the whole item.
         self.put(key, Item::of_value(stamp, number, value, expires, options.is_bound));
         Ok(WriteReceipt { number, at: stamp.at })
     }
@@ -267,12 +274,11 @@ impl Store {
         Some(self.delete_item(id))
     }
 
-    /// Deletes a key whether or not it has a value here, so that values from other nodes with an earlier time are
-    /// deleted, too.
+    /// Deletes a key even if it has no value here. The tombstone also deletes older values that arrive later.
     ///
     /// # Errors
     ///
-    /// [`WriteError`] if the key is invalid.
+    /// Returns [`WriteError`] if the key is invalid, or if there is no room for a new tombstone.
     pub fn delete_unseen(&mut self, now: Now, key: &[u8]) -> Result<WriteReceipt, WriteError> {
         self.pass_time(now);
         check(key, &[])?;
@@ -292,7 +298,7 @@ impl Store {
         self.delete_item_as(id, self.is_element(id))
     }
 
-    /// Deletes an item: completely, or only the writes that are known here.
+    /// Deletes an item. If `is_only_known` is true, concurrent writes of other nodes survive the delete.
     fn delete_item_as(&mut self, id: CellId, is_only_known: bool) -> WriteReceipt {
         let (stamp, number) = self.next();
         let mut item = self.table.item(id).unwrap_or_default();
@@ -311,7 +317,8 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`WriteError`].
+    /// Returns [`WriteError`] if the key is invalid, the value is not a number, the sum overflows, or the store is
+    /// full.
     pub fn add(
         &mut self,
         now: Now,
@@ -362,7 +369,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`WriteError::Full`]
+    /// Returns [`WriteError::Full`] if there is no room.
     pub fn check_room(&self, more: usize) -> Result<(), WriteError> {
         let Limits { bytes_max, when_full } = self.limits;
         let has_room = match when_full {
@@ -372,8 +379,10 @@ impl Store {
         if has_room { Ok(()) } else { Err(WriteError::Full { bytes_max }) }
     }
 
-    /// Returns whether this many bytes may be added by a write that is no client's new value. The limit is a little
-    /// higher than for clients, so that nodes with the same limit can hold the same data.
+    /// Returns whether `more` bytes fit under the hard limit, which applies to tombstones and replicated writes.
+    ///
+    /// The hard limit is above the limit for clients, so that a node can hold all that its equally sized peers
+    /// accepted.
     const fn has_room(&self, more: usize) -> bool {
         let Limits { bytes_max, when_full } = self.limits;
         let beyond = match when_full {
@@ -384,8 +393,10 @@ impl Store {
         self.table.bytes() + more <= bytes_max + beyond
     }
 
-    /// Returns whether there is room for a write of another node. Until all members have received an eviction, none can
-    /// drop its tombstone. So there is room for all that several full nodes hold.
+    /// Returns whether there is room for a write of another node.
+    ///
+    /// A store with eviction allows a multiple of its limit. No node can drop the tombstone of an eviction until all
+    /// members have received it, so rejecting such writes would keep every node from freeing memory.
     const fn has_room_for_others(&self, more: usize) -> bool {
         match self.limits.when_full {
             FullPolicy::Refuse => self.has_room(more),
@@ -405,15 +416,15 @@ impl Store {
     /// Merges another node's state of a key into this store. Returns `false` if there is no room.
     pub(crate) fn merge(&mut self, key: &[u8], mut item: Item) -> bool {
         let dots: Dots = item.dots().collect();
-        // Writes that have been received are stored here, or were superseded, or were forgotten after all members had
-        // deleted the key.
+        // If we have already received all of the item's writes, there is nothing to merge. Each of them is stored here,
+        // was superseded, or was deleted and garbage-collected.
         if !dots.is_empty() && dots.iter().all(|&dot| self.origins.covers(dot)) {
             return true;
         }
         self.settle(key);
         let len = item.set.as_ref().and_then(|set| set.bytes.as_ref()).map_or(0, Bytes::len);
         let held = self.table.find(key);
-        // The old item frees memory, so that a full store still accepts deletes.
+        // Subtract the memory of the item that is replaced, so that a full store still accepts deletes.
         let more = KEY_OVERHEAD + key.len() + len;
         let more = more.saturating_sub(held.map_or(0, |id| self.table.cost(id)));
         if more > 0 && !self.has_room_for_others(more) {
@@ -432,14 +443,14 @@ impl Store {
         for dot in dots {
             self.learn(dot.writer, |received| received.add(dot.number));
         }
-        // Some senders repeat their whole state. That must not keep the disk busy.
+        // Skip an unchanged item. Some senders repeat their whole state, which would otherwise keep the disk busy.
         if held.is_none_or(|held| held != joined) {
             self.put(key, joined);
         }
         true
     }
 
-    /// Expiry of an item's last part, past or future, in milliseconds since the Unix epoch. 0 if no part has an expiry.
+    /// Returns the latest expiry in an item, past or future, in milliseconds since the Unix epoch. 0 if there is none.
     pub(crate) fn ended(&self, id: CellId) -> u64 {
         self.table.ends(id).into_iter().max().unwrap_or(0)
     }
@@ -462,13 +473,13 @@ impl Store {
     pub fn pass_time(&mut self, now: Now) {
         let wall_ms = now.wall_ms.saturating_add_signed(self.correction_ms);
         if wall_ms == self.now.wall_ms {
-            // Many commands are executed in one turn of the event loop.
+            // This is the common case, since all commands in one turn of the event loop have the same time.
             self.now = Now { wall_ms, ..now };
             return;
         }
         self.now = Now { wall_ms, ..now };
-        // Every command of a client advances the time, and must not pay for a large number of expired items: those are left
-        // to the background work.
+        // Every client command calls this method. If many items have expired, we leave them to the background work, so
+        // that commands stay fast.
         if !self.is_expiry_behind {
             self.is_expiry_behind = self.expire_due(EXPIRED_MAX);
         }
@@ -482,13 +493,14 @@ impl Store {
         }
     }
 
-    /// Sets the correction of the wall clock: the lead of the median of the members' clocks, in milliseconds.
+    /// Sets the correction for clock skew: the milliseconds by which our wall clock is behind the members' median.
     pub(crate) const fn correct_clock(&mut self, behind_ms: i64) {
         self.correction_ms = behind_ms;
     }
 
-    /// The time by which keys expire, in milliseconds since the Unix epoch: the wall clock, corrected if most members'
-    /// clocks differ from it.
+    /// Returns the time that decides which keys have expired, in milliseconds since the Unix epoch.
+    ///
+    /// This is the wall clock, or the median of the members' clocks if the wall clock is skewed.
     #[must_use]
     pub const fn clock_ms(&self) -> u64 {
         self.now.wall_ms

@@ -1,4 +1,8 @@
-//! Table of all items by key. Items are packed, since there may be millions.
+//! The table that stores all items by key.
+//!
+//! An *item* is the replicated state of one key: its last value, its last delete and each writer's increments. Each key
+//! occupies one *cell* of the table. There may be millions of keys, so the common kinds of items are packed into their
+//! cells, and only the other items are stored *separately* in their full form.
 
 use core::hint;
 use core::ops::BitXor;
@@ -16,11 +20,12 @@ use crate::log::CellId;
 use crate::origin::{Dot, OriginIndex, Origins, Stamp};
 use crate::segments::Segments;
 
-/// Memory of a key in bytes beside the key itself and its value: the cell, the entries in the index and in the log of
-/// its writer, and the allocator's overhead.
+/// Memory overhead per key in bytes, in addition to the key and its value.
+///
+/// This covers the cell, the entries in the hash index and in the writer's log, and the allocator's overhead.
 pub const KEY_OVERHEAD: usize = 88;
 
-/// Dots of an item. Most have one or two.
+/// The dots of an item, which identify its writes by writer and sequence number. Most items have one or two.
 pub(crate) type Dots = SmallVec<[Dot; 2]>;
 
 /// A key with its item. Most items are a single value or delete, and are packed into the cell. The others are stored
@@ -43,12 +48,12 @@ enum CellKind {
     Value,
     /// A delete of a key that had no value.
     Delete,
-    /// The first increment of one writer, by nothing: a member of a set.
+    /// A single increment by 0, which represents a member of a set.
     Member,
     /// Increments of one writer. Data: the sum, and the number before the first increment.
     Sum,
-    /// A delete of only what its writer knew, as by an eviction. Data: stamp and number of the value that was deleted,
-    /// if there was one.
+    /// A delete that spares concurrent writes, such as an eviction. Data: the stamp and sequence number of the deleted
+    /// value, if there was one.
     DeletedKnown,
     /// Any other item, which is stored separately.
     Separate,
@@ -67,7 +72,7 @@ impl Cell {
         Stamp { at: self.at, writer: self.writer }
     }
 
-    /// The counter slot of an item that has nothing else.
+    /// Unpacks the counter slot of a `Member` or `Sum` cell. Returns `None` for other kinds.
     fn slot(&self) -> Option<CounterSlot> {
         match self.kind {
             CellKind::Member => Some(CounterSlot::new(self.stamp(), self.number, 0, 0)),
@@ -136,14 +141,14 @@ impl Table {
         self.index.find(self.hash(key), |id| self.key(id) == Some(key))
     }
 
-    /// Reads the memory of all these keys at the same time, so that later accesses do not wait for each in turn.
+    /// Prefetches these keys into the CPU's cache together, so that their cache misses overlap.
     pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
         let hashes: Vec<u32> = keys.map(|key| self.hash(key)).collect();
         let found = hashes.into_iter().filter_map(|hash| self.index.find(hash, |_| true));
         self.prefetch_cells(&found.collect::<Vec<_>>());
     }
 
-    /// Reads the memory of all these cells at the same time, like [`prefetch`](Self::prefetch).
+    /// Prefetches these cells into the CPU's cache, like [`prefetch`](Self::prefetch).
     pub(crate) fn prefetch_cells(&self, ids: &[CellId]) {
         let cells = ids.iter().filter_map(|&id| self.cell(id));
         let data: Vec<&[u8]> = cells.map(|cell| &*cell.data).collect();
@@ -154,7 +159,7 @@ impl Table {
         self.cell(id).map(Cell::key)
     }
 
-    /// The value of an item that has nothing else.
+    /// Returns the value without unpacking the item, if the item is just a value without an expiry.
     pub(crate) fn plain_value(&self, id: CellId) -> Option<&[u8]> {
         self.cell(id).filter(|cell| cell.kind == CellKind::Value).map(Cell::rest)
     }
@@ -184,7 +189,7 @@ impl Table {
         Some((cell.stamp(), cell.number))
     }
 
-    /// Dots of the writes that the item consists of.
+    /// Returns the dots of the writes that are part of the item.
     pub(crate) fn dots(&self, id: CellId) -> Dots {
         let Some(cell) = self.cell(id) else { return Dots::new() };
         match cell.kind {
@@ -232,7 +237,7 @@ impl Table {
         }
     }
 
-    /// Times of changes of the visible value without a write: see [`Item::ends`].
+    /// Returns the expiry times of the item's parts: see [`Item::ends`].
     pub(crate) fn ends(&self, id: CellId) -> Vec<u64> {
         self.separate(id).into_iter().flat_map(Item::ends).collect()
     }
@@ -248,7 +253,7 @@ impl Table {
         set.is_ephemeral.then_some(set.stamp.writer)
     }
 
-    /// Returns whether the item consists of this write, perhaps with more.
+    /// Returns whether the given write is part of the item.
     pub(crate) fn has_dot(&self, id: CellId, writer: OriginIndex, number: u64) -> bool {
         let Some(cell) = self.cell(id) else { return false };
         match cell.kind {
@@ -262,8 +267,9 @@ impl Table {
         }
     }
 
-    /// Puts an item under a key. The item in cell `held` is replaced. Returns the cell, and `true` if the visible value
-    /// is certainly the same.
+    /// Stores an item under a key. `held` must be the cell of the key's existing item, if there is one.
+    ///
+    /// Returns the cell, and `true` if the visible value is known to be unchanged.
     pub(crate) fn put(&mut self, held: Option<CellId>, key: &[u8], item: Item) -> (CellId, bool) {
         let old = held.and_then(|id| {
             self.forget_cost(id);
@@ -309,7 +315,7 @@ impl Table {
         SipHasher13::new_with_key(&self.hash_key).hash(bytes)
     }
 
-    /// Id of a collection. The ids of one key's collections are neighbours, and no other ids are as close.
+    /// Returns the id of a collection: a hash of its key, with the collection's type in the two lowest bits.
     pub(crate) fn owner(&self, kind: CollectionKind, key: &[u8]) -> u64 {
         self.secret_hash(key) & !3 | kind as u64
     }
@@ -352,8 +358,9 @@ impl Table {
     }
 }
 
-/// Packs an item into a cell, which reuses the memory of the old one if the length is the same. Returns the cell, and
-/// `true` if the visible value is certainly the same.
+/// Packs an item into a cell, reusing the allocation of the old cell if the length is the same.
+///
+/// Returns the cell, and `true` if the visible value is known to be unchanged.
 fn pack(old: Option<Cell>, key: &[u8], item: &Item) -> (Cell, bool) {
     let key_len = u16::try_from(key.len()).expect("keys are checked before they are stored");
     let cell = |stamp: Stamp, number, kind, rest: &[u8]| {

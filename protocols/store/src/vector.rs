@@ -1,11 +1,13 @@
-//! Version vectors. A comparison shows which writes a node lacks.
+//! Version vectors, which nodes compare to find missing writes.
+//!
+//! An *origin* is one incarnation of a node that writes. Each origin numbers its writes from 1.
 
 use std::collections::BTreeMap;
 
 use crate::digest::hash_numbers;
 use crate::origin::OriginId;
 
-/// For each origin the number up to which all of its writes have arrived.
+/// Maps each origin to the number up to which all of its writes have arrived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct VersionVector(BTreeMap<OriginId, u64>);
 
@@ -24,7 +26,7 @@ impl VersionVector {
         }
     }
 
-    /// Sets the number of an origin, also to a lower one.
+    /// Sets the number of an origin, even if the new number is lower.
     pub(crate) fn set(&mut self, origin: OriginId, number: u64) {
         self.0.remove(&origin);
         self.raise(origin, number);
@@ -36,7 +38,7 @@ impl VersionVector {
         hashes.fold(0, u64::wrapping_add)
     }
 
-    /// Raises all numbers to the ones of another vector.
+    /// Merges another vector into this one, keeping the higher number for each origin.
     pub fn join(&mut self, other: &Self) {
         other.iter().for_each(|(origin, number)| self.raise(origin, number));
     }

@@ -1,5 +1,10 @@
 //! Encoding of messages between the stores of a cluster.
 //!
+//! A *record* is a key with its replicated state. An *origin* is a writer, and a *vector* holds the sequence number up
+//! to which a node has each origin's writes. The *floor* is the vector up to which a node has dropped tombstones.
+//! `exchange` is the number that matches a batch to its request. The module `exchange` describes when each message is
+//! sent.
+//!
 //! ```text
 //! message:                 2 | type | body
 //! news:                    origins | records                     new writes, for all nodes
@@ -21,11 +26,11 @@
 //! optional:  0, or 1 and the value
 //! ```
 //!
-//! Numbers are varints of seven bits a byte; ids, times and checksums have eight bytes. Decoding is total: any bytes give
-//! a message or an error. No memory is reserved for a count before its items are read.
+//! Numbers are varints with seven bits per byte. Ids, hybrid timestamps and checksums take eight bytes. The decoder
+//! never panics, whatever the input, and never allocates memory on the basis of a count.
 //!
-//! Releases up to 0.1.3 know neither summaries nor acks. They ignore the flag by which a status says that its sender
-//! reads those messages, and never set the flag, so they get none.
+//! Releases up to 0.1.3 understand neither summaries nor acks. A node sends those messages only to members whose status
+//! has the flag `READS_SUMMARIES`. The older releases ignore that flag and never set it.
 
 use std::collections::BTreeMap;
 
@@ -40,8 +45,9 @@ use crate::vector::VersionVector;
 
 /// Highest sequence number of a write: a billion writes a second for a century.
 const NUMBER_MAX: u64 = 1 << 62;
-/// Highest sequence number of a local write that is accepted back from a peer. Later local writes continue from there,
-/// and other nodes must accept them up to [`NUMBER_MAX`].
+/// Highest sequence number that a peer may report for one of our own writes.
+///
+/// Our next write continues from the reported number, so there must be headroom below [`NUMBER_MAX`].
 const OWN_NUMBER_MAX: u64 = NUMBER_MAX / 2;
 
 /// First byte of every message. [Plain entries](crate::plain) begin with 1.
@@ -73,8 +79,9 @@ const IS_EPHEMERAL: u8 = 1 << 2;
 const HAS_DEL: u8 = 1 << 3;
 const HAS_SLOTS: u8 = 1 << 4;
 
-/// Error of an invalid message: the sender's fault. Records before the error may have been applied, which is harmless
-/// since each record is complete in itself.
+/// Error for an invalid message from a peer.
+///
+/// Records before the error may have been applied. That is harmless, since each record is valid on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum WireError {
     /// The input ends within a field.
@@ -148,7 +155,7 @@ pub(crate) struct Summary {
     pub(crate) wall_ms: u64,
     /// Checksum of the sender's whole version vector.
     pub(crate) checksum: u64,
-    /// Checksum of the writes beyond those gaps that have lasted.
+    /// Checksum of the out-of-order writes of origins from which nothing has arrived lately.
     pub(crate) out_of_order: u64,
     pub(crate) entries: Vec<SummaryEntry>,
 }
@@ -203,7 +210,7 @@ pub(crate) struct Batch {
     pub(crate) cover: Option<Vec<(OriginIndex, u64)>>,
 }
 
-/// Writes that the sender has not overwritten or deleted.
+/// List of the writes that the sender still holds, because nothing has overwritten or deleted them.
 #[derive(Debug, Default)]
 pub(crate) struct CurrentWrites {
     pub(crate) runs: Vec<WriteRange>,
@@ -212,8 +219,9 @@ pub(crate) struct CurrentWrites {
 }
 
 impl CurrentWrites {
-    /// Returns whether the ranges begin at `start`, ascend and do not overlap. Otherwise a short message could name all
-    /// keys a thousand times.
+    /// Returns whether the ranges are ascending, do not overlap, and begin no earlier than `start`.
+    ///
+    /// Without this check, a short message could make the receiver scan all of its keys a thousand times.
     pub(crate) fn is_ascending_from(&self, start: (OriginId, u64)) -> bool {
         let mut reached = start;
         let are_ascending = self.runs.iter().all(|run| {
@@ -226,7 +234,7 @@ impl CurrentWrites {
     }
 }
 
-/// The current writes of one origin with numbers in `after..=last`, ascending.
+/// The current writes of one origin with numbers above `after` and up to `last`, in ascending order.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct WriteRange {
     pub(crate) origin: OriginId,
@@ -249,7 +257,7 @@ pub(crate) struct RecordEncoder {
     count: u64,
     body: Vec<u8>,
     named: Vec<OriginIndex>,
-    /// Positions of further origins among the named ones.
+    /// Position in `named` of each origin after the first `FEW`.
     positions: BTreeMap<OriginIndex, u64>,
 }
 
@@ -647,7 +655,7 @@ impl MessageReader {
             for _ in 0..self.number()? {
                 item.slots.push(self.slot(named)?);
             }
-            // The order of origins differs between nodes.
+            // Slots are sorted by the local index of their origin, and those indexes differ between nodes.
             item.slots.sort_by_key(|slot| slot.since.writer);
             if !item.slots.is_sorted_by(|a, b| a.since.writer < b.since.writer) {
                 return Err(WireError::Impossible("counter"));

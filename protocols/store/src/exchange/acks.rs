@@ -1,15 +1,16 @@
-//! Acknowledgements of local writes, for a writer that waits for its members or times them.
+//! Acknowledgements of local writes, for a writer that waits for replication or measures its latency.
 //!
-//! Every status acknowledges writes, but two members exchange one only now and then. A writer that wants to know sooner
-//! sends an ack request. The member holds the request until the write has arrived, so one request and one ack suffice
-//! however late the broadcast is.
+//! The periodic status messages of anti-entropy already acknowledge writes, but any two members exchange them rarely. A
+//! writer that needs to know sooner sends an *ack request* with the number of a write. The member holds the request
+//! until that write has arrived, and then replies. So one request and one ack suffice, however late the write's
+//! broadcast is.
 
 use super::{REPLY_TIMEOUT_MS, Replica};
 use crate::origin::{OriginId, Origins};
 use crate::store::Now;
 use crate::wire::{self, ReplicaStatus, SummaryKind};
 
-/// Maximum number of held ack requests. Beyond that the oldest is dropped, and its sender asks again by a summary.
+/// Maximum number of held ack requests. Beyond that, the oldest is dropped, and its sender retries after a timeout.
 const HELD_REQUESTS_MAX: usize = 256;
 
 /// Ack request for a write that has not arrived yet.
@@ -24,13 +25,14 @@ pub(super) struct HeldAckRequest {
 pub(super) struct AckRequests {
     /// Greatest number whose ack was requested.
     number: u64,
-    /// Time on the steady clock at which a summary repeats the request.
+    /// Time on the steady clock at which we give up waiting for the ack and send a summary (a short status) instead.
     repeat_at: u64,
 }
 
 impl Replica {
-    /// Requests acks from the members that may lack some of this node's writes up to a number, and returns how many such
-    /// members there are. Call it again while acks are missing, since datagrams may be lost.
+    /// Requests an ack from each member that has not acknowledged this node's writes up to `number`.
+    ///
+    /// Returns the number of such members. Call this method again while acks are missing, since datagrams may be lost.
     ///
     /// The request does not make a member fetch writes whose broadcasts are under way.
     pub fn request_missing_acks(&mut self, now: Now, number: u64) -> usize {
@@ -43,7 +45,7 @@ impl Replica {
     fn request_ack(&mut self, now: Now, to: &[u8], number: u64) {
         let Some(peer) = self.peers.get_mut(to) else { return };
         if !peer.reads_summaries {
-            // This status has no version vector, from which an older release would learn of writes and fetch them.
+            // An older release needs a status request. We omit our version vector, which would make it start a fetch.
             let question = ReplicaStatus { wall_ms: now.wall_ms, ..ReplicaStatus::default() };
             self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..question });
             return;
@@ -60,7 +62,7 @@ impl Replica {
             self.send(to, wire::encode_ack_request(&self.store.own().name, write));
         }
         if is_late {
-            // A summary is repeated by stream if datagrams do not pass, and lets the member fetch a lost write.
+            // Unlike an ack request, a summary falls back to a stream, and it makes the member fetch a lost write.
             self.send_summary(now, to, SummaryKind::Recent);
         }
     }
@@ -117,8 +119,10 @@ impl Replica {
         self.peers.values().map(|peer| peer.acknowledged).max().unwrap_or(0)
     }
 
-    /// Number of local writes that no member has acknowledged, although they are old enough for that. Statuses are
-    /// exchanged once a second, so the very last writes of a healthy node are seldom acknowledged.
+    /// Returns the number of local writes that are overdue and that no member has acknowledged.
+    ///
+    /// The newest writes do not count. Statuses are exchanged only once a second, so even on a healthy node those
+    /// writes are usually unacknowledged.
     #[must_use]
     pub fn count_overdue_writes(&self) -> u64 {
         let own = self.store.origins.get(Origins::OWN);

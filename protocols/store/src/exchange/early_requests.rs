@@ -1,7 +1,8 @@
-//! Requests for writes from nodes that are not members here yet.
+//! Holds fetch requests from nodes that this node does not know as members yet.
 //!
-//! After a partition one node sees the other again first, and may start a fetch. The other node cannot send a reply
-//! until it knows the sender too. It must reply then: a node runs one fetch at a time, and would wait for the timeout.
+//! When a partition heals, A may see B again before B sees A. If A now requests missing writes from B, B cannot address
+//! a reply. B therefore keeps the request, and answers it as soon as A becomes a member. Otherwise A would be stuck
+//! until its timeout, because a node runs only one fetch at a time.
 
 use std::collections::VecDeque;
 
@@ -19,7 +20,7 @@ pub(super) struct EarlyRequest {
     from: Box<[u8]>,
     message: Bytes,
     is_by_stream: bool,
-    /// Time on the steady clock at which the sender has given up.
+    /// Time on the steady clock at which the sender stops waiting for the reply.
     expires_at: u64,
 }
 

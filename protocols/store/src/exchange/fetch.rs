@@ -1,4 +1,12 @@
 //! Fetches missing writes from another member, batch by batch.
+//!
+//! This node sends its version vector, and the member replies with batches of the writes that the vector lacks. The
+//! last batch contains the vector that this node may adopt. A node runs one fetch at a time.
+//!
+//! Each batch also contains the member's *floor*, the vector up to which the member has dropped tombstones. If our
+//! vector is below that floor, we may hold keys whose deletes we will never receive. In that case we first fetch the
+//! list of the member's *current writes*, which are the writes that nothing has superseded. At the end of the fetch, we
+//! drop the local writes that are missing from that list.
 
 use super::{BATCH_LEN, Replica, STREAM_REPLY_TIMEOUT_MS, reply_timeout_ms};
 use crate::log::CellId;
@@ -10,13 +18,15 @@ use crate::wire::{self, Batch, BatchRequest, CurrentWrites, Record, WireError};
 
 /// Pause before the next fetch after the store was full.
 const FULL_PAUSE_MS: u64 = 10_000;
-/// Time for which statuses are frequent after a fetch that has brought writes. Those writes are overdue by its end.
+/// Time for which statuses are sent more often after a fetch. It is long enough for the fetched writes to become
+/// overdue, so that members which also lack them will fetch them.
 const BUSY_AFTER_FETCH_MS: u64 = OVERDUE_AFTER_MS + 500;
 
-/// Maximum numbers of writes that a call compares with a list, and of items that it drops: about a millisecond's work.
+/// Maximum number of writes that one call compares with a list of current writes, which takes about a millisecond.
+/// `DROPPED_MAX` limits the writes that one call drops in the same way.
 const COMPARED_MAX: usize = 10_000;
 const DROPPED_MAX: usize = 1_000;
-/// Maximum number of records that a call merges: some milliseconds' work.
+/// Maximum number of records that one call merges, which takes a few milliseconds.
 const MERGED_MAX: usize = 1_000;
 
 /// Progress of a fetch.
@@ -25,16 +35,16 @@ pub(super) struct Fetch {
     pub(super) from: Box<[u8]>,
     want: BatchRequest,
     stage: Stage,
-    /// The floor up to which the lists of current writes have been compared.
+    /// The member's floor when we last requested its list of current writes. A higher floor requires a new list.
     checked: VersionVector,
-    /// Writes that are stored here and that other nodes have forgotten.
+    /// Local writes that are missing from the member's list of current writes. They are dropped at the end of the
+    /// fetch.
     missing: Vec<(CellId, Dot)>,
-    /// The current list, while it is being compared.
+    /// The list of current writes that is being compared with the store, if any.
     list: Option<ListComparison>,
     /// Records of the last batch that are still to be merged.
     records: Vec<Record>,
-    /// Version vector and floor from the last batch. They apply once all records are merged and all forgotten writes
-    /// dropped.
+    /// Version vector and floor from the last batch. We adopt them once `records` and `missing` have been processed.
     end: Option<(Vec<(OriginIndex, u64)>, VersionVector)>,
     /// True if a stream carried the last request.
     is_by_stream: bool,
@@ -47,13 +57,13 @@ pub(super) struct Fetch {
 #[derive(Debug)]
 struct ListComparison {
     left: CurrentWrites,
-    /// Index of the next range, and the number in it behind which the comparison continues.
+    /// Index of the range of `left` to compare next. The comparison resumes after the write number `after`.
     run: usize,
     after: u64,
 }
 
 impl Fetch {
-    /// Returns whether there is work that needs no reply.
+    /// Returns whether the fetch has local work to do before it sends its next request or ends.
     pub(super) const fn is_busy(&self) -> bool {
         self.list.is_some() || self.end.is_some() || !self.records.is_empty()
     }
@@ -67,14 +77,14 @@ impl Fetch {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// Fetches the list of writes that are current at the other node, from this one on.
+    /// Fetches the member's list of current writes, starting after the given write.
     CurrentWrites(OriginId, u64),
     /// Fetches the writes that this node lacks.
     Batches,
 }
 
 impl Replica {
-    /// Makes fetches skip the writes for which there is no room, where they would otherwise end at the first such write.
+    /// Makes a fetch skip the writes that do not fit into the store. By default, a fetch ends at the first such write.
     ///
     /// Writes are fetched oldest first, so the deletes that make room may come after the writes that need the room. The
     /// price is that a full store fetches all that it lacks again after each pause, which suits only small stores.
@@ -83,7 +93,7 @@ impl Replica {
         self.fetches_when_full = true;
     }
 
-    /// Ends the pause of a full store as soon as the longest value fits again.
+    /// Ends the pause of a full store once the store has room for a value of the maximum length.
     pub(super) const fn resume_fetching_if_room(&mut self) {
         if self.store.bytes() < self.resume_below {
             (self.full_until, self.resume_below) = (0, 0);
@@ -98,10 +108,10 @@ impl Replica {
         self.finish_initial_sync();
     }
 
-    /// Starts to fetch all that a member has and this node lacks. Returns `false` if that is not possible now.
+    /// Starts to fetch the writes that a member has and this node lacks. Returns `false` if no fetch can start now.
     pub(super) fn start_fetch(&mut self, now: Now, from: &[u8]) -> bool {
-        // No message can be sent to a node that is no member here yet, as after a partition. Once it is, its status is
-        // requested.
+        // After a partition, the sender may not be a member here yet, so we cannot send it a request. We will request
+        // its status when it becomes a member.
         let is_member = self.peers.contains_key(from);
         if !is_member || self.fetch.is_some() || now.steady_ms < self.full_until {
             return false;
@@ -125,8 +135,10 @@ impl Replica {
         true
     }
 
-    /// Requests the next batch under a new number. Without that, a reply that arrived twice would lead to two requests
-    /// for each further batch.
+    /// Requests the next batch with a new request number.
+    ///
+    /// The number identifies duplicate replies. Without it, one duplicate would double the requests for all later
+    /// batches.
     fn request_next_batch(&mut self, now: Now) {
         self.exchanges += 1;
         self.fetch.iter_mut().for_each(|fetch| fetch.want.exchange = self.exchanges);
@@ -159,8 +171,9 @@ impl Replica {
 
     /// Answers a request with the next batch.
     ///
-    /// On a narrow link a batch takes longer than the timeout of the datagram that requested it, so the member repeats
-    /// the request by stream. If a stream is carrying the batch already, a second copy would only halve its speed.
+    /// On a slow link, a batch takes longer than the timeout of the datagram that requested it. The member then repeats
+    /// its request over a stream. We ignore that repetition if the batch is already on a stream, because a second copy
+    /// would only compete with the first for bandwidth.
     pub(super) fn on_batch_request(&mut self, now: Now, from: &[u8], want: &BatchRequest) {
         self.note_vector(from, &want.have);
         let request = (want.exchange, want.have.checksum());
@@ -200,8 +213,8 @@ impl Replica {
         self.note_progress(now);
         let holds_something = fetch.want.have != VersionVector::default();
         if holds_something && !fetch.is_above(&batch.floor) {
-            // The other node has dropped tombstones that this one may lack, so the list of current writes comes first.
-            // That may happen again during the fetch.
+            // The member has dropped tombstones that we may never have seen, so we need its list of current writes
+            // first. If its floor rises during the fetch, we come here again.
             fetch.checked.join(&batch.floor);
             fetch.stage = Stage::CurrentWrites(OriginId(0), 0);
             self.fetch = Some(fetch);
@@ -258,7 +271,7 @@ impl Replica {
         Ok(())
     }
 
-    /// Continues with work that needs no reply.
+    /// Does a bounded amount of the fetch's local work: merging records, comparing a list, or dropping writes.
     pub(super) fn continue_fetch(&mut self, now: Now) {
         let Some(mut fetch) = self.fetch.take_if(|fetch| fetch.is_busy()) else { return };
         // No request is pending.
@@ -304,7 +317,7 @@ impl Replica {
                 self.store.complete(&cover, &floor);
                 for &(writer, _) in &cover {
                     self.store.origins.get_mut(writer).recency.on_fetched();
-                    // Other members may lack these writes, too, or have more.
+                    // Other members may also lack these writes, or may have newer ones, so we exchange statuses sooner.
                     self.busy_until = now.steady_ms + BUSY_AFTER_FETCH_MS;
                     self.hasten_status();
                 }

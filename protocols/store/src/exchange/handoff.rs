@@ -1,4 +1,4 @@
-//! Handoff before a node leaves: its writes are safe once another member has all of them.
+//! The handoff before a node leaves: the node waits until another member has every write in its store.
 
 use std::collections::BTreeSet;
 
@@ -17,22 +17,24 @@ pub(super) struct Handoff {
 }
 
 impl Replica {
-    /// Starts to record which members have all that is stored here now.
+    /// Starts the handoff. From now on, the replica tracks which members have all writes that are stored here now.
     pub fn start_handoff(&mut self) {
         self.handoff.target = self.store.vector();
         self.handoff.holders.clear();
         self.handoff.has_contact = false;
     }
 
-    /// Whether there are other members but none has answered since the handoff started: they may not reach this node any
-    /// more.
+    /// Returns whether there are other members, but none has answered since the handoff started. This node may be
+    /// unreachable in that case.
     #[must_use]
     pub fn is_isolated(&self) -> bool {
         !self.handoff.has_contact && !self.peers.is_empty()
     }
 
-    /// Whether a live member has all that was stored here when the handoff started, or there is no member left that could
-    /// take it over.
+    /// Returns whether a live member has all writes that were stored here when the handoff started.
+    ///
+    /// Also returns true if the store has no writes, or if this node knows of no other member, live or recently
+    /// departed.
     #[must_use]
     pub fn is_handed_off(&self) -> bool {
         let is_alone = self.peers.is_empty() && self.departed.is_empty();

@@ -1,4 +1,8 @@
-//! The first synchronization of a store: until it has what the other members had when they met, clients would miss keys.
+//! Tracks the first synchronization of a store after its start.
+//!
+//! A new store lacks the keys that the cluster already has, so its clients would get wrong answers. The store therefore
+//! records the first version vector that each member reports. The union of these vectors is the *target*. The store
+//! counts as loading until it has all writes of the target, or until it stops making progress.
 
 use std::collections::BTreeSet;
 
@@ -6,18 +10,18 @@ use super::Replica;
 use crate::store::Now;
 use crate::vector::VersionVector;
 
-/// Time without progress after which a store serves clients without what the others have, in milliseconds.
+/// Timeout in milliseconds. After this long without progress, the store serves clients although it may lack keys.
 const PROGRESS_TIMEOUT_MS: u64 = 10_000;
 
 /// Progress of the first synchronization.
 #[derive(Debug, Default)]
 pub(super) struct InitialSync {
     is_over: bool,
-    /// Whether members with a store may still be found.
+    /// Whether the caller is still looking for members that have a store.
     expects_members: bool,
     /// Members that have reported their version vector.
     reported: BTreeSet<Box<[u8]>>,
-    /// Union of the first vector of each: what this store must have when the synchronization is over.
+    /// Union of the first version vector of each member. The store must reach this vector.
     target: VersionVector,
     /// Whether a part of the target is missing.
     is_incomplete: bool,
@@ -26,17 +30,19 @@ pub(super) struct InitialSync {
 }
 
 impl Replica {
-    /// States whether members that may have a store are still being looked for. Until they are found or given up, nobody
-    /// knows which keys there are.
+    /// Sets whether the caller is still looking for members that have a store.
+    ///
+    /// During that search the store counts as loading, because it cannot know which keys exist.
     pub const fn expect_members(&mut self, are_expected: bool) {
         self.initial_sync.expects_members = are_expected;
     }
 
-    /// Ends the first synchronization with what is stored here. It also ends by itself, once the store has what all other
-    /// members had when they met.
+    /// Ends the first synchronization, even if keys are still missing.
+    ///
+    /// Without this call, the synchronization ends once the store has all writes that the members first reported.
     pub fn finish_initial_sync(&mut self) {
         self.initial_sync.is_over = true;
-        // These are not read any more.
+        // Free the memory of the fields that are no longer needed.
         self.initial_sync.target = VersionVector::default();
         self.initial_sync.reported.clear();
     }
@@ -56,7 +62,7 @@ impl Replica {
         self.initial_sync.is_over
     }
 
-    /// Whether keys are missing, or may be, which other members had before this store started.
+    /// Returns whether the store may still lack keys that other members had before this store started.
     #[must_use]
     pub const fn is_loading(&self) -> bool {
         let may_lack = self.initial_sync.expects_members || self.initial_sync.is_incomplete;

@@ -1,13 +1,20 @@
-//! Summaries: statuses whose length depends on the origins that are writing now, not on all that ever wrote.
+//! Summaries: short status messages from which the receiver reconstructs the sender's version vector.
 //!
-//! A summary has a checksum of the sender's whole version vector, and lists only the origins whose writes may still be
-//! in flight. For example, A and B know 500 origins, and only X is writing. A sends the checksum and "X: 17". B, which
-//! has X's writes up to 15, puts 17 into a copy of its own vector and gets the same checksum, so B knows A's whole
-//! vector. B replies "X: 15", from which A rebuilds B's vector in the same way. If A cannot, the two differ in an origin
-//! that neither has heard from lately. Only then does A send a complete summary, which lists all origins.
+//! A version vector has an entry for every *origin* (writer) that has ever written, so it can be long. A summary
+//! contains a checksum of the whole vector, and lists only the origins whose writes may still be in flight.
 //!
-//! B does not fetch writes 16 and 17, because their broadcasts are probably under way. Each entry says up to which
-//! number waiting is pointless: those writes are overdue, or were never broadcast.
+//! For example, A and B know 500 origins, and only X is writing:
+//!
+//! 1. A sends its checksum and the entry "X: 17".
+//! 2. B has X's writes up to 15. B puts 17 into a copy of its own vector, and finds that the copy has A's checksum. So
+//!    B now knows A's whole vector.
+//! 3. B replies with its checksum and "X: 15", from which A reconstructs B's vector in the same way.
+//!
+//! If the checksum does not match in step 3, the vectors differ in an origin that has not written lately. Only then
+//! does A send a *complete summary*, which lists all origins.
+//!
+//! B does not fetch writes 16 and 17 yet, because their broadcasts are probably in flight. Each entry has a second
+//! number, `due`, up to which B should fetch at once. Writes are due if their broadcast is overdue or never happened.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,8 +25,8 @@ use crate::store::Now;
 use crate::vector::VersionVector;
 use crate::wire::{self, Summary, SummaryEntry, SummaryKind};
 
-/// Maximum number of recent origins that a summary lists, so that the summary fits a datagram. The origins that wrote
-/// last are listed, because members differ in those.
+/// Maximum number of recent origins in a summary, so that the summary fits a datagram. The origins that wrote most
+/// recently are preferred, because members are most likely to differ in those origins.
 const LISTED_MAX: usize = 80;
 /// Number of sent vectors that are kept until their replies arrive.
 const SENT_VECTORS_MAX: usize = 8;
@@ -27,7 +34,7 @@ const SENT_VECTORS_MAX: usize = 8;
 /// State of the exchange of summaries.
 #[derive(Debug, Default)]
 pub(super) struct Summaries {
-    /// The last vectors that were summarized in requests, with their checksums. A reply refers to one of them.
+    /// The vectors behind our latest requests, with their checksums. A reply lists its differences from one of them.
     sent: VecDeque<(u64, VersionVector)>,
     /// Last local write that was not broadcast. `None` until the caller reports its broadcasts.
     own_unbroadcast: Option<u64>,
@@ -38,11 +45,10 @@ pub(super) struct Summaries {
 }
 
 impl Replica {
-    /// Reports that the local writes after `number` are broadcast, and that the write with this number was not. Pass 0
-    /// if all writes are broadcast.
+    /// Reports the number of the last local write that was not broadcast. Pass 0 if all writes were broadcast.
     ///
-    /// Other members fetch writes that were not broadcast at once, and wait a moment for all others. Before the first
-    /// call, no write counts as broadcast.
+    /// Other members fetch the writes up to `number` at once. For later writes, they first wait for the broadcast.
+    /// Until the first call, the replica assumes that no write is broadcast.
     pub fn set_last_unbroadcast(&mut self, number: u64) {
         let before = self.summaries.own_unbroadcast.unwrap_or(0);
         self.summaries.own_unbroadcast = Some(number.max(before));
@@ -51,7 +57,7 @@ impl Replica {
         }
     }
 
-    /// Returns the number up to which the origin's writes that are stored here cannot all be expected by broadcast.
+    /// Returns the number of the origin's last write that we have and that is known not to have been broadcast.
     fn last_unbroadcast(&self, known: &OriginState) -> u64 {
         let number = if known.id == self.store.origins.get(Origins::OWN).id {
             self.summaries.own_unbroadcast.unwrap_or(u64::MAX)
@@ -66,7 +72,7 @@ impl Replica {
         self.store.origins.iter().any(|(_, known)| self.entry(now, known.id).is_unbroadcast)
     }
 
-    /// Drops what members have said about origins that no fetch has brought.
+    /// Drops the `unbroadcast` entries of origins that the store still does not know after the fetch has ended.
     pub(super) fn forget_unknown_origins(&mut self) {
         if self.fetch.is_none() {
             self.summaries.unbroadcast.retain(|&id, _| self.store.origins.find(id).is_some());
@@ -98,8 +104,9 @@ impl Replica {
         arrivals.into_iter().take(LISTED_MAX).map(|(_, id)| id).collect()
     }
 
-    /// Returns the checksum of the writes beyond gaps, for the origins from which nothing has arrived lately. Other
-    /// gaps come from broadcasts that overtake each other, and close by themselves.
+    /// Returns the checksum of the writes beyond gaps, counting only origins from which nothing has arrived lately.
+    ///
+    /// The gaps of an active origin usually come from reordered broadcasts, and close without a repair.
     fn lasting_out_of_order_sum(&self, now: Now) -> u64 {
         let origins = self.store.origins.iter().map(|(_, known)| known);
         let quiet = origins.filter(|known| known.recency.recent_arrival(now.steady_ms).is_none());
@@ -151,7 +158,7 @@ impl Replica {
         let has_base = base.is_some();
         let rebuilt = base.map(|base| overlay(base, &summary.entries));
         let whole = rebuilt.filter(|vector| vector.checksum() == summary.checksum);
-        // Without the whole vector, the listed origins still show some of what the member has.
+        // Even if we cannot reconstruct the whole vector, the listed entries are a lower bound of what the member has.
         let listed = overlay(VersionVector::default(), &summary.entries);
         self.note_vector(from, whole.as_ref().unwrap_or(&listed));
         self.note_holder(from, whole.as_ref().unwrap_or(&listed));
@@ -178,9 +185,10 @@ impl Replica {
         known.received.frontier() < entry.due && !is_expected
     }
 
-    /// Remembers which writes were not broadcast, so that this node's summaries pass the fact on. Writes whose broadcast
-    /// has missed this node count as such, because other members may have been missed, too. An unknown origin is
-    /// remembered only for a fetch that is about to bring its writes.
+    /// Records which writes were not broadcast, so that our own summaries tell other members to fetch them.
+    ///
+    /// A write whose broadcast missed this node is treated the same way, because it may have missed other members too.
+    /// An entry for an unknown origin is recorded only if we have just started a fetch that will bring its writes.
     fn note_unbroadcast(&mut self, now: Now, entries: &[SummaryEntry], is_fetch_started: bool) {
         for entry in entries {
             let is_awaited = is_fetch_started && self.summaries.unbroadcast.len() < Origins::MAX;
@@ -213,7 +221,9 @@ impl Replica {
         self.send(to, wire::encode_summary(&self.store.own().name, &reply));
     }
 
-    /// Sends a complete summary, within the limit of bytes for statuses: a member with a full store differs for good.
+    /// Sends a complete summary if the rate limit allows it.
+    ///
+    /// The limit is needed because a member whose store is full never catches up, and so keeps triggering this summary.
     fn send_complete_summary(&mut self, now: Now, to: &[u8]) {
         if now.steady_ms >= self.summaries.complete_at {
             let len = self.send_summary(now, to, SummaryKind::Complete);

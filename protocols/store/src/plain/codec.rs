@@ -1,4 +1,6 @@
-//! Encoding of plain entries: a single write in a rumour, or the whole state in a push/pull.
+//! Encoding of plain entries, which are last-writer-wins values without sequence numbers.
+//!
+//! A broadcast carries a single *write*, and a push/pull exchange carries the whole *state* of a store.
 //!
 //! All integers are big endian. A write is a version byte and one record. A state is a version byte, a count, and that
 //! many records in strictly ascending order of their keys. Equal entries encode to equal bytes.
@@ -10,9 +12,9 @@
 //! kind:    0 tombstone, 1 value; others reserved
 //! ```
 //!
-//! Decoding is total: any bytes give entries or an error, never a panic. No memory is allocated for a field before all its
-//! bytes are present and its limit is checked, and none for a count. Fields are copied, so that no entry keeps the whole
-//! message in memory.
+//! The decoder never panics, whatever the input. It allocates memory for a field only after it has checked the field's
+//! length, and never allocates on the basis of a count. It copies fields, so that no entry keeps the whole message
+//! alive.
 
 use core::iter::FusedIterator;
 
@@ -26,8 +28,8 @@ use crate::store::{KEY_LEN_MAX, Store};
 /// Maximum length of an encoded write, in bytes.
 pub const WRITE_LEN_MAX: usize = 1 + RECORD_HEAD_LEN + ORIGIN_LEN_MAX + KEY_LEN_MAX + VALUE_LEN_MAX;
 
-/// Maximum length of an encoded state: 16 MiB. Memberlist refuses a push/pull over 20 MiB. The difference is room for
-/// its members and for the state of other channels.
+/// Maximum length of an encoded state: 16 MiB. Memberlist rejects a push/pull over 20 MiB, and the other 4 MiB are left
+/// for the member list and the state of other channels.
 pub const STATE_LEN_MAX: usize = 16 * 1024 * 1024;
 
 /// Encodes one write for broadcast, at most [`WRITE_LEN_MAX`] bytes.
@@ -49,7 +51,7 @@ pub fn encode_write(key: &[u8], entry: &Entry) -> Bytes {
 ///
 /// # Errors
 ///
-/// [`CodecError`] for anything else: the peer's fault. Nothing was applied.
+/// Returns [`CodecError`] if the input is not a valid write.
 pub fn decode_write(input: &[u8]) -> Result<(Bytes, Entry), CodecError> {
     let mut reader = RecordReader(input);
     reader.format()?;
@@ -61,8 +63,9 @@ pub fn decode_write(input: &[u8]) -> Result<(Bytes, Entry), CodecError> {
     Ok((Bytes::copy_from_slice(key), entry))
 }
 
-/// Encodes all plain entries of a store, including tombstones, at most [`STATE_LEN_MAX`] bytes. [Invalid](InvalidEntry)
-/// ones, such as longer values, are left out.
+/// Encodes all plain entries of a store, including tombstones, in at most [`STATE_LEN_MAX`] bytes.
+///
+/// [Invalid](InvalidEntry) entries, such as those with oversized values, are left out.
 ///
 /// # Errors
 ///
@@ -89,8 +92,8 @@ pub fn encode_state(store: &Store) -> Result<Bytes, TooLarge> {
 
 /// Iterator that decodes a state in the form of [`encode_state`].
 ///
-/// Merging is idempotent, so each entry may be applied as soon as it is read. The iterator ends after the first error: the
-/// entries before the error are valid, the rest is unknown.
+/// Merging is idempotent, so each entry may be applied as soon as it is read. The iterator ends after the first error:
+/// the entries before the error are valid, the rest is unknown.
 ///
 /// ```
 /// use kv_store::plain::{CodecError, StateReader, encode_state};
@@ -124,7 +127,7 @@ impl<'a> StateReader<'a> {
     ///
     /// # Errors
     ///
-    /// [`CodecError`] if the input is longer than [`STATE_LEN_MAX`] or has no valid head: the peer's fault.
+    /// Returns [`CodecError`] if the input is longer than [`STATE_LEN_MAX`] or has no valid header.
     pub fn new(input: &'a [u8]) -> Result<Self, CodecError> {
         if input.len() > STATE_LEN_MAX {
             return Err(CodecError::StateTooLong { len: input.len() });
@@ -165,7 +168,7 @@ impl Iterator for StateReader<'_> {
 
 impl FusedIterator for StateReader<'_> {}
 
-/// Error of an invalid write or state. The sender's fault, for the caller to count; nothing has changed.
+/// Error for an invalid write or state from a peer. Decoding does not change the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum CodecError {
     /// The input ends within a field, or before the last record.
@@ -183,10 +186,10 @@ pub enum CodecError {
     /// The kind of a record is reserved.
     #[error("record kind {0} is not known")]
     Kind(u8),
-    /// No store accepts a record of the message.
+    /// The message contains an invalid entry.
     #[error(transparent)]
     Invalid(#[from] InvalidEntry),
-    /// The write has no origin. In a state that is valid: the origin of another program's message can be unknown.
+    /// A single write has no origin. Only a state may contain such entries, which come from other programs.
     #[error("the write names no origin")]
     OriginEmpty,
     /// The keys of a state are not strictly ascending.
@@ -459,7 +462,7 @@ mod tests {
         for index in 0..254_u16 {
             apply(&mut store, &index.to_be_bytes(), filler.clone());
         }
-        // One more record brings the state to its longest; then its value grows by a byte.
+        // One more record brings the state to its maximum length. Then that record's value grows by one byte.
         let so_far = encode_state(&store).unwrap().len();
         let last = b"last";
         let value_len = STATE_LEN_MAX - so_far - RECORD_HEAD_LEN - ORIGIN_LEN_MAX - last.len();

@@ -1,4 +1,5 @@
-//! Plain entries, and their order: the greater of two wins.
+//! Plain entries: last-writer-wins values that have a timestamp and an origin (the writer's name), but no sequence
+//! number.
 
 use core::cmp::Ordering;
 use core::fmt;
@@ -9,8 +10,8 @@ use thiserror::Error;
 use crate::hlc::Hlc;
 use crate::store::KEY_LEN_MAX;
 
-// All nodes must accept the same entries, or one would refuse for ever what another accepts. So these limits belong to
-// the format, not to a node's configuration.
+// These limits are part of the format and cannot be configured. If one node rejected an entry that another node
+// accepts, the two would never converge.
 
 /// Maximum length of a value: 64 KiB. A value is sent whole in one rumour, and a single value must not fill the queues
 /// of a node that forwards many.
@@ -42,9 +43,9 @@ impl fmt::Display for Version {
 
 /// Last-writer-wins register: the last known write to a key.
 ///
-/// A merge takes the greater entry. The order goes by version. On equal versions a tombstone beats a value, so that a
-/// delete stays deleted, and between two values the greater bytes win. An honest origin uses each version once, so
-/// equal versions come only from messages without a real origin, or from a bug. Even then all replicas agree.
+/// A merge keeps the greater entry. Entries are ordered by version. If the versions are equal, a tombstone beats a
+/// value, and of two values the one with the greater bytes wins. Equal versions only come from messages without an
+/// origin or from a bug, but these rules make all replicas agree even then.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Time and origin of the write.
@@ -71,7 +72,7 @@ impl Entry {
     ///
     /// # Errors
     ///
-    /// [`InvalidEntry`].
+    /// Returns [`InvalidEntry`] if the key is empty, a field is too long, or the timestamp is zero.
     pub fn validate(&self, key: &[u8]) -> Result<(), InvalidEntry> {
         validate(key, self.version.at, &self.version.origin, self.value.as_deref())
     }
@@ -92,7 +93,7 @@ impl PartialOrd for Entry {
     }
 }
 
-/// Error of an entry that no store accepts. The sender's fault; nothing has changed.
+/// Reason why an entry is invalid. No store accepts such an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum InvalidEntry {
     /// The key is empty.

@@ -1,5 +1,7 @@
-//! Plain entries: one value or delete for each key, from programs that do not number their writes. These programs send
-//! single entries or their whole state.
+//! Interoperation with programs that do not number their writes.
+//!
+//! Such a program keeps a *plain entry* for each key: the last value or delete, with its timestamp and its writer. It
+//! sends either single entries or its whole state. This module converts between plain entries and the store's items.
 
 mod codec;
 mod entry;
@@ -25,13 +27,13 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`WriteError`].
+    /// Returns [`WriteError`] if the key or the value is invalid, or if the store is full.
     pub fn take_plain(&mut self, now: Now, key: &[u8], entry: Entry) -> Result<(), WriteError> {
         self.pass_time(now);
         check(key, entry.value.as_deref().unwrap_or_default())?;
         let Version { at, origin } = entry.version;
         let is_echo = self.origins.iter().any(|(_, known)| {
-            // A write of a node that numbers its writes also arrives with its number, which says more.
+            // Ignore the plain copy of a write from a node that numbers its writes. The numbered write will arrive too.
             let writer = &known.origin;
             writer.generation > 0 && *writer.name == *origin && at.ms() >= writer.generation
         });
@@ -55,7 +57,7 @@ impl Store {
         Err(WriteError::Full { bytes_max: self.limits().bytes_max })
     }
 
-    /// Plain entry of a key. A number becomes text.
+    /// Returns the state of a key as a plain entry. The value of a counter is formatted as decimal text.
     #[must_use]
     pub fn plain(&self, key: &[u8]) -> Option<Entry> {
         self.plain_at(self.table.find(key)?)
@@ -67,7 +69,7 @@ impl Store {
         ids.filter_map(|id| Some((self.table.key(id)?, self.plain_at(id)?)))
     }
 
-    /// Elements of collections have no plain form.
+    /// Returns the plain entry of a cell, or `None` for an element of a collection, which has no plain form.
     fn plain_at(&self, id: CellId) -> Option<Entry> {
         if self.is_element(id) {
             return None;
@@ -96,7 +98,7 @@ impl Store {
             };
             let Some(key) = self.table.key(id).map(Bytes::copy_from_slice) else { continue };
             let Some(last) = item.last_stamp(&self.origins) else { continue };
-            // The new timestamp follows the plain entry's directly, so that every later write stays later.
+            // Use the very next timestamp, so that writes made after the plain entry still win.
             let at = Hlc::from_bits(last.at.bits().saturating_add(1));
             let (_, number) = self.next();
             let stamp = Stamp { at, writer: Origins::OWN };

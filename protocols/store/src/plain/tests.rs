@@ -1,4 +1,4 @@
-//! Plain entries in a store: which of them wins, whatever the order in which they come.
+//! Tests that the same plain entry wins in every store, whatever the order of delivery.
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -123,7 +123,7 @@ fn merged(into: &Store, from: &Store) -> Store {
     merged
 }
 
-/// When and by whom each value was written that readers see: honest writers use each version once.
+/// Returns the version of each visible value. A version identifies a value, since correct writers never reuse one.
 fn versions(store: &Store) -> Vec<(Vec<u8>, Version)> {
     let entries = store.plain_entries().filter(|(_, entry)| !entry.is_tombstone());
     let mut versions: Vec<_> = entries.map(|(key, entry)| (key.to_vec(), entry.version)).collect();

@@ -1,5 +1,8 @@
-//! Keeps all that is derived from items up to date when an item changes: totals, digest, indexes, schedule, tombstones
-//! and events.
+//! Updates the store's derived data whenever an item (the state of a key) changes.
+//!
+//! The derived data are the indexes, the expiry schedule, the queue of tombstones, the events and the *totals*. The
+//! totals are the number of live items, their memory and their digest. A change first removes the old item from the
+//! totals, and then adds the new item. A *dot* identifies a write by its writer and its sequence number.
 
 use bytes::Bytes;
 
@@ -12,7 +15,7 @@ use crate::log::CellId;
 use crate::origin::Dot;
 use crate::table::Dots;
 
-/// Expiry and score of a live item in the totals.
+/// The expiry and score with which a live item is counted in the totals and in the index of its collection.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct CountedItem {
     /// Milliseconds since the Unix epoch. 0: never.
@@ -26,7 +29,7 @@ impl Store {
         self.replace(self.table.find(key), key, item)
     }
 
-    /// Puts an item under a key. The item in cell `held` is replaced.
+    /// Stores an item under a key. `held` must be the cell of the key's existing item, if there is one.
     pub(super) fn replace(&mut self, held: Option<CellId>, key: &[u8], item: Item) -> CellId {
         let dots_before = held.map_or_else(Dots::new, |id| self.sorted_dots(id));
         let version = held.and_then(|id| self.version_before(id));
@@ -55,7 +58,8 @@ impl Store {
         id
     }
 
-    /// Dots of an item, sorted and without duplicates: a counter may have thousands.
+    /// Returns an item's dots, sorted and deduplicated. Sorting allows a binary search, as a counter may have
+    /// thousands.
     fn sorted_dots(&self, id: CellId) -> Dots {
         let mut dots = self.table.dots(id);
         dots.sort_unstable();
@@ -74,8 +78,10 @@ impl Store {
         self.is_kept = true;
     }
 
-    /// Adds an item to the totals, or adds its tombstone. `before` is the result of
-    /// [`remove_from_totals`](Self::remove_from_totals). `is_same` is true if the visible value has not changed.
+    /// Adds a live item to the totals, or queues a tombstone for garbage collection.
+    ///
+    /// `before` is the result of [`remove_from_totals`](Self::remove_from_totals). `is_same` is true if the visible
+    /// value has not changed.
     fn add_to_totals(&mut self, id: CellId, before: Option<CountedItem>, is_same: bool) {
         let mark = self.counted_version(id);
         if let Some(mark) = mark {
@@ -98,8 +104,9 @@ impl Store {
         }
     }
 
-    /// Applies a change after which readers see other values although no item changes. `gone` is the event for keys
-    /// that disappear.
+    /// Runs `change`, which alters the visibility of the items `ids` without writing to them, and updates the totals.
+    ///
+    /// `gone` is the event to record for keys that disappear.
     pub(crate) fn change_visibility(
         &mut self,
         ids: &[CellId],
@@ -117,14 +124,14 @@ impl Store {
         }
     }
 
-    /// Removes items from the totals that have expired, at most `count`. Returns whether there may be more.
+    /// Removes up to `count` expired items from the totals. Returns whether there may be more.
     pub(crate) fn expire_due(&mut self, count: usize) -> bool {
         for _ in 0..count {
             let Some((id, end)) = self.schedule.next_due(self.now.wall_ms) else { return false };
             if self.has_bulk_writes()
                 && let Some(key) = self.table.key(id).map(Bytes::copy_from_slice)
             {
-                // A pending write may have removed the expiry.
+                // Apply the item's pending bulk writes first, because one of them may remove the expiry.
                 self.settle(&key);
             }
             self.change_visibility(&[id], KeyEvent::Expired, |store| store.schedule.reach(end));
@@ -137,7 +144,7 @@ impl Store {
         self.schedule.is_behind(self.now.wall_ms)
     }
 
-    /// Drops the parts of an item that a write began, because other nodes have forgotten them.
+    /// Drops the parts of an item that the given write created, because other nodes have garbage-collected them.
     pub(crate) fn drop_dot(&mut self, id: CellId, dot: Dot) {
         let key = Bytes::copy_from_slice(self.table.key(id).unwrap_or_default());
         self.settle(&key);
@@ -172,7 +179,7 @@ impl Store {
         }
     }
 
-    /// Version of an item's value at the time by which the totals count the item. Readers may already find it expired.
+    /// Returns the version of an item's value as the totals count it. The totals may lag behind an expiry.
     pub(crate) fn counted_version(&self, id: CellId) -> Option<VisibleVersion> {
         self.version_at(id, self.schedule.clock_of(id))
     }

@@ -1,11 +1,16 @@
-//! Bulk writes: writes to all elements of a collection. Each element needs a write of its own, so large collections are
-//! written a few elements at a time, while other clients are served.
+//! Bulk writes: deletes, expiries and copies that affect many elements of a hash, set or sorted set.
 //!
-//! Readers and later writes find each element as if the bulk write had been applied at once: before anything else
-//! happens to an element, its pending writes are applied. They carry the time at which the bulk write began, so later
-//! writes of other nodes win.
+//! Each element needs its own write. For a large collection, the store queues these writes and applies them in small
+//! steps, so that other clients are served in between. The command still appears to take effect at once.
 //!
-//! An `owner` is the [id of a collection](crate::table::Table::owner).
+//! For example, a client deletes a set with a million members:
+//!
+//! - A reader finds no member, because reads take the pending delete into account.
+//! - If a client adds a member again, the store first applies that member's pending delete.
+//! - Every delete carries the timestamp of the command, so later writes of other nodes win.
+//!
+//! While an element waits to be copied, the index of the target collection holds a *placeholder* that points to the
+//! source element. In this module, `owner` is the [id of a collection](crate::table::Table::owner).
 
 mod pending;
 mod queue;
@@ -52,7 +57,7 @@ impl Store {
         self.has_bulk_writes() && !self.bulk.is_paused
     }
 
-    /// Items of a collection's elements, without placeholders for elements that are still to be copied there.
+    /// Returns the cells of a collection's elements, leaving out placeholders.
     fn own_cells(&mut self, owner: u64) -> CellSet {
         let mut cells = self.collections.cells(owner);
         for (_, coming) in self.bulk.copies_to(owner) {
@@ -63,7 +68,7 @@ impl Store {
         cells
     }
 
-    /// Cancels copies that have expired before their turn, so that no later write revives them.
+    /// Cancels pending copies to a collection that have already expired, so that no later write revives them.
     fn drop_expired_copies(&mut self, owner: u64) {
         for sources in self.bulk.take_expired(owner, self.now.wall_ms) {
             self.collections.drop_copies(owner, &sources);
@@ -154,7 +159,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`WriteError`]: nothing has changed.
+    /// Returns [`WriteError`] if the new key is invalid or too long, or the store is full. Nothing is copied then.
     pub fn copy_elements(
         &mut self,
         now: Now,
@@ -166,7 +171,7 @@ impl Store {
         check(to, &[])?;
         let (old, new) = (prefix(kind, from), prefix(kind, to));
         let (owner, target) = (self.table.owner(kind, from), self.table.owner(kind, to));
-        // A collection that is renamed back to its earlier name would copy items to themselves.
+        // If a collection is renamed back, finish the first copy now. Otherwise items would be copied onto themselves.
         while self.bulk.sources.get(&owner).is_some_and(|sources| sources.contains(&new)) {
             self.run_bulk_step(Some(target));
         }
@@ -185,7 +190,7 @@ impl Store {
         let expires = end.unwrap_or(0);
         self.collections.copy(owner, target, to, expires);
         let copy = ElementCopy { from: old, to: new, target, expires };
-        // Elements that still wait to be copied to `from` go on to `to`.
+        // Elements that are still waiting to be copied to `from` must also be copied to `to`.
         let at = self.clock.tick(self.now.wall_ms);
         self.bulk.forward(owner, &copy, at);
         self.bulk.note_sources();
@@ -220,8 +225,9 @@ impl Store {
         let writes = self.bulk.writes.entry(owner).or_default();
         match write.action {
             Action::Delete => self.bulk.pending_delete_bytes += write.cells.len() * cost,
-            // Elements that still wait for an earlier expiry get the new one in its place, so that they do not expire
-            // before their turn. Each write keeps its own clock, which decides what had expired when it began.
+            // Update the earlier expiry writes that are still pending, or their elements could expire before the new
+            // write reaches them. Each write keeps its `clock_ms`, which decides which elements were live when it
+            // began.
             Action::Expire(new_end) => {
                 let now_ms = write.clock_ms;
                 let is_running = |earlier: &&mut BulkWrite| match earlier.action {
@@ -242,7 +248,7 @@ impl Store {
         self.run_bulk_step(Some(owner));
     }
 
-    /// Applies pending writes to the next elements, of a given collection or of any.
+    /// Applies the pending writes of a limited number of elements. `owner` restricts the step to one collection.
     pub(super) fn run_bulk_step(&mut self, owner: Option<u64>) {
         self.bulk.tidy();
         for _ in 0..self.bulk.pace {
@@ -277,7 +283,8 @@ impl Store {
         }
     }
 
-    /// Items that may still wait to be copied to an element.
+    /// Returns the source elements that may be waiting to be copied to the element `name`, each with its collection's
+    /// id.
     fn sources_of(&self, owner: u64, name: &[u8]) -> Vec<(u64, CellId)> {
         let sources = self.bulk.sources.get(&owner).into_iter().flatten();
         let found = sources.filter_map(|source| {
@@ -300,7 +307,7 @@ impl Store {
     }
 
     fn write_one(&mut self, owner: u64, id: CellId, write: &BulkWrite) {
-        // The item may have been forgotten meanwhile, and its cell reused.
+        // The item may have been garbage-collected in the meantime, and its cell reused for another key.
         let is_it = |key: &&[u8]| self.table.owner_of(key) == Some(owner);
         let key = self.table.key(id).filter(is_it).map(Bytes::copy_from_slice);
         let (Some(key), Some(mut item)) = (key, self.table.item(id)) else {

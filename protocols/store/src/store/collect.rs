@@ -1,9 +1,12 @@
 //! Garbage collection of tombstones: a tombstone can be dropped once all members have applied the delete.
 //!
-//! From time to time a node stores its version vector as a *checkpoint*. A member whose own vector covers a checkpoint
-//! has received all that this node had then. Once all members have, tombstones from before the checkpoint are dropped,
-//! and its vector joins the *floor*. A node that returns with a vector below the floor may hold keys whose deletion
-//! nobody remembers, and gets a list of the writes that are still current (see [`crate::batch`]).
+//! Node A periodically records its version vector as a *checkpoint*. When B reports a vector that covers the
+//! checkpoint, B has every write that A had at that time, including the deletes. Once all members have covered a
+//! checkpoint, A drops the tombstones from before the checkpoint.
+//!
+//! A then merges the checkpoint into its *floor*, the vector up to which it has dropped tombstones. If C returns after
+//! a long absence with a vector below the floor, C may hold keys whose tombstones are gone. C finds those keys by
+//! fetching the list of the writes that A still holds (see [`crate::batch`]).
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -11,10 +14,10 @@ use super::Store;
 use crate::log::CellId;
 use crate::vector::VersionVector;
 
-/// Time between checkpoints: normally, and while tombstones take too much memory.
+/// Normal time between checkpoints. `CHECKPOINT_SOON_MS` applies instead while tombstones take too much memory.
 const CHECKPOINT_EVERY_MS: u64 = 2_000;
 const CHECKPOINT_SOON_MS: u64 = 200;
-/// Maximum number of checkpoints that wait for members. A member that covers no checkpoint holds up the collection.
+/// Maximum number of checkpoints that are kept while a lagging member holds up garbage collection.
 const CHECKPOINTS_MAX: usize = 32;
 /// Minimum age of a collected tombstone, so that no delayed message can revive its key.
 const AGE_MIN_MS: u64 = 60_000;
@@ -54,12 +57,12 @@ impl Collector {
         self.tombstones.push_back((self.next, tombstone));
     }
 
-    /// A node whose vector is below the floor needs the list of current writes before it can fetch only what is new.
+    /// Returns the version vector up to which tombstones have been dropped.
     pub(crate) const fn floor(&self) -> &VersionVector {
         &self.floor
     }
 
-    /// Adds the floor of another node, which has forgotten tombstones, too.
+    /// Merges another node's floor into ours. After a fetch from that node, we lack the tombstones that it has dropped.
     pub(crate) fn raise_floor(&mut self, floor: &VersionVector) {
         self.floor.join(floor);
     }
@@ -73,7 +76,7 @@ impl Collector {
     pub(crate) fn add_checkpoint(&mut self, steady_ms: u64, pause_ms: u64, vector: VersionVector) {
         self.next_at = steady_ms + pause_ms;
         if self.checkpoints.len() == CHECKPOINTS_MAX {
-            // Half of the checkpoints are enough: tombstones of a dropped one wait for the next.
+            // Drop every second checkpoint. The tombstones of a dropped checkpoint wait for the next one.
             let mut is_kept = false;
             self.checkpoints.retain(|_| {
                 is_kept = !is_kept;
@@ -115,8 +118,8 @@ impl Collector {
         });
         let ripe = ripe.take(COLLECTED_MAX).count();
         let last = self.tombstones.get(ripe.checked_sub(1)?)?.0;
-        // The first checkpoint that covers all of these tombstones has the lowest vector, so the fewest returning nodes
-        // are below it.
+        // Use the earliest checkpoint that covers these tombstones. That keeps the floor low, so that fewer returning
+        // nodes fall below it.
         let checkpoint = self.checkpoints.iter().find(|checkpoint| checkpoint.number >= last)?;
         let vector = checkpoint.vector.clone();
         let tombstones = self.tombstones.drain(..ripe).map(|(_, tombstone)| tombstone).collect();
@@ -126,8 +129,9 @@ impl Collector {
 }
 
 impl Store {
-    /// Collects tombstones that all given members have received. An expired item must have expired by the clocks of all
-    /// nodes, of which the slowest shows `earliest_ms`. Returns whether there may be more.
+    /// Drops a limited number of tombstones that all given members have received. Returns whether there may be more.
+    ///
+    /// `earliest_ms` is the time on the slowest member's clock. An expired item stays until it has expired there too.
     pub(crate) fn collect<'a>(
         &mut self,
         members: impl Iterator<Item = &'a [u8]>,
@@ -158,7 +162,7 @@ impl Store {
                 self.forget(tombstone.cell);
                 is_any_forgotten = true;
             } else {
-                // The item has a later write or one beyond a gap, or has not expired everywhere.
+                // Retry later. The item has a write that the checkpoint does not cover, or has not expired everywhere.
                 self.collector.add_tombstone(Tombstone { since: steady_ms, ..tombstone });
             }
         }

@@ -1,7 +1,13 @@
-//! Index of hashes, sets and sorted sets.
+//! Index of collections: hashes, sets and sorted sets.
 //!
-//! Elements are stored in the table like any other item. The index has the cells of each collection's elements in the
-//! order in which readers iterate, at a few bytes for each. An `owner` is the [id of a collection](Table::owner).
+//! Each element of a collection is stored in its own *cell* of the table, like an ordinary key. The index lists the
+//! cells of each collection in iteration order, at a few bytes per element.
+//!
+//! A *bulk write* deletes, expires or copies the elements of a large collection in small steps, but updates the index
+//! at once. Until an element has been copied, the target's index holds the cell of the source element as a
+//! *placeholder*.
+//!
+//! In this module, `owner` is the [id of a collection](Table::owner), and an `end` is an expiry time.
 
 use core::cmp::Ordering;
 use core::ops::Range;
@@ -23,7 +29,7 @@ use crate::table::Table;
 pub(crate) struct Collections {
     /// Number of elements that the store's totals count as live.
     pub(super) live: usize,
-    /// Indexes by collection id. The collections of one key have neighbouring ids.
+    /// The index of each collection, by id. Collections of different types under the same key have adjacent ids.
     owners: BTreeMap<u64, CollectionIndex>,
     /// Number of changes so far.
     changes: u64,
@@ -32,7 +38,7 @@ pub(crate) struct Collections {
     pub(super) changed_keys: Option<Vec<Bytes>>,
 }
 
-/// Reason for the current changes of elements.
+/// The kind of write that is currently changing elements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Cause {
     /// A write to this element alone.
@@ -40,7 +46,7 @@ pub(super) enum Cause {
     Own,
     /// A bulk write that copies or deletes all elements. Readers have seen its result since it began.
     Bulk,
-    /// A bulk write that sets the collection's expiry. The index has counted it for all elements at once.
+    /// A bulk write that sets the collection's expiry. The index already shows the new expiry for all elements.
     Expiry,
 }
 
@@ -49,8 +55,8 @@ pub(super) enum Cause {
 struct CollectionIndex {
     kind: CollectionKind,
     key: Box<[u8]>,
-    /// Cells of the elements, ordered by the hash of the element's name, so that an insertion does not reorder others.
-    /// An element that is still to be copied here is represented by the cell of its source.
+    /// Cells of the elements, including placeholders. They are ordered by the hash of the element's name, so that an
+    /// insertion does not reorder the other elements.
     by_name: RankedList<u32>,
     /// Cells of a sorted set's members, ordered by score.
     by_score: RankedList<f64>,
@@ -58,12 +64,12 @@ struct CollectionIndex {
     /// out.
     ends: BTreeMap<u64, usize>,
     ending: usize,
-    /// Expiry that the last bulk write gave to all elements. 0: never. Elements that still wait for that write count
-    /// with it.
+    /// Expiry that the last bulk write gave to all elements, or 0 for never. In `ends`, the elements that the write has
+    /// not reached yet are already counted under this expiry.
     said_end: u64,
     /// Length of the longest name that an element has had.
     name_len_max: usize,
-    /// Number of the last change of this collection.
+    /// Value of the counter `Collections::changes` when this collection last changed.
     changed: u64,
 }
 
@@ -111,7 +117,8 @@ impl CollectionIndex {
         }
     }
 
-    /// Expiry of the last element, in milliseconds since the Unix epoch. `None` if an element never expires.
+    /// Returns the latest expiry of any element, in milliseconds since the Unix epoch. `None` if an element never
+    /// expires.
     fn end(&self) -> Option<u64> {
         let (&last, _) = self.ends.last_key_value()?;
         (self.ending == self.by_name.len()).then_some(last)
@@ -127,7 +134,7 @@ impl CollectionIndex {
     ) {
         let held = self.by_name.insert(|entry| query.by_name(entry), (query.hash, cell));
         self.name_len_max = self.name_len_max.max(query.name.len());
-        // The placeholder was counted with the same expiry.
+        // If the element replaces its placeholder, `ends` already counts it under the right expiry.
         let copied = held.filter(|&held| held != cell);
         let before = before.filter(|_| held == Some(cell));
         if copied.is_none() && before.map(|it| it.expires) != Some(after.expires) {
@@ -180,7 +187,7 @@ impl CollectionIndex {
         }
     }
 
-    /// Counts all elements with a new expiry. 0: never.
+    /// Records that all elements now have the given expiry. An expiry of 0 means never.
     fn end_all(&mut self, expires: u64) {
         self.ends.clear();
         (self.ending, self.said_end) = (0, expires);
@@ -205,8 +212,9 @@ impl Collections {
         self.owners.remove(&owner);
     }
 
-    /// Adds the elements of a collection to an empty one as placeholders, until they are copied. They expire at
-    /// `expires`. 0: never.
+    /// Creates the index of the collection `to`, with a placeholder for each element of `from`.
+    ///
+    /// The copies expire at `expires`, or never if that is 0.
     pub(super) fn copy(&mut self, from: u64, to: u64, key: &[u8], expires: u64) {
         let Some(from) = self.owners.get(&from) else { return };
         let mut copy = CollectionIndex {
@@ -226,7 +234,7 @@ impl Collections {
         self.change(owner, |owner| owner.remove_all(sources, owner.said_end));
     }
 
-    /// Sets the expiry by which all elements of a collection are counted. 0: never.
+    /// Records in the index that all elements of a collection have the given expiry. An expiry of 0 means never.
     pub(super) fn end_all(&mut self, owner: u64, expires: u64) {
         self.change(owner, |owner| owner.end_all(expires));
     }
@@ -258,7 +266,7 @@ impl Store {
         self.table.key(id).is_some_and(|key| Element::of(key).is_some())
     }
 
-    /// Score of an item at a time. 0 if the item is no member of a sorted set.
+    /// Returns an item's score at the given time, or 0 if the item is not a member of a sorted set.
     pub(super) fn score_at(&self, id: CellId, clock_ms: u64) -> f64 {
         let element = self.table.key(id).and_then(Element::of);
         if element.is_none_or(|element| element.kind != CollectionKind::Sorted) {
@@ -293,7 +301,7 @@ impl Store {
         }
         *live += usize::from(after.is_some());
         *live -= usize::from(before.is_some());
-        // Readers go by the clock.
+        // The totals may lag behind the clock, but readers use the index, so an expired element must not enter it.
         let after = after.filter(|after| after.expires == 0 || after.expires > clock_ms);
         let is_over = |owner: &CollectionIndex| owner.end().is_some_and(|end| end <= clock_ms);
         let mut held = owners.get_mut(&number);
@@ -336,7 +344,7 @@ impl Store {
     pub(super) fn discount_ranks(&mut self, owner: u64, ranks: Range<usize>) -> CellSet {
         let Some(found) = self.collections.owners.get(&owner) else { return CellSet::default() };
         let gone: CellSet = found.by_score.range(ranks).map(|(_, cell)| cell).collect();
-        // A pass over all elements is cheaper than many searches, if all expire at the same time or never.
+        // One pass over the index is cheaper than many lookups, but works only if all elements have the same expiry.
         let (len, same_end) = (found.by_name.len(), found.end().filter(|_| found.ends.len() == 1));
         if gone.len() > len / 64 && (found.ending == 0 || same_end.is_some()) {
             let expires = same_end.unwrap_or(0);
@@ -371,15 +379,16 @@ impl Store {
         })
     }
 
-    /// Collections from a [number](Collection::number) on, in the order of a hash. An iteration that continues behind
-    /// the last number finds every collection that exists throughout.
+    /// Iterates over the collections in hash order, starting at the given [number](Collection::number).
+    ///
+    /// To resume, pass the last number plus 1. Such an iteration finds every collection that exists the whole time.
     pub fn collections_from(&self, number: u64) -> impl Iterator<Item = Collection<'_>> {
         let found = self.collections.owners.range(number..);
         let all = found.map(|(&number, owner)| Collection { store: self, number, owner });
         all.filter(|it| it.end().is_none_or(|end| end > self.now.wall_ms))
     }
 
-    /// Sum of the numbers of the last changes of a key's collections.
+    /// Returns a number that changes whenever a collection under this key changes.
     pub(super) fn collections_version(&self, key: &[u8]) -> u64 {
         self.collections(key).fold(0, |sum, it| sum.wrapping_add(it.owner.changed))
     }
@@ -406,7 +415,7 @@ impl<'a> Collection<'a> {
         &self.owner.key
     }
 
-    /// Position among all collections, which never changes.
+    /// Id of the collection, which never changes and determines its place in the iteration order.
     #[must_use]
     pub const fn number(&self) -> u64 {
         self.number
@@ -466,7 +475,9 @@ impl<'a> Collection<'a> {
         self.owner.by_name.range(positions).filter_map(move |(_, cell)| this.read(cell))
     }
 
-    /// All elements in the order in which they were last set, or else first incremented. It is the same on all nodes.
+    /// Returns all elements, ordered by the time at which they were last set. The order is the same on all nodes.
+    ///
+    /// An element that has only been incremented is ordered by its first increment.
     #[must_use]
     pub fn elements_by_age(&self) -> Vec<(&'a [u8], Content)> {
         let clock_ms = self.store.now.wall_ms;
@@ -479,8 +490,9 @@ impl<'a> Collection<'a> {
         all.into_iter().map(|(_, element)| element).collect()
     }
 
-    /// About `count` elements from a cursor on, and the next cursor, which is 0 at the end. An iteration from 0 on
-    /// finds every element that exists throughout.
+    /// Returns about `count` elements starting at `cursor`, and the next cursor, which is 0 at the end.
+    ///
+    /// A scan that starts at cursor 0 finds every element that exists during the whole scan.
     #[must_use]
     pub fn scan(&self, cursor: u64, count: usize) -> (Vec<(&'a [u8], Content)>, u64) {
         let all = &self.owner.by_name;

@@ -44,7 +44,7 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// [`WriteError`].
+    /// Returns [`WriteError`] if a length is invalid, an increment is not possible, or the store is full.
     pub fn change_element(
         &mut self,
         now: Now,
@@ -67,7 +67,7 @@ impl Store {
         }
         let is_new = !id.is_some_and(|id| self.is_live(id));
         let mut item = Item::default();
-        // A new value replaces all that is known here. Increments add to the known state.
+        // A new value replaces the whole item, whereas an increment is added to the existing item.
         if let ElementUpdate::Add(_) | ElementUpdate::Raise(_) | ElementUpdate::Join = change {
             item = id.and_then(|id| self.table.item(id)).unwrap_or_default();
         }
@@ -94,8 +94,10 @@ impl Store {
         Ok((is_new, WriteReceipt { number, at: stamp.at }))
     }
 
-    /// The write that added a member, if no other node can have received that write. Then no other node can have
-    /// deleted the member either, and adding it again would change nothing.
+    /// Returns the write that added a set's member, if that write has not been sent to any other node yet.
+    ///
+    /// Adding a member again normally needs a new write, to survive a concurrent delete. But no other node can delete a
+    /// member that it has not received, so in this case the caller can skip the write.
     fn unpublished_member(&self, id: CellId) -> Option<WriteReceipt> {
         let (stamp, number) = self.table.member(id)?;
         let is_unpublished = stamp.writer == Origins::OWN && number > self.published;
@@ -120,8 +122,9 @@ impl Store {
         self.set_item_expiry(&element.item_key(), expires.unwrap_or(0))
     }
 
-    /// Returns the item keys of the elements that changed since the last call, at any node. The first call returns all
-    /// elements. [`Element::of`] parses the keys.
+    /// Returns the item keys of the elements that local or replicated writes have changed since the last call.
+    ///
+    /// The first call returns all elements. Use [`Element::of`] to parse the keys.
     ///
     /// After the first call the store records each change until the next call. Each call also completes the bulk writes
     /// in progress unless they are paused, because readers already see their results.

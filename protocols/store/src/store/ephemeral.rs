@@ -1,7 +1,7 @@
-//! Ephemeral keys: the store deletes them when the writer leaves the cluster. Most are registrations.
+//! Ephemeral keys, which the store deletes when their writer leaves the cluster. A typical use is service registration.
 //!
-//! While the writer is no live member, readers do not see its ephemeral keys. After a timeout, by default a minute, the
-//! member with the lowest name deletes them on all nodes.
+//! While the writer is not a live member, its ephemeral keys are hidden from readers. After a timeout, by default a
+//! minute, the member with the lowest name deletes the keys on all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,9 +21,9 @@ pub(crate) struct EphemeralKeys {
     away: BTreeMap<OriginIndex, u64>,
     /// Time after which the keys of an absent writer are deleted, in milliseconds. `None`: [`AWAY_MAX_MS`].
     timeout_ms: Option<u64>,
-    /// Present generation of those members that have stated it.
+    /// Current generation of each member that has announced one. A generation identifies one incarnation of a node.
     generations: BTreeMap<Box<[u8]>, u64>,
-    /// Writers whose presence was checked last time.
+    /// Writers that the last check for absent writers included.
     checked: BTreeSet<OriginIndex>,
     /// True if the keys of a writer may be visible although the writer is absent, or the reverse.
     is_check_due: bool,
@@ -56,7 +56,7 @@ impl EphemeralKeys {
 }
 
 impl Store {
-    /// Writer of a visible ephemeral key. `None` if the key has no value, or a value that outlives its writer.
+    /// Returns the writer of an ephemeral key. Returns `None` if the key has no visible value or is not ephemeral.
     #[doc(hidden)]
     #[must_use]
     pub fn ephemeral_writer(&self, key: &[u8]) -> Option<&Origin> {
@@ -70,8 +70,10 @@ impl Store {
         self.ephemeral.timeout_ms = Some(timeout_ms);
     }
 
-    /// States the present generation of members. Without that, a member that has restarted passes for its earlier
-    /// incarnation until its first write arrives.
+    /// Sets the current generation of each member.
+    ///
+    /// Without this information, the keys of a restarted member's earlier incarnation stay visible until the first
+    /// write of the new incarnation arrives.
     #[doc(hidden)]
     pub fn set_generations(&mut self, generations: BTreeMap<Box<[u8]>, u64>) {
         self.ephemeral.generations = generations;

@@ -26,8 +26,9 @@ impl Store {
         }
     }
 
-    /// Events since the last call, oldest first, from writes of all nodes. An event of an element names the element's
-    /// collection.
+    /// Returns the events since the last call, oldest first, for both local and replicated writes.
+    ///
+    /// If an element of a collection changes, the event carries the key of the collection.
     pub fn take_events(&mut self) -> Vec<(Bytes, KeyEvent)> {
         self.events.as_mut().map(core::mem::take).unwrap_or_default()
     }

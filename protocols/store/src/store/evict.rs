@@ -1,5 +1,6 @@
-//! Support for the eviction of keys, which the caller chooses. An evicted key is deleted on all nodes: a key that were
-//! merely dropped here would be missing on some nodes only.
+//! Support for evicting keys from a full store. The caller chooses the keys.
+//!
+//! An eviction is a replicated delete. If a node merely dropped a key locally, the nodes would differ permanently.
 
 use bytes::Bytes;
 
@@ -9,7 +10,7 @@ use crate::element::Element;
 use crate::hlc::Hlc;
 use crate::log::CellId;
 
-/// Number of neighbouring cells that a random draw searches, and number of draws.
+/// Number of consecutive table cells that are searched for a live key from each of `STARTS` random positions.
 const SEARCHED: usize = 100;
 const STARTS: u64 = 10;
 
@@ -21,7 +22,7 @@ impl Store {
         self.live_bytes.saturating_sub(self.pending_delete_bytes())
     }
 
-    /// States whether the caller has found no key to evict. Clients' new values are refused as long as that is true.
+    /// Sets whether the caller has failed to find a key to evict. While this is true, clients' new values are rejected.
     pub const fn set_eviction_failed(&mut self, has_eviction_failed: bool) {
         self.has_eviction_failed = has_eviction_failed;
     }
@@ -32,14 +33,16 @@ impl Store {
         self.limits.when_full == FullPolicy::Evict && self.table.bytes() > max + max / 2
     }
 
-    /// A random key, and the time of its last write in milliseconds since the Unix epoch, or 0. Keys with many elements
-    /// are drawn more often. With `must_end`, only keys with an expiry are drawn.
+    /// Picks a random key, and returns it with the time of its last write.
+    ///
+    /// The time is in milliseconds since the Unix epoch, or 0 if unknown. Collections with many elements are picked
+    /// more often. If `must_end` is true, only keys with an expiry are picked.
     #[must_use]
     pub fn random_key(&self, random: u64, must_end: bool) -> Option<(Bytes, u64)> {
         let capacity = u64::from(self.table.capacity().max(1));
         let is_it =
             |&id: &CellId| self.is_live(id) && !(must_end && self.table.ends(id).is_empty());
-        // There may be long rows of tombstones.
+        // Try several starting points, because the table may contain long runs of tombstones.
         let found = (0..STARTS).find_map(|start| {
             let first = u32::try_from(hash_numbers([random, start, 0, 0]) % capacity).unwrap_or(0);
             (first..self.table.capacity()).take(SEARCHED).map(CellId).find(is_it)
@@ -52,7 +55,7 @@ impl Store {
         Some((self.owner(id)?, written_at.map_or(0, Hlc::ms)))
     }
 
-    /// The key that expires next, or has an element that does.
+    /// Returns the key that expires next. For an element of a collection, returns the collection's key.
     #[must_use]
     pub fn next_to_expire(&self) -> Option<Bytes> {
         self.owner(self.next_end()?)

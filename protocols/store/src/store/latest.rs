@@ -1,11 +1,11 @@
-//! The keys that were written last by any node, for people who watch the store.
+//! Tracks the keys that were most recently written on any node, for display to operators.
 
 use bytes::Bytes;
 
 use super::Store;
 use crate::log::CellId;
 
-/// Maximum number of keys that are remembered. The store has no order by time, and may be too large to search for more.
+/// Maximum number of recently written keys that the store tracks. It has no index by time to find older ones.
 pub const LATEST_MAX: usize = 32;
 
 /// Cells of keys with the time of each key's last write, in milliseconds since the Unix epoch, latest first.
@@ -13,7 +13,7 @@ pub const LATEST_MAX: usize = 32;
 pub(crate) struct Latest(Vec<(u64, CellId)>);
 
 impl Latest {
-    /// Adds a key at the position of its time: a new node receives keys in any order.
+    /// Inserts a key in timestamp order. Arrival order would be wrong, since a new node receives keys in any order.
     fn note(&mut self, at_ms: u64, id: CellId) {
         let index = self.0.partition_point(|&(held, _)| held > at_ms);
         if index < LATEST_MAX {
@@ -32,7 +32,7 @@ impl Store {
         }
         let at_ms = match self.table.written_at(id, &self.origins) {
             Some(at) => at.ms(),
-            // Increments have no time of their own. Those of a known counter have only just been made.
+            // Increments carry no timestamp. If we already had the counter, we assume that the increment is recent.
             None if was_held => self.now.wall_ms,
             None => return,
         };

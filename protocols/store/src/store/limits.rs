@@ -25,8 +25,8 @@ pub enum FullPolicy {
 /// Maximum size of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum memory in bytes: of the whole [store](super::Store::bytes), or with eviction of its [live
-    /// keys](super::Store::live_bytes).
+    /// Maximum memory in bytes. The limit applies to the [whole store](super::Store::bytes), or only to the
+    /// [live keys](super::Store::live_bytes) if eviction is enabled.
     pub bytes_max: usize,
     /// Policy when the limit is reached.
     pub when_full: FullPolicy,
@@ -75,7 +75,7 @@ pub enum WriteError {
         /// Maximum size of the store in bytes.
         bytes_max: usize,
     },
-    /// An increment needs a number.
+    /// The value to increment is not an integer.
     #[error("the value is not a whole number of 64 bits")]
     NotANumber,
     /// The sum does not fit into 64 bits.
@@ -87,12 +87,12 @@ pub enum WriteError {
 ///
 /// # Errors
 ///
-/// [`WriteError`].
+/// Returns [`WriteError`] if the key is empty, too long or reserved, or if the value is too long.
 pub fn check(key: &[u8], value: &[u8]) -> Result<(), WriteError> {
     match (key.len(), value.len()) {
         (0, _) => Err(WriteError::KeyEmpty),
         (len, _) if len > KEY_LEN_MAX => Err(WriteError::KeyTooLong { len }),
-        // Stores of earlier releases may have other keys with the same prefix.
+        // Reject only keys that parse as elements. Stores of earlier releases may have other keys with that prefix.
         _ if Element::of(key).is_some() => Err(WriteError::KeyReserved),
         (_, len) if len > VALUE_LEN_MAX => Err(WriteError::ValueTooLong { len }),
         _ => Ok(()),
@@ -103,7 +103,7 @@ pub fn check(key: &[u8], value: &[u8]) -> Result<(), WriteError> {
 ///
 /// # Errors
 ///
-/// [`WriteError`].
+/// Returns [`WriteError`] if the key is empty, or if the name or the value is too long.
 pub const fn check_element(
     element: &Element<'_>,
     change: ElementUpdate<'_>,

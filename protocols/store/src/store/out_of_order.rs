@@ -1,4 +1,7 @@
-//! Updates the checksum of out-of-order writes when items change or writes arrive.
+//! Maintains each writer's log of writes, and the checksum of the writes that arrived out of order.
+//!
+//! A writer's *frontier* is the sequence number up to which all of its writes have arrived. A write with a higher
+//! number is *beyond a gap*. The checksum covers the writes beyond a gap that have not been superseded.
 
 use super::Store;
 use crate::log::CellId;
@@ -13,14 +16,14 @@ impl Store {
         self.origins.iter().fold(0, |sum, (_, known)| sum.wrapping_add(known.out_of_order.sum()))
     }
 
-    /// Logs a write that an item now consists of.
+    /// Records that a write has become part of the item in `cell`.
     pub(crate) fn index_dot(&mut self, dot: Dot, cell: CellId) {
         let OriginState { id, received, log, out_of_order, recency, .. } =
             self.origins.get_mut(dot.writer);
         let before = log.insert(dot.number, cell);
         if dot.number > received.frontier() {
             recency.on_reordered(self.now.steady_ms);
-            // A peer may name one write under two keys.
+            // A faulty peer may use one sequence number for two keys. The checksum must count that number only once.
             let is_elsewhere = |&before: &CellId| {
                 before != cell && self.table.has_dot(before, dot.writer, dot.number)
             };
@@ -30,7 +33,7 @@ impl Store {
         }
     }
 
-    /// Notes that an item does not consist of a write any more.
+    /// Records that a write is no longer part of the item in `cell`.
     pub(crate) fn note_superseded(&mut self, dot: Dot, cell: CellId) {
         let OriginState { id, received, log, out_of_order, .. } = self.origins.get_mut(dot.writer);
         if dot.number > received.frontier() && log.get(dot.number) == Some(cell) {
@@ -40,7 +43,8 @@ impl Store {
         log.note_superseded(dot.number, |number, cell| table.has_dot(cell, dot.writer, number));
     }
 
-    /// Updates the numbers of an origin's received writes. Writes that were beyond a gap may follow without one now.
+    /// Lets `learn` update a writer's received numbers, and removes from the checksum the writes that the frontier
+    /// passes.
     pub(crate) fn learn(&mut self, writer: OriginIndex, learn: impl FnOnce(&mut ReceivedWrites)) {
         let OriginState { received, out_of_order, recency, .. } = self.origins.get_mut(writer);
         let before = received.frontier();
@@ -54,8 +58,8 @@ impl Store {
         }
         let known = self.origins.get(writer);
         let is_held = |&(number, cell): &_| self.table.has_dot(cell, writer, number);
-        // Either the writes that the frontier has passed are subtracted, or the remaining ones are added up, whichever
-        // are fewer: a million may be passed at once.
+        // The frontier may pass a million writes at once. So we either subtract the passed writes or sum up the
+        // remaining writes again, whichever is less work.
         let are_fewer_left = known.log.last().saturating_sub(after) < after - before;
         let out_of_order = if are_fewer_left {
             let mut out_of_order = OutOfOrderSum::default();

@@ -6,8 +6,10 @@
 use super::Store;
 use crate::origin::Dot;
 
-/// Time for which a refused write counts, in milliseconds. Fetches refuse the write again every ten seconds for as long
-/// as a member has it, so a write that is not offered for this long is lost with its holders.
+/// Time for which a rejected write marks the store as overfull, in milliseconds.
+///
+/// While any member has the write, a fetch rejects it again every ten seconds. If no fetch has offered the write for
+/// this long, the members that had it are presumably gone.
 const REFUSAL_COUNTS_MS: u64 = 30_000;
 
 /// Write of another node for which there was no room.
@@ -28,7 +30,7 @@ impl Store {
         })
     }
 
-    /// Records that there was no room for an item that consists of these writes.
+    /// Records that an item was rejected for lack of room. `dots` identifies the item's writes.
     pub(super) fn note_refused(&mut self, dots: &[Dot]) {
         if let Some(&dot) = dots.iter().find(|&&dot| !self.origins.covers(dot)) {
             self.refused = Some(RefusedWrite { dot, at: self.now.steady_ms });

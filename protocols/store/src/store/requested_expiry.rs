@@ -1,4 +1,7 @@
-//! Expiries that clients have set, for values that were written earlier and arrive later: the later command wins.
+//! Remembers the expiries that clients have set, and applies them to older values that arrive late.
+//!
+//! For example, a client sets a key on A, and then sets the key's expiry on B before the value has reached B. When the
+//! value arrives, B sees that the value is older than the expiry command, and applies the expiry to the value.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +29,7 @@ struct RequestedExpiry {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct RequestedExpiries {
     new: BTreeMap<Bytes, RequestedExpiry>,
-    /// Dropped when `new` is full.
+    /// The previous contents of `new`. When `new` is full, it replaces this map.
     old: BTreeMap<Bytes, RequestedExpiry>,
 }
 

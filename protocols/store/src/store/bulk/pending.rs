@@ -1,4 +1,7 @@
-//! Reads of elements that wait for a bulk write: readers find the value after that write.
+//! Reads elements for which a bulk write is still pending.
+//!
+//! A bulk write deletes, expires or copies the elements of a large collection in small steps. Readers must see the
+//! result at once, so this module computes the value that an element will have after its pending writes.
 
 use super::queue::{Action, BulkWrite};
 use crate::element::{Content, Element};
@@ -7,7 +10,9 @@ use crate::log::CellId;
 use crate::store::Store;
 
 impl Store {
-    /// Value and expiry of an element after its pending writes. `None` if there are none.
+    /// Returns the value and expiry that an element will have after its pending writes.
+    ///
+    /// Returns `None` if no write is pending, and `Some(None)` if the element will not exist.
     pub(in crate::store) fn pending_value(
         &self,
         item_key: &[u8],
@@ -40,7 +45,7 @@ impl Store {
         waits.then(|| self.after(id, writes, self.now.wall_ms))
     }
 
-    /// Value and expiry of an item at a time, after those pending writes that include the item.
+    /// Returns the value and expiry that an item has at `clock_ms` once `writes` have been applied to it.
     fn after(&self, id: CellId, writes: &[BulkWrite], clock_ms: u64) -> Option<(Content, u64)> {
         let (item, mut said) = (self.table.item(id)?, None);
         let is_there = |said: Option<(u64, u64)>, clock_ms| match said {

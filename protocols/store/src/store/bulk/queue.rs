@@ -1,4 +1,6 @@
-//! Queue of bulk writes, each with its waiting elements.
+//! Queue of bulk writes. A bulk write deletes, expires or copies the elements of a large collection in small steps.
+//!
+//! Each queued write holds the set of elements that it has yet to process, as cells of the store's table.
 
 use std::collections::BTreeMap;
 
@@ -40,7 +42,7 @@ pub(super) struct BulkWrite {
     /// Cells of the elements that still wait for the write.
     pub(super) cells: CellSet,
     pub(super) action: Action,
-    /// Time of the write, by the clock that orders writes and by the clock of expiries.
+    /// Hybrid timestamp of the command. `clock_ms` is the wall clock at that moment, which decides what had expired.
     pub(super) at: Hlc,
     pub(super) clock_ms: u64,
     /// Estimated memory of each element, in bytes.
@@ -50,12 +52,12 @@ pub(super) struct BulkWrite {
 /// Bulk writes in progress.
 #[derive(Clone, Debug)]
 pub(crate) struct BulkWrites {
-    /// By the id of the collection, oldest first.
+    /// The pending writes for each collection id, oldest first.
     pub(super) writes: BTreeMap<u64, Vec<BulkWrite>>,
     /// Collections that receive copies, each with the prefixes of its sources' item keys.
     pub(super) sources: BTreeMap<u64, Vec<Bytes>>,
-    /// Last cell that was written, so that each element has its turn although the same write may be made again and
-    /// again.
+    /// The last cell that was written. Work resumes here, so that every element gets its turn even if a client keeps
+    /// repeating the command.
     pub(super) next: CellId,
     pub(super) pace: usize,
     pub(super) is_paused: bool,
@@ -77,7 +79,8 @@ impl Default for BulkWrites {
 }
 
 impl BulkWrites {
-    /// The next cell that waits for a write, of a given collection or of any.
+    /// Returns the next cell with a pending write, and its collection's id. `owner` restricts the search to one
+    /// collection.
     pub(super) fn next(&mut self, owner: Option<u64>) -> Option<(u64, CellId)> {
         let writes = match owner {
             Some(owner) => self.writes.range(owner..=owner),
@@ -103,7 +106,7 @@ impl BulkWrites {
         });
         self.note_sources();
         if self.writes.is_empty() {
-            // The estimate leaves a remainder.
+            // The count is an estimate, so it may not have returned to exactly zero.
             self.pending_delete_bytes = 0;
         }
     }
@@ -142,7 +145,7 @@ impl BulkWrites {
         self.writes.contains_key(&owner) || self.sources.contains_key(&owner)
     }
 
-    /// Makes elements that wait to be copied to `target` go on to another collection.
+    /// For each pending copy to `target`, queues a second copy from the same source to the destination of `onward`.
     pub(super) fn forward(&mut self, target: u64, onward: &ElementCopy, at: Hlc) {
         for writes in self.writes.values_mut() {
             for index in (0..writes.len()).rev() {
