@@ -25,7 +25,8 @@ impl App for Members {
                 match event {
                     Event::Changed(Some(it)) => println!("{}: {} leads", driver.own(), it.leader),
                     Event::Changed(None) => println!("{}: nobody leads", driver.own()),
-                    // A member that may start again stores this first, and gives it to `Terms` then.
+                    // A real program must persist the ballot before it polls again, and pass it to `Terms` after a
+                    // restart.
                     Event::Save(_ballot) => {}
                 }
             }

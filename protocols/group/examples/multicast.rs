@@ -1,13 +1,13 @@
-//! Three members on loopback say something at once, and all hear it in the same order.
+//! Three members on the loopback interface each send a message, and all deliver the messages in the same order.
 //!
-//! `cargo run -p rumormill-group --example multicast` prints what each one hears.
+//! `cargo run -p rumormill-group --example multicast` prints the messages that each member delivers.
 
 use rumormill::{Channel, Config, Event, Instant, NodeName, Params};
 use rumormill_group::MachineDriver;
 use rumormill_group::multicast::{self, Multicast, Order, Settings, total::Way};
 use rumormill_mio::{App, Ctl, NodeKey, NodeOptions, Runtime, entropy};
 
-/// What runs beside the nodes: a driver for each, and how much was heard.
+/// The application: one driver for each node, and the total number of delivered messages.
 #[derive(Default)]
 struct Talk(Vec<(NodeKey, MachineDriver<Multicast>)>, usize);
 

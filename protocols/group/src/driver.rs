@@ -1,5 +1,7 @@
-//! Runs a machine on a node of the core: the node's members and messages go to the machine, and the machine's messages
-//! to the node.
+//! Connects a *machine* (an election or a multicast group) to a gossip node.
+//!
+//! The driver passes the node's member list and incoming messages to the machine, and sends the machine's messages
+//! through the node.
 
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -20,7 +22,7 @@ const VERSION: u8 = 1;
 /// Maximum length of a group's name, in bytes.
 pub const GROUP_LEN_MAX: usize = 64;
 
-/// Predicate for members of the cluster that belong to the group.
+/// Predicate that decides whether a member of the cluster belongs to the group.
 pub type Belongs = Box<dyn Fn(&Member<'_>) -> bool + Send>;
 
 /// Driver that runs a machine on a node.
@@ -28,7 +30,7 @@ pub type Belongs = Box<dyn Fn(&Member<'_>) -> bool + Send>;
 /// Call [`on_event`](Self::on_event) with every event of the node. When a turn of the runtime ends, or the time of
 /// [`wake_at`](Self::wake_at) has come, call [`poll`](Self::poll) until it returns `None`.
 pub struct MachineDriver<M> {
-    /// The machine. Call it directly if needed, and poll afterwards.
+    /// The machine. You may call its methods directly, but must then call [`poll`](Self::poll).
     pub machine: M,
     channel: Channel,
     group: Bytes,
@@ -54,7 +56,7 @@ impl<M: fmt::Debug> fmt::Debug for MachineDriver<M> {
     }
 }
 
-/// The member in its present boot.
+/// Returns the [`Peer`] that identifies a member's current boot.
 #[must_use]
 pub fn peer(member: &Member<'_>) -> Peer {
     let epoch = member.advert.map_or(BootEpoch(0), |advert| advert.epoch);
@@ -62,8 +64,9 @@ pub fn peer(member: &Member<'_>) -> Peer {
 }
 
 impl<M: Machine> MachineDriver<M> {
-    /// Joins the machine returned by `make` to this boot of the node. Each group of a cluster needs a name or a channel
-    /// of its own.
+    /// Creates a driver for the machine that `make` returns. `make` receives the identity of the local member.
+    ///
+    /// Each group in a cluster needs its own name or its own channel.
     ///
     /// # Panics
     ///
@@ -109,13 +112,13 @@ impl<M: Machine> MachineDriver<M> {
         self.malformed
     }
 
-    /// Latest time of the next call of [`poll`](Self::poll).
+    /// Returns the deadline for the next call of [`poll`](Self::poll).
     #[must_use]
     pub const fn wake_at(&self) -> Option<Instant> {
         self.wake_at
     }
 
-    /// Handles an event of the node; `true` if it was for this group alone.
+    /// Handles an event of the node. Returns `true` if the event was a message that no other handler needs to see.
     pub fn on_event(&mut self, now: Instant, event: &Event) -> bool {
         match &event.fact {
             EventKind::Rumor { channel, payload, .. }
@@ -166,7 +169,7 @@ impl<M: Machine> MachineDriver<M> {
         frame
     }
 
-    /// Carries out the machine's outputs, up to the next event.
+    /// Runs the machine's timers and sends its messages. Returns the next event for the application, if any.
     pub fn poll(&mut self, node: &mut Node, now: Instant) -> Option<M::Event> {
         if core::mem::take(&mut self.is_stale) {
             self.update_members(node, now);
@@ -188,7 +191,7 @@ impl<M: Machine> MachineDriver<M> {
         }
     }
 
-    /// Updates the machine's members, if changed.
+    /// Passes any changes of the live and dead members to the machine.
     fn update_members(&mut self, node: &Node, now: Instant) {
         let group = || node.members().filter(|member| (self.belongs)(member));
         let dead = group().filter(|member| member.state == MemberState::Dead);
@@ -196,7 +199,8 @@ impl<M: Machine> MachineDriver<M> {
         let live = group().filter(|member| member.state.is_live());
         let mut live: BTreeSet<Peer> = live.map(|member| peer(&member)).collect();
         live.insert(self.own.clone());
-        // A member that dies or returns is in both sets meanwhile. In neither, it would lower the quorum.
+        // When a member dies or returns, we add it to its new set before we remove it from the old one. If it were in
+        // neither set, the machine would briefly compute too small a quorum.
         if !dead.is_subset(&self.dead) {
             self.dead.extend(dead.iter().cloned());
             self.machine.handle_dead(now, &self.dead);
@@ -211,7 +215,7 @@ impl<M: Machine> MachineDriver<M> {
         }
     }
 
-    /// A message that cannot be sent counts as lost: machines expect that some are.
+    /// Sends a frame to one member. Errors are ignored, because machines must tolerate lost messages anyway.
     fn send(&self, node: &mut Node, now: Instant, to: &Peer, frame: &[u8]) {
         let sent = node.send(now, &to.name, self.channel, frame, Delivery::BestEffort);
         if matches!(sent, Err(SendError::TooLarge { .. })) {

@@ -1,11 +1,11 @@
 //! Leader election and ordered reliable multicast among members that know each other by gossip.
 //!
-//! Both are pure machines on the contract of the core: called with inputs, polled for outputs, without socket, clock or
-//! thread. A [`MachineDriver`] joins a machine to a [`Node`](rumormill::Node), in any runtime.
+//! Both protocols are state machines without sockets, clocks or threads. The caller passes in members, messages and the
+//! time, and polls for outputs. A [`MachineDriver`] connects a machine to a [`Node`](rumormill::Node) in any runtime.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | [`machine`] | the contract |
+//! | [`machine`] | the trait that the state machines implement |
 //! | [`driver`] | runs a machine on a node |
 //! | [`votes`] | at most one leader per epoch, by the votes of a majority |
 //! | [`election`] | leader election |
@@ -30,7 +30,7 @@ pub use driver::MachineDriver;
 #[allow(deprecated, reason = "programs of earlier versions use it")]
 pub use driver::Seat;
 pub use machine::{Machine, Output, Peer};
-// The form of messages, for our own crates.
+// The helpers for encoding messages are public only for our own crates.
 #[doc(hidden)]
 pub use rumormill::codec;
 #[doc(inline)]

@@ -9,13 +9,14 @@ use rumormill::{BootEpoch, Instant, NAME_LEN_MAX, NodeName};
 
 use crate::codec::{Malformed, Reader, Write as _};
 
-/// A member in a single boot. After a restart, the memory of earlier messages is gone, and the member counts as another
-/// peer.
+/// One boot of a member.
+///
+/// A restarted member has forgotten all earlier messages, so it counts as a different peer.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Peer {
     /// The member's name in the cluster.
     pub name: NodeName,
-    /// Different at every start.
+    /// Identifies the boot. The value is different at every start.
     pub epoch: BootEpoch,
 }
 
@@ -26,7 +27,7 @@ impl fmt::Display for Peer {
 }
 
 impl Peer {
-    /// Appends the peer to other values.
+    /// Appends the encoded peer to `out`.
     pub fn put(&self, out: &mut Vec<u8>) {
         out.put_bytes(self.name.as_bytes());
         out.put_u64(self.epoch.0.into());
@@ -36,7 +37,7 @@ impl Peer {
     ///
     /// # Errors
     ///
-    /// [`Malformed`]
+    /// Returns [`Malformed`] if the input is not an encoded peer.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let name = NodeName::new(reader.bytes(NAME_LEN_MAX, "name")?);
         let epoch = u32::try_from(reader.u64("boot epoch")?);
@@ -56,31 +57,33 @@ pub enum Output<E> {
     Broadcast(Bytes),
     /// An event for the application.
     Event(E),
-    /// Nothing is left to do before the next call. [`Machine::handle_tick`] must come no later than this.
+    /// There are no more outputs. Call [`Machine::handle_tick`] no later than the given time, if there is one.
     Timer(Option<Instant>),
 }
 
 /// A protocol among the members of a group, without sockets and clocks.
 ///
-/// After any call, poll until [`Output::Timer`] comes. Time never goes back.
+/// After every call, poll until the machine returns [`Output::Timer`]. The time that you pass must never decrease.
 pub trait Machine {
     /// Event of the machine for its application.
     type Event;
 
-    /// Sets the dead members of the group, as far as gossip remembers: each may come back. A member is added
-    /// before [`handle_members`](Self::handle_members) drops it, and removed after that has listed it again.
+    /// Sets the members that gossip has declared dead and still remembers. Any of them may come back.
+    ///
+    /// Add a member here before you remove it from [`handle_members`](Self::handle_members), and remove it here only
+    /// after you have listed it as live again. Otherwise the machine would briefly compute too small a quorum.
     fn handle_dead(&mut self, now: Instant, dead: &BTreeSet<NodeName>) {
         let _ = (now, dead);
     }
 
-    /// Sets the live members of the group by gossip, including this member. Called after a change.
+    /// Sets the live members of the group, including this member. Call this whenever they change.
     fn handle_members(&mut self, now: Instant, live: &BTreeSet<Peer>);
 
-    /// Handles a message of another member, perhaps unknown to gossip.
+    /// Handles a message from another member. The sender may not be in the list of live members yet.
     ///
     /// # Errors
     ///
-    /// [`Malformed`]: the sender's fault, and nothing has changed.
+    /// Returns [`Malformed`] if the message is invalid. The state is unchanged then.
     fn handle_message(&mut self, now: Instant, from: &Peer, bytes: &Bytes)
     -> Result<(), Malformed>;
 

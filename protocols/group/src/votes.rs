@@ -1,12 +1,14 @@
-//! Votes: at most a single leader per epoch, elected by a majority, and at most a single leader at a time.
+//! Leader election by majority vote, with leases.
 //!
-//! A voter gives a single vote per epoch. A leader sends heartbeats; on a heartbeat, a voter promises for [`PROMISE`]
-//! to elect no other member, and the leader counts on a majority's promises only for the shorter [`LEASE`], measured
-//! from sending the heartbeat. So the leader steps down before a new election, even if clocks run up to an eighth
-//! apart.
+//! An *epoch* is like a term in Raft. Each voter has one vote per epoch, so an epoch has at most one leader.
 //!
-//! A leader without answers of a majority for the length of a promise stops its heartbeats. Otherwise they would renew
-//! the promises of reachable voters, and those would name the old leader for ever.
+//! Leases ensure that there is also at most one leader at any moment. When voter B receives a heartbeat from leader A,
+//! B *promises* not to vote for anyone else for the duration [`PROMISE`]. Once a majority has acknowledged the
+//! heartbeat, A may act as leader for the shorter duration [`LEASE`], counted from when A sent the heartbeat. So A's
+//! lease ends before another leader can be elected, even if clock rates are off by an eighth.
+//!
+//! If no majority answers A for the duration of a promise, A stops sending heartbeats. Otherwise the voters that still
+//! receive them would keep renewing their promises, and could never elect another leader.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -25,23 +27,23 @@ pub const BEAT_EVERY: Duration = Duration::from_millis(150);
 pub const LEASE: Duration = Duration::from_millis(750);
 /// Time for which a voter elects no other member after a heartbeat.
 pub const PROMISE: Duration = Duration::from_millis(1_000);
-/// Interval at which a candidate asks voters that have not answered: messages may be lost.
+/// Interval at which a candidate repeats its request to the voters that have not answered.
 const VOTE_RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a candidate's first attempt.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(400);
-/// Largest factor by which failed attempts lengthen the next one, where answers take longer.
+/// Maximum backoff factor. Each failed election doubles the timeouts, so that elections succeed on slow networks.
 const BACKOFF_MAX: u32 = 4;
-/// Range of random delays after which voters that miss their leader stand for election, to avoid split votes.
+/// Maximum random delay before a voter without a leader stands for election. The delay avoids split votes.
 const ELECTION_JITTER: Duration = Duration::from_millis(300);
 pub(crate) const NEVER: Instant = Instant::from_micros(u64::MAX);
 
-/// Later epochs are refused, so that a next epoch always exists.
+/// Maximum epoch. Higher epochs are rejected, so that incrementing an epoch cannot overflow.
 pub(crate) const EPOCH_MAX: u64 = 1 << 62;
-/// Largest distance to the newest known epoch. Later epochs are refused, too: a single wrong message must not use up
-/// all epochs.
+/// Maximum distance by which a message's epoch may exceed ours. Messages beyond that are ignored, so that a single
+/// corrupt message cannot use up all epochs.
 pub(crate) const AHEAD_MAX: u64 = 1 << 32;
 
-/// Progress of a voter. Members vote for no candidate with less progress.
+/// Progress of a voter, as the epoch and number of its latest change. A voter rejects candidates with less progress.
 pub type Position = (u64, u64);
 
 /// A message between voters.
@@ -51,7 +53,7 @@ pub enum VoteMessage {
     Ask {
         /// Epoch of the vote.
         epoch: u64,
-        /// Whether this is a trial, whose answer is no vote.
+        /// Whether this is a pre-vote.
         is_trial: bool,
         /// Progress of the candidate.
         position: Position,
@@ -60,7 +62,7 @@ pub enum VoteMessage {
     Yes {
         /// Epoch of the vote.
         epoch: u64,
-        /// Whether this answers a trial.
+        /// Whether this answers a pre-vote, and so does not bind the voter.
         is_trial: bool,
     },
     /// The leader's heartbeat.
@@ -74,7 +76,7 @@ pub enum VoteMessage {
     Heard {
         /// Epoch of the leader.
         epoch: u64,
-        /// Time in the heartbeat that this answers.
+        /// The field `sent` of the acknowledged heartbeat.
         sent: u64,
     },
     /// Reports that the recipient's epoch is stale.
@@ -124,7 +126,7 @@ impl VoteMessage {
     ///
     /// # Errors
     ///
-    /// [`Malformed`]
+    /// Returns [`Malformed`] if the input is not a valid message.
     pub fn read(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let (kind, epoch) = (reader.u8("word")?, reader.u64("epoch")?);
         if epoch > EPOCH_MAX {
@@ -181,7 +183,8 @@ impl Ballot<NodeName> {
     ///
     /// # Errors
     ///
-    /// [`Malformed`]. A voter without its last vote must not vote again.
+    /// Returns [`Malformed`] if the bytes are damaged. Do not fall back to the default ballot, or the voter may vote
+    /// twice.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut reader = Reader::new(bytes);
         if reader.u8("ballot")? != BALLOT_VERSION {
@@ -203,13 +206,14 @@ impl Ballot<NodeName> {
 enum Role<K> {
     /// Follower, with the leader if known.
     Follower(Option<K>),
-    /// Candidate: first in a pre-vote, so that a candidate that cannot win disturbs no leader.
+    /// Candidate. It starts with a pre-vote (`is_trial`), so that a candidate that cannot win does not disrupt the
+    /// leader.
     Candidate { is_trial: bool, granted: BTreeSet<K>, ask_at: Instant, until: Instant },
     /// Leader. `acked` has the time of the last heartbeat that each other voter has acknowledged.
     Leader { since: Instant, acked: BTreeMap<K, Instant>, beat_at: Instant },
 }
 
-/// A voter, and possible leader. `K` names voters.
+/// The state machine of one voter, which may also become the leader. `K` is the type that identifies voters.
 #[derive(Debug)]
 pub struct Votes<K> {
     own: K,
@@ -225,15 +229,16 @@ pub struct Votes<K> {
     stand_at: Instant,
     /// Whether this voter becomes a candidate only when [`stand`](Self::stand) is called.
     is_manual: bool,
-    /// Factor by which failed attempts lengthen the next one.
+    /// Factor that multiplies the timeouts. It doubles with each failed election.
     backoff: u32,
     outbox: VecDeque<(K, VoteMessage)>,
     rng: ChaCha8Rng,
 }
 
 impl<K: Clone + Ord> Votes<K> {
-    /// Creates a voter from its stored ballot, or from the default at its first start. The voter elects no member for
-    /// the time of a promise, because an earlier boot may have given a promise.
+    /// Creates a voter from its stored ballot, or from the default ballot at its first start.
+    ///
+    /// The voter does not vote during the first [`PROMISE`], because it may have made a promise just before a restart.
     pub fn new(now: Instant, own: K, ballot: Ballot<K>, seed: [u8; 32]) -> Self {
         let promised_until = now + PROMISE;
         let mut votes = Self {
@@ -254,7 +259,7 @@ impl<K: Clone + Ord> Votes<K> {
         votes
     }
 
-    /// Sets the voters, and the number of votes that elect a leader: more than half of all possible voters.
+    /// Sets the voters and the quorum. `needed` must be more than half of all voters, including unreachable ones.
     pub fn set_voters(&mut self, voters: BTreeSet<K>, needed: usize) {
         (self.voters, self.needed) = (voters, needed);
     }
@@ -300,13 +305,14 @@ impl<K: Clone + Ord> Votes<K> {
         self.lease_until().is_some_and(|until| now < until)
     }
 
-    /// Returns whether this voter knows of no leader, is bound by no promise and is no candidate.
+    /// Returns whether this voter is free to vote: it is neither leader nor candidate, and its last promise has
+    /// expired.
     #[must_use]
     pub fn is_free(&self, now: Instant) -> bool {
         matches!(self.role, Role::Follower(_)) && now >= self.promised_until
     }
 
-    /// Epoch in which this voter was elected. Its lease may not have begun yet, or be over.
+    /// Returns the epoch in which this voter was elected, if it has the leader's role. It may not hold a lease.
     #[must_use]
     pub fn elected(&self) -> Option<u64> {
         matches!(self.role, Role::Leader { .. }).then_some(self.ballot.epoch)
@@ -320,7 +326,7 @@ impl<K: Clone + Ord> Votes<K> {
     fn majority_acked_at(&self) -> Option<Instant> {
         let Role::Leader { acked, .. } = &self.role else { return None };
         let is_voter = self.voters.contains(&self.own);
-        // The leader itself needs no heartbeat.
+        // The leader counts towards its own majority.
         let others = self.needed.saturating_sub(usize::from(is_voter));
         if others == 0 {
             return Some(NEVER);
@@ -335,8 +341,10 @@ impl<K: Clone + Ord> Votes<K> {
         Some(times[oldest])
     }
 
-    /// Returns whether this leader has gone without the answers of a majority for as long as others promise to elect no
-    /// other member. Where answers are slow, the first ones get more time, as votes did.
+    /// Returns whether no majority has answered this leader for the duration of a promise.
+    ///
+    /// The timeout is multiplied by the election's backoff, because a network that delayed votes will also delay
+    /// acknowledgements.
     fn has_lost_majority(&self, now: Instant) -> bool {
         let Role::Leader { since, .. } = &self.role else { return false };
         let last = self.majority_acked_at().map_or(*since, |at| at.max(*since));
@@ -529,7 +537,7 @@ impl<K: Clone + Ord> Votes<K> {
                 return;
             }
             self.ballot.vote = Some(from.clone());
-            // The candidate gets time to win and to announce that.
+            // Delay our own candidacy, so that the candidate has time to win and to send its first heartbeat.
             self.follow(now + ATTEMPT_TIMEOUT * self.backoff, None);
         }
         self.outbox.push_back((from.clone(), VoteMessage::Yes { epoch, is_trial }));

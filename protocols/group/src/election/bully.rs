@@ -1,8 +1,9 @@
-//! The bully algorithm (Garcia-Molina 1982): a member that misses the leader asks all members with higher names for an
-//! answer. Without any answer, the member leads and announces that.
+//! The bully election algorithm (Garcia-Molina 1982).
 //!
-//! The algorithm assumes that messages arrive in time. Otherwise a lower member may lead for a while beside the
-//! highest.
+//! A member that has no leader sends an election message to all members with higher names. If one of them answers, that
+//! member takes over the election. If none answers, the sender announces itself as the leader.
+//!
+//! The algorithm assumes that messages arrive within a timeout. If they do not, two members may lead for a while.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -18,8 +19,8 @@ use crate::machine::Peer;
 const ANSWER_TIMEOUT: Duration = Duration::from_millis(400);
 /// Time for which a member that got an answer waits for the leader's announcement.
 const COORDINATOR_TIMEOUT: Duration = Duration::from_millis(1_000);
-/// Time for which a member accepts a leader other than the highest member, before asking again: messages may have been
-/// lost.
+/// Time after which a member starts a new election if its leader is not the highest member. Lost messages may have
+/// caused that result.
 const RECHECK_AFTER: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,9 +39,9 @@ impl BullyMessage {
 
 #[derive(Clone, Copy, Debug)]
 enum BullyPhase {
-    /// A leader is known. `ask_at` is set if that is not the highest member.
+    /// A leader is known. If the leader is not the highest member, `ask_at` is the time of the next election.
     Idle { ask_at: Option<Instant> },
-    /// This member has asked the higher members, and leads without an answer.
+    /// This member has asked the higher members, and becomes the leader if none answers in time.
     AwaitingAnswer { until: Instant },
     /// A higher member has answered, and will announce the leader.
     AwaitingCoordinator { until: Instant },
@@ -54,7 +55,7 @@ pub(super) struct Bully {
 }
 
 impl Bully {
-    /// A member that looks for a leader at once.
+    /// Creates a member that starts an election on its first tick.
     pub(super) const fn new(now: Instant) -> Self {
         let phase = BullyPhase::AwaitingCoordinator { until: now };
         Self { leader: None, phase, outbox: VecDeque::new() }
@@ -78,7 +79,7 @@ impl Bully {
 
     fn win(&mut self, now: Instant, view: &GroupView) {
         self.follow(now, view, &view.own);
-        // Higher members get the announcement, too: if alive after all, they object.
+        // Higher members get the announcement too. If one of them is alive after all, it starts a new election.
         self.outbox.extend(view.others().map(|peer| (peer.clone(), BullyMessage::Coordinator)));
     }
 }

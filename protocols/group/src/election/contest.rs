@@ -1,4 +1,4 @@
-//! Common parts of the algorithms: their view of the members, and their methods.
+//! The trait that every election algorithm implements, and the view of the group that the algorithms share.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -15,9 +15,9 @@ use crate::votes::Position;
 #[derive(Debug)]
 pub(super) struct GroupView {
     pub(super) own: Peer,
-    /// This member included.
+    /// The live members, including this member.
     pub(super) live: BTreeSet<Peer>,
-    /// Dead members that may come back. One that dies or returns is in `live` too for a moment.
+    /// Dead members that may come back. While a member's state changes, it is briefly in both `live` and `dead`.
     pub(super) dead: BTreeSet<NodeName>,
     /// Expected number of members; 0 if unknown.
     pub(super) expected: usize,
@@ -26,13 +26,14 @@ pub(super) struct GroupView {
 }
 
 impl GroupView {
-    /// Number of members in a majority. Dead ones count: they may be alive behind a partition, with others.
+    /// Returns the size of a majority. Dead members count, because they may be alive on the other side of a partition.
     pub(super) fn quorum(&self) -> usize {
         let dead = self.dead.iter().filter(|name| self.live_peer(name).is_none()).count();
         self.expected.max(self.live.len() + dead) / 2 + 1
     }
 
-    /// Returns whether this member may follow a leader without the agreement of a majority.
+    /// Returns whether this member may report a leader that no majority has voted for. If the group's size is known,
+    /// that requires a majority of the members to be live.
     pub(super) fn may_follow(&self) -> bool {
         self.expected == 0 || self.live.len() >= self.quorum()
     }
@@ -52,9 +53,9 @@ impl GroupView {
     }
 }
 
-/// An election algorithm. It gets messages of live members only; any message may be lost, duplicated or delayed.
+/// An election algorithm. It receives messages only from live members, and must tolerate loss, duplication and delay.
 pub(super) trait ElectionProtocol: fmt::Debug + Send {
-    /// Handles a changed view: `joined` are new members, and some may be gone.
+    /// Handles a change of the view. `joined` lists the new members. Other members may have left.
     fn on_view(&mut self, now: Instant, view: &GroupView, joined: &[Peer]) {
         let _ = (now, view, joined);
     }
@@ -63,7 +64,7 @@ pub(super) trait ElectionProtocol: fmt::Debug + Send {
     ///
     /// # Errors
     ///
-    /// [`Malformed`], and nothing has changed.
+    /// Returns [`Malformed`] if the message is invalid. The state is unchanged then.
     fn on_message(
         &mut self,
         now: Instant,
@@ -101,12 +102,12 @@ pub(super) trait ElectionProtocol: fmt::Debug + Send {
         None
     }
 
-    /// Takes the data to store before the next message is sent, if changed.
+    /// Returns the state that must be persisted before the next message is sent, if that state has changed.
     fn unsaved(&mut self) -> Option<Bytes> {
         None
     }
 
-    /// Sets this member's progress.
+    /// Sets the position of this member's latest change. Voters reject candidates whose position is behind their own.
     fn set_position(&mut self, position: Position) {
         let _ = position;
     }

@@ -1,5 +1,7 @@
-//! Election with a single vote per epoch, kept across restarts, as in Raft and in Redis' cluster: see
-//! [`votes`](crate::votes).
+//! Election by majority vote, as in Raft and Redis Cluster.
+//!
+//! Each member has one vote per epoch (Raft's term), and persists that vote. This module adapts [`votes`](crate::votes)
+//! to the interface of the election algorithms.
 
 use alloc::vec::Vec;
 

@@ -1,18 +1,21 @@
 //! Leader election.
 //!
-//! | algorithm | the leader is | messages | an answer is |
+//! | algorithm | leader | sends messages | guarantee |
 //! |---|---|---|---|
-//! | [`Highest`](Algorithm::Highest) | the member with the highest name | none | a hint |
-//! | [`Rendezvous`](Algorithm::Rendezvous) | the owner of a key | none | a hint |
-//! | [`Bully`](Algorithm::Bully) | the highest that answers | when members change | a hint |
-//! | [`Ring`](Algorithm::Ring) | the highest whose name goes round | when members change | a hint |
-//! | [`Votes`](Algorithm::Votes) | the first to get a majority's votes | always | agreed |
-//! | [`ZooKeeper`](Algorithm::ZooKeeper) | the member with the latest change | always | agreed |
+//! | [`Highest`](Algorithm::Highest) | the member with the highest name | never | hint |
+//! | [`Rendezvous`](Algorithm::Rendezvous) | the member with the highest hash for a key | never | hint |
+//! | [`Bully`](Algorithm::Bully) | the highest member that answers | when members change | hint |
+//! | [`Ring`](Algorithm::Ring) | the highest member on the ring | when members change | hint |
+//! | [`Votes`](Algorithm::Votes) | the first member to win a majority | always | quorum |
+//! | [`ZooKeeper`](Algorithm::ZooKeeper) | the member with the latest change | always | quorum |
 //!
-//! Members differ in their view of the group, so each may have another leader as a [`Hint`](Basis::Hint), and two may
-//! lead. A [`Quorum`](Basis::Quorum) has agreed on an epoch with a single leader, and its number is a fencing token:
-//! storage written by the leader can refuse smaller numbers. Ask [`leads`](Election::leads) before each act, because a
-//! lease expires by itself.
+//! A [`Hint`](Basis::Hint) is a best-effort result, based on the local member list. Member lists can differ, so two
+//! members may lead at the same time.
+//!
+//! With a [`Quorum`](Basis::Quorum), a majority has elected the leader for an *epoch*, which is like a term in Raft.
+//! Each epoch has at most one leader, so the epoch is a fencing token: the leader sends it with each write, and the
+//! storage rejects lower epochs. The leader holds a lease that can expire at any time, so call
+//! [`leads`](Election::leads) before each action.
 
 mod bully;
 mod contest;
@@ -42,7 +45,7 @@ use crate::votes::{Ballot, Position};
 
 pub use rendezvous::{owner, weight};
 
-/// While more outputs wait to be polled, messages of other members are dropped.
+/// Maximum number of outputs that may wait to be polled. Beyond that, incoming messages are dropped.
 const OUTPUTS_MAX: usize = 1_024;
 
 /// Election algorithm.
@@ -55,10 +58,10 @@ pub enum Algorithm {
         /// The key.
         key: Bytes,
     },
-    /// A member that misses the leader asks all members with higher names, and leads without an answer (Garcia-Molina
+    /// A member without a leader contacts all members with higher names, and leads if none answers (Garcia-Molina
     /// 1982).
     Bully,
-    /// Names go round, and the highest comes back (Chang and Roberts 1979).
+    /// Members pass the highest name around a ring, and the member whose name returns leads (Chang and Roberts 1979).
     Ring,
     /// Each member has a single vote per epoch and keeps it across restarts, as in Raft and in Redis' cluster.
     Votes,
@@ -90,7 +93,7 @@ impl Algorithm {
         }
     }
 
-    /// The algorithm of this [`name`](Self::name), in small or capital letters.
+    /// Returns the algorithm with this [`name`](Self::name), ignoring case.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|algorithm| algorithm.name().eq_ignore_ascii_case(name))
@@ -105,7 +108,8 @@ impl Algorithm {
         }
     }
 
-    /// First byte of each message. Never change it.
+    /// Returns the first byte of the algorithm's messages. These values are part of the wire format and must not
+    /// change.
     const fn code(&self) -> u8 {
         match self {
             Self::Highest => 0,
@@ -121,11 +125,12 @@ impl Algorithm {
 /// Settings of a member of an election.
 #[derive(Clone, Debug)]
 pub struct Terms {
-    /// The same at all members.
+    /// The election algorithm, which must be the same at all members.
     pub algorithm: Algorithm,
-    /// Largest number of members; 0 if unknown. Gossip cannot supply the number: each side of a partition sees only
-    /// itself. Without it both sides have a leader, and [`Votes`](Algorithm::Votes) are agreed on only while all
-    /// members know of each other.
+    /// Maximum number of members, or 0 if unknown.
+    ///
+    /// Gossip cannot supply this number, because each side of a partition sees only its own members. With 0, both sides
+    /// may have a leader. Even [`Votes`](Algorithm::Votes) is then safe only if all members know of each other.
     pub expected: usize,
     /// Last [`Event::Save`] of this member, or the default at its first start.
     pub ballot: Ballot<NodeName>,
@@ -138,12 +143,12 @@ pub struct Terms {
 pub enum Basis {
     /// The leader follows from the members seen here. Other members may see another leader.
     Hint {
-        /// Number of changes of the local member list when this leader was found.
+        /// Number of times that the local member list had changed when this leader was determined.
         view: u64,
     },
     /// A majority agreed.
     Quorum {
-        /// No other member ever leads in this epoch, and later leaders have higher epochs: a fencing token.
+        /// A fencing token. No other member ever leads in this epoch, and later leaders have higher epochs.
         epoch: u64,
     },
 }
@@ -164,8 +169,10 @@ pub struct Leadership {
 pub enum Event {
     /// The leader has changed; `None` if there is none.
     Changed(Option<Leadership>),
-    /// Data to store before you poll again, and to pass to [`Terms`] at the next start: a member that forgets its vote
-    /// may vote twice. Only voters have such data.
+    /// The member's ballot, which you must persist before you poll again.
+    ///
+    /// Pass it to [`Terms`] at the next start, or the member may vote twice in one epoch. Only the algorithms that vote
+    /// emit this event.
     Save(Bytes),
 }
 
@@ -212,14 +219,15 @@ impl Election {
         self.leadership.as_ref().filter(|known| found.is_some_and(|found| is_same(known, &found)))
     }
 
-    /// Returns whether this member leads. The agreement of a majority holds for this moment alone: ask before each act.
+    /// Returns whether this member leads at `now`. A lease can expire at any time, so check before each action.
     #[must_use]
     pub fn leads(&self, now: Instant) -> bool {
         self.leadership(now).is_some_and(|known| known.leader == self.view.own)
     }
 
-    /// Sets the progress of this member: epoch and number of its last change. No voter elects a member with less
-    /// progress than its own.
+    /// Sets this member's progress, as the epoch and the number of its latest change.
+    ///
+    /// A voter never votes for a candidate that has less progress than the voter itself.
     pub fn set_position(&mut self, position: Position) {
         self.contest.set_position(position);
     }
@@ -230,7 +238,8 @@ impl Election {
         found.filter(|(_, epoch)| epoch.is_some() || self.view.may_follow())
     }
 
-    /// Queues the outputs and results of the algorithm. Data to store comes first.
+    /// Queues the algorithm's outputs. A changed ballot comes first, so that it is persisted before any message is
+    /// sent.
     fn collect_outputs(&mut self, now: Instant) {
         self.outputs
             .extend(self.contest.unsaved().map(|ballot| Output::Event(Event::Save(ballot))));
@@ -294,7 +303,7 @@ impl Election {
     }
 }
 
-/// Returns whether a leader that was found is the known one, in the same epoch if there are epochs.
+/// Returns whether the algorithm's current leader and epoch match the leadership that we last reported.
 fn is_same(known: &Leadership, (leader, epoch): &(Peer, Option<u64>)) -> bool {
     let known_epoch = match known.basis {
         Basis::Hint { .. } => None,
@@ -326,7 +335,8 @@ impl Machine for Election {
         from: &Peer,
         bytes: &Bytes,
     ) -> Result<(), Malformed> {
-        // Messages of a sender unknown to gossip are ignored. On joining, the sender repeats its message.
+        // Ignore senders that gossip does not list as live. The algorithms retry, so a new member is heard once it has
+        // joined.
         if self.outputs.len() > OUTPUTS_MAX || !self.view.live.contains(from) {
             return Ok(());
         }

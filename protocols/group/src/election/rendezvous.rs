@@ -1,5 +1,7 @@
-//! Each key has an owner, computed by every member (Thaler and Ravishankar 1996): the member with the highest hash of
-//! its name and the key. When a member comes or goes, only its own keys move.
+//! Rendezvous hashing (Thaler and Ravishankar 1996), which assigns an owner to each key without any messages.
+//!
+//! Every member hashes the key with each member's name, and the member with the highest hash owns the key. When a
+//! member joins or leaves, only the keys that it gains or loses change their owner.
 
 use core::hash::Hasher as _;
 
@@ -10,11 +12,12 @@ use siphasher::sip::SipHasher13;
 use super::contest::{ElectionProtocol, GroupView};
 use crate::machine::Peer;
 
-/// Key of the agreed hash. Never change it: half of a cluster would name other owners.
+/// The SipHash key that all members use. Never change it, or old and new versions would compute different owners.
 const AGREED_KEY: &[u8; 16] = b"rumormill-owners";
 
-/// Weight of a member for a key. The member with the highest weight owns the key; of two with equal weights, the one
-/// with the higher name.
+/// Returns the weight of a member for a key.
+///
+/// The member with the highest weight owns the key. If two weights are equal, the higher name wins.
 #[must_use]
 pub fn weight(key: &[u8], member: &NodeName) -> u64 {
     let mut hasher = SipHasher13::new_with_key(AGREED_KEY);
@@ -24,8 +27,9 @@ pub fn weight(key: &[u8], member: &NodeName) -> u64 {
     hasher.finish()
 }
 
-/// Owner of a key among these members. Equal lists give equal answers; the guarantee is that of a
-/// [`Hint`](super::Basis::Hint).
+/// Returns the owner of a key among the given members.
+///
+/// Members agree on the owner only while their member lists agree, so the result is a [`Hint`](super::Basis::Hint).
 ///
 /// ```
 /// use rumormill::NodeName;

@@ -1,9 +1,11 @@
-//! The ring algorithm (Chang and Roberts 1979): members sorted by name hand on the highest name so far, and a member
-//! that gets its own name back leads.
+//! The ring election algorithm (Chang and Roberts 1979).
 //!
-//! The algorithm assumes that all members see the same ring while a name goes round. A member without an outcome starts
-//! again. No name goes round twice: a member passes on only names of known members, and nothing past the owner of a
-//! name.
+//! The members form a ring, sorted by name. A candidate sends its name to the next member, and each member forwards
+//! only names that are higher than its own. The member that receives its own name back is the leader.
+//!
+//! The algorithm assumes that all members see the same ring during an election. If an election has no result in time,
+//! the member starts another. A message cannot circle forever, because members forward only the names of live members,
+//! and a name stops at its owner.
 
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -17,7 +19,7 @@ use super::contest::{ElectionProtocol, GroupView};
 use crate::codec::{Malformed, Reader, Write as _};
 use crate::machine::Peer;
 
-/// Timeout of a round, without the time added per member.
+/// Base timeout of an election. `TIME_PER_MEMBER` is added for each member of the ring.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(500);
 const TIME_PER_MEMBER: Duration = Duration::from_millis(20);
 
@@ -38,7 +40,7 @@ pub(super) struct Ring {
 }
 
 impl Ring {
-    /// A member that looks for a leader at once.
+    /// Creates a member that starts an election on its first tick.
     pub(super) const fn new(now: Instant) -> Self {
         Self { leader: None, until: Some(now), outbox: VecDeque::new() }
     }

@@ -1,6 +1,8 @@
-//! ZooKeeper's fast leader election: each member announces its choice of a leader, at first itself, and takes over the
-//! choice of a member with more progress. When a majority has made the same choice, the chosen member asks for the
-//! votes of an epoch, as Zab's leaders do before leading.
+//! ZooKeeper's fast leader election, which elects the member with the latest change.
+//!
+//! Each member announces its *choice* of leader, starting with itself. When a member receives a choice with more
+//! progress, it adopts that choice. Once a majority has made the same choice, the chosen member requests votes for a
+//! new epoch, as a Zab leader does before it leads.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -22,21 +24,21 @@ const FINALIZE_WAIT: Duration = Duration::from_millis(100);
 /// Time without a leader after which a new round starts: the chosen member may have died.
 const ROUND_TIMEOUT: Duration = Duration::from_millis(1_000);
 
-/// Choice of a member: of those with the last change, the member with the highest name.
+/// A proposed leader. Choices are ordered by the position of the member's latest change, and then by name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Choice {
     position: Position,
     name: NodeName,
 }
 
-/// A round of choices, at a member without a leader.
+/// State of a round, in which the members without a leader exchange their choices.
 #[derive(Debug)]
 struct Round {
     choice: Choice,
     /// The last choice of each other member in this round.
     others: BTreeMap<NodeName, Choice>,
     notify_at: Instant,
-    /// A majority has made the same choice. At this time the chosen member stands for election.
+    /// Time at which the chosen member stands for election. Set once a majority has made the same choice.
     settled_at: Option<Instant>,
     until: Instant,
 }
@@ -44,10 +46,10 @@ struct Round {
 #[derive(Debug)]
 pub(super) struct ZooKeeper {
     majority: Majority,
-    /// Choices of earlier rounds do not count.
+    /// Number of the current round. Choices from earlier rounds are not counted.
     round: u64,
     looking: Option<Round>,
-    /// Earliest start of the next round: a candidate has this member's vote, and gets time to win.
+    /// Earliest start of the next round. After a new epoch has begun, its candidate gets some time to win.
     next_round_at: Instant,
     outbox: VecDeque<(Peer, u64, Choice)>,
 }
@@ -85,7 +87,7 @@ impl ZooKeeper {
         round: u64,
         choice: Choice,
     ) {
-        // A member that follows a leader, or is a candidate, needs no choices.
+        // Ignore choices while this member follows a leader, leads, or is a candidate.
         let is_free = self.majority.votes.is_free(now);
         let is_credible = round.saturating_sub(self.round) <= AHEAD_MAX;
         if !is_free || !is_credible || view.live_peer(&choice.name).is_none() {

@@ -1,4 +1,8 @@
-//! The messages that members of a group send to each other.
+//! The messages that the members of a multicast group exchange, and their encoding.
+//!
+//! Application messages travel in numbered batches called *parcels*. The parcels of one sender form its *sender log*,
+//! and the log's *keeper* is the member that retransmits them. A member that is too far behind receives a *state*,
+//! which is a snapshot of another member's application.
 
 use alloc::vec::Vec;
 
@@ -10,11 +14,11 @@ use super::total::Way;
 use crate::codec::{Malformed, Reader, Write as _};
 use crate::machine::Peer;
 
-/// Maximum number of sender logs in one report.
+/// Maximum number of sender logs that one message may describe.
 pub(super) const SENDERS_MAX: usize = 4_096;
-/// Maximum number of ranges behind the first gap in a report.
+/// Maximum number of ranges after the first gap in an acknowledgement.
 pub(super) const RANGES_MAX: usize = 64;
-/// Maximum number of ranges of a sender log that a state covers.
+/// Maximum number of ranges per sender log in a state message.
 pub(super) const RANGES_OF_STATE_MAX: usize = 2_048;
 /// Maximum size of an application's state, in bytes.
 pub const STATE_LEN_MAX: usize = 16 << 20;
@@ -26,18 +30,18 @@ const ORDER_STATE_MAX: usize = 4 << 20;
 pub(super) struct SelectiveAck {
     /// Last parcel before the first gap; also identifies the sender.
     pub(super) upto: ParcelId,
-    /// Sizes of gaps and of the runs behind them, from the first gap on.
+    /// Pairs of counts, `(missing, received)`, that describe the parcels after `upto`.
     pub(super) ranges: Vec<(u64, u64)>,
 }
 
 impl SelectiveAck {
-    /// The number of the last parcel that the member has.
+    /// Returns the highest acknowledged parcel number.
     pub(super) fn top(&self) -> u64 {
         let behind = self.ranges.iter().map(|(missing, present)| missing + present);
         self.upto.number + behind.sum::<u64>()
     }
 
-    /// Returns whether the member lacks a parcel, by its reports.
+    /// Returns whether this acknowledgement shows the given parcel as missing.
     pub(super) fn lacks(&self, number: u64) -> bool {
         let mut end = self.upto.number;
         for &(missing, present) in &self.ranges {
@@ -78,9 +82,9 @@ impl SelectiveAck {
 /// A keeper's report on which parcels of a sender exist.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct LogStatus {
-    /// Last parcel that all members have, with all before it; also identifies the sender.
+    /// All members have all parcels up to this one. The id also identifies the sender.
     pub(super) stable: ParcelId,
-    /// First parcel that the keeper can still send. Earlier parcels are only part of a state.
+    /// First parcel that the keeper can still send. A member that lacks earlier parcels must request a state.
     pub(super) first: u64,
     /// The last parcel that exists.
     pub(super) last: u64,
@@ -89,9 +93,9 @@ pub(super) struct LogStatus {
 /// A message between members of a multicast group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Message {
-    /// A new parcel, with the number up to which the sender's parcels are everywhere.
+    /// A new parcel, preceded by the number up to which all members have the sender's parcels.
     Parcel(u64, Parcel),
-    /// A parcel missing at the receiver, from any holder.
+    /// A retransmitted parcel. Any member that has the parcel may send it.
     Resent(Parcel),
     SelectiveAck(Vec<SelectiveAck>),
     LogStatus(Vec<LogStatus>),
@@ -120,7 +124,7 @@ impl Order {
     }
 }
 
-/// The order that the sender of a message has.
+/// Returns the code of the delivery order that the message's sender uses.
 pub(super) fn order_of(bytes: &[u8]) -> Option<u8> {
     bytes.first().copied()
 }

@@ -1,9 +1,15 @@
 //! Reliable multicast: every message reaches all members, in a selectable order.
 //!
-//! A member batches messages sent at about the same time into a numbered *parcel*, which the core broadcasts. The
-//! parcels of a member's boot form its *sender log*. Each log has a *keeper* that retransmits missing parcels: the
-//! sender, and after its death the next member by name, which first collects its own missing parcels from the rest. So
-//! all members get each parcel that a live member has. Parcels are kept until then, and no longer.
+//! A member batches its messages into numbered *parcels*, and broadcasts each parcel by gossip. The parcels that a
+//! member sends during one boot form its *sender log*. Each log has a *keeper*, which collects acknowledgements and
+//! retransmits missing parcels. The keeper is the sender itself or, if the sender has died, the next member by name.
+//!
+//! For example, A broadcasts a parcel that reaches only C, and then dies. B becomes the keeper of A's log. C's
+//! acknowledgement shows B that the parcel exists, so B obtains it from C and retransmits it to the other members. In
+//! this way, a parcel that any live member has reaches all members. Members drop a parcel once all of them have it.
+//!
+//! A member that needs parcels which were already dropped receives a *state* instead: a snapshot of another member's
+//! application.
 //!
 //! | module | contents |
 //! |---|---|
@@ -44,16 +50,17 @@ use crate::machine::{Machine, Output, Peer};
 
 /// Minimum time between two parcels, so that many small messages share a parcel.
 const PACE: Duration = Duration::from_millis(1);
-/// Length of a parcel that is sent at once. With all headers it fits a datagram.
+/// Length in bytes at which a parcel is sent without waiting for more messages. With its headers, this fits a datagram.
 const PARCEL_LEN: usize = 1_050;
-/// Maximum number of bytes of own messages that other members may still lack. With a larger window, members that send
-/// more than all can take would only wait longer for each other.
+/// The send window: the maximum number of bytes of our messages that other members have not acknowledged.
+///
+/// A larger window would only add latency when members send faster than the group can receive.
 const WINDOW: usize = 256 << 10;
-/// Maximum number of bytes kept of all members.
+/// Maximum memory of all sender logs together, in bytes.
 const KEPT_MAX: usize = 256 << 20;
 /// Delay between the arrival of a parcel and its acknowledgement.
 const ACK_DELAY: Duration = Duration::from_millis(100);
-/// Shorter delay, if a parcel is missing or the sender's window is full. Reordering is mostly shorter than this.
+/// Delay of an acknowledgement while a parcel is missing. Most reordered parcels arrive within this time.
 const ACK_DELAY_SHORT: Duration = Duration::from_millis(20);
 
 /// Order of delivery.
@@ -63,7 +70,7 @@ pub enum Order {
     None,
     /// Messages of each member in the order of sending.
     Fifo,
-    /// FIFO, and no message is delivered before those that its sender had seen.
+    /// FIFO order, and each message is delivered after all messages that its sender had delivered before sending it.
     Causal,
     /// The same order at all members.
     Total(Way),
@@ -113,18 +120,19 @@ pub enum Event {
         /// Bytes of the message.
         message: Bytes,
     },
-    /// A member that is too far behind needs the application's state. Before you poll on, answer with
-    /// [`Multicast::give_state`].
+    /// Another member is too far behind, and needs a snapshot of the application. Call [`Multicast::give_state`] before
+    /// you poll again.
     StateWanted(Ticket),
-    /// This member was too far behind, or has just joined. The state of another member's application replaces all
-    /// missed messages.
+    /// A snapshot of another member's application, which replaces the messages that this member has missed.
+    ///
+    /// A member receives a snapshot if it has just joined or has fallen too far behind.
     State {
         /// The other member.
         from: Peer,
         /// State that the other application gave to [`Multicast::give_state`].
         state: Bytes,
     },
-    /// Whether this member is part of a majority. Without one, a total order makes no progress.
+    /// This member has gained (`true`) or lost (`false`) contact with a majority. A total order stalls without one.
     Serves(bool),
     /// A member of the group uses another order. The two ignore each other's messages.
     OtherOrder(Peer),
@@ -136,7 +144,7 @@ pub enum Refused {
     /// The message is too long.
     #[error("a message has {MESSAGE_LEN_MAX} bytes at most, and this one {0}")]
     TooLong(usize),
-    /// Other members still lack a whole window of earlier messages. Try again later.
+    /// The send window is full, because other members have not acknowledged earlier messages. Try again later.
     #[error("other members have not yet taken what was sent before")]
     Full,
 }
@@ -154,17 +162,17 @@ pub struct Multicast {
     total: Option<Total>,
     serves: bool,
 
-    /// Own messages for the next parcel, with their total length.
+    /// Our messages that wait for the next parcel. `open_len` is their encoded length.
     open: Vec<Bytes>,
     open_len: usize,
     sent_at: Option<Instant>,
-    /// Newest delivered parcel of each sender, without parcels implied by others: the next own parcel names them as
-    /// seen.
+    /// The causal dependencies of our next parcel: the newest delivered parcel of each sender. A parcel is left out if
+    /// another delivered parcel already depends on it.
     seen: BTreeMap<Peer, u64>,
 
     /// Senders with parcels that may be delivered next.
     waiting: BTreeSet<Peer>,
-    /// Without an order: parcels to be delivered.
+    /// Parcels that wait for delivery. Used only with `Order::None`.
     arrived: VecDeque<Parcel>,
     /// Number of delivered parcels.
     delivered: u64,
@@ -176,7 +184,7 @@ pub struct Multicast {
     ack_at: Option<Instant>,
     /// Time of the next retransmissions.
     resend_at: Option<Instant>,
-    /// Memory of all sender logs in bytes: recounted periodically, and increased by each parcel since.
+    /// Estimated memory of all sender logs in bytes. Each new parcel adds to it, and it is recomputed periodically.
     kept: usize,
     state_request: Option<StateRequest>,
     /// Timeout of the next state request.
@@ -185,7 +193,7 @@ pub struct Multicast {
 }
 
 impl Multicast {
-    /// The member `own` of a group.
+    /// Creates the state machine for the local member, `own`.
     #[must_use]
     pub fn new(now: Instant, own: Peer, settings: &Settings) -> Self {
         let Settings { order, expect, seed } = *settings;
@@ -225,13 +233,13 @@ impl Multicast {
     ///
     /// # Errors
     ///
-    /// [`Refused`]; nothing was sent.
+    /// Returns [`Refused`] if the message is too long or the send window is full. The message is not sent then.
     pub fn multicast(&mut self, now: Instant, message: Bytes) -> Result<(), Refused> {
         self.enter(now);
         if message.len() > MESSAGE_LEN_MAX {
             return Err(Refused::TooLong(message.len()));
         }
-        // A message longer than half of the window only waits until half of the window is free.
+        // A message may be larger than the window, so we never require more than half of the window to be free.
         if self.room() < message.len().clamp(1, WINDOW / 2) {
             return Err(Refused::Full);
         }
@@ -250,8 +258,9 @@ impl Multicast {
         WINDOW.saturating_sub(waits + self.open_len)
     }
 
-    /// Returns whether all members have received every message of this one. Members that are gone do not count: on
-    /// their return, the others supply the missing messages.
+    /// Returns whether all live members have received every message that this member has sent.
+    ///
+    /// Members that have left or died do not count. If they return, the other members supply the missing messages.
     #[must_use]
     pub fn is_settled(&self) -> bool {
         let Some(log) = self.logs.get(&self.own) else { return self.open.is_empty() };
@@ -298,7 +307,8 @@ impl Multicast {
         self.messages.push_back((None, Message::Parcel(log.stable, parcel.clone())));
         log.accept(now, parcel.clone());
         self.queue_for_delivery(parcel);
-        // Perhaps no member lacks the parcel, as in a group of a single member. Then it is dropped soon.
+        // Arm the timer even if no acknowledgement will come, as in a group of one. The timer drops parcels that nobody
+        // needs.
         set_earlier(&mut self.resend_at, now + ACK_DELAY);
     }
 
@@ -351,7 +361,7 @@ impl Multicast {
         true
     }
 
-    /// Next parcel of any sender whose predecessors have all been delivered.
+    /// Returns a parcel, from any sender, whose predecessors have all been delivered.
     fn next_causal(&mut self) -> Option<Parcel> {
         let mut done = Vec::new();
         let mut next = None;
@@ -393,7 +403,8 @@ impl Multicast {
             let log = self.log(&next.from)?;
             let parcel = log.get(next.number).cloned();
             if parcel.is_none() && next.number > log.delivered {
-                // Some member has the parcel, and the keeper of the log will find that member.
+                // The parcel is next in the order but has not arrived. Record the gap, so that the keeper retransmits
+                // it.
                 if next.number > log.last {
                     log.last = next.number;
                     set_earlier(&mut self.ack_at, now);
@@ -401,7 +412,7 @@ impl Multicast {
                 return None;
             }
             self.total.as_mut()?.pop();
-            // A parcel that is not kept came with a state.
+            // If the parcel is no longer in the log, a state transfer has covered it, and we skip it.
             if parcel.is_some() {
                 return parcel;
             }
@@ -438,7 +449,7 @@ impl Multicast {
     }
 }
 
-/// Moves a deadline forward to `wanted`, unless it is earlier already.
+/// Sets a deadline to `wanted`, unless the deadline is already earlier.
 fn set_earlier(at: &mut Option<Instant>, wanted: Instant) {
     *at = Some(at.map_or(wanted, |at| at.min(wanted)));
 }

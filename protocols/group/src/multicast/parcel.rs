@@ -1,4 +1,4 @@
-//! Parcels: numbered groups of messages sent at about the same time.
+//! Parcels: numbered batches of one sender's messages. Multicast sends, acknowledges and orders whole parcels.
 
 use alloc::vec::Vec;
 
@@ -9,12 +9,12 @@ use crate::machine::Peer;
 
 /// Maximum length of a message, in bytes.
 pub const MESSAGE_LEN_MAX: usize = 1 << 20;
-/// Maximum number of messages in a parcel. Empty ones take a byte each.
+/// Maximum number of messages in a parcel. The size limit alone would allow too many empty messages.
 pub(super) const MESSAGES_MAX: usize = 4_096;
-/// Maximum number of earlier parcels named by a parcel: one of each sender.
+/// Maximum number of causal dependencies of a parcel. A parcel has at most one for each sender.
 pub(super) const SEEN_MAX: usize = 4_096;
 
-/// Larger numbers are refused, so that a next number always exists.
+/// Maximum parcel number. Larger numbers are rejected, so that incrementing a number cannot overflow.
 pub(super) const NUMBER_MAX: u64 = 1 << 62;
 
 /// Id of a parcel. Each boot of a member numbers its parcels from 1 on.
@@ -42,7 +42,7 @@ impl ParcelId {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Parcel {
     pub(super) id: ParcelId,
-    /// Parcels delivered at the sender before this parcel; each implies its own predecessors.
+    /// Direct causal dependencies: parcels that the sender had delivered before it sent this one.
     pub(super) seen: Vec<ParcelId>,
     pub(super) messages: Vec<Bytes>,
     /// Encoded form of the parcel.
@@ -61,7 +61,7 @@ impl Parcel {
         Self { id, seen, messages, encoded: out.into() }
     }
 
-    /// Reads a parcel. Its messages share the memory of the bytes.
+    /// Decodes a parcel. The messages are slices of `encoded`, not copies.
     pub(super) fn read(encoded: &Bytes) -> Result<Self, Malformed> {
         let mut reader = Reader::new(encoded);
         let id = ParcelId::read(&mut reader)?;

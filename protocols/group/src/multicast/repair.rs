@@ -1,4 +1,11 @@
-//! Repair: acknowledgements, and retransmission of missing parcels.
+//! Acknowledgement and retransmission of *parcels*, the numbered batches in which messages travel.
+//!
+//! Each sender's log of parcels has one *keeper*: the sender or, after its death, the next member by name. The other
+//! members send their acknowledgements to the keeper, which retransmits the parcels that they lack. The keeper also
+//! announces the *stable* number, up to which all members have the parcels and may drop them.
+//!
+//! A keeper that has taken over from a dead sender may lack parcels itself. It then sends its own acknowledgement to
+//! the members that have more, and they retransmit to the keeper.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -14,7 +21,8 @@ use crate::machine::Peer;
 
 /// Interval at which a keeper looks for members that lack parcels.
 const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(100);
-/// Delay before a complete log is acknowledged again while its parcels are kept: perhaps no other member has them.
+/// Interval at which we repeat the acknowledgement of a log that has no gaps but still holds parcels. We may be the
+/// only member that has those parcels, so the keeper must learn of them.
 const ACK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 /// Maximum number of parcels sent to one member at a time.
 const PARCELS_AT_ONCE: usize = 32;
@@ -29,14 +37,14 @@ impl Multicast {
         }
         let is_full = self.kept > KEPT_MAX;
         let Some(log) = self.log(&from) else { return };
-        // A parcel that finds no room is sent again later.
+        // When memory is short, accept only the next parcel in sequence. The keeper will retransmit the others.
         if is_full && parcel.id.number != log.received + 1 {
             return;
         }
         let is_new = log.accept(now, parcel.clone());
         let has_gap = log.has_gap();
         if !is_new {
-            // The sender of a repeated parcel does not know that this member has it.
+            // A duplicate means that the keeper does not know that we have the parcel, so acknowledge it again.
             log.last_report = None;
         }
         set_earlier(
@@ -53,7 +61,7 @@ impl Multicast {
         }
     }
 
-    /// Handles a change of members, and so of the keepers of some logs.
+    /// Handles a change of members, which may give some logs a new keeper.
     pub(super) fn change_keepers(&mut self, before: BTreeSet<Peer>) {
         let (now, members) = (self.now, &self.members);
         self.gone.extend(before.into_iter().map(|peer| (peer, now)));
@@ -75,7 +83,7 @@ impl Multicast {
         set_earlier(&mut self.resend_at, now + ACK_DELAY_SHORT);
     }
 
-    // ── Members that lack parcels ───────────────────────────────────────────────────────────────
+    // ── Receiving side ──────────────────────────────────────────────────────────────────────────
 
     fn give_up_lost(&mut self) {
         self.kept = self.bytes_kept();
@@ -126,7 +134,7 @@ impl Multicast {
     /// Handles a keeper's report on the existing parcels of a log.
     pub(super) fn on_log_status(&mut self, from: &Peer, known: &LogStatus) {
         let now = self.now;
-        // This member knows its own log best.
+        // Ignore reports about our own log, for which we are the authority.
         if known.stable.from == self.own {
             return;
         }
@@ -134,7 +142,8 @@ impl Multicast {
         log.note_last(now, known.last);
         log.mark_stable(known.stable.number);
         let is_behind = log.received + 1 < known.first;
-        // The keeper reports an incomplete log to members that seem to lack parcels.
+        // The keeper is still waiting for acknowledgements, or we lack parcels. Either way it needs our
+        // acknowledgement.
         if log.received < known.last || known.stable.number < known.last {
             log.last_report = None;
             set_earlier(&mut self.ack_at, now + ACK_DELAY);
@@ -144,7 +153,7 @@ impl Multicast {
         }
     }
 
-    // ── Members that have them ──────────────────────────────────────────────────────────────────
+    // ── Retransmitting side ─────────────────────────────────────────────────────────────────────
 
     /// Handles a member's acknowledgement, which also shows its missing parcels.
     pub(super) fn on_ack(&mut self, from: &Peer, ack: &SelectiveAck) {
@@ -192,11 +201,11 @@ impl Multicast {
         set_earlier(&mut self.resend_at, now + ACK_DELAY_SHORT);
     }
 
-    /// Retransmits missing parcels of the logs that this member keeps.
+    /// Retransmits missing parcels of the logs whose keeper is this member.
     pub(super) fn retransmit(&mut self) {
         self.give_up_lost();
         let now = self.now;
-        // A restarted member has forgotten all parcels, and gets nothing for its earlier boot.
+        // Stop keeping parcels for a departed member once it has restarted, since its earlier boot cannot return.
         let is_replaced = |peer: &Peer| self.members.iter().any(|other| other.name == peer.name);
         self.gone.retain(|peer, at| now < *at + KEEP_FOR_GONE && !is_replaced(peer));
         let mut known_to: BTreeMap<Peer, Vec<LogStatus>> = BTreeMap::new();
@@ -252,19 +261,19 @@ impl Multicast {
     }
 }
 
-/// Time after which received parcels may still be on their way to other members.
+/// Returns the time after which a parcel must have arrived here to count as still in flight to other members.
 fn in_flight_since(now: Instant) -> Instant {
     let pause = u64::try_from(BACKOFF_MIN.as_micros()).unwrap_or(u64::MAX);
     Instant::from_micros(now.as_micros().saturating_sub(pause))
 }
 
 fn log_status(sender: &Peer, log: &SenderLog) -> LogStatus {
-    // A new member may lack parcels that are everywhere else.
+    // A member that has just joined may lack parcels that were already stable.
     let stable = log.stable.min(log.received_by_all());
     LogStatus { stable: id(sender, stable), first: log.first(), last: log.last }
 }
 
-/// Parcels missing at a member: those in gaps, and at the end those that are overdue.
+/// Returns the parcels to retransmit for an acknowledgement: those in its gaps, and later ones that are overdue.
 fn missing_parcels(log: &SenderLog, ack: &SelectiveAck, top: u64, now: Instant) -> Vec<Parcel> {
     let mut found = Vec::new();
     let mut next = ack.upto.number + 1;
@@ -273,7 +282,7 @@ fn missing_parcels(log: &SenderLog, ack: &SelectiveAck, top: u64, now: Instant) 
         found.extend(gap.take(PARCELS_AT_ONCE - found.len()).cloned());
         next += missing + present;
     }
-    // An acknowledgement with the maximum number of ranges is truncated: nothing is known about the rest of the log.
+    // An acknowledgement with the maximum number of ranges may be truncated, so the member may have later parcels.
     if ack.ranges.len() < RANGES_MAX {
         let tail = log.older(top + 1, in_flight_since(now)).take(PARCELS_AT_ONCE - found.len());
         found.extend(tail.cloned());

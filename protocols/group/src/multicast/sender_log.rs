@@ -1,4 +1,11 @@
-//! The log of a sender: all its parcels, as far as known here.
+//! The local copy of one sender's log of *parcels*, the numbered batches in which its messages travel.
+//!
+//! A parcel is first *received*, then *released* to the ordering layer, and then *delivered* to the application. It is
+//! *stable* once all members have it. The log drops the parcels that are both delivered and stable.
+//!
+//! One member, the log's *keeper*, tracks the progress of all others and retransmits missing parcels. The others send
+//! it acknowledgements, also called *reports*. A member that is too far behind skips parcels by loading a *state*,
+//! which is a snapshot of another member's application.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
@@ -10,22 +17,22 @@ use super::parcel::Parcel;
 use super::{Order, WINDOW};
 use crate::machine::Peer;
 
-/// Largest distance between a parcel and the first missing one.
+/// Maximum distance by which an accepted parcel may be ahead of the first missing parcel.
 const AHEAD_MAX: u64 = 4_096;
-/// Maximum number of bytes kept of a sender. A correct sender stops earlier, at its window.
+/// Maximum memory of one log, in bytes. A correct sender stays below this limit because of its send window.
 const LOG_BYTES_MAX: usize = 4 << 20;
-/// Time to wait for missing parcels of a dead sender. By then all members were asked for them.
+/// Time after which we give up on the missing parcels of a dead sender. By then all members have been asked for them.
 pub(super) const LOST_AFTER: Duration = Duration::from_secs(60);
 /// Time for which parcels are kept for a member that has left or died, as the member may come back.
 pub(super) const KEEP_FOR_GONE: Duration = Duration::from_secs(30);
-/// Time without an acknowledgement after which a member is no longer waited for, if many parcels are kept.
+/// Time without progress after which the keeper stops waiting for a member, if the log is more than half a window long.
 const SLOW_AFTER: Duration = Duration::from_secs(5);
-/// Maximum pause before a report or a parcel is repeated without progress.
+/// Maximum backoff between retransmissions of a report or a parcel.
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// First such pause, doubled each time.
+/// Initial backoff, which doubles with each retransmission that brings no progress.
 pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(250);
 
-/// Parcels of a member in a single boot.
+/// The parcels that one sender has sent during one boot.
 #[derive(Debug, Default)]
 pub(super) struct SenderLog {
     /// Parcels still needed by the application or by other members, with the time of arrival.
@@ -42,9 +49,10 @@ pub(super) struct SenderLog {
     pub(super) stable: u64,
     /// The number of the last parcel that any member is known to have.
     pub(super) last: u64,
-    /// No parcel up to this number is kept any more.
+    /// All parcels up to this number have been dropped.
     dropped: u64,
-    /// Numbers behind the first gap that the application knows from a state. Only where there is no order.
+    /// Numbers after the first gap that count as delivered although their parcels are not stored, usually because a
+    /// state covered them. Used only with `Order::None`.
     beyond: BTreeSet<u64>,
     /// Time at which the sender left or died.
     pub(super) gone_at: Option<Instant>,
@@ -52,13 +60,13 @@ pub(super) struct SenderLog {
     pub(super) last_report: Option<LastReport>,
     /// Progress of the other members, if this member is the keeper.
     pub(super) receivers: BTreeMap<Peer, Receiver>,
-    /// Earliest time of the next answer to reports, if another member is the keeper.
+    /// Rate limit for answering reports while we are not the keeper: the earliest time of the next answer.
     pub(super) answer_at: Option<Instant>,
     /// Stable number that has been announced to all members.
     pub(super) announced_stable: u64,
 }
 
-/// The last report on a log: the length of its complete prefix, and the time of a retransmission.
+/// The last acknowledgement that we sent for a log, with the backoff for repeating it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct LastReport {
     pub(super) received: u64,
@@ -77,23 +85,23 @@ impl LastReport {
     }
 }
 
-/// Progress of another member in a log that this member keeps.
+/// The keeper's record of another member's progress in a log.
 #[derive(Debug)]
 pub(super) struct Receiver {
     /// The member has all parcels up to this number.
     pub(super) received: u64,
-    /// Number of the member's last parcel.
+    /// Highest parcel number that the member has acknowledged, even after a gap.
     pub(super) top: u64,
-    /// Time at which missing parcels are sent without a report of the member.
+    /// Time at which the keeper retransmits missing parcels even if the member has sent no report.
     resend_at: Instant,
-    /// Time of the next answer to a report without progress.
+    /// Earliest time at which the keeper answers a report that shows no progress.
     pub(super) answer_at: Instant,
     pause: Duration,
     /// Time at which the member left or died; the member may come back.
     pub(super) gone_at: Option<Instant>,
     /// Time of the member's last progress.
     pub(super) progressed_at: Instant,
-    /// Whether the member is too slow, so that nothing is kept for it.
+    /// True if the member is so slow that the keeper no longer retains parcels for it.
     pub(super) is_abandoned: bool,
 }
 
@@ -126,7 +134,7 @@ impl Receiver {
         self.resend_at = self.resend_at.max(now + BACKOFF_MIN);
     }
 
-    /// Notes that parcels were sent. Without an acknowledgement, the next parcels follow at growing intervals.
+    /// Records a retransmission, and doubles the backoff for the next one.
     pub(super) fn on_resent(&mut self, now: Instant) {
         self.resend_at = now + self.pause;
         self.pause = (2 * self.pause).min(BACKOFF_MAX);
@@ -134,12 +142,12 @@ impl Receiver {
 }
 
 impl SenderLog {
-    /// Keeps a parcel; `false` if known already, or beyond the limits.
+    /// Adds a parcel to the log. Returns `false` if the parcel is a duplicate or exceeds a limit.
     pub(super) fn accept(&mut self, now: Instant, parcel: Parcel) -> bool {
         let (number, cost) = (parcel.id.number, parcel.cost());
         let is_next = number == self.received + 1;
         let is_far = number > self.received.saturating_add(AHEAD_MAX);
-        // The next parcel is always needed, unless earlier parcels still wait for delivery.
+        // A full log still accepts the next parcel if nothing awaits delivery, or it could never make progress.
         let is_needed = is_next && self.delivered == self.received;
         let is_full = self.bytes + cost > LOG_BYTES_MAX && !is_needed;
         if number <= self.received || is_far || is_full || self.has(number) {
@@ -170,7 +178,7 @@ impl SenderLog {
         self.gone_at.is_some_and(|at| at + LOST_AFTER <= now)
     }
 
-    /// Notes a report of another member that parcels up to `last` exist.
+    /// Records that another member knows of parcels up to the number `last`.
     pub(super) fn note_last(&mut self, now: Instant, last: u64) {
         if !self.is_lost(now) {
             self.last = self.last.max(last);
@@ -182,8 +190,9 @@ impl SenderLog {
         self.has_gap() || self.released < self.received
     }
 
-    /// Gives up missing parcels that no live member has: parcels behind them are dropped, too. If the sender comes
-    /// back, it can send all of them again.
+    /// Gives up on missing parcels that no live member has, and drops the parcels that were waiting for them.
+    ///
+    /// If the sender comes back, it can retransmit all of these parcels.
     pub(super) fn give_up(&mut self, order: Order) {
         self.received = self.released;
         for (number, (parcel, _)) in self.parcels.split_off(&(self.received + 1)) {
@@ -225,7 +234,7 @@ impl SenderLog {
         self.drop_upto(self.stable);
     }
 
-    /// Notes that another member's state holds all parcels up to a number.
+    /// Skips all parcels up to `upto`, because a state that we have loaded includes them.
     pub(super) fn cover(&mut self, upto: u64) {
         self.received = self.received.max(upto);
         self.released = self.released.max(upto);
@@ -244,7 +253,7 @@ impl SenderLog {
         }
     }
 
-    /// Sizes of gaps and of the runs behind them, from the first gap on. At most `max` pairs.
+    /// Describes the parcels after the first gap as at most `max` pairs of counts, `(missing, received)`.
     pub(super) fn ranges(&self, max: usize) -> Vec<(u64, u64)> {
         let here = self.parcels.range(self.received + 1..).map(|(&number, _)| number);
         let mut numbers: Vec<u64> = here.chain(self.beyond.iter().copied()).collect();
@@ -266,7 +275,7 @@ impl SenderLog {
         ranges
     }
 
-    /// Notes that another member's state also covers these ranges behind a number.
+    /// Records that a loaded state also includes the given `(missing, received)` ranges after the number `end`.
     pub(super) fn cover_beyond(&mut self, mut end: u64, ranges: &[(u64, u64)]) {
         for &(missing, present) in ranges {
             let start = end + missing + 1;
@@ -282,17 +291,18 @@ impl SenderLog {
         self.advance_received();
     }
 
-    /// Returns the last number that another member lacks and that this member knows only from a state.
+    /// Returns the highest parcel number that another member lacks and that we cannot send, since only a state covered
+    /// it.
     pub(super) fn last_only_in_state(&self, lacks: impl Fn(u64) -> bool) -> Option<u64> {
         self.beyond.iter().copied().rev().find(|&number| lacks(number))
     }
 
-    /// Kept parcels between two numbers.
+    /// Returns the stored parcels with numbers in `from..end`.
     pub(super) fn between(&self, from: u64, end: u64) -> impl Iterator<Item = &Parcel> {
         self.parcels.range(from..end).map(|(_, (parcel, _))| parcel)
     }
 
-    /// Kept parcels from a number on that came before a moment.
+    /// Returns the stored parcels with numbers of at least `from` that arrived no later than `before`.
     pub(super) fn older(&self, from: u64, before: Instant) -> impl Iterator<Item = &Parcel> {
         let older =
             self.parcels.range(from..).filter(move |(_, (_, received_at))| *received_at <= before);
@@ -301,8 +311,9 @@ impl SenderLog {
 
     // ── For the keeper of the log ───────────────────────────────────────────────────────────────
 
-    /// Sets the members for which the line is kept: all but its sender and its keeper, and for a while members that are
-    /// gone.
+    /// Updates the set of members whose acknowledgements the keeper waits for, and abandons slow members.
+    ///
+    /// The set contains the live and the recently departed members, except for the sender and the keeper.
     pub(super) fn set_receivers(
         &mut self,
         now: Instant,
@@ -313,7 +324,7 @@ impl SenderLog {
     ) {
         let (received, is_full, parcels) = (self.received, self.bytes > WINDOW / 2, &self.parcels);
         self.receivers.retain(|peer, receiver| {
-            // A member is slow only while a parcel waits for it.
+            // Count only the time during which the member had a parcel to acknowledge.
             let next = parcels.range(receiver.received + 1..).next();
             let since =
                 next.map_or(now, |(_, (_, received_at))| *received_at).max(receiver.progressed_at);
@@ -330,7 +341,7 @@ impl SenderLog {
         }
     }
 
-    /// Members that lack parcels and got none recently. They count as served from now on.
+    /// Returns the members that are due for a retransmission, and restarts their timers.
     pub(super) fn take_lagging(&mut self, now: Instant) -> Vec<Peer> {
         let (received, last) = (self.received, self.last);
         let lacks = |receiver: &Receiver| receiver.received < received || receiver.top < last;
@@ -344,7 +355,7 @@ impl SenderLog {
         lacking
     }
 
-    /// Members that may have the parcels missing here, unless asked recently.
+    /// Returns the members that have parcels which we lack. The result is empty if we have asked for them recently.
     pub(super) fn members_ahead(&self, now: Instant) -> Vec<Peer> {
         if self
             .last_report
@@ -365,7 +376,9 @@ impl SenderLog {
         heard.map(|receiver| receiver.received).chain([self.received]).min().unwrap_or(0)
     }
 
-    /// Drops the parcels that all members have. Returns `true` once when none is left: that must be announced.
+    /// Drops the parcels that all members have.
+    ///
+    /// Returns `true` if the whole log has just become stable. The caller must then announce the new stable number.
     pub(super) fn update_stable(&mut self) -> bool {
         self.mark_stable(self.received_by_all());
         let must_announce = self.is_complete() && self.announced_stable < self.stable;

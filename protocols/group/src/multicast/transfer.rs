@@ -1,4 +1,8 @@
-//! State transfer: a member that has just joined, or is too far behind, gets the state of another one's application.
+//! State transfer for a member that has just joined or has fallen too far behind.
+//!
+//! Members drop *parcels* (batches of messages) once everyone has them, so such a member cannot catch up by
+//! retransmission. It requests a *state* instead: a snapshot of another member's application, together with the list of
+//! parcels that the snapshot includes.
 
 use core::time::Duration;
 
@@ -14,11 +18,11 @@ use super::{ACK_DELAY, Event, Multicast, Order, set_earlier};
 use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 
-/// Initial time to wait for a state before another member is asked. Doubles up to a maximum, as a large state needs
-/// time.
+/// Initial timeout of a state request. It doubles with each request up to `STATE_TIMEOUT_MAX`, since a large state
+/// takes long to transfer.
 pub(super) const STATE_TIMEOUT: Duration = Duration::from_secs(2);
 const STATE_TIMEOUT_MAX: Duration = Duration::from_secs(8);
-/// Maximum number of members that wait for this one's state.
+/// Maximum number of queued state requests from other members.
 const REQUESTERS_MAX: usize = 64;
 
 /// An outstanding request for a member's state.
@@ -32,22 +36,22 @@ pub(super) struct StateRequest {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Ticket {
     to: Peer,
-    /// Number of parcels delivered here when the ticket was written.
+    /// Number of parcels that this member had delivered when it issued the ticket.
     delivered: u64,
 }
 
 impl Ticket {
-    /// The member that waits.
+    /// Returns the member that requested the state.
     #[must_use]
     pub const fn to(&self) -> &Peer {
         &self.to
     }
 }
 
-/// Reason for which a state was not sent. The waiting member will ask again, perhaps another one.
+/// Reason why a state was not sent. The requesting member will retry, possibly with a different member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum StateError {
-    /// The application has received messages since the request: its state does not fit the parcels delivered by then.
+    /// More messages were delivered after the ticket was issued, so the state may not match the ticket.
     #[error("the state was wanted before the next message was polled")]
     Late,
     /// The state is too long.
@@ -56,11 +60,11 @@ pub enum StateError {
 }
 
 impl Multicast {
-    /// Sends another member the state of this application after all messages so far.
+    /// Answers a state request. `application` must be a snapshot that includes exactly the messages delivered so far.
     ///
     /// # Errors
     ///
-    /// [`StateError`]; nothing was sent.
+    /// Returns [`StateError`] if the ticket is stale or the state is too long. Nothing is sent then.
     pub fn give_state(
         &mut self,
         now: Instant,
@@ -100,7 +104,7 @@ impl Multicast {
         }
     }
 
-    /// Asks a member for its state, unless another request is recent.
+    /// Requests a member's state, unless a request is already outstanding.
     pub(super) fn request_state(&mut self, peer: &Peer) {
         if self.state_request.is_none() {
             let again_at = self.now + self.state_timeout;
@@ -110,7 +114,7 @@ impl Multicast {
         }
     }
 
-    /// Asks another member for a state, if still needed and without an answer.
+    /// Requests the state from the next member, if the last request has timed out and we are still behind.
     pub(super) fn retry_state_request(&mut self) {
         let now = self.now;
         let before = match &self.state_request {
@@ -144,7 +148,7 @@ impl Multicast {
         let Some(asked) = &mut self.state_request else { return Ok(()) };
         self.state_timeout = STATE_TIMEOUT;
         if let Some(total) = &mut self.total {
-            // A state older than this member's own leads to another request.
+            // If the state is older than ours, `restore` fails, and this timer triggers another request.
             asked.again_at = now + ACK_DELAY;
             total.restore(now, &mut Reader::new(order))?;
         }
@@ -169,7 +173,7 @@ impl Multicast {
         }
         set_earlier(&mut self.ack_at, now);
         set_earlier(&mut self.resend_at, now);
-        // Without an order, the state may cover simultaneous messages: they are delivered first.
+        // Without an order, parcels may be queued that the state already includes. Deliver them before the state.
         while kind == Order::None && self.advance() {}
         self.events.push_back(Event::State { from: from.clone(), state: application });
         Ok(())

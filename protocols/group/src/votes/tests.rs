@@ -1,4 +1,4 @@
-//! Voters in one hall: at most one leads, and the larger side has one.
+//! Tests of voters on a simulated network: at most one leads at a time, and a majority always elects a leader.
 
 use std::collections::BTreeMap as Map;
 
@@ -6,18 +6,18 @@ use proptest::prelude::*;
 
 use super::*;
 
-/// Voters on one network: words take their time, or are lost, as all are where the line is cut.
+/// Voters on a simulated network that delays and drops messages, and that can be partitioned.
 struct Hall {
     voters: Vec<Votes<usize>>,
-    /// How fast each clock runs, in thousandths more than true time.
+    /// For each voter, the thousandths by which its clock runs fast.
     drift: Vec<u64>,
     on_the_way: Vec<(u64, usize, usize, VoteMessage)>,
-    /// Which side each is on.
+    /// For each voter, its side of the partition.
     side: Vec<bool>,
-    /// A voter that gets no words, though the others get its own.
+    /// A voter that can send messages but receives none.
     deaf: Option<usize>,
     now_ms: u64,
-    /// How long words take at most, and how many of a hundred are lost.
+    /// Maximum delay of a message. `lost` is the percentage of messages that are dropped.
     delay_ms: u64,
     lost: u64,
     rng: ChaCha8Rng,
@@ -53,7 +53,7 @@ impl Hall {
         Instant::from_micros(self.now_ms * (1_000 + self.drift[voter]))
     }
 
-    /// Lets a millisecond pass, and checks that there is one leader at most, then and in each epoch.
+    /// Advances by a millisecond. Asserts that there is at most one leader now, and at most one per epoch.
     fn step(&mut self) {
         self.now_ms += 1;
         let due = |word: &(u64, usize, usize, VoteMessage)| word.0 <= self.now_ms;
@@ -95,7 +95,7 @@ impl Hall {
         (0..ms).for_each(|_| self.step());
     }
 
-    /// Somebody leads within 20 s.
+    /// Runs until a voter leads. Returns `false` if that takes more than 20 s.
     fn elects(&mut self) -> bool {
         (0..20_000).any(|_| {
             self.step();
@@ -111,10 +111,10 @@ proptest! {
         let mut hall = Hall::new(5, seed);
         for cut in cuts {
             hall.side = (0..5).map(|bit| cut >> bit & 1 == 1).collect();
-            // Whoever led on the smaller side does so no more.
+            // Wait until the lease of a leader on the minority side has expired.
             hall.run(1_000);
             prop_assert!(hall.elects(), "a majority has a leader");
-            // Who had asked most before they heard the leader may still take its place, once.
+            // A candidate that won its pre-vote before it heard from the leader may still replace the leader once.
             hall.run(500);
             prop_assert!(hall.elects(), "a majority has a leader");
             let leader = hall.leader().unwrap();
@@ -141,7 +141,7 @@ fn all_agree_on_a_leader_though_answers_take_a_second_and_half_of_them_are_lost(
     }
 }
 
-/// Its beats would bind the others for ever.
+/// Such a leader must stop its heartbeats, or they would keep the other voters from electing a successor.
 #[test]
 fn a_leader_that_hears_nobody_gives_way_to_another() {
     for seed in 0..20 {

@@ -1,11 +1,14 @@
-//! A replicated log as in Raft, but in memory. Its voters are the members that hold a *seat*.
+//! A Raft-like replicated log, kept in memory, through which the members agree on a total order.
 //!
-//! A seat belongs to a single boot of a member. After a restart the member has forgotten its accepted entries, so it
-//! has no vote until it has the state of another member, and a seat again.
+//! The entries refer to *parcels*, the batches of messages that are being ordered. An *epoch* is Raft's term. The
+//! voters are the members that hold a *seat*, and an entry that changes the seats begins a new *view*.
 //!
-//! The group is founded when `expect` members are present. All of them must elect the first leader and accept the first
-//! entry with their names, before anything else is agreed on. So there is no split brain unless there are more than 1.5
-//! times as many members as expected. From then on a majority of the seats suffices.
+//! A seat belongs to one boot of a member. A restarted member has forgotten the entries that it accepted, so it must
+//! not vote. It first loads a snapshot from another member, and the leader then gives it a seat again.
+//!
+//! The group is *founded* when `expect` members are present. All of these founders must elect the first leader and
+//! accept the first entry, which lists their names. From then on, a majority of the seats is enough. Split brain is
+//! impossible as long as there are at most 1.5 times `expect` members during the founding.
 
 use alloc::collections::{BTreeSet, VecDeque};
 
@@ -27,11 +30,11 @@ struct FollowerState {
     leader: Option<Peer>,
     /// Up to this entry the log matches the leader's.
     agreed: u64,
-    /// Later entries that wait for their parcels.
+    /// Entries after `agreed` that we cannot accept until their parcels have arrived.
     pending: VecDeque<Entry>,
     /// The leader's commit index.
     committed: u64,
-    /// Time until which a majority most likely follows that leader.
+    /// Time until which we assume that the leader still has a majority.
     lease_until: Option<Instant>,
 }
 
@@ -45,14 +48,14 @@ impl FollowerState {
 pub(super) struct Consensus {
     own: Peer,
     expect: usize,
-    /// Number of the group, if founded by this member.
+    /// Random id that the group gets if this member becomes its first leader.
     group: u64,
     live: BTreeSet<Peer>,
     votes: Votes<Peer>,
     log: Log,
     leading: Option<Leader>,
     following: FollowerState,
-    /// The leader no longer has entries that this member lacks.
+    /// True if we lack entries that the leader has already compacted, so that we need a snapshot.
     is_behind: bool,
     messages: VecDeque<(Peer, Bytes)>,
 }
@@ -83,7 +86,7 @@ impl Consensus {
         self.is_behind
     }
 
-    /// Epoch in which this member leads a group that has begun.
+    /// Returns the epoch in which this member leads, provided that the group's first entry is committed.
     pub(super) fn leads(&self) -> Option<u64> {
         self.leading.as_ref().filter(|_| self.log.committed() > 0).map(|leader| leader.epoch)
     }
@@ -141,7 +144,7 @@ impl Consensus {
         leader.set_followers(now, &self.log, &followers);
     }
 
-    /// Time from which on this member may write entries as leader. Parcels that come until then share an entry.
+    /// Returns the earliest time at which the leader may append again. Parcels that arrive until then share one entry.
     pub(super) fn free_at(&self) -> Option<Instant> {
         self.leading.as_ref().filter(|_| !self.log.is_full()).map(Leader::free_at)
     }
@@ -153,13 +156,15 @@ impl Consensus {
         }
     }
 
-    /// Returns the next view, if this member leads and may change the view; without the settled parcels of the last
-    /// view.
+    /// Returns the seats and proposers that the group should have now, if this member leads and may change the view.
+    ///
+    /// The fields that conclude the previous view, `before` and `settled`, are left for the caller to fill in.
     pub(super) fn next_view(&mut self, now: Instant) -> Option<View> {
         let has_lease = self.has_lease(now);
         let leader = self.leading.as_mut()?;
         let reseated = leader.replace_lost_voter(now, &self.log, &self.live);
-        // Changes of older leaders can no longer come into force, once an entry of this epoch is committed.
+        // As in Raft, first commit an entry of our own epoch. Until then, an earlier leader's change could still take
+        // effect.
         let has_begun = self.log.epoch_at(self.log.committed()) == Some(leader.epoch);
         if !has_lease || !has_begun || self.log.is_changing_voters() {
             return None;
@@ -175,7 +180,8 @@ impl Consensus {
         self.update_role(now);
         let Some(leader) = &self.leading else { return };
         let agreed = leader.agreed(&self.log, &self.own, &self.quorum());
-        // Entries of older epochs may still be replaced, until one of this epoch is accepted behind them.
+        // As in Raft, only an entry of the current epoch is committed by counting replicas. Older entries could still
+        // be replaced.
         if agreed > self.log.committed() && self.log.epoch_at(agreed) == Some(leader.epoch) {
             self.log.commit(agreed);
             self.update_role(now);
@@ -202,7 +208,8 @@ impl Consensus {
             && !self.log.is_founded()
             && self.log.seats_founding() != Some(&roster::founders(live, self.expect))
         {
-            // A founder is gone. The rest may elect again at once.
+            // The set of founders has changed. Step down by starting a new epoch, so that the members can elect again
+            // at once.
             let epoch = leader.epoch + 1;
             self.votes.on_word(now, &self.own, VoteMessage::Newer { epoch });
         }
@@ -233,7 +240,7 @@ impl Consensus {
         }
         self.votes.on_word(now, &self.own, VoteMessage::Newer { epoch });
         self.update_role(now);
-        // An epoch far ahead of all others was refused.
+        // The election ignores an epoch that is implausibly far ahead, so check that it has adopted this one.
         self.votes.ballot().epoch == epoch
     }
 
@@ -263,7 +270,8 @@ impl Consensus {
             return;
         }
         if self.log.group() != append.group {
-            // This member's group was never founded, or a majority of the voters has restarted.
+            // Switch to the leader's group. Either our group was never founded, or a majority of the voters has
+            // restarted.
             self.log = Log::new(append.group);
             self.following = FollowerState::default();
         }
@@ -293,8 +301,10 @@ impl Consensus {
         }
     }
 
-    /// Accepts entries after their parcels have come: so each parcel accepted by a majority is at some live member,
-    /// despite any single death. Committed entries need no such check.
+    /// Accepts the pending entries whose parcels have arrived. Returns whether any entry was accepted.
+    ///
+    /// Waiting for the parcels ensures that a majority holds the parcels of every committed entry, so the parcels
+    /// survive their sender. Entries that are already committed need not wait.
     fn accept(&mut self, parcel_index: &ParcelIndex) -> bool {
         let following = &mut self.following;
         let before = following.agreed;
@@ -305,7 +315,7 @@ impl Consensus {
                 && let EntryKind::View(view) = &entry.kind
                 && !view.seats.contains(&self.own)
             {
-                // Others began without this member.
+                // The group was founded without this member, which therefore needs a snapshot.
                 self.is_behind = true;
                 following.pending.clear();
                 break;
@@ -323,7 +333,7 @@ impl Consensus {
         following.agreed > before
     }
 
-    /// Handles a new parcel: entries may have waited for it.
+    /// Handles the arrival of a parcel, for which pending entries may have been waiting.
     pub(super) fn on_parcel(&mut self, parcel_index: &ParcelIndex, taken: u64) {
         if !self.following.pending.is_empty() && self.accept(parcel_index) {
             self.answer(false, taken);
@@ -349,7 +359,7 @@ impl Consensus {
         self.log.advance();
     }
 
-    /// Continues from another member's log.
+    /// Installs a log that was restored from another member's snapshot.
     pub(super) fn restore(&mut self, log: Log) {
         self.log.install_snapshot(log);
         self.is_behind = false;

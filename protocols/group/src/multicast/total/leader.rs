@@ -1,4 +1,7 @@
-//! Replication by the leader: the progress of each follower, and when entries are sent.
+//! The leader's side of log replication: it tracks each follower's progress and decides when to send entries.
+//!
+//! This follows Raft. The voters are the members that hold a *seat*. The leader also replicates to members without a
+//! seat, and gives them the seats of lost voters.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -15,14 +18,14 @@ use crate::votes::BEAT_EVERY;
 
 /// Minimum interval between two messages with new entries, so that entries are batched.
 const PACE: Duration = Duration::from_millis(1);
-/// After this time without an answer, entries count as lost.
+/// Time after which unacknowledged entries are retransmitted.
 const RETRY: Duration = Duration::from_millis(50);
-/// Time for which the seat of a lost member is kept for its return, before another member gets the seat.
+/// Time for which a lost voter keeps its seat. After that, another member may get the seat.
 const SEAT_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
 struct Follower {
-    /// Last answer of the follower: see [`AppendResponse`].
+    /// `agreed`, `received` and `taken` are copied from the follower's last [`AppendResponse`].
     agreed: u64,
     received: u64,
     taken: u64,
@@ -37,12 +40,12 @@ struct Follower {
 pub(super) struct Leader {
     pub(super) epoch: u64,
     followers: BTreeMap<Peer, Follower>,
-    /// Time at which new entries were last sent to all, with the last index and the commit index at that time.
+    /// Time at which new entries were last sent to all followers. The next two fields hold the indexes at that time.
     sent_at: Instant,
     sent_index: u64,
     sent_commit: u64,
-    /// Time at which a member with a seat was found lost, and the last entry committed by then. The next holder of the
-    /// seat must have that entry.
+    /// Time at which we noticed that a voter was lost, and the commit index at that time. The voter's successor must
+    /// have caught up to that index.
     vacant_since: Option<(Instant, u64)>,
 }
 
@@ -52,7 +55,7 @@ impl Leader {
         Self { epoch, followers, sent_at: now, sent_index: 0, sent_commit: 0, vacant_since: None }
     }
 
-    /// Sets the followers: all live members, and those with a seat, as they may come back.
+    /// Sets the followers. `peers` should hold all live members, and also lost voters, since those may come back.
     pub(super) fn set_followers(&mut self, now: Instant, log: &Log, peers: &BTreeSet<Peer>) {
         self.followers.retain(|peer, _| peers.contains(peer));
         let received = log.committed();
@@ -78,7 +81,7 @@ impl Leader {
         follower.taken = answer.taken;
         let wants_more = follower.received >= follower.sent && follower.sent < self.sent_index;
         if follower.received + 1 < log.first() {
-            // The follower needs the state of another member first.
+            // We have compacted the entries that the follower needs, so it must load a snapshot first.
             follower.due = now + BEAT_EVERY;
         } else if answer.is_gap || wants_more {
             follower.due = now;
@@ -87,7 +90,7 @@ impl Leader {
         }
     }
 
-    /// The last entry that enough voters have accepted.
+    /// Returns the index of the last entry that a quorum has accepted.
     pub(super) fn agreed(&self, log: &Log, own: &Peer, quorum: &Quorum) -> u64 {
         let (quorum, needed) = quorum;
         let agreed_by = |peer| match self.followers.get(peer) {
@@ -99,7 +102,8 @@ impl Leader {
         needed.checked_sub(1).and_then(|last| agreed.get(last)).copied().unwrap_or(0)
     }
 
-    /// The last entry that no follower needs any more, or that is too old to be kept.
+    /// Returns the index up to which the log may be compacted, because all followers have delivered those entries or
+    /// the log is too long.
     pub(super) fn compactable_index(&self, log: &Log) -> u64 {
         let taken = self.followers.values().map(|follower| follower.taken).min();
         taken.unwrap_or(u64::MAX).max((log.last() + 1).saturating_sub(LOG_MAX as u64))
@@ -142,7 +146,7 @@ impl Leader {
         live.map(|(_, follower)| follower.due).chain(pace).min()
     }
 
-    /// Sends new entries to all, and entries that were not answered again.
+    /// Sends new entries to all followers, and retransmits unacknowledged entries.
     pub(super) fn replicate(
         &mut self,
         now: Instant,
@@ -183,7 +187,7 @@ impl Leader {
     }
 }
 
-/// Entries from `first` on, as many as fit into a datagram, but at least one.
+/// Builds a message with the entries from the index `first`, up to about the size of a datagram.
 fn append(epoch: u64, log: &Log, has_lease: bool, first: u64) -> Append {
     let mut entries = Vec::new();
     let mut len = 0;

@@ -1,4 +1,8 @@
-//! The log: entries agreed on by the voters.
+//! The entries of the Raft-like log that defines the total order.
+//!
+//! An entry either assigns positions in the order to *parcels* (batches of messages), or begins a new *view*. A view is
+//! a period with fixed participants. It lists the members that hold a *seat*, which are the voters. If parcels are
+//! ordered by timestamps, the view also lists the *proposers* of those timestamps. An *epoch* is Raft's term.
 
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -12,7 +16,7 @@ use crate::votes::Position;
 pub(super) const LOG_MAX: usize = 8_192;
 /// Maximum number of parcels in an entry, which has to fit into a datagram.
 pub(super) const PARCELS_MAX: usize = 128;
-/// Maximum number of parcels settled at the end of a view.
+/// Maximum number of parcels that the entry which ends a view may put in order.
 pub(super) const SETTLED_MAX: usize = 1 << 16;
 
 /// An entry of the replicated log.
@@ -25,15 +29,15 @@ pub(super) struct Entry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum EntryKind {
-    /// Start of a new leader. With this entry, entries of older epochs are committed, too.
+    /// The first entry of a new leader. Committing it also commits the entries of older epochs.
     Noop,
     /// The next parcels in the order.
     Parcels(Vec<ParcelId>),
-    /// Other members vote from here on, or propose times.
+    /// Begins a new view, with other voters or other proposers.
     View(View),
 }
 
-/// Name of a view: the group, and the entry that begins the view.
+/// Id of a view: the id of the group, and the index of the entry that begins the view.
 pub(super) type ViewId = (u64, u64);
 
 /// The members that take part, up to the next view.
@@ -43,7 +47,7 @@ pub(super) struct View {
     pub(super) seats: BTreeSet<Peer>,
     /// Seat holders that propose times for parcels, with [`Way::Stamps`](super::Way::Stamps).
     pub(super) proposers: BTreeSet<Peer>,
-    /// End of the last view: behind its first `before` parcels come those in `settled`.
+    /// The final order of the previous view: its first `before` parcels are followed by the parcels in `settled`.
     pub(super) before: u64,
     pub(super) settled: Vec<ParcelId>,
 }
@@ -59,20 +63,20 @@ impl Entry {
     }
 }
 
-/// The entries, from the oldest that a member may lack.
+/// The replicated log, without the old entries that have been compacted.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Log {
-    /// Id of the group, different for each that is founded; 0 if there is none.
+    /// Random id that the group got when it was founded, or 0 if this member has no group yet.
     group: u64,
-    /// The last entry that is no longer kept.
+    /// Epoch and index of the last compacted entry.
     before: Position,
     entries: VecDeque<Entry>,
     /// Last committed entry: no entry up to this can change.
     committed: u64,
     /// The last entry that was applied.
     applied: u64,
-    /// Members with a seat, each time after the entry that changed them: as far back as entries are kept, with the last
-    /// earlier change.
+    /// History of the voters: the index of each view's entry, and that view's seats. The history starts with the view
+    /// that was in force at the oldest retained entry.
     seats: VecDeque<(u64, BTreeSet<Peer>)>,
 }
 
@@ -102,7 +106,7 @@ impl Log {
         self.group
     }
 
-    /// Oldest kept entry, or the next entry if none is kept.
+    /// Returns the index of the oldest retained entry, or of the next entry if the log is empty.
     pub(super) const fn first(&self) -> u64 {
         self.before.1 + 1
     }
@@ -141,8 +145,9 @@ impl Log {
 
     // ── Seats ───────────────────────────────────────────────────────────────────────────────────
 
-    /// Returns whether the group is founded: all founders have accepted the first entry. No other entry is written
-    /// before.
+    /// Returns whether the group is founded, which means that all of its initial voters have accepted the first entry.
+    ///
+    /// The leader writes no second entry until then, so a second entry also proves that the group is founded.
     pub(super) fn is_founded(&self) -> bool {
         self.committed > 0 || self.last() > 1
     }
@@ -153,15 +158,15 @@ impl Log {
         self.seats.back().is_some_and(|(since, _)| *since > last_final)
     }
 
-    /// The members with a seat by the committed entries.
+    /// Returns the voters according to the last committed view.
     pub(super) fn seats(&self) -> Option<&BTreeSet<Peer>> {
-        // All changes but the last are committed, even if this member does not know that yet: the next change waited
-        // for it.
+        // Only the last change can be uncommitted, because a leader starts a change only after the previous one is
+        // committed.
         let committed_changes = self.seats.len() - usize::from(self.is_changing_voters());
         self.seats.get(committed_changes.checked_sub(1)?).map(|(_, seats)| seats)
     }
 
-    /// Founders of the group, until it has begun.
+    /// Returns the initial voters while the group is being founded, and `None` afterwards.
     pub(super) fn seats_founding(&self) -> Option<&BTreeSet<Peer>> {
         self.seats.back().filter(|_| !self.is_founded()).map(|(_, seats)| seats)
     }
@@ -176,11 +181,12 @@ impl Log {
         self.seats.back().map(|(since, _)| (self.group, *since))
     }
 
-    /// Returns the voters that count, and the quorum. Other members may count by the old seats or by the new ones.
+    /// Returns the voters that count, and the number of them that form a quorum.
     ///
-    /// A majority without the two members between which a seat changes hands counts by either set of seats. If too few
-    /// of the rest are `live`, both members are included, and the majority grows by 1. Any two such majorities have a
-    /// member in common, also across the next change.
+    /// While a seat moves from one member to another, some members still use the old seats and others the new ones.
+    /// Suppose that the seats change from A, B, C to A, B, D. We normally require both A and B, who are a majority of
+    /// either set. If A or B is not `live`, we require three of A, B, C and D instead. Any two such quorums overlap,
+    /// even across the next change.
     pub(super) fn quorum(&self, live: &BTreeSet<Peer>) -> Quorum {
         let Some((_, next)) = self.seats.back() else { return (BTreeSet::new(), usize::MAX) };
         let now = self.seats().unwrap_or(next);
@@ -203,8 +209,8 @@ impl Log {
         self.entries.push_back(entry);
     }
 
-    /// Takes over an entry of the leader. It replaces another entry at its position and all later ones, because those
-    /// were never committed.
+    /// Stores an entry from the leader. A conflicting entry at that index was never committed, so it is dropped
+    /// together with all later entries.
     pub(super) fn accept(&mut self, index: u64, entry: Entry) {
         if self.epoch_at(index) != Some(entry.epoch) {
             self.truncate(index - 1);
@@ -249,7 +255,8 @@ impl Log {
         }
     }
 
-    /// Continues from another member's log. Accepted later entries are kept: the leader may count on them.
+    /// Replaces the log by a snapshot. Matching entries after the snapshot are kept, since we may have acknowledged
+    /// them.
     pub(super) fn install_snapshot(&mut self, mut to: Self) {
         let position = to.before;
         if self.group == to.group && self.epoch_at(position.1) == Some(position.0) {
@@ -280,7 +287,8 @@ mod tests {
         !can_decide || within(a, *a_needed) + within(b, *b_needed) > both
     }
 
-    /// A member that does not know how a change went meets those who do, and those who are at the next one.
+    /// The quorum of a member that missed the outcome of a change overlaps the quorums after that change and during the
+    /// next one.
     #[test]
     fn majorities_meet_while_seats_change_hands() {
         for count in 1..9 {
@@ -289,12 +297,12 @@ mod tests {
             for change in 0..3 {
                 let view = View { seats: seats(change..change + count), ..View::default() };
                 log.push(Entry { epoch: 1, kind: EntryKind::View(view) });
-                // While it goes on: as it is with all others, and with none.
+                // During the change, test both with all other members live and with none live.
                 steps.push([0, 20].map(|live| log.quorum(&seats(live..20))).to_vec());
                 log.commit(log.last());
                 steps.push([log.quorum(&seats(0..20))].to_vec());
             }
-            // The group begins with the first step, when all are needed.
+            // The first step founds the group, which needs all voters.
             for pair in steps[1..].windows(2) {
                 for (a, b) in pair[0].iter().flat_map(|a| pair[1].iter().map(move |b| (a, b))) {
                     assert!(always_meet(a, b), "{count} seats: {a:?} and {b:?}");

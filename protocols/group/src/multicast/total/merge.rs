@@ -1,7 +1,14 @@
-//! Merging of proposed times into a single order: a parcel's time is the latest proposal.
+//! Merges the timestamps that members propose for parcels (batches of messages) into one total order.
 //!
-//! Each proposer's times only grow. So a parcel still missing in a stream will get a later time there than all present
-//! parcels. The next parcel is the earliest with a time from every proposer, if no other can still become earlier.
+//! Each *proposer* assigns increasing times to parcels as they arrive, and these proposals form its *stream*. A
+//! parcel's final time is the highest time that any proposer gives it. Parcels are *placed*, which means that they get
+//! their position in the order, by ascending final time.
+//!
+//! For example, A proposes 1 for parcel x and 2 for y, and B proposes 1 for y and 3 for x. The final times are 2 for y
+//! and 3 for x, so y comes first. A missing proposal can only raise a parcel's time. So the parcel with the lowest time
+//! can be placed as soon as every proposer has proposed a time for it.
+//!
+//! A *view* is a period with a fixed set of proposers. Each view has its own merge.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -14,7 +21,7 @@ use crate::multicast::parcel::ParcelId;
 
 /// Maximum number of a member's proposals kept for other members.
 pub(super) const STREAM_MAX: usize = 16_384;
-/// Maximum number of remembered parcels with a position, for members that do not know the position yet.
+/// Maximum number of placed parcels that we remember for members that have not placed them yet.
 const PLACED_MAX: usize = 4_096;
 
 /// Time that a member proposes for a parcel.
@@ -24,7 +31,7 @@ pub(super) struct Stamp {
     pub(super) time: u64,
 }
 
-/// Proposals of a member, in its order.
+/// The proposals of one proposer, by ascending time.
 #[derive(Clone, Debug, Default)]
 struct Stream {
     /// Number of proposals dropped from the front.
@@ -39,14 +46,14 @@ impl Stream {
         self.cut + self.stamps.len() as u64
     }
 
-    /// Adds a proposal, unless its time is no later than the last.
+    /// Appends a proposal. Ignores it unless its time is later than that of the previous proposal.
     fn add(&mut self, stamp: Stamp) {
         if self.stamps.back().is_none_or(|last| last.time < stamp.time) {
             self.stamps.push_back(stamp);
         }
     }
 
-    /// Returns the proposals from an index on, or from the first that is kept.
+    /// Returns the retained proposals that have at least the given index.
     fn from(&self, index: u64) -> impl Iterator<Item = &Stamp> {
         self.stamps
             .iter()
@@ -54,10 +61,10 @@ impl Stream {
     }
 }
 
-/// Parcels that wait for proposals or for each other.
+/// Parcels that have at least one proposal but are not placed yet.
 #[derive(Clone, Debug, Default)]
 struct Queue {
-    /// Number of proposed times, and the latest of them, by parcel.
+    /// For each parcel, the number of proposals and the highest proposed time.
     open: BTreeMap<ParcelId, (usize, u64)>,
     by_time: BTreeSet<(u64, ParcelId)>,
 }
@@ -73,7 +80,7 @@ impl Queue {
         }
     }
 
-    /// Earliest parcel with times from `needed` proposers.
+    /// Removes and returns the parcel with the lowest time, if `needed` proposers have proposed a time for it.
     fn next(&mut self, needed: usize) -> Option<ParcelId> {
         let (_, parcel) = self.by_time.first()?;
         if self.open.get(parcel)?.0 < needed {
@@ -92,7 +99,7 @@ pub(super) struct Merge {
     proposers: Vec<Peer>,
     streams: Vec<Stream>,
     queue: Queue,
-    /// Last parcels with a position in this view, and the number of parcels before them.
+    /// The most recently placed parcels, in order. `before` counts the earlier parcels of this view.
     placed: VecDeque<ParcelId>,
     before: u64,
 }
@@ -128,7 +135,7 @@ impl Merge {
         self.streams[proposer].add(stamp);
     }
 
-    /// Drops all proposals but the first `have` of each member.
+    /// Truncates each stream to the length that `have` gives for it.
     pub(super) fn forget_behind(&mut self, have: &[u64]) {
         for (stream, have) in self.streams.iter_mut().zip(have) {
             let len = usize::try_from(have.saturating_sub(stream.cut)).unwrap_or(usize::MAX);
@@ -136,7 +143,7 @@ impl Merge {
         }
     }
 
-    /// Adds new proposals; `false` if earlier proposals are missing.
+    /// Appends proposals that start at the index `first` to a stream. Returns `false` if that would leave a gap.
     pub(super) fn extend(&mut self, proposer: usize, first: u64, stamps: Vec<Stamp>) -> bool {
         let Some(stream) = self.streams.get_mut(proposer) else { return true };
         let Some(known) = stream.len().checked_sub(first) else { return false };
@@ -146,13 +153,14 @@ impl Merge {
         true
     }
 
-    /// Kept proposals of a member from a position on, at most `max`, with the position of the first.
+    /// Returns up to `max` retained proposals of a proposer, starting at `index`, and the index of the first one
+    /// returned.
     pub(super) fn part(&self, proposer: usize, index: u64, max: usize) -> (u64, Vec<Stamp>) {
         let stream = &self.streams[proposer];
         (index.max(stream.cut), stream.from(index).take(max).cloned().collect())
     }
 
-    /// Drops proposals known to all members, for parcels with a position.
+    /// Drops the proposals that all members have received and whose parcels are placed.
     pub(super) fn cut(&mut self, had_by_all: &[u64], parcel_index: &ParcelIndex) {
         for (stream, had) in self.streams.iter_mut().zip(had_by_all) {
             while stream.cut < stream.merged.min(*had)
@@ -166,7 +174,8 @@ impl Merge {
 
     // ── The order ───────────────────────────────────────────────────────────────────────────────
 
-    /// Merges as many proposals of each member as are `safe`, and returns the next parcel.
+    /// Merges each stream up to the length that `safe` gives for it, and places and returns the next parcel if
+    /// possible.
     pub(super) fn next(&mut self, safe: &[u64], parcel_index: &ParcelIndex) -> Option<ParcelId> {
         merge(&mut self.streams, &mut self.queue, safe, parcel_index);
         let parcel = self.queue.next(self.proposers.len())?;
@@ -174,7 +183,7 @@ impl Merge {
         Some(parcel)
     }
 
-    /// Drops positions that all other members know too, and the oldest beyond the limit.
+    /// Forgets the placed parcels that all members have placed too, and the oldest ones beyond `PLACED_MAX`.
     pub(super) fn cut_placed(&mut self, known_by_all: u64) {
         while self.before < known_by_all || self.placed.len() > PLACED_MAX {
             if self.placed.pop_front().is_none() {
@@ -184,8 +193,10 @@ impl Merge {
         }
     }
 
-    /// Order up to the end of the view: the last parcels, and the number of parcels before them. Parcels with a time
-    /// from every proposer come in the order of time; the rest gets no position in this view.
+    /// Computes the final order of a view that is ending. Returns the number of earlier parcels, and the last parcels.
+    ///
+    /// Parcels that have a proposal from every proposer are ordered by time. The other parcels are left for the next
+    /// view.
     pub(super) fn settle(&self, parcel_index: &ParcelIndex) -> (u64, Vec<ParcelId>) {
         let (mut streams, mut queue) = (self.streams.clone(), self.queue.clone());
         merge(&mut streams, &mut queue, &self.have(), parcel_index);
@@ -219,7 +230,9 @@ impl Merge {
         Ok(merge)
     }
 
-    /// Adds this member's further proposals of the same view to the other member's: some members may count on them.
+    /// Extends a merge from a snapshot by the further proposals in our own merge of the same view.
+    ///
+    /// We may have acknowledged those proposals, so other members rely on us to keep them.
     pub(super) fn add_streams_of(&mut self, own: &Self) {
         for (stream, own) in self.streams.iter_mut().zip(&own.streams) {
             if own.cut <= stream.len() {
@@ -228,13 +241,13 @@ impl Merge {
         }
     }
 
-    /// Parcels with a proposed time of a member, as far as kept.
+    /// Returns the parcels in the retained part of a proposer's stream.
     pub(super) fn proposed(&self, proposer: usize) -> BTreeSet<&ParcelId> {
         self.streams[proposer].stamps.iter().map(|stamp| &stamp.parcel).collect()
     }
 }
 
-/// Merges the streams without parcels that have their position already, as after taking over a state.
+/// Moves proposals from the streams to the queue. Skips parcels that are already placed, as happens after a snapshot.
 fn merge(streams: &mut [Stream], queue: &mut Queue, safe: &[u64], parcel_index: &ParcelIndex) {
     for (stream, safe) in streams.iter_mut().zip(safe) {
         let end = stream.len().min(*safe);
@@ -246,7 +259,7 @@ fn merge(streams: &mut [Stream], queue: &mut Queue, safe: &[u64], parcel_index: 
     }
 }
 
-/// Writes each time as the difference to the previous time: times only grow.
+/// Encodes proposals. Times only increase, so each time is written as the difference from the previous one.
 pub(super) fn put_stamps<'a>(
     stamps: impl ExactSizeIterator<Item = &'a Stamp>,
     out: &mut PeerWriter,
@@ -301,7 +314,7 @@ mod tests {
         proptest::collection::vec(stamps, 3)
     }
 
-    /// As the names are those of one sender here, none counts as placed.
+    /// Returns an empty index, in which no parcel counts as placed.
     fn merged(streams: &[Vec<Stamp>], ends: &[usize]) -> (Merge, Vec<ParcelId>) {
         let mut merge = Merge::new(&(0..3).map(peer).collect());
         for (proposer, (stream, end)) in streams.iter().zip(ends).enumerate() {
@@ -313,8 +326,8 @@ mod tests {
     }
 
     proptest! {
-        /// What one member has put in order comes first with everybody, whether they know less or more by then, and in
-        /// what is settled by one who knows more when the view ends.
+        /// The order that one member has placed is a prefix of every longer order, including the one settled at the end
+        /// of the view.
         #[test]
         fn all_merge_alike(
             streams in streams(),

@@ -1,4 +1,8 @@
-//! The messages of the total order.
+//! The messages with which members agree on a total order of *parcels* (batches of application messages).
+//!
+//! Votes, appends and their responses maintain a Raft-like log, in which an *epoch* is Raft's term. Stamp reports are
+//! used only if parcels are ordered by timestamps. They carry *proposals*, the times that members propose for parcels
+//! during a *view*, which is a period with a fixed set of proposers.
 
 use alloc::vec::Vec;
 
@@ -23,66 +27,67 @@ pub(super) enum OrderMessage {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Append {
     pub(super) epoch: u64,
-    /// The leader's group.
+    /// Id of the leader's group.
     pub(super) group: u64,
     /// Whether the leader has its lease, so that no other member can lead.
     pub(super) has_lease: bool,
-    /// Whether the follower shall answer: not if the message only reports committed entries.
+    /// Whether the follower must reply. No reply is needed if the message only updates the commit index.
     pub(super) wants_answer: bool,
-    /// The oldest entry that the leader has.
+    /// Index of the oldest entry that the leader still has.
     pub(super) oldest: u64,
-    /// The last entry that is committed.
+    /// The leader's commit index.
     pub(super) committed: u64,
-    /// The number of the first entry in this message.
+    /// Index of the first entry in this message.
     pub(super) first: u64,
     pub(super) entries: Vec<Entry>,
 }
 
-/// Report of a follower on its entries.
+/// A follower's reply to an append. The numbers refer to entries by their index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct AppendResponse {
     pub(super) epoch: u64,
     /// Last accepted entry.
     pub(super) agreed: u64,
-    /// Last received entry, perhaps still without its parcels.
+    /// Last received entry. The follower accepts an entry only after the entry's parcels have arrived too.
     pub(super) received: u64,
-    /// Whether entries are missing before received ones.
+    /// Whether the follower lacks entries that precede those in the append.
     pub(super) is_gap: bool,
     /// Last entry known as committed.
     pub(super) committed: u64,
-    /// Last entry whose parcels are all at the application.
+    /// Last entry whose parcels have all been delivered to the application.
     pub(super) taken: u64,
 }
 
-/// Report of a member on its proposals of a view, with some of them.
+/// A member's report of how many proposals it has in a view. The report may also carry proposals.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StampReport {
     pub(super) view: ViewId,
     pub(super) kind: ReportKind,
-    /// Epoch of the leader for which the member has stopped, or 0. After that, the member has no further proposals of
-    /// this view.
+    /// Epoch of the leader that has told the sender to stop, or 0. A stopped member accepts no more proposals in this
+    /// view.
     pub(super) ended: u64,
-    /// Number of parcels with a position in the view at the sender.
+    /// Number of parcels that the sender has put in order in this view.
     pub(super) count: u64,
-    /// Number of proposals of each proposer at the sender.
+    /// For each proposer, the number of its proposals that the sender has.
     pub(super) have: Vec<u64>,
     pub(super) parts: Vec<Part>,
 }
 
-/// Purpose of a report: what its receiver shall do.
+/// Purpose of a report.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ReportKind {
-    /// Nothing: the message brings new proposals to all.
+    /// Announces new proposals to all members. Needs no reply.
     News,
-    /// Nothing: the message supplies missing proposals.
+    /// Supplies proposals that the receiver lacks. Needs no reply.
     None,
-    /// Send back the proposals that the sender lacks.
+    /// Requests the proposals that the sender lacks.
     StampReport,
-    /// Stop in this view for the leader of an epoch, and send back the same.
+    /// Sent by the leader of the given epoch. Tells the receiver to stop, and requests the proposals that the leader
+    /// lacks.
     End(u64),
 }
 
-/// Times that a member has proposed.
+/// A run of consecutive proposals from one proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Part {
     /// Index of the proposer in the view.
@@ -160,7 +165,7 @@ impl Append {
         if append.first == 0 || append.epoch == 0 {
             return Err(Malformed("entry"));
         }
-        // A run of parcels takes a few bytes in the message and much memory after decoding.
+        // Limit the total number of parcels, because a range of a few bytes can decode to a very long list.
         let mut room = SETTLED_MAX;
         for _ in 0..reader.count(LOG_MAX, "entries")? {
             let entry = Entry::read(reader, room)?;

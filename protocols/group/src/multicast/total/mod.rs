@@ -1,16 +1,23 @@
-//! Total order: the same for all members of a group of known size. Without a majority, the order stops.
+//! Total order: all members of a group deliver the same messages in the same order.
+//!
+//! Messages travel in batches called *parcels*, and this module assigns each parcel its *position* in the order. The
+//! members agree through a Raft-like log, so the order stalls without a majority of the voters. A voter is said to hold
+//! a *seat*, and a *view* is a period in which the participants do not change.
+//!
+//! There are two methods. With a sequencer, the leader writes the ids of parcels into the log. With timestamps, the
+//! voters act as *proposers* of a time for each parcel, and the log only records the views.
 //!
 //! | module | contents |
 //! |---|---|
-//! | `consensus` | a log replicated to a majority of the voters, the members with a seat |
-//! | `log` | its entries |
-//! | `leader` | the leader's replication to its followers |
+//! | `consensus` | leader election and replication of the log |
+//! | `log` | the entries of the log |
+//! | `leader` | the leader's side of replication |
 //! | `roster` | assignment of seats |
 //! | `parcel_index` | received parcels, and parcels with a position in the order |
 //! | `sequencer` | ordering by the leader |
-//! | `stamps` | ordering by proposed timestamps: their exchange, and the end of a view |
-//! | `merge` | the proposed times, merged into one order |
-//! | `message`, `wire` | the messages, and their bytes |
+//! | `stamps` | ordering by timestamps: exchanges proposals and ends views |
+//! | `merge` | merges the proposed times into one order |
+//! | `message`, `wire` | the messages and their encoding |
 
 mod consensus;
 mod leader;
@@ -48,19 +55,19 @@ use crate::machine::Peer;
 pub enum Way {
     /// A leader numbers the parcels.
     Sequencer,
-    /// All members propose a time for each parcel, and the latest counts, as in ISIS.
+    /// Each voter proposes a time for each parcel, and the highest proposal decides, as in ISIS.
     Stamps,
 }
 
 /// Maximum number of undelivered parcels in another member's state.
 const READY_MAX: usize = 1 << 20;
 
-/// The total order of parcels. It knows only their ids; the layer above sends their contents.
+/// Determines the total order of parcels. It handles only their ids, and the caller transports their contents.
 #[derive(Debug)]
 pub struct Total {
     consensus: Consensus,
     parcel_index: ParcelIndex,
-    /// Parcels numbered by this member as leader.
+    /// The sequencer, while this member is the leader and the method is [`Way::Sequencer`].
     sequencer: Option<Sequencer>,
     /// The proposed times, with [`Way::Stamps`].
     stamps: Option<Stamps>,
@@ -69,10 +76,10 @@ pub struct Total {
 }
 
 impl Total {
-    /// For a group of `expect` members.
+    /// Creates the ordering state of one member in a group of `expect` members.
     ///
-    /// The order begins when `expect` members are there. Further members get all parcels, but have no vote until a
-    /// voter is lost. When the group begins, there must be at most half as many members more than `expect`.
+    /// Ordering begins once `expect` members are present. Until then, there must be at most 1.5 times `expect` members,
+    /// or two groups could form. Additional members receive all parcels, but vote only when they replace a lost voter.
     pub fn new(now: Instant, own: Peer, way: Way, expect: usize, seed: [u8; 32]) -> Self {
         Self {
             consensus: Consensus::new(now, own.clone(), expect, seed),
@@ -92,7 +99,8 @@ impl Total {
         self.make_progress(now);
     }
 
-    /// Notes a received or sent parcel. Parcels of each sender come in order and without a gap.
+    /// Records a parcel that was received or sent. The caller must pass each sender's parcels in order and without
+    /// gaps.
     pub fn on_parcel(&mut self, now: Instant, parcel: &ParcelId) {
         if self.parcel_index.on_received(parcel) {
             if let Some(stamps) = &mut self.stamps {
@@ -110,7 +118,7 @@ impl Total {
     ///
     /// # Errors
     ///
-    /// [`Malformed`]; nothing has changed.
+    /// Returns [`Malformed`] if the message is invalid. The state is unchanged then.
     pub fn on_message(&mut self, now: Instant, from: &Peer, bytes: &[u8]) -> Result<(), Malformed> {
         match OrderMessage::read(bytes)? {
             OrderMessage::Vote(vote) => self.consensus.on_vote_message(now, from, vote),
@@ -156,12 +164,12 @@ impl Total {
         self.consensus.next_message().or_else(|| stamps?.next_message())
     }
 
-    /// Next parcel for all members, once that is final. The parcel itself may still be missing here.
+    /// Returns the id of the next parcel to deliver, once its position is final. The parcel may not have arrived yet.
     pub fn peek(&self) -> Option<&ParcelId> {
         self.ready.front()
     }
 
-    /// Removes the next parcel, once the application has got it.
+    /// Removes the next parcel from the order. Call this after delivering the parcel to the application.
     pub fn pop(&mut self) {
         self.ready.pop_front();
         self.apply();
@@ -177,7 +185,7 @@ impl Total {
         self.consensus.leads().is_some() && self.consensus.has_lease(now)
     }
 
-    /// Members that vote on the order, as far as known here, each in a single boot. `None` before the group begins.
+    /// Returns the voters as this member knows them, or `None` before the group is founded.
     ///
     /// The group goes on as long as a majority is alive. A restarted member needs some time to get a seat again. If a
     /// majority is lost at once, the group stops until all members have restarted.
@@ -185,12 +193,12 @@ impl Total {
         self.consensus.log().seats()
     }
 
-    /// Returns whether this member has fallen so far behind that only the state of another one helps.
+    /// Returns whether this member has fallen so far behind that it needs a snapshot from another member.
     pub fn is_behind(&self) -> bool {
         self.consensus.is_behind() || self.stamps.as_ref().is_some_and(Stamps::is_behind)
     }
 
-    /// Processes all changes, and informs the other members.
+    /// Advances every part of the protocol after an input, and queues the resulting messages.
     fn make_progress(&mut self, now: Instant) {
         self.consensus.update_commit(now);
         if self.stamps.is_some() {
@@ -240,7 +248,7 @@ impl Total {
         }
     }
 
-    /// Gives parcels their position, after delivery of all earlier parcels.
+    /// Fills `ready` with the next parcels in the order. Does nothing until all earlier parcels have been delivered.
     fn apply(&mut self) {
         while self.ready.is_empty() {
             if let Some(stamps) = &mut self.stamps
@@ -278,10 +286,10 @@ impl Total {
 
     // ── State transfer ──────────────────────────────────────────────────────────────────────────
 
-    /// Writes this member's state of the order, for a member that is behind. The state of the application must go with
-    /// it.
+    /// Writes a snapshot of the ordering state for a member that is behind.
     ///
-    /// Parcels without a position are no part of that state: the other member learns of its own such parcels by
+    /// The caller must send a matching snapshot of the application along with it. The receiver ignores the snapshot's
+    /// parcels that have no position yet, and learns of such parcels through its own calls of
     /// [`on_parcel`](Self::on_parcel).
     pub fn save(&self, out: &mut Vec<u8>) {
         let log = self.consensus.log();
@@ -301,11 +309,11 @@ impl Total {
         state.finish(out);
     }
 
-    /// Continues from another member's state. Parcels received here and not there still count as received.
+    /// Loads another member's snapshot. Parcels that this member has received still count as received afterwards.
     ///
     /// # Errors
     ///
-    /// [`Malformed`], also if the state is older than this member's own; nothing has changed.
+    /// Returns [`Malformed`] if the snapshot is invalid or older than this member's state. The state is unchanged then.
     pub fn restore(&mut self, now: Instant, reader: &mut Reader<'_>) -> Result<(), Malformed> {
         let mut state = PeerReader::new(reader)?;
         let (group, epoch) = (state.number("group")?, state.number("epoch")?);
@@ -333,8 +341,10 @@ impl Total {
         Ok(())
     }
 
-    /// Progress of this member: the last applied entry, the number of parcels with a position in the present view, and
-    /// how many of them the application lacks.
+    /// Returns a tuple that orders members by their progress.
+    ///
+    /// It holds the last applied index, the number of positions assigned in this view, and the number of undelivered
+    /// parcels.
     fn progress(&self) -> (u64, u64, Reverse<usize>) {
         let count = self.stamps.as_ref().map_or(0, Stamps::count);
         (self.consensus.log().applied(), count, Reverse(self.ready.len()))

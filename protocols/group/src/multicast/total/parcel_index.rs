@@ -1,4 +1,7 @@
-//! Received parcels, and parcels with a position in the order.
+//! Tracks which parcels (batches of messages) have been received, and which have been *placed*.
+//!
+//! A parcel is placed when it gets its position in the total order. Each sender's parcels are received and placed in
+//! sequence, so two counters per sender are enough.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -8,9 +11,9 @@ use crate::codec::Malformed;
 use crate::machine::Peer;
 use crate::multicast::parcel::ParcelId;
 
-/// Maximum number of remembered senders. Only senders whose parcels all have a position are forgotten.
+/// Number of senders above which old senders are forgotten. A sender is forgotten only if all its parcels are placed.
 const SENDERS_MAX: usize = 1_024;
-/// Maximum number of parcels without a position in another member's state.
+/// Maximum number of unplaced parcels in a snapshot from another member.
 const WAITING_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
@@ -19,7 +22,7 @@ struct Sender {
     received: u64,
     /// Number of the last parcel with a position.
     placed: u64,
-    /// Number of parcels of all senders with a position by then: the sender that has been silent for longest is
+    /// Total number of placed parcels when this sender's last parcel was placed. The sender with the lowest value is
     /// forgotten first.
     turn: u64,
 }
@@ -28,7 +31,7 @@ struct Sender {
 #[derive(Clone, Debug, Default)]
 pub(super) struct ParcelIndex {
     senders: BTreeMap<Peer, Sender>,
-    /// Parcels in the order of arrival. Some have a position by now.
+    /// Parcels in the order of their arrival. Placed parcels are removed lazily.
     waiting: Vec<ParcelId>,
     /// Approximate number of parcels in `waiting` with a position.
     stale: usize,
@@ -36,7 +39,7 @@ pub(super) struct ParcelIndex {
 }
 
 impl ParcelIndex {
-    /// Notes a received parcel; `false` if known already, or with a position.
+    /// Records a received parcel. Returns `false` if the parcel was already received or placed.
     pub(super) fn on_received(&mut self, parcel: &ParcelId) -> bool {
         let sender = self.sender(&parcel.from);
         if parcel.number <= sender.received {
@@ -50,7 +53,7 @@ impl ParcelIndex {
         is_new
     }
 
-    /// Returns whether the parcel was received, or has a position and so will come.
+    /// Returns whether the parcel was received or placed. A placed parcel is certain to arrive eventually.
     pub(super) fn has(&self, parcel: &ParcelId) -> bool {
         let sender = self.senders.get(&parcel.from);
         sender.is_some_and(|sender| parcel.number <= sender.received.max(sender.placed))
@@ -124,8 +127,8 @@ impl ParcelIndex {
         Ok(parcel_index)
     }
 
-    /// Adapts another member's index to this member: positions are kept, but of the rest only parcels received here
-    /// count.
+    /// Adapts an index from another member's snapshot: keeps its placed parcels, and takes the unplaced parcels from
+    /// `own`.
     pub(super) fn add_waiting_of(&mut self, own: &Self) {
         self.waiting.clear();
         self.senders.values_mut().for_each(|sender| sender.received = sender.placed);

@@ -1,20 +1,23 @@
-//! Assignment of seats to members.
+//! Chooses the voters of a total order. Each voter holds one of a fixed number of *seats*.
 
 use alloc::collections::BTreeSet;
 
 use crate::machine::Peer;
 
-/// Voting members, and the number needed.
+/// The voters, and the number of votes that form a quorum.
 pub(super) type Quorum = (BTreeSet<Peer>, usize);
 
-/// The founders of the group: the first `expect` members, as soon as that many have joined.
+/// Returns the initial voters: the first `expect` live members by name. The set is empty if there are fewer members.
 pub(super) fn founders(live: &BTreeSet<Peer>, expect: usize) -> BTreeSet<Peer> {
     if live.len() < expect { BTreeSet::new() } else { live.iter().take(expect).cloned().collect() }
 }
 
-/// Returns the seats after giving that of a lost member to another that `may` have it, if possible to the same member
-/// after its restart. `None` without a live majority: the change could not be committed, and neither of the two could
-/// vote meanwhile.
+/// Returns the seats after one lost voter has been replaced by a live member.
+///
+/// `may(lost, successor)` decides which replacements are allowed. A new boot of the lost member is preferred.
+///
+/// Returns `None` if no replacement is allowed, or if no majority of the seats is live. Without that majority, the
+/// change could not be committed, and neither the old nor the new holder could vote in the meantime.
 pub(super) fn replace_voter(
     seats: &BTreeSet<Peer>,
     live: &BTreeSet<Peer>,

@@ -1,5 +1,7 @@
-//! The leader numbers parcels in the order of arrival. A parcel arrives after those that its sender had seen, so the
-//! total order is causal too.
+//! The sequencer: the leader appends parcels (batches of messages) to the replicated log as they arrive.
+//!
+//! A sender delivers a parcel only after it is in the log. Anything that the sender sends afterwards comes later in the
+//! log, so the total order is also causal.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -8,11 +10,11 @@ use super::log::{Entry, Log, PARCELS_MAX};
 use super::parcel_index::ParcelIndex;
 use crate::multicast::parcel::ParcelId;
 
-/// The parcels that a leader has to number.
+/// Queue of the parcels that the leader has yet to append to the log.
 #[derive(Debug)]
 pub(super) struct Sequencer {
     pub(super) epoch: u64,
-    /// Parcels that are in the log already and have not been received yet.
+    /// Parcels that an earlier leader has logged but that we have not received yet. They must not be logged twice.
     logged: BTreeSet<ParcelId>,
     next: Vec<ParcelId>,
 }

@@ -1,14 +1,23 @@
-//! The total order by proposed times, as in ISIS: without a leader, as long as all proposers are there.
+//! Total order by proposed timestamps, as in ISIS.
 //!
-//! Every proposer sends its times for received parcels to all members, and all merge them by the same rule. A proposal
-//! is merged when a majority of the seats has it.
+//! The voters hold *seats*, and the live voters are the *proposers*. Each proposer assigns a time to every parcel
+//! (batch of messages) that it receives, and sends this *proposal* to all members. A member uses a proposal only once a
+//! majority of the seats has it. All members merge the proposals by the same rule, so they give each parcel the same
+//! *position* in the order.
 //!
-//! If a proposer is lost, or another one joins, the leader ends the view. A majority of the seats stops: these members
-//! accept no further proposals, and send the leader all that they have. Any proposal that a member has merged is held
-//! by a majority, so also by one of the stopped members. Therefore the leader finds each parcel whose position any
-//! member knows, with its time and with all parcels before it. Parcels with a time from every proposer are settled in
-//! the order of time, and the rest start over in the next view. If the leader fails, the next one does the same, after
-//! making sure that nothing that older leaders wanted to settle can still be committed.
+//! The leader is needed only when the proposers change, which ends the current *view*. Suppose that A leads, and that
+//! the proposer C dies:
+//!
+//! 1. A tells the voters to stop. A stopped member accepts no more proposals, and sends A all the proposals that it
+//!    has.
+//! 2. A waits until a majority has stopped. Every proposal that any member has used is held by a majority, and
+//!    therefore by a stopped member. So A can reconstruct every position that any member has assigned.
+//! 3. A *settles* the view: it orders the parcels that have a time from every proposer, and writes that order into the
+//!    replicated log, together with the next view.
+//! 4. The remaining parcels get new proposals in the next view.
+//!
+//! If A fails, the next leader repeats these steps. It first commits an entry of its own epoch, so that an uncommitted
+//! settlement by A can no longer take effect.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec;
@@ -30,14 +39,14 @@ use crate::votes::AHEAD_MAX;
 
 /// Minimum time between two messages with new proposals, so that many proposals share a message.
 const PACE: Duration = Duration::from_millis(2);
-/// Time to wait for the next parcel before asking other members.
+/// Time without progress after which we request missing proposals from the other members.
 const RETRY: Duration = Duration::from_millis(50);
 /// Maximum number of new proposals in a message to all, which has to fit into a datagram.
 const NEWS_MAX: usize = 128;
 /// Maximum number of proposals in a message with missing proposals.
 const PARTS_MAX: usize = 1_024;
 
-/// Progress of another member by its reports: see [`StampReport`].
+/// Progress of another member, copied from its latest [`StampReport`].
 #[derive(Debug)]
 struct PeerProgress {
     is_live: bool,
@@ -50,9 +59,9 @@ struct PeerProgress {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
     Running,
-    /// This member ends the view, as the leader of that epoch.
+    /// This member is the leader of the given epoch, and is collecting proposals in order to end the view.
     Ending(u64),
-    /// This member has stopped for the leader of that epoch.
+    /// This member has stopped at the request of the given epoch's leader.
     Ended(u64),
 }
 
@@ -60,7 +69,7 @@ enum Phase {
 pub(super) struct Stamps {
     own: Peer,
     live: BTreeSet<Peer>,
-    /// Present view, with the members that had a seat at its beginning.
+    /// Id of the current view. `seats` holds the voters at the start of that view.
     view: ViewId,
     seats: BTreeSet<Peer>,
     merge: Merge,
@@ -68,14 +77,14 @@ pub(super) struct Stamps {
     others: BTreeMap<Peer, PeerProgress>,
     /// The latest time that this member has seen.
     clock: u64,
-    /// Parcels without a proposed time of this member.
+    /// Parcels for which this member has not proposed a time yet.
     backlog: VecDeque<ParcelId>,
-    /// Whether the other members no longer keep the proposals missing here.
+    /// True if we lack proposals that the other members have already dropped, so that we need a snapshot.
     is_behind: bool,
-    /// Number of proposals of each proposer in the last report to the others, and its time.
+    /// For each proposer, the number of proposals that our last report announced.
     reported: Vec<u64>,
     reported_at: Option<Instant>,
-    /// Time at which this member asks the others for the next parcel. Reset after each parcel.
+    /// Time at which we request missing proposals. The timer restarts whenever a parcel gets its position.
     ask_at: Option<Instant>,
     messages: VecDeque<(Peer, Bytes)>,
 }
@@ -111,11 +120,13 @@ impl Stamps {
 
     // ── Views ───────────────────────────────────────────────────────────────────────────────────
 
-    /// Settled parcels without a position here; `None` if earlier parcels are missing.
+    /// Returns the parcels that the entry `next` settles and that have no position here yet.
+    ///
+    /// Returns `None` if we have not reached the first of the settled parcels.
     pub(super) fn rest<'a>(&mut self, next: &'a View) -> Option<&'a [ParcelId]> {
         let known = self.count().checked_sub(next.before);
         self.is_behind |= known.is_none();
-        // No member has got further than the settled parcels.
+        // No member can have ordered more parcels than the leader has settled, so `known` is within the list.
         next.settled.get(usize::try_from(known?).ok()?..)
     }
 
@@ -151,19 +162,21 @@ impl Stamps {
         }
     }
 
-    /// Returns whether the view has to end: other members are to propose times, or some have stopped.
+    /// Returns whether the view must end, because the proposers have changed or some member has already stopped.
     pub(super) fn is_over(&self, proposers: &BTreeSet<Peer>) -> bool {
         let has_ended = self.others.values().any(|other| other.ended > 0);
         has_ended || self.phase != Phase::Running || !self.merge.proposers().iter().eq(proposers)
     }
 
-    /// Returns whether this is the view that an entry has begun.
+    /// Returns whether `view` is the current view.
     pub(super) fn is_in(&self, view: ViewId) -> bool {
         self.view == view
     }
 
-    /// Ends the view as the leader of an epoch. Once all is known, returns the settled parcels, and the number of
-    /// parcels before them in the view.
+    /// Starts or continues to end the view, as the leader of `epoch`.
+    ///
+    /// Returns `None` until a majority has stopped and sent its proposals. Then returns the number of the view's
+    /// earlier parcels, and the settled parcels that follow them.
     pub(super) fn settle(
         &mut self,
         epoch: u64,
@@ -187,7 +200,7 @@ impl Stamps {
             return None;
         }
         let (before, settled) = self.merge.settle(parcel_index);
-        // Missing parcels will come: all proposers have them.
+        // Wait until we have all settled parcels. They will arrive, because every proposer has received them.
         if !settled.iter().all(|parcel| parcel_index.has(parcel)) {
             return None;
         }
@@ -195,8 +208,8 @@ impl Stamps {
         Some((before, settled))
     }
 
-    /// Sets the epoch in which this member leads, if any. A former leader that was ending the view has stopped like the
-    /// rest.
+    /// Sets the epoch in which this member leads, if any. If it loses leadership while ending the view, it stays
+    /// stopped.
     pub(super) fn set_leading(&mut self, leading: Option<u64>) {
         if let Phase::Ending(epoch) = self.phase
             && leading != Some(epoch)
@@ -251,8 +264,9 @@ impl Stamps {
         next
     }
 
-    /// Drops proposals known to all members. Only proposers keep proposals for members without a seat, and only while
-    /// there is room.
+    /// Drops the proposals that all live voters have.
+    ///
+    /// A proposer also retains proposals for members without a seat, as long as it has room.
     fn cut(&mut self, parcel_index: &ParcelIndex) {
         let mut had = self.merge.have();
         let waits_for_all = self.own_index().is_some() && !self.merge.is_full();
@@ -293,7 +307,7 @@ impl Stamps {
         self.messages.push_back((to.clone(), self.encode_report(kind, parts)));
     }
 
-    /// Asks the members with a seat for their proposals, or to end the view.
+    /// Sends a request of the given kind to all live voters: either for missing proposals, or to end the view.
     fn ask_all(&mut self, kind: ReportKind) {
         let is_asked = |peer: &&Peer| self.others.get(*peer).is_some_and(|other| other.is_live);
         for peer in self.seats.iter().filter(is_asked).cloned().collect::<Vec<_>>() {
@@ -306,7 +320,8 @@ impl Stamps {
             && (self.phase != Phase::Running || parcel_index.waiting().next().is_some())
     }
 
-    /// Time from which on new proposals may be sent. No member waits for proposals of one without a seat.
+    /// Returns the earliest time of our next report. A member without a seat reports less often, since nobody waits for
+    /// it.
     fn free_at(&self) -> Option<Instant> {
         let pace = if self.seats.contains(&self.own) { PACE } else { RETRY };
         self.reported_at.map(|at| at + pace)
@@ -318,7 +333,7 @@ impl Stamps {
         news.into_iter().chain(ask).min()
     }
 
-    /// Sends all due messages. Call this after everything else.
+    /// Queues all messages that are due. Call this last after each input, so that the messages include all changes.
     pub(super) fn send_due(&mut self, now: Instant, parcel_index: &ParcelIndex) {
         self.cut(parcel_index);
         self.propose(parcel_index);
@@ -348,7 +363,8 @@ impl Stamps {
         }
     }
 
-    /// Handles a report of another member about its progress. A request to end the view must be the leader's.
+    /// Handles another member's report. The caller must have checked that a request to end the view has a current
+    /// epoch.
     pub(super) fn on_report(&mut self, now: Instant, from: &Peer, report: StampReport) {
         let Some(other) = self.others.get_mut(from) else { return };
         let times = report.parts.iter().filter_map(|part| part.stamps.last());
@@ -367,7 +383,8 @@ impl Stamps {
                 is_gap |= !self.merge.extend(part.proposer, part.first, part.stamps);
             }
         }
-        // A message to a single member begins where its proposals end, or at the oldest kept proposal.
+        // A report for us alone starts where our proposals end. If it leaves a gap, the sender has dropped proposals
+        // that we need.
         if report.kind != ReportKind::News && (is_gap || self.merge.have() != before) {
             self.is_behind = is_gap;
         }
@@ -386,7 +403,8 @@ impl Stamps {
         }
     }
 
-    /// Asks a stopped member for all its proposals, possibly in several messages: the leader needs them to end a view.
+    /// Requests more proposals from a stopped member if it has some that we lack. The leader needs them all to end the
+    /// view.
     fn ask_for_rest(&mut self, from: &Peer) {
         let Phase::Ending(epoch) = self.phase else { return };
         if self.is_behind {
@@ -411,7 +429,7 @@ impl Stamps {
         Ok((reader.number("time")?, Merge::read(reader)?))
     }
 
-    /// Continues from another member's state of a view.
+    /// Loads the state of a view from another member's snapshot.
     pub(super) fn restore(
         &mut self,
         view: ViewId,
@@ -423,7 +441,7 @@ impl Stamps {
         if self.view == view {
             merge.add_streams_of(&self.merge);
             if matches!(phase, Phase::Ended(_)) {
-                // A stopped member must not have more proposals than reported.
+                // A stopped member must not gain proposals beyond those that it has reported to the leader.
                 merge.forget_behind(&self.merge.have());
             }
         }

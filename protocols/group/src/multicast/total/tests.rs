@@ -1,4 +1,4 @@
-//! What peers may say, however wrong, does no harm to the process.
+//! Tests that corrupt messages and snapshots from peers cannot crash the total order.
 
 use std::vec::Vec;
 
@@ -11,7 +11,7 @@ fn peer(index: u8) -> Peer {
     Peer { name: NodeName::new([b'a' + index]).unwrap(), epoch: BootEpoch(1) }
 }
 
-/// Lets three members agree on some parcels, and hands each message to `also` as well.
+/// Runs three members until they have ordered some parcels. Passes a copy of each message to `also`.
 fn talk(way: Way, mut also: impl FnMut(Instant, &Peer, &[u8])) -> Vec<Total> {
     let live: BTreeSet<Peer> = (0..3).map(peer).collect();
     let start = Instant::from_micros(0);
@@ -45,7 +45,7 @@ fn talk(way: Way, mut also: impl FnMut(Instant, &Peer, &[u8])) -> Vec<Total> {
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(40))]
-    /// A fourth member hears all, with some bytes changed.
+    /// A fourth member receives all messages, some of them with a corrupted byte.
     #[test]
     fn nonsense_does_no_harm(
         changes in proptest::collection::vec((any::<prop::sample::Index>(), any::<u8>(), 0_u8..4), 50),

@@ -1,4 +1,6 @@
-//! Compact encoding of many peers: each peer is written once, and then named by its index.
+//! Compact encoding for messages that mention the same peers many times.
+//!
+//! A message starts with a table of its peers, and the body refers to each peer by its index in that table.
 
 use alloc::vec::Vec;
 
@@ -6,7 +8,7 @@ use crate::codec::{Malformed, Reader, Write as _};
 use crate::machine::Peer;
 use crate::multicast::parcel::{NUMBER_MAX, ParcelId};
 
-/// Maximum number of members with a seat.
+/// Maximum number of voters.
 pub(super) const SEATS_MAX: usize = 1_024;
 /// Maximum number of peers in a message.
 const PEERS_MAX: usize = 1 << 16;
@@ -49,7 +51,7 @@ impl PeerWriter {
         peers.for_each(|peer| self.peer(peer));
     }
 
-    /// Writes parcels in their order. A run of a sender takes no more room than a single parcel.
+    /// Writes a list of parcel ids. Consecutive parcels of one sender are encoded as a single range.
     pub(super) fn parcels<'a>(&mut self, parcels: impl Iterator<Item = &'a ParcelId>) {
         let mut runs: Vec<(&ParcelId, u64)> = Vec::new();
         for parcel in parcels {
@@ -70,7 +72,7 @@ impl PeerWriter {
         }
     }
 
-    /// The body in any other form.
+    /// Returns the buffer, for values that have their own encoder.
     pub(super) const fn body(&mut self) -> &mut Vec<u8> {
         &mut self.body
     }
@@ -107,7 +109,7 @@ impl<'a, 'b> PeerReader<'a, 'b> {
         if number <= NUMBER_MAX { Ok(number) } else { Err(Malformed(what)) }
     }
 
-    /// Reads a distance, and returns the number that lies so far above `base`.
+    /// Reads a difference, and returns its sum with `base`.
     pub(super) fn sum(&mut self, base: u64, what: &'static str) -> Result<u64, Malformed> {
         let sum = base.checked_add(self.number(what)?);
         sum.filter(|sum| *sum <= NUMBER_MAX).ok_or(Malformed(what))
@@ -126,7 +128,7 @@ impl<'a, 'b> PeerReader<'a, 'b> {
         (0..self.count(SEATS_MAX, "peers")?).map(|_| self.peer()).collect()
     }
 
-    /// At most `max` parcels.
+    /// Reads a list of at most `max` parcel ids.
     pub(super) fn parcels(&mut self, max: usize) -> Result<Vec<ParcelId>, Malformed> {
         let mut parcels = Vec::new();
         for _ in 0..self.count(max, "parcels")? {
