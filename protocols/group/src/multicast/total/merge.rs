@@ -314,7 +314,7 @@ mod tests {
         proptest::collection::vec(stamps, 3)
     }
 
-    /// Returns an empty index, in which no parcel counts as placed.
+    /// Merges each stream up to its index in `ends`. The parcel index stays empty, so no parcel is skipped as placed.
     fn merged(streams: &[Vec<Stamp>], ends: &[usize]) -> (Merge, Vec<ParcelId>) {
         let mut merge = Merge::new(&(0..3).map(peer).collect());
         for (proposer, (stream, end)) in streams.iter().zip(ends).enumerate() {
