@@ -67,7 +67,6 @@ NOT_RUN = [
     ("docs/hacking.md", r"^lab/mutants/", "changes the sources, and builds the core dozens of times"),
     ("docs/hacking.md", r"suite.py", "needs a checkout of Valkey"),
     ("docs/hacking.md", r"^cargo bench", "a benchmark: minutes of an idle machine"),
-    ("docs/how-to/multicast.md", r"^cargo bench", "a benchmark: minutes of an idle machine"),
 ]
 
 
@@ -334,7 +333,7 @@ def elections(m):
     m.type("how-to/elections.md#start-an-election", shows={"kv-demo leader": "epoch"})
     m.stop()
     m.start("kv-demo node --name ada")
-    m.type("how-to/elections.md#leader-election", shows={"leader": "ada"})
+    m.type("how-to/elections.md#ask-who-leads", shows={"leader": "ada"})
 
 
 @walk
@@ -373,7 +372,7 @@ def serf(m):
 
 @walk
 def chat(m):
-    ann, bob, job = [it for it in section("how-to/multicast.md#ordered-multicast") if "--cell" not in it.text]
+    ann, bob, job = [it for it in section("how-to/multicast.md") if "--cell" not in it.text]
     port = re.search(r"--join \S+:(\d+)", m.type([ann], shows={"ann": r"--join \S+:\d+"}))[1]
     m.type([bob], shows={"bob": "ann"}, replace={"PORT": port})
     m.write_script("job", "echo done")
