@@ -66,10 +66,10 @@ impl Cell {
         self.bytes_since_disk_snapshot += consensus::size(entry);
         self.on_marker(&entry.data);
         if let Some((change, context)) = self.consensus.apply_change(entry)? {
-            // Changes often come in pairs: after a dead server is removed, the replacement gets the vote at once.
+            // Check again at once: after a dead voter is removed, its replacement is usually waiting for promotion.
             self.check_members_at = self.now;
             self.roster.apply(change, &context);
-            // Saved at once: otherwise a restarted server would ask removed servers for votes.
+            // Persist the commit index now. Otherwise this server could restart and request votes from removed servers.
             self.save(storage::hard_state(self.consensus.hard_state()), AfterSave::Nothing);
         } else if entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
             let entry = Entry::decode(&entry.data)?;

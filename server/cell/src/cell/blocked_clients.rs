@@ -1,8 +1,10 @@
-//! The leader's queue of blocked clients of all servers: their blocking Redis commands have found nothing yet. A write
-//! to an awaited key executes the commands again, starting with the longest wait.
+//! The leader's queue of blocked Redis clients, for the whole cell.
 //!
-//! The queue is not replicated. After an election, each server sends the blocked clients and their waiting times to the
-//! new leader.
+//! A client is blocked when a command such as `BLPOP` finds nothing. When another command writes to the awaited key,
+//! the leader executes the blocked commands again, starting with the client that has waited longest.
+//!
+//! The queue is not replicated. After an election, each server tells the new leader which of its clients are blocked
+//! and how long they have waited.
 
 use core::cmp::Reverse;
 use core::ops::Bound::{Excluded, Unbounded};
@@ -19,23 +21,26 @@ use crate::command::{
 };
 use crate::consensus::ServerId;
 
-/// Maximum number of blocked clients, and maximum total size of the commands in bytes.
+/// Maximum number of blocked clients.
 const CLIENTS_MAX: usize = 100_000;
+/// Maximum estimated memory in bytes for all blocked commands.
 const BYTES_MAX: usize = 128 << 20;
-/// Estimated memory per key of a blocking command, in addition to the words of the command.
+/// Estimated overhead in bytes for each blocked command, and for each of its keys.
 const KEY_BYTES: usize = 256;
-/// Maximum number of clients unblocked together with a batch: the replies must fit into the same log entry.
+/// Maximum number of clients that one batch of commands unblocks. Their replies must fit into the batch's log entry.
 const UNBLOCKED_MAX: usize = 512;
+/// Maximum total size in bytes of those replies.
 const UNBLOCKED_BYTES_MAX: usize = 64 << 10;
 
-/// Start of the wait in microseconds of the leader's clock (negative if before the clock's start), then order of
-/// arrival.
+/// Sort key of the queue: the time at which the client began to wait, then a counter that breaks ties.
+///
+/// The time is in microseconds on the leader's clock. It is negative if the wait began before that clock started.
 type QueuePosition = (i64, u64);
 
 /// A client in the queue.
 #[derive(Clone, Debug)]
 pub(super) struct BlockedClient {
-    /// Server of the client's connection.
+    /// The server to which the client is connected.
     pub(super) server: ServerId,
     pub(super) ticket: Ticket,
     pub(super) batch: Arc<Batch>,
@@ -55,8 +60,10 @@ pub(super) struct Unblocked {
     pub(super) has_changed: bool,
 }
 
-/// Group of clients that wait for the same thing in a key. If the first client of a group finds nothing, neither do the
-/// others: so the cost of adding an element is independent of the number of waiting clients.
+/// Groups the clients that wait for the same kind of item in a key.
+///
+/// Once the key has nothing left for a group, the rest of the group is skipped. So the cost of adding an element does
+/// not depend on the number of waiting clients.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct WaitKind {
     db: u8,
@@ -73,14 +80,15 @@ pub(super) struct BlockedClients {
     /// Number of waiting clients per server, by database and key.
     counts: BTreeMap<(u8, Bytes), BTreeMap<ServerId, usize>>,
     deadlines: BTreeSet<(Instant, QueuePosition)>,
-    /// Awaited keys that were written, in order, and not yet checked for waiting clients.
+    /// Awaited keys that have been written, and whose clients have not been retried yet. Oldest write first.
     written_keys: VecDeque<(u8, Bytes)>,
     arrivals: u64,
     bytes: usize,
 }
 
 impl BlockedClient {
-    /// Returns `None` if a command with this reply does not block, or has timed out.
+    /// Creates a queue entry for a command that returned `reply`. Returns `None` if the command found something, is not
+    /// a blocking command, or has already timed out.
     pub(super) fn new(
         now: Instant,
         server: ServerId,
@@ -198,8 +206,8 @@ impl BlockedClients {
         Some(client)
     }
 
-    /// Removes the clients of an unreachable server: an element taken for a client that is gone would be lost. A server
-    /// that is still alive sends its clients again.
+    /// Removes all clients of an unreachable server, because an element popped for a dead client would be lost. If the
+    /// server is still alive, it retransmits its clients' commands.
     pub(super) fn remove_server(&mut self, server: ServerId) {
         let ids = self.clients.values().filter(|client| client.server == server);
         let ids: Vec<RequestId> = ids.map(BlockedClient::id).collect();
@@ -224,7 +232,7 @@ impl BlockedClients {
 
     // ── Writes to keys ───────────────────────────────────────────────────────────────────────────
 
-    /// Adds awaited keys to `written_keys`.
+    /// Adds each key that `writes` touch to `written_keys`, if a client waits for that key.
     fn note_writes(&mut self, writes: &[Write]) {
         for write in writes {
             match write {
@@ -251,8 +259,9 @@ impl BlockedClients {
         !self.written_keys.is_empty()
     }
 
-    /// Executes the commands of clients that may find something in the writes of `ctx`, beginning with the write at
-    /// index `from`. Stops at the limits above; the next call continues.
+    /// Retries the blocked commands whose keys are touched by `ctx.writes[from..]`.
+    ///
+    /// Stops early at `UNBLOCKED_MAX` clients or `UNBLOCKED_BYTES_MAX` bytes of replies. The next call continues there.
     pub(super) fn serve(
         &mut self,
         unblocked: &mut Vec<Unblocked>,

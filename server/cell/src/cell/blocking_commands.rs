@@ -1,6 +1,7 @@
-//! Blocking Redis commands of this server's clients, until the leader has replied. The leader keeps the clients in
-//! [`BlockedClients`](super::blocked_clients::BlockedClients). Commands are sent again from time to time, as messages,
-//! or the leader's queue, may be lost.
+//! Blocking Redis commands, such as `BLPOP`, that this server has forwarded to the leader for its own clients.
+//!
+//! The leader queues the clients in [`BlockedClients`](super::blocked_clients::BlockedClients). This server retransmits
+//! each command until it gets a reply, because a message may be lost and a new leader starts with an empty queue.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,8 +19,10 @@ const COMMANDS_MAX: usize = 16_384;
 const RESEND_AFTER: Duration = Duration::from_millis(500);
 /// Interval of retransmission once the leader has confirmed that the client is blocked.
 const CONFIRM_EVERY: Duration = Duration::from_secs(5);
-/// Maximum distance of request numbers with the same client ID. Small, as a command may block forever: until then, the
-/// state machine stores the replies to all later requests with the same client ID.
+/// Maximum span of outstanding request numbers under one client ID.
+///
+/// The state machine keeps the replies to all requests after a client ID's oldest outstanding request. A command may
+/// block forever, so the window is small.
 const WINDOW: u64 = 8;
 
 #[derive(Debug)]
@@ -47,7 +50,7 @@ struct BlockingCommand {
 }
 
 impl BlockingCommands {
-    /// Starts numbering at the client ID `first_client`. The following IDs must be unused elsewhere.
+    /// Creates an empty set whose requests use client IDs from `first_client` upwards. Nothing else may use those IDs.
     pub(super) const fn new(first_client: u128) -> Self {
         Self {
             numbers: RequestNumbers::new(first_client, WINDOW),
@@ -99,8 +102,9 @@ impl BlockingCommands {
         true
     }
 
-    /// Asks the leader to unblock a client; the leader decides whether the client has found something before. Returns
-    /// `false` if the client is not blocked, or was already to be unblocked.
+    /// Asks the leader to unblock a client. The client may still get an element, if the leader served it first.
+    ///
+    /// Returns `false` if the client is not blocked, or if this was already requested.
     pub(super) fn unblock(&mut self, now: Instant, client: u64, end: End) -> bool {
         let Some(&id) = self.by_client.get(&client) else { return false };
         let Some(blocked) =
@@ -165,9 +169,10 @@ impl BlockingCommands {
         }
     }
 
-    /// Handles a leader's reply: returns the caller to answer. As with
-    /// [`PendingWrites::settle_batch`](super::writes::PendingWrites::settle_batch), only the leader of the newest term
-    /// counts.
+    /// Handles the reply from the leader of `term`, and returns the caller to answer.
+    ///
+    /// Ignores the reply if the command has since been sent to a newer leader, for the reason given at
+    /// [`PendingWrites::settle_batch`](super::writes::PendingWrites::settle_batch).
     pub(super) fn settle(&mut self, term: u64, id: RequestId) -> Option<Caller> {
         let is_current = self.commands.get(&id).is_some_and(|command| command.term == term);
         is_current.then(|| self.remove(id)).flatten()

@@ -4,12 +4,13 @@
 //! A is rolled back to the snapshot. Raft alone would let A elect itself, grant locks that are already held, and then
 //! force its log onto B and C.
 //!
-//! So a sole voter asks every server of its cell that gossip shows for that server's last committed entry. It leads only
-//! if its own log has all those entries. If B reports an entry that A lacks, A records a loss and waits until the others
-//! restore it. If A was cut off and has already committed entries of its own, A stops, because the majority's log counts.
+//! To prevent this, a sole voter first requests the last committed entry from every live server of its cell. It becomes
+//! leader only if its own log has all those entries. If B reports an entry that A lacks, A records that it has lost
+//! entries, and waits for B and C to restore them. If A was partitioned and has already committed entries of its own,
+//! A exits, because the majority's log takes precedence.
 //!
-//! Until a server has answered in this way, a sole voter sends it no entries, and no leader admits it to the cell. A
-//! healthy server therefore never receives the log of a fork, and never has to give up its own.
+//! A server whose report matches our log is *cleared*. A sole voter sends entries only to cleared servers, and a leader
+//! admits only cleared servers to the cell. A healthy server therefore never receives a forked log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,10 +23,11 @@ use super::{Cell, TICK};
 use crate::consensus::{CONTRADICTS, LogRelation, ServerId};
 use crate::form::form;
 
-/// Number of ticks after which a question is repeated, as messages may be lost.
+/// Number of ticks after which a request for a report is retransmitted.
 const ASK_AGAIN_TICKS: u32 = 5;
-/// Number of successive reports of a rival majority after which a sole voter stops. They span three seconds, and a leader
-/// that has merely been deposed steps down within one.
+/// Number of consecutive reports of another leader after which a sole voter exits.
+///
+/// That many reports take three seconds. A leader that was merely deposed would step down within one second.
 const RIVAL_REPORTS_MAX: usize = 12;
 
 /// A server's report on its log and its leader, from which the receiver can detect a fork.
@@ -47,14 +49,14 @@ form!(
     }
 );
 
-/// The results of this server's questions. They concern only servers that gossip shows alive.
+/// The results of the log reports that this server has received. Servers that gossip reports as dead are dropped.
 #[derive(Debug)]
 pub(super) struct ForkCheck {
     /// Servers that have committed nothing that this server lacks.
     cleared: BTreeSet<ServerId>,
     /// Servers whose committed entries this server does not have.
     forked: BTreeSet<ServerId>,
-    /// For each server, the number of successive reports in which it followed the leader of a rival majority.
+    /// For each server, the number of consecutive reports in which it followed another leader with several voters.
     rival_reports: BTreeMap<ServerId, usize>,
     ask_at: Instant,
 }
@@ -71,8 +73,9 @@ impl ForkCheck {
 }
 
 impl Cell {
-    /// Names of live servers of this cell whose committed entries this leader does not have. The leader does not admit
-    /// them, so an operator has to look at them.
+    /// Returns the names of live servers of this cell that have committed entries which this leader lacks.
+    ///
+    /// The leader does not admit these servers, so an operator must intervene.
     #[must_use]
     pub fn forked_servers(&self) -> Vec<Bytes> {
         self.discovered_names(self.forks.forked.iter().filter(|_| self.leads()))
@@ -110,11 +113,11 @@ impl Cell {
             .collect()
     }
 
-    /// Asks the servers that are not cleared yet for their logs.
+    /// Requests a log report from each server that is not cleared yet.
     pub(super) fn ask_for_log_reports(&mut self) {
         let roster = &self.roster;
         self.forks.cleared.retain(|&server| roster.is_alive(server));
-        // A newcomer stays cleared when it begins to announce the cell, as it has its log from this cell's leader.
+        // Clear servers that have no cell yet. They stay cleared after joining, because our leader supplies their log.
         let newcomers =
             roster.discovered.iter().filter(|(_, info)| info.is_alive && info.cell.is_none());
         self.forks.cleared.extend(newcomers.map(|(&server, _)| server));
@@ -139,7 +142,7 @@ impl Cell {
         }
     }
 
-    /// Answers a question. The question has a report, too, from which a sole voter may learn that it is wrong.
+    /// Answers a request for a log report, and checks the sender's own report, which came with the request.
     pub(super) fn on_log_question(&mut self, from: ServerId, report: LogReport) {
         self.send_to_cell(from, MessageBody::Log(self.log_report(from)));
         self.check_sole_voter(from, report.committed);
@@ -156,7 +159,7 @@ impl Cell {
             self.forks.forked.remove(&from);
             self.forks.cleared.insert(from);
         }
-        // Compacted entries cannot be compared, so a long fork shows only in the majority that goes on beside it.
+        // Compacted entries cannot be compared. The only sign of an old fork is that a majority follows another leader.
         let is_rival = report.has_other_leader
             && report.has_several_voters
             && self.leads()
@@ -168,8 +171,10 @@ impl Cell {
         }
     }
 
-    /// Compares a sole voter's log with an entry that another server has committed. Nothing can be committed without a
-    /// sole voter, so an entry that it does not have proves that its disk is an old copy.
+    /// Checks a sole voter's log against an entry that another server has committed.
+    ///
+    /// If this server really is the sole voter, nothing can be committed without it. So a missing entry proves that
+    /// this server's disk is an old copy.
     pub(super) fn check_sole_voter(&mut self, from: ServerId, committed: (u64, u64)) {
         if !self.is_only_voter() || !self.has_applied_all() {
             return;
@@ -186,7 +191,7 @@ impl Cell {
         }
     }
 
-    /// Stops this server, because `other` has committed an entry that this server's log cannot have.
+    /// Stops this server, because its log conflicts with an entry that `other` has committed.
     fn stop_as_fork(&mut self, other: ServerId, committed: (u64, u64)) {
         self.consensus.note_divergence(other, committed);
         self.failure = Some(CONTRADICTS);

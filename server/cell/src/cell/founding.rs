@@ -1,9 +1,11 @@
-//! Foundation of a new cell by servers that were started with the same `expect`. At most one cell can result.
+//! Bootstrap of a new cell by servers that were started with the same `expect` setting.
 //!
-//! The server with the lowest ID invites the others. A server that accepts belongs to that cell, and accepts no other
-//! invitation until the founder withdraws or another cell has started. The founder starts the cell when enough servers
-//! have accepted. So if two founders see different servers, at most one of them succeeds, provided that `expect` is a
-//! majority of all servers.
+//! Suppose that A, B and C start with `expect` 3. A has the lowest ID, so A becomes the *founder* and invites B and C.
+//! Each of them records the invitation on disk and accepts. It accepts no other invitation until A withdraws or another
+//! cell has started. When `expect` servers, A included, have agreed, A creates the log.
+//!
+//! Two servers with different views of the cluster may both become founders. At most one of them can collect enough
+//! acceptances, provided that `expect` is a majority of all servers.
 //!
 //! No server bootstraps a cell while another cell is visible. If two cells discover each other after both have started,
 //! [`other_cells`](Cell::other_cells) reports the split brain.
@@ -52,8 +54,8 @@ impl Founding {
         Self { cell, accepted: BTreeSet::new(), invite_at: Instant::ZERO }
     }
 
-    /// Returns whether this server should bootstrap the cell: no cell exists, enough servers are free, and none of
-    /// them has a lower ID.
+    /// Returns whether this server should become the founder. That requires that no cell is visible, that enough live
+    /// servers have the same `expect`, and that this server has the lowest ID among them.
     pub(super) fn is_for(
         me: ServerId,
         expect: usize,
@@ -104,8 +106,8 @@ impl Cell {
     pub(super) fn progress_founding(&mut self) {
         let Settings { id: me, expect, .. } = self.settings;
         if let Some(JoinedCell { cell, founder }) = self.joined {
-            // Accepts again, as the founder may have restarted and would then withdraw. But not before the acceptance
-            // is on disk.
+            // Repeat the acceptance, so that a founder that has restarted can answer with a withdrawal. The acceptance
+            // must be on disk before it is sent.
             let is_unsaved = |save: &PendingSave| matches!(save.after, AfterSave::Accept(_));
             if !self.saves.pending.iter().any(is_unsaved) {
                 self.send(founder, cell, MessageBody::Accept);
@@ -129,12 +131,12 @@ impl Cell {
             FoundingStep::Bootstrap(members) => {
                 self.bootstrap(JoinedCell { cell, founder: me }, &members);
             }
-            // Servers that have accepted learn of the withdrawal when they accept again.
+            // Servers that have accepted keep repeating their acceptance, and get a withdrawal in reply.
             FoundingStep::GiveUp => self.founding = None,
         }
     }
 
-    /// Returns an ID that no other cell has, and no earlier attempt of this server.
+    /// Generates a cell ID that differs from those of other cells and of this server's earlier attempts.
     fn draw_cell_id(&self) -> u128 {
         seed_half(self.settings.seed, 16) ^ u128::from(self.now.as_micros())
     }
@@ -152,7 +154,7 @@ impl Cell {
         self.applied = log.newest_snapshot().get_metadata().index;
         self.consensus =
             Consensus::bootstrap(self.settings.id, log, self.settings.seed, &self.roster.names);
-        // Confirmations of earlier disk writes do not concern the new log.
+        // Disk writes that are still in progress belong to the old Raft instance, so ignore their completion.
         self.saves.pending.iter_mut().for_each(|save| save.after = AfterSave::Nothing);
         self.save(save, AfterSave::Raft(0));
     }
@@ -164,7 +166,7 @@ impl Cell {
         }
         match self.joined {
             Some(joined) if joined.founder != founder || joined == invitation => {}
-            // Of two founders, the one with the lower ID continues.
+            // If two founders invite each other, the founder with the lower ID wins.
             None if self.founding.is_some() && self.settings.id < founder => {}
             _ => self.join_cell(Some(invitation)),
         }
@@ -178,8 +180,10 @@ impl Cell {
         }
     }
 
-    /// Returns whether a message belongs to this server's cell. A server without a cell joins that of the message:
-    /// another cell whose invitation it has accepted can no longer start, as `expect` is a majority of all servers.
+    /// Returns whether to accept a message from `cell`. A server that has no log yet joins that cell.
+    ///
+    /// This is safe even if the server has accepted another invitation. `expect` is a majority of all servers, so the
+    /// other founder can no longer succeed.
     pub(super) fn accepts_cell(&mut self, cell: u128, from: ServerId) -> bool {
         let is_mine = self.joined.is_some_and(|joined| joined.cell == cell);
         let is_free = !is_mine && !self.has_received_log();
@@ -189,8 +193,8 @@ impl Cell {
         is_mine || is_free
     }
 
-    /// Returns whether this server has the start of a cell's log, or has received it and will process it next. An old
-    /// invitation that arrives at the same time must not change the cell.
+    /// Returns whether this server has received the start of a cell's log, even if it has not processed it yet. From
+    /// then on, a delayed invitation must not move the server to another cell.
     pub(super) fn has_received_log(&self) -> bool {
         self.serves_cell() || self.consensus.has_received_voters()
     }

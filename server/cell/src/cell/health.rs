@@ -1,32 +1,36 @@
-//! The health of a server: the one definition behind `/readyz`, autopilot, `cell status`, the page, the metrics, a
-//! node's choice of server, changes of the voters and the leader's decision to hand over.
+//! The definition of a healthy server.
 //!
-//! Each server judges itself, and announces the result by gossip. The leader also sees who responds and who keeps up
-//! with the log. The leader sees that sooner than gossip could report it, so it relies on announcements only for disks.
+//! Everything that reports health uses this module: `/readyz`, autopilot, `cell status`, the status page and the
+//! metrics. So do the decisions which server a node connects to, which servers vote, and when a leader steps aside.
+//!
+//! Each server determines its own health and announces it by gossip. The leader uses these announcements only to learn
+//! about disk problems. Raft's messages tell the leader sooner whether a follower responds and keeps up with the log.
 
 use core::time::Duration;
 
 use super::Cell;
 use crate::consensus::ServerId;
 
-/// Silence of the leader after which a server counts as leaderless. Raft alone would not say so: a learner never starts
-/// an election, and neither does a follower that waits for its disk.
+/// Time without a message from the leader after which a server reports that it has no leader.
+///
+/// Raft forgets a leader only when an election starts. A learner never starts an election, and neither does a follower
+/// that is waiting for its disk.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(1);
 
-/// The health of a server. If a server has several problems, the first one in this list counts.
+/// The health of a server. A server with several problems reports the variant that is listed first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Health {
-    /// The disk has no room, so the server acknowledges no writes.
+    /// The disk is full, so the server acknowledges no writes.
     DiskFull,
     /// A write has waited for the disk for two seconds or more.
     DiskStalled,
-    /// The disk has lost acknowledged entries. The server votes once a leader has restored them.
+    /// The disk has lost acknowledged entries. The server votes again once a leader has restored them.
     Restoring,
-    /// The server does not respond. Only other servers can say this.
+    /// The server does not respond. A server never reports this state for itself.
     Unreachable,
-    /// The server hears no leader.
+    /// The server has not heard from a leader recently.
     NoLeader,
-    /// The server lacks entries that the cell committed before its start, or more than two seconds ago.
+    /// The server lacks entries that were committed before it started, or more than two seconds ago.
     CatchingUp,
     /// The server can persist entries, hears a leader, and keeps up with the log.
     Healthy,
@@ -64,7 +68,7 @@ impl Health {
         Self::ALL.into_iter().find(|health| health.name() == name)
     }
 
-    /// Describes the problem as the predicate of a sentence about a server. `None` for a healthy server.
+    /// Returns a description to put after the server's name, such as "has a full disk". `None` for a healthy server.
     #[must_use]
     pub const fn problem(self) -> Option<&'static str> {
         Some(match self {
@@ -78,7 +82,7 @@ impl Health {
         })
     }
 
-    /// Returns whether the server's disk accepts writes, as far as this state tells.
+    /// Returns `false` for the states in which the disk does not complete writes.
     pub(super) const fn can_persist(self) -> bool {
         !matches!(self, Self::DiskFull | Self::DiskStalled)
     }
@@ -94,7 +98,7 @@ pub struct VoterCounts {
 }
 
 impl VoterCounts {
-    /// Number of further voters that can fail without loss of the quorum. `None` if the healthy voters are no quorum.
+    /// Returns how many more voters can fail before the quorum is lost. `None` if the quorum is already lost.
     #[must_use]
     pub const fn failure_tolerance(self) -> Option<usize> {
         self.healthy.checked_sub(self.all / 2 + 1)
@@ -147,13 +151,13 @@ impl Cell {
         VoterCounts { all: voters.len(), healthy }
     }
 
-    /// Returns whether a leader is known, and has been heard recently. A leader hears itself.
+    /// Returns whether this server is the leader, or has recently received a message from the leader.
     #[must_use]
     pub fn hears_leader(&self) -> bool {
         self.leader().is_some() && self.last_contact() < LEADER_SILENCE_MAX
     }
 
-    /// Returns whether a server responds to the leader, as far as this server knows.
+    /// Returns whether `server` is reachable. The leader judges by Raft's messages, and other servers by gossip.
     #[must_use]
     pub fn is_responsive(&self, server: ServerId) -> bool {
         match self.leads() {
@@ -183,8 +187,10 @@ impl Cell {
         self.recovery.is_some() || !keeps_up
     }
 
-    /// Updates who keeps up with the log: at the leader for all followers, and at a follower for itself. A server that
-    /// was out of touch loses its record, so that it counts as lagging until it has shown the opposite.
+    /// Updates the replication lag of all followers if this server leads, and its own lag otherwise.
+    ///
+    /// The record of an unreachable server is dropped. When that server returns, it counts as lagging until it has
+    /// caught up.
     pub(super) fn watch_lags(&mut self) {
         let (progress, committed): (Vec<_>, _) = if self.leads() {
             let followers = self.consensus.followers();
@@ -202,11 +208,13 @@ impl Cell {
     }
 }
 
-/// Number of ticks within which a server must reach a commit index. The limit is a time, not a number of entries,
-/// because a thousand entries are a moment in a busy cell and a day in a quiet one.
+/// Number of ticks within which a server must reach a commit index.
+///
+/// The limit is a time rather than a number of entries, because a thousand entries may take a moment in a busy cell and
+/// a day in a quiet cell.
 const LAG_TICKS_MAX: u64 = 40;
 
-/// A stopwatch for one server's way to a commit index.
+/// Measures how long a server takes to reach a commit index. When it gets there, the current index is the next goal.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Lag {
     /// The commit index that the server has to reach.

@@ -1,5 +1,7 @@
-//! Timers of the leader, measured by its own clock: TTLs of sessions and lock-delays. A timer that expires has no
-//! direct effect, but makes the leader propose a command. A new leader restarts all timers, so that none expires early.
+//! The leader's timers for session TTLs and lock-delays, measured by the leader's own clock.
+//!
+//! An expired timer does not change the state directly. The leader proposes a log entry, so that all servers apply the
+//! expiry at the same index. A new leader restarts all timers at their full duration, so that none expires early.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,11 +10,11 @@ use rumormill::Instant;
 
 use crate::command::{Event, SessionId, Timer};
 
-/// Maximum number of timers that expire at once, as ending a session takes time for each of its locks and keys.
+/// Maximum number of timers that expire per tick. Invalidating a session takes time for each of its locks and keys.
 const EXPIRED_MAX: usize = 1_000;
 
-/// Adds a margin, so that a lease does not expire early even if the client's clock is slower than the leader's by a
-/// fifth.
+/// Adds 25 % to a duration, so that a lease does not expire early even if the client's clock runs 20 % slower than the
+/// leader's.
 fn with_margin(duration: Duration) -> Duration {
     duration.saturating_add(duration / 4)
 }

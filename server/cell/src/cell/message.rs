@@ -1,4 +1,6 @@
-//! Messages between servers of a cell.
+//! Messages between the servers of a cell: their encoding, and how a server handles them.
+//!
+//! Besides Raft's own messages, servers forward client requests to the leader, bootstrap a new cell, and compare logs.
 
 use bytes::Bytes;
 use raft::eraftpb::{Message as RaftMessage, MessageType};
@@ -21,11 +23,13 @@ use crate::state::NEWER;
 pub(super) const FORWARDED_MAX: usize = 4_096;
 /// Version of the encoding. Changes whenever older servers would misread a message.
 const VERSION: u8 = 1;
-/// Version of messages about a log above the lowest level. The first released servers skip unreadable log entries, so
-/// they must reject such messages as a whole. Later releases stop at unreadable entries by themselves.
+/// Version that Raft's messages carry once the log's level (its format version) is above 0.
+///
+/// The earliest servers silently skip log entries that they cannot read. This version makes them reject the whole
+/// message instead. Later releases exit when they meet an unreadable entry, so no further version is needed.
 const VERSION_RAISED: u8 = 2;
 
-/// A message, with sender and cell.
+/// A message between servers, with the IDs of its sender and of the sender's cell.
 #[derive(Debug)]
 pub struct PeerMessage {
     pub(super) cell: u128,
@@ -35,7 +39,7 @@ pub struct PeerMessage {
 
 #[derive(Debug)]
 pub(super) enum MessageBody {
-    /// Message of Raft, with the payload of its snapshot.
+    /// A Raft message. If the message has a snapshot, the second field holds the snapshot's data.
     Raft(Box<RaftMessage>, Option<SnapshotPayload>),
     /// Entries for the leader to append to the log.
     Propose(Vec<Bytes>),
@@ -45,22 +49,23 @@ pub(super) enum MessageBody {
     Renewed { number: u64, is_alive: bool },
     /// To the leader: request of an operator.
     Operate(Operation),
-    /// From a founder: invitation to a new cell.
+    /// From a founder (the server that bootstraps a cell): an invitation to join the new cell.
     Invite,
     /// To the founder: acceptance of the invitation.
     Accept,
     /// From the founder: the cell will not be founded.
     Withdraw,
-    /// To a server removed by an operator, which no longer receives the log entry with the removal.
+    /// To a removed server: an order to exit. That server no longer receives the log, so it may miss its own removal.
     Removed,
     /// To the leader of this term: Redis commands to execute.
     RunBatches { term: u64, batches: Vec<BatchRequest> },
-    /// From the leader of this term: replies by request.
+    /// From the leader of this term: the replies to Redis commands, each with the ID of its request.
     BatchReply { term: u64, replies: Vec<(RequestId, BatchReply)> },
     /// From the leader of this term: confirmation that the clients with these requests are blocked.
     Blocked { term: u64, ids: Vec<RequestId> },
-    /// A request for a report on the receiver's log, with the sender's own report. Only servers that announce
-    /// [`reports_log`](super::DiscoveredServer::reports_log) can read it.
+    /// A request for a report on the receiver's log. Includes the sender's own report.
+    ///
+    /// Only servers that announce [`reports_log`](super::DiscoveredServer::reports_log) can parse this message.
     AskForLog(LogReport),
     /// The answer to [`AskForLog`](Self::AskForLog).
     Log(LogReport),
@@ -91,7 +96,7 @@ form!(impl enum MessageBody {
     13 => Log(report: LogReport),
 });
 
-/// Encodes nothing: a payload may be very long, and follows after the whole message.
+/// A placeholder encoding that writes no bytes. A snapshot's data can be very large, so it is appended to the message.
 struct DecodedSeparately;
 
 impl Form<Option<SnapshotPayload>> for DecodedSeparately {
@@ -103,7 +108,7 @@ impl Form<Option<SnapshotPayload>> for DecodedSeparately {
 }
 
 impl PeerMessage {
-    /// Returns `None` for messages of Raft that are only for this server. `level` is the level of the log.
+    /// Encodes the message for a log at `level`. Returns `None` for Raft's local messages, which are never sent.
     pub(super) fn encode(&self, level: usize) -> Option<Parcel> {
         let MessageBody::Raft(message, payload) = &self.body else {
             let mut out = vec![VERSION];
@@ -111,7 +116,7 @@ impl PeerMessage {
             return Some(out.into());
         };
         consensus::is_peer_message(message).then(|| {
-            // Many messages may wait for a slow server, so each allocates little more than its length.
+            // Many messages may queue up for a slow server, so avoid spare capacity in the buffer.
             let entries: usize = message.entries.iter().map(consensus::size).sum();
             let mut out = Vec::with_capacity(256 + entries);
             out.push(if level > 0 { VERSION_RAISED } else { VERSION });
@@ -120,11 +125,11 @@ impl PeerMessage {
         })
     }
 
-    /// Decodes a message. Takes a while if the message contains a whole state.
+    /// Decodes a message. This can be slow if the message contains a snapshot.
     ///
     /// # Errors
     ///
-    /// Returns an error if no correct server sends such a message.
+    /// Returns an error if the message is malformed or has an unknown version.
     pub fn decode(mut reader: LongReader) -> Result<Self, Malformed> {
         if !matches!(reader.u8("version")?, VERSION | VERSION_RAISED) {
             return Err(Malformed("version: this server is older or newer than others"));
@@ -136,7 +141,7 @@ impl PeerMessage {
             }
             if !raft.get_snapshot().is_empty() {
                 match storage::read_payload(&mut reader) {
-                    // Not an error of the sender: the cell must see the message, and stop.
+                    // The sender is not at fault. Pass the message on, so that this server notices that it is too old and exits.
                     Err(NEWER) => return Ok(message),
                     state => *payload = Some(state?),
                 }
@@ -151,7 +156,7 @@ impl PeerMessage {
         matches!(&self.body, MessageBody::Raft(raft, None) if !raft.get_snapshot().is_empty())
     }
 
-    /// Returns whether encoding the message again results in the same bytes. Does not encode states.
+    /// Returns whether re-encoding the message yields `bytes`. Messages with a snapshot are not checked.
     pub(super) fn is_canonical(&self, bytes: &[u8]) -> bool {
         let is_equal = |encoded: &[u8]| encoded[1..] == bytes[1..];
         self.needs_newer_program()
@@ -164,18 +169,18 @@ impl Cell {
     ///
     /// # Errors
     ///
-    /// Returns an error if no correct server of this cell sends such a message.
+    /// Returns an error if the message is malformed, or violates the protocol.
     pub fn handle_message(&mut self, now: Instant, bytes: &[u8]) -> Result<(), Malformed> {
         let message = PeerMessage::decode(bytes.into())?;
         debug_assert!(message.is_canonical(bytes), "a message has one form");
         self.handle_decoded(now, message)
     }
 
-    /// Handles a decoded message. Long messages are better decoded by another thread, while the server continues.
+    /// Handles a decoded message. This lets the caller decode large messages on another thread.
     ///
     /// # Errors
     ///
-    /// As [`handle_message`](Self::handle_message).
+    /// Returns an error if the message violates the protocol.
     pub fn handle_decoded(&mut self, now: Instant, message: PeerMessage) -> Result<(), Malformed> {
         self.now = self.now.max(now);
         let needs_newer_program = message.needs_newer_program();
@@ -189,12 +194,12 @@ impl Cell {
                 }
             }
             MessageBody::Removed => {
-                // Messages name no recipient. Outside its own cell, this one was for an earlier server at the same address.
+                // Messages do not name their recipient. If the cell differs, this was for an earlier server at our address.
                 if self.joined.is_some_and(|joined| joined.cell == cell) {
                     self.roster.mark_removed(self.settings.id);
                 }
             }
-            // A question about logs must not make a server without a cell join that of the sender.
+            // Drop log reports from other cells here. Otherwise `accepts_cell` would make a new server join that cell.
             MessageBody::AskForLog(_) | MessageBody::Log(_)
                 if self.joined.is_none_or(|joined| joined.cell != cell) => {}
             _ if !self.accepts_cell(cell, from) => {}
@@ -225,7 +230,7 @@ impl Cell {
             MessageBody::Renewed { number, is_alive } => self.on_renewed(number, is_alive),
             MessageBody::Operate(operation) => {
                 if self.consensus.leads() {
-                    // The operator sees the result in the list of servers.
+                    // No reply is sent. The operator checks the list of servers for the result.
                     let _ = self.operate(operation);
                 }
             }
@@ -240,7 +245,7 @@ impl Cell {
         payload: Option<SnapshotPayload>,
     ) -> Result<(), Malformed> {
         let is_vote_request = consensus::is_vote_request(&message);
-        // A server that campaigns does not follow this leader, and must not count as one that responds.
+        // A server that requests votes is not following this leader, so it must not count as responsive.
         if self.consensus.has_member(from) && !(is_vote_request && self.leads()) {
             self.roster.heard_at.insert(from, self.now);
         }

@@ -1,18 +1,23 @@
-//! One server of a cell as a state machine, without sockets, disks and clocks: methods take inputs, and
-//! [`Cell::poll_output`] returns what to do.
+//! One server of a cell (a Raft cluster), as a state machine without sockets, disks or clocks.
+//!
+//! The caller passes in messages, client requests, finished disk writes and the time. After each input, the caller
+//! calls [`Cell::poll_output`] to get the messages to send, the disk writes to start and the replies for clients.
+//!
+//! The *state* is the replicated data that results from applying the log. A *batch* is a list of Redis commands from
+//! one client. The *level* is the version of the log format, which the leader raises once all servers support it.
 //!
 //! | module | content |
 //! |---|---|
 //! | [`request`] | requests of clients, and responses |
 //! | `dispatch` | handling of each request |
 //! | `status` | accessors for monitoring |
-//! | `health` | health of this server and of the others |
+//! | `health` | health of this server and of the other servers |
 //! | `recovery` | log recovery: whether a restarted server may vote |
 //! | `forks` | checks that keep a sole voter with an old disk from leading |
-//! | `founding` | foundation of a cell by its first servers |
-//! | `roster` | members of the cell, and automatic changes of them |
-//! | `operation` | changes of the members by operators |
-//! | `writes` | changes until they are committed |
+//! | `founding` | bootstrap of a new cell by its first servers |
+//! | `roster` | members of the cell, and automatic membership changes |
+//! | `operation` | membership changes that operators request |
+//! | `writes` | client writes that are not committed yet |
 //! | `speculation` | Redis commands, which the leader executes before they are committed |
 //! | `proposal` | log entries with the effects of Redis commands |
 //! | `blocking_commands` | blocking Redis commands of this server's clients |
@@ -23,7 +28,7 @@
 //! | `apply` | handling of Raft's output: committed entries, messages, disk writes |
 //! | `message` | messages between servers |
 //! | `saves` | disk writes in progress, and compaction of the log |
-//! | `transfers` | snapshots on their way to followers |
+//! | `transfers` | timeouts for snapshots that are being sent to followers |
 //! | `storage` | encoding of the persistent state |
 //! | `remains` | disaster recovery: a new cell from the last server of a lost one |
 
@@ -86,7 +91,7 @@ use crate::state::State;
 
 /// Interval between calls of [`Cell::handle_tick`].
 const TICK: Duration = Duration::from_millis(50);
-/// Maximum number of Raft ticks that are made up for after a pause.
+/// Maximum number of missed Raft ticks that one call replays after the process was paused.
 const TICKS_MAX: u32 = 3;
 /// Interval between the leader's checks of the members.
 const CHECK_MEMBERS_EVERY: Duration = Duration::from_millis(250);
@@ -94,14 +99,16 @@ const CHECK_MEMBERS_EVERY: Duration = Duration::from_millis(250);
 /// Settings of a server.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// Random ID of the server, drawn when its disk was empty.
+    /// Random ID of the server, generated when the server first started with an empty disk.
     pub id: ServerId,
-    /// Number of servers that found a new cell. 0: only join an existing cell.
+    /// Number of servers needed to bootstrap a new cell. With 0, the server only joins an existing cell.
     pub expect: usize,
-    /// Size of log entries in bytes after which a snapshot replaces them on disk, or half the size of the state if that
-    /// is larger. In memory, a quarter is enough.
+    /// Number of bytes by which the log on disk may grow before a snapshot replaces it.
+    ///
+    /// If half the size of the state is larger, that size applies instead. The log in memory is compacted more often,
+    /// after a quarter of `snapshot_after`.
     pub snapshot_after: usize,
-    /// Seed of the random number generator, different for each start.
+    /// Seed of the random number generator. Must differ on each start, because request IDs are derived from it.
     pub seed: [u8; 32],
 }
 
@@ -114,7 +121,7 @@ pub enum Output {
     Save(DiskWrite),
     /// Respond to a client's request.
     Reply(CallId, Result<ClientResponse, RequestError>),
-    /// Publish the changes of the Redis data made by the entry with this index.
+    /// Notify subscribers of the Redis writes in the log entry with this index.
     RedisWrites(u64, RedisWrites),
 }
 
@@ -125,7 +132,7 @@ pub struct Cell {
     joined: Option<JoinedCell>,
     founding: Option<Founding>,
     consensus: Consensus,
-    /// `None` once the log is known to contain everything that this server has acknowledged.
+    /// Progress of log recovery. `None` once the log is known to contain every entry that this server has acknowledged.
     recovery: Option<LogRecovery>,
     forks: ForkCheck,
     state: State,
@@ -133,6 +140,7 @@ pub struct Cell {
     roster: Roster,
     /// Names of live members of the gossip cluster.
     nodes: BTreeSet<Bytes>,
+    /// Gossip members that have sessions bound to them but are no longer alive, with the time when that was noticed.
     missing_nodes: BTreeMap<Bytes, Instant>,
     writes: PendingWrites,
     blocking_commands: BlockingCommands,
@@ -143,38 +151,40 @@ pub struct Cell {
     group_until: Instant,
     /// Redis commands for this server to execute as the leader, each with the sending server.
     pending_batches: Vec<(ServerId, BatchRequest)>,
-    /// Present whenever `leases` is.
+    /// Redis data including the uncommitted writes of this leader. Set and cleared together with `leases`.
     speculation: Option<SpeculativeState>,
     runner: Runner,
     audience: Option<Arc<dyn Audience>>,
-    /// Time when this server last received the cell's time from the log.
+    /// Local time at which this server last applied an entry that carries the cell's clock.
     time_received_at: Instant,
     renewals: BTreeMap<u64, Renewal>,
     last_renewal: u64,
-    /// Present while this server leads and has applied all entries of earlier terms.
+    /// Timers for session TTLs and lock-delays. Present while this server leads and has applied all earlier terms.
     leases: Option<Leases>,
     /// Term and leader as of the last check, to notice elections.
     term_and_leader: (u64, Option<ServerId>),
     /// Number of elected leaders that this server has learned of since its start.
     leader_changes: u64,
-    /// Term of the last leader that `leader_changes` has counted. Finding the same leader again is no change.
+    /// Term of the last leader that `leader_changes` has counted, so that reconnecting to that leader is not counted.
     counted_term: u64,
     leader_heard_at: Instant,
     /// The highest commit index that a leader has told this server.
     leader_commit: u64,
-    /// Progress through the log: at the leader for each follower that responds, and at a follower for itself.
+    /// Replication lag. A leader tracks each follower that responds, and a follower tracks only itself.
     lags: BTreeMap<ServerId, Lag>,
-    /// Snapshots being sent, with the time of the timeout.
+    /// Followers that are being sent a snapshot, with the time at which the transfer times out.
     sent_snapshots: BTreeMap<ServerId, Instant>,
     /// Size in bytes of the entries applied since the last snapshot.
     bytes_since_snapshot: usize,
-    /// Size in bytes of the entries applied since the last snapshot on disk. After a start, the older entries that the
-    /// disk still has count too: the server may have stopped before it had removed them.
+    /// Size in bytes of the entries applied since the last snapshot on disk.
+    ///
+    /// After a restart, this includes entries that the snapshot covers but that are still on disk. The server may have
+    /// stopped before it could delete them.
     bytes_since_disk_snapshot: usize,
     /// Size in bytes of the state in the last snapshot on disk.
     disk_snapshot_bytes: usize,
-    /// Level of the log that was written to the disk since the start. 0 at first, as the last write before a crash may
-    /// be missing.
+    /// Log level that this process has written to disk. Starts at 0, so that the level is written again after each
+    /// restart: a crash may have lost the previous write.
     saved_level: usize,
     /// Reason why this server must stop: an entry is unreadable, or the states have diverged.
     failure: Option<Malformed>,
@@ -192,15 +202,15 @@ impl Cell {
     ///
     /// # Errors
     ///
-    /// Returns an error if the content is inconsistent: a part was lost or modified.
+    /// Returns an error if the content is inconsistent, which means that part of it was lost or modified.
     pub fn open(now: Instant, settings: Settings, saved: Saved) -> Result<Self, Malformed> {
         let stored = storage::open(saved)?;
         let applied = stored.log.newest_snapshot().get_metadata().index;
         let (roster, state) =
             stored.payload.as_ref().map(storage::unpack_payload).unwrap_or_default();
-        // The lowest 16 bits number the client IDs of this boot: one half for writes, the other for blocking commands.
+        // This process uses 65 536 consecutive client IDs: the lower half for writes, the upper half for blocking commands.
         let first_client = seed_half(settings.seed, 0) & !0xffff;
-        // Random, so that a late response to a request of an earlier boot matches no request of this one.
+        // Numbering starts at random, so that a late response from before a restart cannot match a new request.
         let first_number = (seed_half(settings.seed, 16) >> 80) as u64;
         let mut cell = Self {
             settings,
@@ -257,14 +267,14 @@ impl Cell {
         self.runner = runner;
     }
 
-    /// Sets the audience, from which Redis commands get the number of receivers of a published message.
+    /// Sets the source of subscriber counts, which `PUBLISH` needs for its reply.
     pub fn set_audience(&mut self, audience: Arc<dyn Audience>) {
         self.audience = Some(audience);
     }
 
     // ── Inputs ───────────────────────────────────────────────────────────────────────────────────
 
-    /// Updates the view of gossip: discovered servers, and names of all live members.
+    /// Updates this server's view of the gossip cluster. `nodes` has the names of all live members, servers or not.
     pub fn handle_view(
         &mut self,
         now: Instant,
@@ -276,7 +286,7 @@ impl Cell {
         self.nodes = nodes;
     }
 
-    /// Handles timeouts. Due at [`deadline`](Self::deadline).
+    /// Handles timeouts. Call this when the time returned by [`deadline`](Self::deadline) is reached.
     pub fn handle_tick(&mut self, now: Instant) {
         self.now = self.now.max(now);
         self.consensus.set_names(&self.roster.names);
@@ -317,7 +327,7 @@ impl Cell {
         }
     }
 
-    /// Reports that a server was unreachable, so that the last messages to it are lost.
+    /// Reports that a server is unreachable, so that recent messages to that server must be presumed lost.
     pub fn handle_unreachable(&mut self, now: Instant, server: ServerId) {
         self.now = self.now.max(now);
         self.consensus.report_unreachable(server);
@@ -330,7 +340,7 @@ impl Cell {
         }
     }
 
-    /// Returns the next action, or `None` if there is nothing to do. Call it until then after each input.
+    /// Returns the next action. After each input, call this repeatedly until it returns `None`.
     pub fn poll_output(&mut self) -> Option<Output> {
         while self.outputs.is_empty() && self.advance() {}
         self.outputs.pop_front()
@@ -354,7 +364,7 @@ impl Cell {
         true
     }
 
-    /// Sends all unsent requests of clients to the leader, together.
+    /// Sends all unsent client requests to the leader, in as few messages as possible.
     fn send_pending(&mut self) {
         self.propose_marker();
         let Some(leader) = self.consensus.leader() else { return };
@@ -383,20 +393,22 @@ impl Cell {
         }
     }
 
-    /// Proposes the requests of all servers' clients as a group (group commit). Requests wait while the
-    /// previous group is neither on this server's disk nor committed: the busy disks could not save them any sooner, and
-    /// every proposal costs messages and a copy of the changed data.
+    /// Proposes all queued requests together (group commit).
+    ///
+    /// While the previous group is neither on this server's disk nor committed, new requests wait for up to one tick.
+    /// The disks are busy and could not store them sooner, and each extra proposal costs messages and a copy of the
+    /// changed data.
     fn propose_pending(&mut self) {
         if self.now < self.group_until && self.consensus.is_saving_last_entry() {
             return;
         }
         self.group_until = self.now + TICK;
-        // A rejected proposal is sent again later.
+        // If Raft rejects the proposal, the servers that sent the requests will retransmit them.
         self.consensus.propose(core::mem::take(&mut self.pending_entries));
         self.execute_pending();
     }
 
-    /// Reacts to an election: requests sent to the previous leader may be lost.
+    /// Detects a change of leader, and retransmits the requests that the previous leader may have lost.
     fn check_leader(&mut self) {
         let term_and_leader = (self.consensus.term(), self.consensus.leader());
         if term_and_leader != self.term_and_leader {
@@ -427,14 +439,14 @@ impl Cell {
     }
 }
 
-/// Encodes an entry without a ticket, for commands that are proposed again if lost.
+/// Encodes a log entry without a ticket (a request ID for deduplication). The command must be safe to apply twice.
 fn encode_entry(command: Command) -> Bytes {
     let mut bytes = Vec::new();
     Entry { ticket: None, command }.encode(&mut bytes);
     bytes.into()
 }
 
-/// 16 bytes of the seed as a number.
+/// Returns the 16 bytes of `seed` that start at `from`, as a big-endian number.
 fn seed_half(seed: [u8; 32], from: usize) -> u128 {
     seed[from..from + 16].iter().fold(0, |number, &byte| number << 8 | u128::from(byte))
 }

@@ -1,4 +1,4 @@
-//! Changes of the cell's members by operators.
+//! Operator requests: promoting a learner, removing a server, and transferring leadership.
 
 use super::message::MessageBody;
 use super::request::Operation;
@@ -10,7 +10,7 @@ impl Cell {
     /// Starts an operation, or forwards the request to the leader.
     pub(super) fn operate(&mut self, operation: Operation) -> Result<(), &'static str> {
         let leader = self.consensus.leader().ok_or("the cell has no leader at the moment")?;
-        // The leader checks as well, but does not report errors back.
+        // Validate before forwarding. The leader validates again, but does not send its errors back.
         self.check_operation(operation, leader)?;
         if leader != self.settings.id {
             self.send_to_cell(leader, MessageBody::Operate(operation));
@@ -40,12 +40,12 @@ impl Cell {
         voters.filter(move |&server| server != leader && self.can_lead(server))
     }
 
-    /// Returns whether a voter could take over. A voter that is only behind gets the missing entries first.
+    /// Returns whether a voter could become leader. A lagging voter qualifies, because Raft catches it up first.
     fn can_lead(&self, server: ServerId) -> bool {
         matches!(self.health_of(server), Health::Healthy | Health::CatchingUp | Health::NoLeader)
     }
 
-    /// Returns the reason if an operation is impossible.
+    /// Checks that an operation is possible and keeps a quorum. The error is a message for the operator.
     fn check_operation(&self, operation: Operation, leader: ServerId) -> Result<(), &'static str> {
         let voters = self.consensus.voters();
         let is_healthy = |server| self.is_healthy(server);

@@ -1,4 +1,4 @@
-//! Log entries with the effects of Redis commands that the leader has executed together.
+//! Collects the writes and replies of Redis commands that the leader has executed, and packs them into log entries.
 
 use core::mem::take;
 
@@ -13,14 +13,13 @@ use crate::command::{
 };
 use crate::consensus::ServerId;
 
-/// Approximate maximum size in bytes of the replies in an entry. Replies to clients unblocked by the last batch may
-/// exceed the limit.
+/// Soft limit in bytes for the replies in one entry. The last batch, and the clients that it unblocks, may exceed it.
 const REPLIES_LEN_MAX: usize = 128 << 10;
 /// Approximate size in bytes of a ticket, which precedes each reply.
 const TICKET_LEN: usize = 40;
 
-/// Redis data with the effects of all proposed commands, the clock, and the state of the random number generator.
-/// Restored if a proposal is rejected.
+/// The Redis data including all proposed writes, together with the clock and the state of the random number generator.
+/// The leader rolls back to an earlier copy if Raft rejects a proposal.
 #[derive(Clone, Debug)]
 pub(super) struct SpeculativeData {
     pub(super) dataset: Dataset,
@@ -28,7 +27,7 @@ pub(super) struct SpeculativeData {
     pub(super) random: u64,
 }
 
-/// Effects of commands that were executed together, before the proposal.
+/// The effects of a group of executed commands, which the leader is about to propose.
 #[derive(Default)]
 pub(super) struct Proposal {
     /// Encoded writes of the next entry.
@@ -36,13 +35,13 @@ pub(super) struct Proposal {
     pub(super) replies: Vec<(Ticket, BatchReply)>,
     replies_len: usize,
     pub(super) entries: Vec<Bytes>,
-    /// Data after each group of entries, with the number of entries up to there.
+    /// A copy of the data after each call of `end_entry`, with the length of `entries` at that point.
     pub(super) datasets: Vec<(usize, Dataset)>,
     /// Requests that have changed something.
     pub(super) changed: Vec<RequestId>,
     /// Requests that have changed nothing.
     pub(super) unchanged: Vec<RequestId>,
-    /// Replies to repeated requests.
+    /// Stored replies to retransmitted requests that were already executed.
     pub(super) repeated: Vec<(ServerId, RequestId, BatchReply)>,
     /// Requests whose clients are blocked.
     pub(super) blocked: Vec<(ServerId, RequestId)>,
@@ -69,7 +68,8 @@ impl Proposal {
             || self.replies.len() >= ANSWERS_MAX
     }
 
-    /// Makes everything so far take effect at once, even if several entries are needed.
+    /// Packs the collected writes and replies into an entry. Large writes are split over several entries, which take
+    /// effect atomically when the last is applied.
     pub(super) fn end_entry(&mut self, SpeculativeData { dataset, now_ms, .. }: &SpeculativeData) {
         let now_ms = *now_ms;
         let writes = Bytes::from(take(&mut self.writes));

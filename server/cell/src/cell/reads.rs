@@ -1,4 +1,9 @@
-//! Pending reads: they wait for a quorum to confirm that this server knows all committed entries, or for a change.
+//! Linearizable reads, and watches that wait for a change.
+//!
+//! A read uses Raft's read index. The server requests a *confirmation*: the leader's commit index, confirmed by a
+//! quorum. Once the server has applied the log up to that index, the client may read the local state.
+//!
+//! A blocking query then becomes a *watch*, which waits until its key changes or its deadline passes.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,18 +19,18 @@ use crate::state::State;
 
 /// Maximum number of pending reads.
 const READS_MAX: usize = 65_536;
-/// Interval between requests to a quorum, as messages may be lost.
+/// Time after which an unanswered request for a confirmation is retransmitted.
 const CONFIRM_AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// A read that waits for confirmation.
 #[derive(Clone, Debug)]
 pub(super) enum PendingRead {
-    /// Read of a client, possibly after an awaited change.
+    /// A client's read. If it specifies a change, the read becomes a watch once it is confirmed.
     Client(Caller, Option<AwaitedChange>),
-    /// Read of the leader before a renewal: only the current leader may renew sessions.
+    /// A session renewal. The leader must first confirm that it has not been deposed.
     Renewal { from: ServerId, number: u64, session: SessionId, received_at: Instant },
-    /// Read of the leader of `term` before the replies to commands that changed nothing. The results depend on entries
-    /// up to `last_proposed`.
+    /// Redis commands that wrote nothing. The leader of `term` must confirm that it still leads before it replies.
+    /// The replies depend on the log up to the index `last_proposed`.
     Unchanged { term: u64, ids: Vec<RequestId>, last_proposed: u64 },
 }
 
@@ -34,7 +39,7 @@ pub(super) enum PendingRead {
 pub(super) struct PendingReads {
     /// Reads that the next confirmation will cover.
     queued: Vec<PendingRead>,
-    /// Confirmation in progress: number, start, and the covered reads.
+    /// The confirmation in progress: its number, the time when it was requested, and the reads that it covers.
     confirming: Option<(u64, Instant, Vec<PendingRead>)>,
     number: u64,
     /// Confirmed reads, by the index of the entry that must be applied first.
@@ -51,7 +56,7 @@ pub(super) struct PendingReads {
 }
 
 impl PendingReads {
-    /// Numbers confirmations from `number + 1` on.
+    /// Creates an empty set of reads. The first confirmation will have the number `number + 1`.
     pub(super) fn new(number: u64) -> Self {
         Self { number, ..Self::default() }
     }
@@ -65,13 +70,14 @@ impl PendingReads {
         fits
     }
 
-    /// Adds a read of the leader itself, without a limit.
+    /// Adds a read that the leader itself needs. `READS_MAX` does not apply.
     pub(super) fn add_internal(&mut self, read: PendingRead) {
         self.queued.push(read);
     }
 
-    /// Starts a confirmation for all queued reads, and returns the number. Only one is in progress at a time, so that
-    /// many reads share a confirmation.
+    /// Starts a confirmation for all queued reads, and returns its number.
+    ///
+    /// Only one confirmation is in progress at a time, so that all reads that arrive meanwhile share the next one.
     pub(super) fn start_confirmation(&mut self, now: Instant) -> Option<u64> {
         let is_lost = |(_, sent, _): &mut (u64, Instant, _)| *sent + CONFIRM_AGAIN_AFTER <= now;
         if let Some((_, _, reads)) = self.confirming.take_if(is_lost) {
@@ -111,7 +117,7 @@ impl PendingReads {
         calls
     }
 
-    /// Queues the reads of the current confirmation again, as a new leader does not know about it.
+    /// Requeues the reads of the confirmation in progress. Call this after an election, which loses the request.
     pub(super) fn restart_confirmation(&mut self) {
         if let Some((_, _, reads)) = self.confirming.take() {
             self.queued.splice(..0, reads);
@@ -120,7 +126,7 @@ impl PendingReads {
 
     // ── Watches ──────────────────────────────────────────────────────────────────────────────────
 
-    /// Waits for a change. Returns `false` if the change has already happened.
+    /// Registers a watch. Returns `false`, without registering it, if the change has already happened.
     pub(super) fn watch(
         &mut self,
         state: &State,
@@ -183,7 +189,7 @@ impl PendingReads {
         watches.into_iter().inspect(|&id| self.end_watch(id)).collect()
     }
 
-    /// Removes and returns the calls that wait for changes, except for those that accept a stale state.
+    /// Removes and returns the watches that began with a linearizable read. Watches that allow stale data remain.
     pub(super) fn end_agreed_watches(&mut self) -> Vec<CallId> {
         core::mem::take(&mut self.agreed).into_iter().inspect(|&id| self.end_watch(id)).collect()
     }
@@ -208,7 +214,7 @@ impl PendingReads {
         }
     }
 
-    /// Removes and returns the calls that have timed out: first those without confirmation, then those without a
+    /// Removes the calls that have timed out. Returns the reads that were not completed, and the watches that saw no
     /// change.
     pub(super) fn on_tick(&mut self, now: Instant) -> (Vec<CallId>, Vec<CallId>) {
         let mut unconfirmed = Vec::new();

@@ -1,30 +1,43 @@
-//! Log recovery: a restarted server may lack entries that it has acknowledged. The disk may have lost the last second,
-//! or the folder may be an old copy: a log does not show that its end is missing. With such a log, the server could
-//! help to elect a leader that lacks committed entries.
+//! Log recovery: decides when a restarted server may vote.
 //!
-//! So a restarted server has the leader append a marker, an entry of its own. The marker follows everything that the
-//! server has ever acknowledged: a server that has received the marker has a complete log, and votes as before.
+//! A restarted server may lack entries that it has acknowledged. A crash may have lost the last second of writes, or
+//! the data directory may be an old copy. Suppose that A and B commit an entry that C lacks, and B restarts without that
+//! entry. If B then voted for C, C would become leader and the committed entry would be lost.
 //!
-//! An old copy has forgotten votes as well. That is harmless if it starts more than a second after the votes were
-//! given: by then, a deposed leader has stepped down.
+//! # With a leader
 //!
-//! Without a leader, a majority of servers was down at the same time, and perhaps none has a complete log. Then a
-//! recovering server votes for the best log among the candidates, unless it knows of a loss:
+//! A restarted server asks the leader to append a *marker*, a unique entry that has no effect. The marker comes after
+//! every entry that the server has ever acknowledged. So once the server has applied the marker, its log is complete,
+//! and it votes as usual.
 //!
-//! - The disk reports that acknowledged entries are missing, or that it is a copy.
-//! - A candidate knows from the log that this server has acknowledged more entries than it has.
+//! An old copy has also forgotten its votes. That is harmless if the server starts more than a second after it cast
+//! them, because a deposed leader has stepped down by then.
 //!
-//! Missing entries do not come back with time. The server votes once a leader has restored its log. Without a leader,
-//! a damaged server leaves the election to the others: if they are no quorum, then a quorum is damaged, and may have
-//! been the only holder of committed entries. A copy, and a damaged server in a cell of two, first learns the end of
-//! every other voter's log, and then votes for the best. The best log may be that of the server with the loss. So that
-//! server does become a candidate if a quorum of others would vote for it: then it has every committed entry.
+//! # Without a leader
 //!
-//! "Other voters" are those that the candidate names, because the lost entries may have changed the voters.
+//! If a majority was down at once, no leader exists to append the marker. A recovering server then votes for the
+//! candidate with the most up-to-date log, unless the server knows of a *loss*. There are two kinds of loss:
 //!
-//! The only known voter elects itself. But it may have forgotten that others have become voters. So it first waits for a
-//! message of their leader, and [asks the servers that it sees](super::forks). A server that has lost entries never
-//! becomes leader by itself.
+//! - *Damage*: the files show that acknowledged entries are missing, or a candidate knows that this server has
+//!   acknowledged more entries than it now has.
+//! - *Copy*: the files were copied, so they may be out of date.
+//!
+//! A server with a loss follows these rules until a leader has restored its log:
+//!
+//! - A damaged server does not vote. If the other voters cannot form a quorum, then the damaged servers may have held
+//!   the only copies of a committed entry, and no election is safe.
+//! - A copy, or a damaged server in a cell of two, waits until it knows the last entry of every other voter. It then
+//!   votes only for a log that is at least as up to date as all of those.
+//! - The server may itself have the most up-to-date log. It stands for election if a quorum of the other voters grants
+//!   it a pre-vote, which proves that it has every committed entry.
+//!
+//! These rules use the list of voters that the candidate sends, because the lost entries may have changed the voters.
+//!
+//! # A sole voter
+//!
+//! A sole voter can elect itself, but it may have forgotten that other voters were added. So it first waits for a
+//! message from a leader, and [compares its log with those of other servers](super::forks). A sole voter with a loss
+//! never elects itself.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,16 +52,17 @@ use super::{Cell, encode_entry, seed_half, storage};
 use crate::command::{Command, Ending, SessionId};
 use crate::consensus::{self, LossKind, ServerId};
 
-/// Time without a leader after which a recovering server votes, and for which the logs of candidates are remembered. In
-/// this time, every server without a leader becomes a candidate once.
+/// Time without a leader after which a recovering server votes. Every leaderless server campaigns at least once in this
+/// time, so it is also the time for which the best candidate is remembered.
 const LEADERLESS_FOR: Duration = Duration::from_millis(1_500);
-/// Time without a leader after which an only voter elects itself. Longer, as no other server would prevent the
-/// election.
+/// Time without a leader after which a sole voter elects itself. This is longer than `LEADERLESS_FOR`, because no other
+/// voter could prevent a wrong election.
 const ALONE_FOR: Duration = Duration::from_secs(3);
-/// The same time for a server that has no seeds and has never seen another server. It covers a few heartbeats of a leader
-/// that knows this server's address.
+/// Replaces `ALONE_FOR` on a server that has no seeds and has never seen another server. If a leader knows this server's
+/// address, a few of its heartbeats arrive within this time.
 const ALONE_WITHOUT_SEEDS_FOR: Duration = Duration::from_millis(600);
-/// Upper limit of the random number that an only voter adds to its term at each start.
+/// Upper limit of the random number that a sole voter adds to its term after a restart. If the log forks, the two
+/// branches then have different terms, which makes the fork detectable.
 const OWN_TERMS: u128 = 1 << 20;
 /// Interval between proposals of the marker, as messages may be lost.
 const PROPOSE_AGAIN: Duration = Duration::from_millis(250);
@@ -56,16 +70,16 @@ const PROPOSE_AGAIN: Duration = Duration::from_millis(250);
 /// State of a server whose log may lack acknowledged entries.
 #[derive(Debug)]
 pub(super) struct LogRecovery {
-    /// Command that ends a session that never existed: changes nothing, and is readable for all versions.
+    /// The marker entry. It closes a session that never existed, so it has no effect and every version can read it.
     marker: Bytes,
     propose_at: Instant,
+    /// Earliest time at which this server votes.
     vote_at: Instant,
     /// Time from which this server may elect itself if it is the only voter.
     alone_at: Instant,
-    /// Term and index at the end of the best log among other candidates, and the time until which the pair counts.
+    /// Last term and index of the most up-to-date candidate so far, and the time at which that candidate is forgotten.
     best: ((u64, u64), Instant),
-    /// Set if everything acknowledged was synced to the disk. Then a shorter log is not explained by a lost last
-    /// second.
+    /// Set if the server synced every write before acknowledging it. A crash then cannot explain missing entries.
     is_synced: bool,
     /// Set if acknowledged entries are missing.
     loss: Option<Loss>,
@@ -75,11 +89,12 @@ pub(super) struct LogRecovery {
 #[derive(Debug)]
 struct Loss {
     kind: LossKind,
-    /// Earliest time of a vote, as the lost part may contain a vote. By then, a deposed leader has stepped down.
+    /// Earliest time at which this server votes. It may have forgotten a vote, so it waits until any deposed leader has
+    /// stepped down.
     listen_at: Instant,
-    /// Term and index at the end of the logs of other candidates, which have everything that they acknowledged.
+    /// Last term and index of each candidate's log. A damaged server does not record other damaged candidates.
     logs: BTreeMap<ServerId, (u64, u64)>,
-    /// Servers that have granted this server a pre-vote, so that their logs are no better than its own.
+    /// Servers that have granted this server a pre-vote. Their logs are no more up to date than this server's log.
     supporters: BTreeSet<ServerId>,
 }
 
@@ -110,8 +125,10 @@ impl Loss {
         voters.iter().filter(|voter| self.supporters.contains(voter)).count() > voters.len() / 2
     }
 
-    /// Returns whether a candidate's log contains all committed entries of the lost part: each of them is also in the
-    /// log of another voter.
+    /// Returns whether this server may vote for a candidate whose log ends at `log`.
+    ///
+    /// Every committed entry that this server has lost is also in another voter's log. So the candidate must be at
+    /// least as up to date as all other voters.
     fn votes_for(&self, voters: &[ServerId], me: ServerId, log: (u64, u64)) -> bool {
         let others = voters.iter().filter(|&&voter| voter != me);
         // Among three or more voters, the vote of a damaged server is needed only if others have lost entries, too.
@@ -137,7 +154,7 @@ impl Cell {
         });
     }
 
-    /// Describes the ends of both logs if this server has committed other entries than another server.
+    /// Describes the conflict for the operator, if this server's committed entries differ from another server's.
     #[must_use]
     pub fn divergence(&self) -> Option<String> {
         let (leader, (their_term, their_index)) = self.consensus.diverging_leader()?;
@@ -161,22 +178,27 @@ impl Cell {
         self.consensus.voters() == [self.settings.id]
     }
 
-    /// Returns whether this server is an only voter that has not been elected since its start. Raft's election timeout
-    /// must not run then, because [`propose_marker`](Self::propose_marker) decides when the server elects itself.
+    /// Returns whether this server is a sole voter that has not been elected since it started.
+    ///
+    /// Raft must not tick in that state, or it would elect the server too early.
+    /// [`propose_marker`](Self::propose_marker) starts the election when that is safe.
     pub(super) fn awaits_leader(&self) -> bool {
         self.recovery.is_some() && !self.leads() && self.is_only_voter()
     }
 
-    /// Shortens the time for which an only voter waits for other servers. Call it only if the server has no seeds and has
-    /// never seen another server.
+    /// Shortens the time for which a sole voter waits before it elects itself.
+    ///
+    /// Call this only if the server has no seeds and has never seen another server.
     pub fn expect_no_peers(&mut self) {
         if let Some(recovery) = &mut self.recovery {
             recovery.alone_at = self.now + ALONE_WITHOUT_SEEDS_FOR;
         }
     }
 
-    /// Lets the server vote at once: the caller guarantees that everything acknowledged was synced to the disk, unless
-    /// the disk is an old copy.
+    /// Lets a restarted server vote without the usual delay.
+    ///
+    /// Call this only if the previous run synced every write before acknowledging it. The checks for an old copy of the
+    /// disk still apply.
     pub fn trust_disk(&mut self) {
         if let Some(recovery) = &mut self.recovery {
             recovery.vote_at = self.now;
@@ -184,8 +206,10 @@ impl Cell {
         }
     }
 
-    /// Returns whether to process a message. During recovery, the commit index of heartbeats is removed: the leader
-    /// relies on acknowledged entries, which this server may no longer have.
+    /// Returns whether a Raft message should be passed to Raft.
+    ///
+    /// During recovery, this also clears the commit index in heartbeats. The leader derives that index from this
+    /// server's earlier acknowledgements, so it may point beyond the end of the log.
     pub(super) fn accepts_message(&mut self, message: &mut Message) -> bool {
         let kind = message.get_msg_type();
         let is_heartbeat = kind == MessageType::MsgHeartbeat;
@@ -226,8 +250,7 @@ impl Cell {
         }
     }
 
-    /// Records a loss if a candidate knows that this server has acknowledged more entries than it has: then the disk is
-    /// an old copy.
+    /// Records a loss if a vote request shows that this server has acknowledged more entries than it now has.
     fn find_loss(&mut self, message: &Message) {
         let (_, last) = self.consensus.log_end();
         let acknowledged = consensus::acknowledged_index(message);
@@ -255,7 +278,7 @@ impl Cell {
         self.save(storage::loss(reason), AfterSave::Nothing);
     }
 
-    /// Returns whether a server with a loss processes a message. `None` leaves the decision to the caller.
+    /// Applies the voting rules for a server with a loss. Returns `None` if those rules do not cover the message.
     fn accepts_after_loss(&mut self, message: &Message) -> Option<bool> {
         let loss = self.recovery.as_mut()?.loss.as_mut()?;
         let log = match message.get_msg_type() {
@@ -277,7 +300,7 @@ impl Cell {
         }
         let voters = consensus::electorate(message).unwrap_or_else(|| self.consensus.voters());
         let me = self.settings.id;
-        // A rejection has the current term, which this server may have lost.
+        // Always accept a rejection. It carries the current term, which this server may have forgotten.
         if message.get_msg_type() == MessageType::MsgRequestPreVoteResponse
             && (message.reject || loss.add_supporter(ServerId(message.from), &voters, me))
         {
@@ -286,26 +309,26 @@ impl Cell {
         log.map(|log| loss.votes_for(&voters, me, log))
     }
 
-    /// Has the leader append the marker, again and again until it is received.
+    /// Sends the marker to the leader at intervals until recovery ends. Without a leader, this may start an election.
     pub(super) fn propose_marker(&mut self) {
         let due = self.recovery.as_mut().filter(|recovery| recovery.propose_at <= self.now);
         let Some(recovery) = due else { return };
         recovery.propose_at = self.now + PROPOSE_AGAIN;
         let marker = vec![recovery.marker.clone()];
         let (has_loss, vote_at) = (recovery.loss.is_some(), recovery.vote_at);
-        // An only voter runs no election timeout, and so would never forget a leader that has been removed meanwhile.
+        // A sole voter has no election timeout, so Raft would never forget a removed leader. Ignore a silent leader.
         match self.consensus.leader().filter(|_| self.hears_leader() || !self.is_only_voter()) {
             // A rejected marker is proposed again.
             Some(me) if me == self.settings.id => _ = self.consensus.propose(marker),
             Some(leader) => self.send_to_cell(leader, MessageBody::Propose(marker)),
             None if self.is_only_voter() => self.lead_alone_if_safe(),
-            // The campaign shows the end of this server's log to the other voters.
+            // The vote requests tell the other voters where this server's log ends.
             None if has_loss || self.now < vote_at => self.consensus.campaign(),
             None => {}
         }
     }
 
-    /// Elects an only voter. It would win at once, so it waits until no other server can be expected to object.
+    /// Lets a sole voter elect itself, once it has waited long enough and all live servers have passed the fork check.
     fn lead_alone_if_safe(&mut self) {
         let has_waited =
             |recovery: &LogRecovery| recovery.loss.is_none() && recovery.alone_at <= self.now;
@@ -327,7 +350,8 @@ impl Cell {
         }
     }
 
-    /// Stops reporting a loss once the disk has the end of recovery. Until then, a restart would find the loss again.
+    /// Clears the loss. Call this only after the disk has recorded that the log is complete, because a restart before
+    /// then would report the loss again.
     pub(super) fn clear_loss(&mut self) {
         if self.recovery.is_none() {
             self.consensus.set_loss(None);

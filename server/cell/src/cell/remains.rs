@@ -1,4 +1,4 @@
-//! Disaster recovery: a new cell with the data of a lost cell's last server.
+//! Disaster recovery: creates a new cell from the disk of one survivor, after a cell has lost its quorum for good.
 
 use rumormill::Instant;
 
@@ -10,9 +10,11 @@ use crate::consensus::ServerId;
 use crate::saved::{DiskWrite, Saved};
 use crate::state::State;
 
-/// Number of indexes that the new cell skips. The lost servers may have committed entries that this one never received,
-/// and granted locks by them: fencing tokens of the new cell must be greater. No cell reaches this index in years, and
-/// programs that read numbers as floats have room for thousands of such gaps.
+/// Number of log indexes that the new cell skips.
+///
+/// The lost servers may have granted locks in entries that the survivor never received. A fencing token is a log index,
+/// and the new cell's tokens must be greater than all of those. No cell writes this many entries in years. Thousands of
+/// such gaps fit below 2⁵³, where clients that parse numbers as floats lose precision.
 const INDEX_GAP: u64 = 1 << 40;
 
 /// Data of a stopped server.
@@ -23,8 +25,10 @@ pub struct Remains {
 }
 
 impl Remains {
-    /// Reads a server's disk. Returns `None` if the server has no cell, or was removed. Applies all entries, even if
-    /// the server did not know that they were committed, as clients may have received acknowledgements.
+    /// Reads a server's disk. Returns `None` if the server has no cell, or was removed from it.
+    ///
+    /// Applies all entries, including those not known to be committed. The lost leader may have committed them and
+    /// acknowledged them to clients.
     ///
     /// # Errors
     ///
@@ -77,8 +81,9 @@ impl Remains {
         others.map(|(server, name, _)| (server, String::from_utf8_lossy(&name).into_owned()))
     }
 
-    /// Creates the log of a new cell with this data. The server that writes the log to its disk becomes the founder and
-    /// only member. It needs a new ID, as the lost servers know the old one.
+    /// Returns the disk write that creates a new cell with this data, with `founder` as its only member.
+    ///
+    /// `founder` must be a new server ID, because the lost servers know the old ID.
     #[must_use]
     pub fn found(self, cell: u128, founder: ServerId) -> DiskWrite {
         let Cell { settings, mut state, applied, roster: lost, .. } = self.cell;
@@ -92,8 +97,10 @@ impl Remains {
 }
 
 impl Cell {
-    /// Stops removed servers that have come back with the disk of a lost cell, and would serve that cell beside this
-    /// one. The message names the server's own cell.
+    /// Tells removed servers to exit if gossip shows them alive.
+    ///
+    /// A server of a lost cell may return with its old disk, and would then serve the old cell next to this one. The
+    /// message carries the old cell's ID, because the server ignores messages from any other cell.
     pub(super) fn dismiss_removed_servers(&mut self) {
         let alive = self.roster.discovered.iter().filter(|(_, info)| info.is_alive);
         let lost = alive.filter(|(server, _)| self.roster.is_removed(**server));

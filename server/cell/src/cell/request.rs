@@ -1,4 +1,4 @@
-//! Requests of clients to a cell, through any of its servers, and the responses.
+//! The requests that a client can send to any server of a cell, and their responses.
 
 use std::sync::Arc;
 
@@ -19,11 +19,12 @@ pub struct CallId(pub u64);
 /// A client's request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientRequest {
-    /// Changes the state. Applied at most once, even if sent to several leaders. With a ticket, that also holds if the
-    /// client sends the request again, here or to another server.
+    /// Changes the state. The change is applied at most once, even if the server sends it to several leaders.
+    ///
+    /// If the client supplies a ticket (a unique request ID), the client can also safely retry, on any server.
     Change(Command, Option<Ticket>),
-    /// Reads the state. Allowed when [`ClientResponse::ReadAllowed`] arrives, and only until the next call of a method
-    /// of the cell.
+    /// Requests permission to read the state. The caller may read after [`ClientResponse::ReadAllowed`], and must do so
+    /// before it next calls into the cell.
     Read {
         /// Required freshness of the state.
         freshness: Freshness,
@@ -50,7 +51,7 @@ pub enum Operation {
     Promote(ServerId),
     /// Removes a server for good.
     Remove(ServerId),
-    /// Transfers leadership to a server, or to the one with the most complete log.
+    /// Transfers leadership to the given server. With `None`, prefers the healthy voter with the longest log.
     Transfer(Option<ServerId>),
 }
 
@@ -85,12 +86,12 @@ pub enum Freshness {
     Local,
 }
 
-/// Awaited change of a read.
+/// The change that a blocking query waits for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AwaitedChange {
-    /// Subject of the change.
+    /// The part of the state to watch.
     pub topic: Topic,
-    /// Modify index that the change must exceed.
+    /// The query waits until the topic's modify index exceeds this value.
     pub after: u64,
 }
 
@@ -117,7 +118,7 @@ pub enum Topic {
 }
 
 impl Topic {
-    /// Modify index of the last change. For [`Topic::Turn`]: 0 while the session waits, then the maximum.
+    /// Returns the topic's modify index. [`Topic::Turn`] has 0 while the session is queued, and `u64::MAX` otherwise.
     #[must_use]
     pub fn changed_at(&self, state: &State) -> u64 {
         match self {
@@ -182,6 +183,6 @@ pub enum RequestError {
 pub struct Caller {
     /// ID of the request.
     pub id: CallId,
-    /// Time of the response [`RequestError::NoMajority`], or of a read without the awaited change.
+    /// Time at which the request fails with [`RequestError::NoMajority`]. A watch instead succeeds without a change.
     pub deadline: Instant,
 }

@@ -1,4 +1,9 @@
-//! Members of a cell. Gossip discovers servers; only the log decides on membership.
+//! Membership of a cell, and the automatic changes that the leader makes to it.
+//!
+//! Gossip only discovers servers. A server becomes a member through an entry in the Raft log.
+//!
+//! Suppose that A, B and C are voters, C dies, and D starts. The leader adds D as a learner, which receives the log but
+//! does not vote. Once D has caught up and C has been dead for `DEAD_FOR`, the leader removes C and then promotes D.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,20 +17,20 @@ use crate::command::{Command, LEVEL, NAME_MAX};
 use crate::consensus::{Consensus, MembershipChange, PEERS_MAX, ServerId};
 use crate::form::form;
 
-/// Time for which a learner must be healthy and have nearly the whole log before the promotion to a voter.
+/// Time for which a learner must be healthy and nearly caught up before it is promoted to voter.
 const STABLE_FOR: Duration = Duration::from_secs(2);
-/// Maximum number of entries that a learner may lack meanwhile.
+/// Maximum number of committed entries that a learner may lack and still count as nearly caught up.
 const LAG_MAX: u64 = 1_000;
-/// Time for which a server must be dead before a replacement.
+/// Time for which a server must be dead before the leader may remove it.
 const DEAD_FOR: Duration = Duration::from_secs(10);
-/// Maximum time since the last message of a responsive server.
+/// Time for which a server counts as responsive after its last message.
 const RESPONSIVE_FOR: Duration = Duration::from_millis(600);
-/// Time without a leader after which one of two voters commits the removal of the other by itself.
+/// Time without a leader after which the remaining voter of a two-voter cell commits the other's removal by itself.
 const ABANDONED_AFTER: Duration = Duration::from_secs(3);
 /// Maximum number of removed servers that are remembered.
 const REMOVED_MAX: usize = 1_024;
 
-/// Cell to which a server belongs, even if the cell has not started yet.
+/// The cell that this server has joined. The cell may still be waiting for enough servers to bootstrap.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct JoinedCell {
     pub(super) cell: u128,
@@ -51,25 +56,25 @@ pub struct DiscoveredServer {
     pub has_left: bool,
     /// ID of the cell that the server serves.
     pub cell: Option<u128>,
-    /// Number of servers that the server expects for a new cell.
+    /// The server's `--expect` setting: the number of servers needed to bootstrap a new cell.
     pub expect: usize,
-    /// Newest level of the log that the server can read.
+    /// Newest level (version of the log format) that the server can read.
     pub level: usize,
     /// The health that the server announces. [`Health::Unreachable`] if the member is dead or has left.
     pub health: Health,
-    /// Set if the server answers questions about its log. Servers of earlier versions cannot read such questions.
+    /// Set if the server supports the `AskForLog` message. Older versions cannot parse that message.
     pub reports_log: bool,
 }
 
-/// The leader's judgement of the servers, on which changes of members depend.
+/// The leader's assessment of the servers, which is the input for membership changes.
 struct LeaderView {
     /// Members that are [`Health::Healthy`].
     healthy: BTreeSet<ServerId>,
-    /// Discovered servers whose logs do not differ from the leader's.
+    /// Discovered servers that have passed the fork check: they have committed no entry that the leader lacks.
     cleared: BTreeSet<ServerId>,
 }
 
-/// Replicated data about the members, and local observations.
+/// The members of a cell. `names` and `removed` are replicated, and the other fields are local observations.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Roster {
     pub(super) names: BTreeMap<ServerId, Bytes>,
@@ -78,10 +83,10 @@ pub(super) struct Roster {
     pub(super) discovered: BTreeMap<ServerId, DiscoveredServer>,
     /// Time of the last message, by member.
     pub(super) heard_at: BTreeMap<ServerId, Instant>,
-    /// Start of the time for which a learner has been ready for a vote.
+    /// For each learner that is ready for promotion, the time at which it became ready.
     fit_since: BTreeMap<ServerId, Instant>,
-    /// Time since which a server has been dead: a voter that does not respond, or a learner that gossip reports as
-    /// dead.
+    /// For each dead server, the time at which the leader first found it dead. A voter is dead if it does not respond
+    /// to the leader. A learner is dead if gossip says so.
     dead_since: BTreeMap<ServerId, Instant>,
 }
 
@@ -96,7 +101,7 @@ impl Roster {
         self.removed.iter().for_each(|server| out.put_u64(server.0));
     }
 
-    /// Decodes the replicated part.
+    /// Decodes the replicated fields.
     pub(super) fn decode(reader: &mut Reader<'_>) -> Result<Self, Malformed> {
         let mut roster = Self::default();
         for _ in 0..reader.count(REMOVED_MAX, "servers")? {
@@ -109,12 +114,12 @@ impl Roster {
         Ok(roster)
     }
 
-    /// Replaces the replicated part, and keeps local observations.
+    /// Replaces the replicated fields, and keeps the local observations.
     pub(super) fn replace(&mut self, replicated: Self) {
         (self.names, self.removed) = (replicated.names, replicated.removed);
     }
 
-    /// Data that is logged with a change of members.
+    /// Encodes the context of a membership change for the log: whether an operator requested it, and the server's name.
     pub(super) fn change_context(&self, server: ServerId, by_operator: bool) -> Vec<u8> {
         let mut context = vec![by_operator.into()];
         let discovered = self.discovered.get(&server).map(|info| &info.name);
@@ -151,8 +156,8 @@ impl Roster {
         self.removed.contains(&server)
     }
 
-    /// Returns whether a server responds to this leader. Faster than gossip, which needs a while to notice dead
-    /// members.
+    /// Returns whether this leader has recently received a message from `server`. This detects a failure sooner than
+    /// gossip does.
     pub(super) fn is_responsive(&self, now: Instant, server: ServerId) -> bool {
         self.heard_at.get(&server).is_some_and(|&at| now < at + RESPONSIVE_FOR)
     }
@@ -174,7 +179,7 @@ impl Roster {
         others.map(|server| level(server).unwrap_or_default()).fold(LEVEL, usize::min)
     }
 
-    /// Returns whether a server will not return: it has left for good, or another server has the name now.
+    /// Returns whether `server` will never return, because it has left the cluster or a live server has taken its name.
     fn is_gone(&self, server: ServerId) -> bool {
         let name = self.names.get(&server);
         let has_name = |(&id, info): (&ServerId, &DiscoveredServer)| {
@@ -184,8 +189,9 @@ impl Roster {
             || self.discovered.iter().any(has_name)
     }
 
-    /// Returns the next change that the leader should propose; only one can be in progress. `level` is the level of the
-    /// log.
+    /// Returns the next membership change that the leader should propose. Raft allows only one change at a time.
+    ///
+    /// `level` is the current level of the log. A server that cannot read that level is not admitted.
     fn next_change(
         &mut self,
         now: Instant,
@@ -199,8 +205,8 @@ impl Roster {
         self.update_health(now, me, healthy, consensus);
         let for_long = |since: Option<&Instant>, long| since.is_some_and(|&at| at + long <= now);
         let fit = learners.iter().find(|server| for_long(self.fit_since.get(server), STABLE_FOR));
-        // An even number of voters tolerates no more failures than one voter less. So with an odd number, a dead voter
-        // is removed before a learner is promoted: an additional vote would only raise the quorum.
+        // Four voters tolerate no more failures than three, but need a larger quorum. So if the number of voters is odd
+        // and one is dead, we remove the dead voter first and promote the learner afterwards.
         let is_odd = voters.len() % 2 == 1;
         let promotion_waits =
             is_odd && voters.iter().any(|server| self.dead_since.contains_key(server));
@@ -256,7 +262,7 @@ impl Roster {
         let fit: Vec<_> = learners.iter().copied().filter(|&server| is_fit(server)).collect();
         let silent =
             voters.iter().filter(|&&server| server != me && !self.is_responsive(now, server));
-        // A learner that has not received the log yet cannot respond.
+        // A learner cannot respond until it has received the log, so we rely on gossip for learners.
         let dead = silent.chain(learners.iter().filter(|&&server| !self.is_alive(server)));
         let dead: Vec<_> = dead.copied().collect();
         for (since, those) in [(&mut self.fit_since, fit), (&mut self.dead_since, dead)] {
@@ -267,14 +273,14 @@ impl Roster {
         }
     }
 
-    /// Forgets how long servers have been ready or dead, as a new leader has not observed that itself.
+    /// Resets the timers for promotion and removal. A new leader must base its decisions on its own observations.
     pub(super) fn reset_health(&mut self) {
         self.fit_since.clear();
         self.dead_since.clear();
     }
 }
 
-/// Returns whether the other voters have a healthy majority.
+/// Returns whether a majority of the remaining voters would be healthy if `server` were removed.
 pub(super) fn can_spare(
     voters: &[ServerId],
     server: ServerId,
@@ -290,7 +296,9 @@ pub(super) fn is_majority(voters: &[ServerId], is_healthy: impl Fn(ServerId) -> 
 }
 
 impl Cell {
-    /// Proposes changes of members. Also ends the sessions of missing nodes, and stops removed servers.
+    /// Runs the leader's periodic checks, and proposes a higher log level or a membership change if one is due.
+    ///
+    /// Also invalidates sessions whose gossip member is gone, and tells removed servers to exit.
     pub(super) fn check_members(&mut self) {
         self.end_orphaned_sessions();
         self.dismiss_removed_servers();
@@ -302,7 +310,7 @@ impl Cell {
         let servers = [self.consensus.voters(), self.consensus.learners()].concat();
         let (level, common) = (self.state.level(), self.roster.common_level(id, &servers));
         if level < common {
-            // Servers that may be unable to read the new level can join only after the level was applied.
+            // Admit no server until the new level is applied, because a newcomer might be unable to read that level.
             self.consensus.propose(vec![encode_entry(Command::RaiseVersion(common))]);
             return;
         }
@@ -317,8 +325,10 @@ impl Cell {
         }
     }
 
-    /// Completes the removal of one of two voters. The removed server exits when it has applied its removal, perhaps
-    /// before this server has heard of the commit. This server would then wait for the other's vote forever.
+    /// Completes a removal that shrinks the cell from two voters to one.
+    ///
+    /// The removed server exits as soon as it has applied its removal. If this server has not learned of the commit by
+    /// then, it would wait forever for the removed server's vote.
     pub(super) fn finish_removal(&mut self) {
         if self.leader().is_none() && self.last_contact() >= ABANDONED_AFTER {
             self.consensus.commit_removal_of_other_voter();

@@ -1,4 +1,7 @@
-//! Disk writes in progress with the actions that depend on them, disks that do not keep up, and compaction of the log.
+//! Tracks disk writes in progress, detects a disk that does not keep up, and decides when to compact the log.
+//!
+//! A disk is *stalled* when a write is overdue, which normally takes 2 s. The server then reports itself as unhealthy.
+//! After 3 s more, the disk counts as *hanging*, and the server stops accepting entries. A tick is 50 ms.
 
 use std::collections::VecDeque;
 
@@ -13,13 +16,15 @@ use crate::saved::DiskWrite;
 /// Number of ticks within which the disk must finish a write. Ticks are counted instead of time, so that a process that
 /// was paused does not blame its disk.
 const STALL_TICKS: u64 = 40;
-/// Bytes of a snapshot for which a write gets one more tick: a disk must write 10 MB per second.
+/// Number of snapshot bytes that extend a write's deadline by one tick. This assumes that a disk writes 10 MB/s.
 const SNAPSHOT_BYTES_PER_TICK: usize = 500_000;
-/// Number of ticks for which a disk still counts as stalled after it has caught up. Without them, a disk that is merely
-/// very slow would change its state with every write.
+/// Number of ticks for which a disk still counts as stalled after it has caught up. Without this delay, the health of a
+/// very slow disk would flap with every write.
 const RECOVERY_TICKS: u64 = 20;
-/// Number of ticks that a write may be overdue before the disk counts as hanging. The server then takes no more entries,
-/// and sends its clients elsewhere. A disk that is only slow serves clients and the cell better than no disk.
+/// Number of ticks by which a write may be overdue before the disk counts as hanging.
+///
+/// The server then drops incoming entries, and tells its clients to use another server. The limit is generous, because
+/// a slow server is more useful than a server that refuses all work.
 const HANG_TICKS: u64 = 60;
 
 /// Error at a server with a full disk. Other servers may still accept the request.
@@ -45,7 +50,7 @@ pub(super) enum AfterSave {
 pub(super) struct PendingSave {
     number: u64,
     pub(super) after: AfterSave,
-    /// The tick by which the write should be safe. `None` for a background write, for which nobody waits.
+    /// The tick by which the write should be durable. `None` for a background write, which has no deadline.
     due_at: Option<u64>,
 }
 
@@ -99,14 +104,14 @@ impl Cell {
     /// Reports whether the disk is full. The server refuses its clients' writes meanwhile.
     pub fn set_disk_full(&mut self, is_full: bool) {
         if core::mem::replace(&mut self.saves.is_disk_full, is_full) && !is_full {
-            // The writes have waited for room, which says nothing about the speed of the disk.
+            // The pending writes were waiting for free space. Reset their deadlines, so that the disk does not look slow.
             self.saves.stalled_until = 0;
             let due = self.saves.pending.iter_mut().filter_map(|save| save.due_at.as_mut());
             due.for_each(|due_at| *due_at = (self.ticks + STALL_TICKS).max(*due_at));
         }
     }
 
-    /// Notices a disk that hangs, and reacts to a disk that hangs or is full.
+    /// Detects a stalled disk. Transfers leadership and fails waiting requests if the disk makes that necessary.
     pub(super) fn watch_disk(&mut self) {
         if self.saves.overdue_ticks(self.ticks).is_some() {
             self.saves.stalled_until = self.ticks + RECOVERY_TICKS;
@@ -116,7 +121,7 @@ impl Cell {
             let _ = self.operate(Operation::Transfer(None));
         }
         if self.is_left_behind() {
-            // The awaited changes may have happened in the cell. The clients ask again, and are then sent elsewhere.
+            // This server can no longer see changes. End the watches, so that clients retry and are told to go elsewhere.
             let finished = self.reads.end_agreed_watches();
             finished.into_iter().for_each(|id| self.reply(id, Ok(ClientResponse::ReadAllowed)));
             let stuck = self.reads.take_unapplied_calls();
@@ -128,21 +133,23 @@ impl Cell {
         }
     }
 
-    /// Returns whether this server leads with a sick disk, and the others are a quorum without it. Followers can commit
-    /// entries without the leader's disk, but the leader cannot apply those entries. It would answer nobody.
+    /// Returns whether this leader should step aside because its disk is full or stalled.
+    ///
+    /// Followers can commit entries without the leader's disk. But the leader cannot apply entries that it has not
+    /// stored, so it could not answer any client.
     fn should_hand_over(&self) -> bool {
         if !self.leads() || self.health().can_persist() {
             return false;
         }
-        // Servers on one machine or storage system stall together, and their announcements come late. So a stalled leader
-        // takes only a committed entry as proof that the others are faster.
+        // Servers that share storage stall together, and gossip reports that late. So a stalled leader steps aside only
+        // after the followers have committed an entry without it, which proves that their disks are faster.
         let is_healthy = |server| self.is_healthy(server);
         self.consensus.is_behind_others()
             || self.saves.is_disk_full
                 && can_spare(&self.consensus.voters(), self.settings.id, is_healthy)
     }
 
-    /// Returns whether the disk has hung for long, while the other servers go on without it.
+    /// Returns whether the disk is hanging while the cell commits entries that this server cannot apply.
     pub(super) fn is_left_behind(&self) -> bool {
         self.saves.is_hanging(self.ticks)
             && self.applied < self.consensus.committed().max(self.leader_commit)
@@ -160,9 +167,11 @@ impl Cell {
         self.outputs.push_back(Output::Save(DiskWrite { number, ..save }));
     }
 
-    /// Replaces old entries by a snapshot. In memory that is cheap, and happens often. On disk it writes the whole
-    /// state, so the log there may grow to half the size of the state. A snapshot is also written when the state has
-    /// shrunk to less than half of the last one, because deletes are short entries that free much space.
+    /// Replaces old log entries with a snapshot, if a snapshot is due.
+    ///
+    /// A snapshot in memory is cheap, so it is taken often. A snapshot on disk writes the whole state, so the log on
+    /// disk may first grow to half the size of the state. A snapshot is also written when the state has shrunk to less
+    /// than half of the previous snapshot. Deletes free much space but barely grow the log.
     pub(super) fn compact_log(&mut self) {
         let (after, state_bytes) = (self.settings.snapshot_after, self.state.bytes());
         let has_shrunk = self.disk_snapshot_bytes > after.saturating_add(2 * state_bytes);
@@ -172,8 +181,8 @@ impl Cell {
         {
             return;
         }
-        // A follower that lacks more entries receives the whole state. It must not lack as many again by the time that
-        // the state has arrived.
+        // A follower that falls behind the retained entries needs a snapshot. Retain more entries during a transfer, or
+        // the follower would need another snapshot as soon as the first has arrived.
         let share = if self.sent_snapshots.is_empty() { 8 } else { 2 };
         let kept = (after / 4).max(state_bytes / share);
         let payload = storage::new_payload(&self.roster, &self.state);

@@ -1,4 +1,7 @@
-//! Renewal and expiry of sessions. Clients renew sessions through the leader, which ends expired sessions.
+//! Renewal and expiry of sessions.
+//!
+//! Only the leader tracks the TTLs of sessions, so a server forwards its clients' renewals to the leader. A renewal
+//! creates no log entry. When a TTL runs out, the leader proposes an entry that invalidates the session.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -12,12 +15,12 @@ use super::{Cell, encode_entry};
 use crate::command::{Command, Ending, SessionId};
 use crate::consensus::ServerId;
 
-/// Time for which a session's gossip member may be missing before the session ends.
+/// Time for which the gossip member that a session is bound to may be missing before the session is invalidated.
 const NODE_MISSING_FOR: Duration = Duration::from_secs(5);
 /// Interval between transmissions of a renewal until the leader responds.
 const RESEND_AFTER: Duration = Duration::from_millis(250);
 
-/// A client's renewal on its way to the leader.
+/// A client's renewal that the leader has not answered yet.
 #[derive(Debug)]
 pub(super) struct Renewal {
     pub(super) caller: Caller,
@@ -88,7 +91,7 @@ impl Cell {
 
     /// Proposes commands for all timers that have expired by the leader's clock.
     pub(super) fn expire_timers(&mut self) {
-        // Renewals wait until this server has applied the log, so they may be stuck behind the disk.
+        // Renewals wait for the log to be applied, so a stalled disk blocks them. Do not expire sessions in that case.
         if self.saves.is_stalled(self.ticks) {
             return;
         }
@@ -101,7 +104,7 @@ impl Cell {
         }
     }
 
-    /// Ends sessions with dead or departed gossip members.
+    /// Invalidates the sessions that are bound to a gossip member that has died or left.
     pub(super) fn end_orphaned_sessions(&mut self) {
         let bound = self.state.sessions().filter(|(_, session)| session.spec.ends_with_node);
         let orphans = bound.filter(|(_, session)| !self.nodes.contains(&session.spec.node));

@@ -1,15 +1,17 @@
-//! Speculative execution of Redis commands. The leader executes them on data that is ahead of the log, and proposes the
-//! resulting writes. It keeps a copy of the data for each entry, which is cheap. When the entry is committed, the copy
-//! becomes part of the state, so that no command is executed twice.
+//! Speculative execution of Redis commands on the leader.
 //!
-//! A reply waits until everything is committed on which it depends. For commands that changed nothing, a quorum must
-//! also confirm afterwards that this server still leads, as there may be a newer leader. A server that loses leadership
-//! drops all speculative data.
+//! The log contains the writes that commands produce, not the commands. Suppose that a client sends `INCR n` to follower
+//! B. B forwards the command to leader A. A executes it on *speculative* data, which already includes all uncommitted
+//! writes, and proposes the resulting write. A also keeps a cheap copy of the data for that entry. When the entry is
+//! committed, the copy becomes A's state, and A sends the reply to B. If A loses leadership, it drops all copies.
 //!
-//! Requests have tickets, and are sent again, also to the next leader, until a reply arrives. Writes are logged with
-//! their replies, so that each leader knows them. The reply to a command that changed nothing is known only to the
-//! leader that executed it. So a server that has sent a request to a newer leader ignores replies of the older one, as
-//! the result may differ.
+//! A reply is held back until every entry that it depends on is committed. A command that wrote nothing has no entry of
+//! its own. Its reply also waits for a quorum to confirm that A still leads, because a newer leader may have newer data.
+//!
+//! B retransmits the request until it gets a reply, to a new leader if necessary. Each request has a *ticket* (a client
+//! ID and a request number) for deduplication. Writes are logged with their replies, so any leader can answer a
+//! duplicate. But only A knows about a command that wrote nothing, and a new leader would execute it again. So once B
+//! has sent a request to a newer leader, B ignores A's reply.
 
 use core::cmp::Reverse;
 use core::mem::take;
@@ -34,15 +36,16 @@ use crate::state::RedisData;
 
 /// Maximum number of expired keys that are deleted at once.
 const EXPIRED_MAX: usize = 1_000;
-/// Interval at which the log records the time while keys have expiry times. After a restart of all servers, the clock
-/// is at most this much behind.
+/// Interval at which the leader logs the cell's time while any key has a TTL. If all servers restart, the cell's clock
+/// resumes from the last logged time, so it goes back by at most this interval.
 const LOG_TIME_EVERY: Duration = Duration::from_secs(10);
-/// Time for which a new leader only collects blocked clients: the first to arrive may not have waited longest.
+/// Time for which a new leader collects blocked clients without serving them. Servers report their clients in any
+/// order, and the client that has waited longest must be served first.
 const COLLECT_FOR: Duration = Duration::from_millis(300);
-/// Maximum size in bytes of a committed reply that is kept for repeated requests, until the client acknowledges it.
+/// Maximum size in bytes of a reply that the leader keeps in case the request is retransmitted.
 const KEPT_REPLY_MAX: usize = 64 << 10;
-/// Maximum number of collected clients that a new leader adds to the queue at once, longest wait first. The rest
-/// follows with the next calls, so that no other request is delayed by all of them.
+/// Maximum number of collected clients that a new leader moves to the queue in one call, longest wait first. The limit
+/// keeps a large backlog from delaying other requests.
 const ADMITTED_MAX: usize = 1_000;
 
 /// State of the Redis data after all entries that this leader has proposed.
@@ -50,7 +53,7 @@ const ADMITTED_MAX: usize = 1_000;
 pub(super) struct SpeculativeState {
     term: u64,
     data: SpeculativeData,
-    /// Time of this server's clock, and the cell's time at that moment in milliseconds.
+    /// Reference point of the cell's clock: a local instant, and the cell's time at that instant in milliseconds.
     clock: (Instant, u64),
     time_logged_at: Instant,
     /// Index of the last entry that this leader has proposed.
@@ -60,16 +63,17 @@ pub(super) struct SpeculativeState {
     client_sessions: BTreeMap<u128, ClientSession>,
     /// Requests with replies that wait for the commit of the entry at this index.
     awaiting_commit: BTreeMap<u64, Vec<RequestId>>,
-    /// Clients with unsuccessful blocking commands.
+    /// Clients whose blocking commands have found nothing yet.
     pub(super) queue: BlockedClients,
-    /// Until this time, blocked clients are only collected in `arrivals`: time of arrival, server and request.
+    /// Until this time, blocking commands are collected in `arrivals` instead of being executed.
     collect_until: Instant,
+    /// Collected blocking commands, each with its time of arrival and the server that sent it.
     arrivals: Vec<(Instant, ServerId, BatchRequest)>,
     /// Time when collected clients were last added to the queue.
     admitted_at: Instant,
 }
 
-/// Requests of one client ID in this term.
+/// The requests that this leader has executed for one client ID, kept for deduplication.
 #[derive(Debug, Default)]
 struct ClientSession {
     /// Replies up to this request number are no longer needed.
@@ -98,8 +102,9 @@ impl SpeculativeState {
         self.data.now_ms.max(self.clock.1.saturating_add(u64::try_from(passed).unwrap_or(0)))
     }
 
-    /// Collects blocked clients after an election, and then adds them to the queue by waiting time. Returns the
-    /// requests to execute now.
+    /// Returns the requests to execute now.
+    ///
+    /// Shortly after an election, blocking commands are held back. They are then released by longest wait first.
     fn admit(
         &mut self,
         now: Instant,
@@ -131,7 +136,7 @@ impl SpeculativeState {
         first.map(|(_, server, request)| (server, request)).chain(others).collect()
     }
 
-    /// Unblocks clients that find something in the writes of `ctx`.
+    /// Retries the blocked commands whose keys are touched by the writes in `ctx`.
     fn serve_blocked(
         &mut self,
         unblocked: &mut Vec<Unblocked>,
@@ -172,7 +177,7 @@ impl Cell {
             .then(|| (self.state.data().dataset.clone(), self.time_ms()))
     }
 
-    /// Estimate of the cell's time. Never passes the next expiry time, as keys expire only through the log.
+    /// Estimates the cell's time. The result stays before the next expiry, because only a log entry may expire a key.
     fn time_ms(&self) -> u64 {
         let RedisData { now_ms, dataset, .. } = self.state.data();
         let passed = self.now.saturating_since(self.time_received_at).as_millis();
@@ -228,7 +233,7 @@ impl Cell {
     fn execute_and_propose(&mut self, requests: Vec<(ServerId, BatchRequest)>, logs_time: bool) {
         let Some(mut speculation) = self.take_speculation() else { return };
         if speculation.clock.1 == 0 {
-            // First request ever: the cell's clock starts at the wall-clock time of the request.
+            // This is the cell's first Redis request, so its wall-clock time starts the cell's clock.
             let wall_ms = requests.first().map_or(0, |(_, request)| request.batch.wall_ms).max(1);
             speculation.clock = (self.now, wall_ms);
         }
@@ -256,11 +261,11 @@ impl Cell {
             speculation.datasets.extend(
                 datasets.map(|(position, dataset)| (before_first + position as u64, dataset)),
             );
-            // These entries follow the commands that changed nothing: the commit also confirms leadership.
+            // Committing these entries proves leadership, so commands that wrote nothing need no separate confirmation.
             proposal.changed.append(&mut proposal.unchanged);
             speculation.awaiting_commit.insert(speculation.last_proposed, proposal.changed);
         } else {
-            // The requests will be sent again.
+            // Raft rejected the proposal, so undo the execution. The servers will retransmit the requests.
             take(&mut proposal.blocked)
                 .into_iter()
                 .for_each(|(_, id)| drop(speculation.queue.remove(id)));
@@ -278,8 +283,10 @@ impl Cell {
         self.send_blocked_notices(proposal.blocked);
     }
 
-    /// Switches the data to the second format once all servers can read it. That is a write like any other, not an effect
-    /// of raising the version: commands that the leader has executed ahead of that entry must keep their results.
+    /// Converts the Redis data to its second format, once all servers can read that format.
+    ///
+    /// The conversion is logged as an ordinary write. If it happened when the log level is raised, it could change the
+    /// results of commands that the leader has already executed speculatively.
     fn upgrade_data(&self, dataset: &mut Dataset, ctx: &mut Context) {
         if self.state.level() >= FUNCTIONS_LEVEL {
             upgrade(dataset, ctx);
@@ -363,7 +370,7 @@ impl Cell {
         proposal
     }
 
-    /// Records the replies to unblocked clients, then unblocks those that find something in the new writes.
+    /// Records the replies to unblocked clients. Their commands may write, so this repeats until no more clients wake up.
     fn record_unblocked(
         &mut self,
         speculation: &mut SpeculativeState,
@@ -393,8 +400,9 @@ impl Cell {
         }
     }
 
-    /// Handles a quorum's confirmation that this server led after the execution of `ids`. The replies can be sent after
-    /// the commit of the entry at `last_proposed`, on which they depend.
+    /// Handles a quorum's confirmation that this server was still leader after it executed the requests `ids`.
+    ///
+    /// The replies are sent once the log is committed up to `last_proposed`, because they may depend on those entries.
     pub(super) fn on_leadership_confirmed(
         &mut self,
         term: u64,
@@ -407,8 +415,8 @@ impl Cell {
         }
     }
 
-    /// Sends the replies that wait for committed entries. While this server leads, the log contains only its own
-    /// proposals.
+    /// Sends the replies whose entries have been applied. Comparing indexes is enough, because no other server can
+    /// overwrite this leader's entries during its term.
     pub(super) fn send_committed_replies(&mut self) {
         let Some(mut speculation) = self.take_speculation() else { return };
         let mut replies = Vec::new();

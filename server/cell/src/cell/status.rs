@@ -1,4 +1,4 @@
-//! Accessors for monitoring.
+//! Read-only accessors of `Cell`, for status reports and metrics.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -32,10 +32,11 @@ impl Cell {
         joined.map(|joined| (joined.cell, joined.founder))
     }
 
-    /// Other cells in the same gossip cluster, with the names of their live servers. There should be none: in a split
-    /// brain, clients of two cells can hold the same lock. Servers that an operator has removed or given up for lost do
-    /// not count, as the cell stops them. On a server without a cell, the result is empty unless there are several
-    /// cells.
+    /// Returns the other cells in the same gossip cluster, with the names of their live servers.
+    ///
+    /// A non-empty result means split brain: clients of two cells can hold the same lock. Removed servers are not
+    /// listed, because the leader tells them to exit. A server that has no cell yet returns an empty map unless it sees
+    /// at least two cells.
     #[must_use]
     pub fn other_cells(&self) -> BTreeMap<u128, Vec<Bytes>> {
         let own = self.cell();
@@ -127,14 +128,15 @@ impl Cell {
         voters.chain(learners).map(|(server, votes)| (server, name(server), votes)).collect()
     }
 
-    /// Returns whether an operator has removed this server. Then the server can only stop.
+    /// Returns whether an operator has removed this server. If so, the caller must shut the server down.
     #[must_use]
     pub fn is_removed(&self) -> bool {
         self.roster.is_removed(self.settings.id)
     }
 
-    /// Reason why this server has to stop: an entry that this program cannot read, or a divergence from the other
-    /// servers. The server processes nothing more, so that its state does not diverge further.
+    /// Returns the fatal error, if any: an entry that this version cannot read, or a log that conflicts with the cell's.
+    ///
+    /// After a fatal error, the server applies no more entries, and the caller must shut it down.
     #[must_use]
     pub const fn failure(&self) -> Option<Malformed> {
         self.failure
@@ -152,7 +154,7 @@ impl Cell {
         self.tick_at
     }
 
-    /// Returns whether committed entries have not been applied yet, as after a start.
+    /// Returns whether this server is still recovering its log, or has committed entries left to apply.
     pub(super) fn is_behind(&self) -> bool {
         self.recovery.is_some() || !self.has_applied_all()
     }

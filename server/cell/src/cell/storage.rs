@@ -1,4 +1,6 @@
-//! Encoding of a server's persistent state.
+//! Conversion between a server's persistent state and the bytes on its disk.
+//!
+//! `open` decodes what the disk holds at startup. Most other functions build a `DiskWrite` for the caller to carry out.
 
 use std::sync::Arc;
 
@@ -18,7 +20,7 @@ const VERSION: u8 = 1;
 /// Maximum size in bytes of an encoded state.
 const STATE_MAX: usize = 3 << 30;
 
-/// Content of a snapshot: members and state as of one entry.
+/// The data of a snapshot: the members and the state after a given log entry.
 #[derive(Debug, Default)]
 pub(super) struct SnapshotContent {
     pub(super) roster: Roster,
@@ -31,7 +33,7 @@ pub(super) struct StoredCell {
     pub(super) log: Log,
     /// Payload of the newest snapshot.
     pub(super) payload: Option<SnapshotPayload>,
-    /// Size in bytes of the log's entries that the snapshot covers.
+    /// Size in bytes of the entries that are still on disk although the snapshot covers them.
     pub(super) covered_bytes: usize,
 }
 
@@ -59,21 +61,21 @@ pub(super) fn open(saved: Saved) -> Result<StoredCell, Malformed> {
     log.set_loss(match value_of(MetadataKey::Loss) {
         None | Some([]) => None,
         Some(reason) if reason != COPY.as_bytes() => Some(LossKind::Damage),
-        // An only voter has no other server to restore its log.
+        // Ignore a copied disk if there is only one voter, because no other server could restore its log.
         Some(_) => (log.conf_state().voters.len() > 1).then_some(LossKind::Copy),
     });
     Ok(StoredCell { joined, log, payload, covered_bytes })
 }
 
-/// Saves the server's cell.
+/// Returns a write that records which cell the server has joined.
 pub(super) fn joined_cell(joined: Option<JoinedCell>) -> DiskWrite {
     let metadata = vec![(MetadataKey::Cell, to_bytes(&joined))];
     DiskWrite { is_promise: true, metadata, ..DiskWrite::default() }
 }
 
-/// Saves the changes of Raft's log and hard state.
+/// Returns a write with the changes to Raft's log and hard state.
 pub(super) fn raft(save: &consensus::Save) -> DiskWrite {
-    // Other servers rely on this write: a server that forgets new voters could decide without them.
+    // Membership changes are always synced. A server that forgot new voters could commit entries without them.
     let changes_servers =
         save.entries.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal);
     let mut all =
@@ -90,19 +92,19 @@ pub(super) fn raft(save: &consensus::Save) -> DiskWrite {
     all
 }
 
-/// Saves the format that belongs to a level of the log, so that older programs refuse to open the data.
+/// Returns a write that sets the file format for a log level, so that older programs refuse to open the files.
 pub(super) fn level(level: usize) -> DiskWrite {
     DiskWrite { metadata: vec![(MetadataKey::Format, disk::format(level))], ..DiskWrite::default() }
 }
 
-/// Allocates only the length of the entry, as many may wait for a slow disk.
+/// Encodes an entry without spare capacity, because many entries may queue up for a slow disk.
 fn entry_bytes(entry: &Entry) -> Vec<u8> {
     let mut out = Vec::with_capacity(consensus::size(entry));
     Entry::write(entry, &mut out);
     out
 }
 
-/// Saves why the log lacks acknowledged entries. An empty reason means that the log is complete again.
+/// Returns a write that records why acknowledged entries are missing. An empty `reason` clears the record.
 pub(super) fn loss(reason: &str) -> DiskWrite {
     DiskWrite {
         is_promise: true,
@@ -111,7 +113,7 @@ pub(super) fn loss(reason: &str) -> DiskWrite {
     }
 }
 
-/// Saves the hard state because of a new commit index.
+/// Returns a write that persists the hard state, so that its commit index survives a restart.
 pub(super) fn hard_state(hard_state: &HardState) -> DiskWrite {
     DiskWrite {
         is_promise: true,
@@ -120,7 +122,7 @@ pub(super) fn hard_state(hard_state: &HardState) -> DiskWrite {
     }
 }
 
-/// Saves a snapshot of this server's own state in place of old entries.
+/// Returns a background write that stores a snapshot, and then deletes the entries before `keep_from`.
 pub(super) fn snapshot(
     snapshot: &Snapshot,
     payload: &SnapshotPayload,
@@ -142,7 +144,7 @@ pub(super) fn bootstrap(
         voters: members.iter().map(|server| server.0).collect(),
         ..ConfState::default()
     };
-    // Greater than 1 only in a cell that continues the state of a lost cell.
+    // The index is greater than 1 only after disaster recovery, when the state comes from a lost cell.
     let index = state.applied().max(1);
     let (snapshot, payload) = (consensus::snapshot(index, 1, peers), new_payload(roster, state));
     let hard_state = HardState { term: 1, commit: index, ..HardState::default() };

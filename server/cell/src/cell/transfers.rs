@@ -1,5 +1,7 @@
-//! Snapshots on their way to followers. Raft sends a follower nothing else until its snapshot has been acknowledged or
-//! reported as lost, and then sends the whole snapshot again. So a snapshot must never count as lost while it is only slow.
+//! Timeouts for snapshots that the leader sends to followers.
+//!
+//! After sending a snapshot, Raft sends that follower no entries until the snapshot is acknowledged or reported as lost.
+//! A lost snapshot is sent again in full. So a slow transfer must not time out, or it would restart forever.
 
 use core::time::Duration;
 
@@ -10,12 +12,13 @@ use crate::consensus::ServerId;
 
 /// Time for a follower to acknowledge a snapshot whose last byte has been sent.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
-/// Bytes of a snapshot for which the follower gets one more second, to decode and save them.
+/// Assumed speed at which a follower decodes and stores a snapshot. The timeout is extended accordingly.
 const BYTES_PER_SECOND: u64 = 10_000_000;
 
 impl Cell {
-    /// Reports that the connection to a server is still busy with a snapshot. Call it before each tick for as long as
-    /// that is so: otherwise a snapshot on a slow link times out, and is sent again.
+    /// Reports that a snapshot is still being sent to the server `to`.
+    ///
+    /// Call this before each tick until the transfer ends. Otherwise a snapshot on a slow link times out and restarts.
     pub fn handle_snapshot_under_way(&mut self, now: Instant, to: ServerId) {
         self.now = self.now.max(now);
         if self.sent_snapshots.contains_key(&to) {
@@ -28,13 +31,14 @@ impl Cell {
         self.sent_snapshots.insert(to, self.now + SNAPSHOT_TIMEOUT + to_save);
     }
 
-    /// Lets a snapshot time out at the next tick, unless it is still under way then. Snapshots have a connection of their
-    /// own, which may outlast a failure of the other connection.
+    /// Makes a snapshot time out at the next tick, unless the caller reports before then that it is still being sent.
+    /// Snapshots use a separate connection, which may survive a failure of the main connection.
     pub(super) fn doubt_snapshot(&mut self, to: ServerId) {
         self.sent_snapshots.entry(to).and_modify(|until| *until = self.now);
     }
 
-    /// Reports overdue snapshots as lost. A follower that cannot persist would drop another copy, so it gets none.
+    /// Reports timed-out snapshots to Raft as lost, so that Raft resends them. Followers with a full or stalled disk
+    /// are skipped, because they could not store another copy either.
     pub(super) fn expire_snapshots(&mut self) {
         self.sent_snapshots.retain(|&server, until| {
             let is_lost = *until <= self.now && self.roster.announced_health(server).can_persist();

@@ -1,5 +1,7 @@
-//! Changes requested by this server's clients, until they are committed. A change is sent again whenever it may have
-//! been lost; the state machine applies each change only once.
+//! Writes of this server's clients that are not committed yet.
+//!
+//! The server retransmits a write to the leader until the write is applied or its caller times out. Each write carries
+//! a *ticket* (a client ID and a request number), by which the state machine deduplicates the copies.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +16,7 @@ use crate::command::{Batch, BatchRequest, Command, Entry, RequestId, Ticket};
 
 /// Maximum number of pending changes.
 const WRITES_MAX: usize = 16_384;
-/// Interval of retransmission, as a change may have been lost with a leader.
+/// Time after which an unanswered write is retransmitted to the leader.
 const RESEND_AFTER: Duration = Duration::from_millis(500);
 
 /// All pending changes of this server.
@@ -52,8 +54,9 @@ pub(super) struct Unsent {
 }
 
 impl PendingWrites {
-    /// Starts numbering at the client ID `first_client`, which must be unique among all boots of all servers, as
-    /// request numbers start again.
+    /// Creates an empty set whose tickets start at the client ID `first_client`.
+    ///
+    /// No other server, and no earlier run of this server, may have used that ID, because request numbers restart.
     pub(super) const fn new(first_client: u128) -> Self {
         Self {
             numbers: RequestNumbers::new(first_client, WINDOW),
@@ -79,7 +82,7 @@ impl PendingWrites {
             let ticket = ticket.unwrap_or_else(|| self.numbers.next());
             let mut entry = Vec::new();
             Entry { ticket: Some(ticket), command }.encode(&mut entry);
-            // Boxed to drop spare capacity, which can be as large as the entry: the log keeps these bytes.
+            // Boxing drops the spare capacity. It can be as large as the entry, and the log would keep it in memory.
             self.insert(now, caller, ticket, WritePayload::Entry(entry.into_boxed_slice().into()));
             true
         }
@@ -113,8 +116,10 @@ impl PendingWrites {
         self.unsent.insert(ticket.id());
     }
 
-    /// Handles a leader's reply to a batch: returns the callers to answer. Ignores the reply if the batch was sent to a
-    /// newer leader as well: the older one may be wrong to report that nothing was changed.
+    /// Handles the reply to a batch from the leader of `term`, and returns the callers to answer.
+    ///
+    /// Ignores the reply if the batch has since been sent to a newer leader. The old leader may report that the batch
+    /// changed nothing, while the new leader executes it with a different result.
     pub(super) fn settle_batch(&mut self, term: u64, id: RequestId) -> Vec<Caller> {
         let is_current = self.pending.get(&id).is_some_and(|write| write.term == term);
         if is_current { self.settle(id) } else { Vec::new() }
@@ -132,7 +137,7 @@ impl PendingWrites {
         ids.into_iter().flat_map(|id| self.settle(id)).collect()
     }
 
-    /// Requests to send to the leader of this term.
+    /// Returns the requests that are due for sending, and records that they went to the leader of `term`.
     pub(super) fn take_unsent(&mut self, now: Instant, term: u64) -> Unsent {
         let mut unsent = Unsent::default();
         for id in core::mem::take(&mut self.unsent) {
@@ -156,7 +161,8 @@ impl PendingWrites {
         self.unsent = self.pending.keys().copied().collect();
     }
 
-    /// Schedules overdue changes for retransmission. Returns callers that have timed out, and abandons the changes.
+    /// Schedules overdue writes for retransmission, and returns the callers that have timed out. A write is abandoned
+    /// when its last caller times out.
     pub(super) fn on_tick(&mut self, now: Instant) -> Vec<CallId> {
         if now < self.check_at {
             return Vec::new();

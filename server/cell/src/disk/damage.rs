@@ -1,5 +1,6 @@
-//! Random damage of six kinds to the files of a killed server. The environment variable `COORD_DAMAGES` sets the number
-//! of cases, and `COORD_SEED` the seed.
+//! A randomized test that damages the files of a killed server, and checks that each loss of data is detected.
+//!
+//! The environment variable `COORD_DAMAGES` sets the number of cases, and `COORD_SEED` sets the seed.
 
 use std::fs;
 use std::sync::mpsc;
@@ -9,7 +10,7 @@ use chacha20::rand_core::{Rng as _, SeedableRng as _};
 
 use super::*;
 
-/// Number of damages to the files of one server, before new files are created.
+/// Number of test cases that share one set of files.
 const DAMAGES_PER_FOLDER: u64 = 40;
 const FILES: [&str; 3] = [FILE, journal::FILE, WATERMARK_FILE];
 

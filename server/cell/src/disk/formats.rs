@@ -1,4 +1,4 @@
-//! Folders written by released programs, which every later program must open.
+//! Tests that data directories written by earlier releases still open.
 
 use std::fmt::Write as _;
 
@@ -16,8 +16,8 @@ const PARTS: TableDefinition<'_, (u64, u64), &[u8]> = TableDefinition::new("snap
 /// Alignment of the journal's records.
 const BLOCK: usize = 4 << 10;
 
-/// Files of a killed server of level 2, as text by [`write_down`]. The journal's records have no sequence numbers, the
-/// database has no stamp, and there is no watermark.
+/// The files of a killed server at log level 2, in the text form that [`write_down`] prints. In that format, journal
+/// records have no sequence numbers, the database has no stamp, and there is no watermark file.
 const LEVEL_2: &str = include_str!("level-2.txt");
 
 fn new_folder(name: &str) -> PathBuf {
@@ -141,7 +141,7 @@ fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Prints the files of a stopped server as text for a test like those above. `COORD_FOLDER` is the path of a copy.
+/// Prints a server's files as a text fixture. Set `COORD_FOLDER` to a copy of a stopped server's data directory.
 #[test]
 #[ignore = "only a new format needs a new text"]
 fn write_down() {

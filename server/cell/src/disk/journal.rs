@@ -1,9 +1,10 @@
-//! Journal of the newest writes in the file `cell.journal`. A sync of this file takes a quarter of the time of a sync
-//! of the database, which later receives many writes at once.
+//! The write-ahead journal, `cell.journal`.
 //!
-//! Then the journal starts again at the beginning of the file. Its records contain a mark that the database knows as
-//! well; records with another mark are obsolete. Each record also contains its sequence number, to detect records that
-//! the disk has written to the wrong place.
+//! Syncing the journal takes a quarter of the time of a database commit. So writes are appended here first, and move to
+//! the database in bulk when the journal is full. The journal then starts again at the beginning of the file.
+//!
+//! Old records are not erased. Instead, each move stores a new random *mark* in the database, and only records with that
+//! mark are valid. Each record also has a sequence number, which reveals a record that the disk wrote to the wrong place.
 
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
@@ -18,13 +19,13 @@ use crate::saved::{DiskWrite, MetadataKey};
 pub(super) const FILE: &str = "cell.journal";
 /// Maximum size in bytes of all records. Beyond this limit, everything moves to the database.
 const LEN_MAX: usize = 1 << 20;
-/// Maximum size in bytes of the entries in a record. Larger writes go to the database at once, where they cost little
-/// more.
+/// Maximum size in bytes of the log entries in one record. Larger writes go straight to the database, because the
+/// journal would save little time.
 const SAVES_MAX: usize = 128 << 10;
-/// Additional space in bytes for writes that must be safe while the disk is full and the database cannot grow. So the
-/// servers can still elect a leader, and send each other entries that only one of them has on disk.
+/// Extra space in bytes that is used only when the disk is full and the database cannot grow. With this space, the
+/// servers can still elect a leader and replicate entries that only one server has stored.
 const RESERVE: usize = 1 << 20;
-/// Part of the reserve for votes and terms, closed to entries.
+/// The part of `RESERVE` that only votes and terms may use, so that log entries cannot prevent an election.
 const VOTE_RESERVE: usize = 256 << 10;
 /// Length of the file in bytes.
 const FILE_LEN: usize = LEN_MAX + RESERVE;
@@ -33,11 +34,13 @@ const BLOCK: usize = 4 << 10;
 /// Length of checksum and length field, at the beginning of a record.
 const HEAD: usize = 4 + 4;
 
-/// The first write of a record removes all log entries from this index plus the sequence number on. No log ever reaches
-/// this index, so programs without sequence numbers ignore the write.
+/// Offset with which a record encodes its sequence number.
+///
+/// Each record begins with a dummy write that truncates the log at `SEQUENCE_BASE` plus the sequence number. No log
+/// reaches that index, so the write is harmless in older versions, which know no sequence numbers.
 const SEQUENCE_BASE: u64 = 1 << 62;
 
-/// Random identifier of the current records. Changes whenever they have moved to the database.
+/// Random ID of the current records. A new mark is chosen each time the records move to the database.
 pub(super) type Mark = [u8; 8];
 
 type Blob = UpTo<{ usize::MAX }>;
@@ -98,8 +101,8 @@ impl Journal {
             len += (HEAD + size_of::<Mark>() + content.len()).next_multiple_of(BLOCK);
             records += 1;
         }
-        // The last record may be incomplete after a crash, as it was not acknowledged. But each record was synced
-        // before the next write.
+        // A crash may tear the last record, which was never acknowledged. But each record is synced before the next is
+        // written, so a valid record after an invalid one means damage.
         if (len..bytes.len()).step_by(BLOCK).any(|at| record(at).is_some()) {
             damage = Some("it has a gap");
         }
@@ -130,7 +133,7 @@ impl Journal {
             Room::DiskIsFull if entries.clone().next().is_none() => (0, FILE_LEN),
             Room::DiskIsFull => (FILE_LEN, FILE_LEN - VOTE_RESERVE),
         };
-        // Older programs read such values only from the database, or not at all.
+        // Older versions do not look for these keys in the journal, so they must go to the database.
         let is_for_database = |(key, _): &(MetadataKey, Vec<u8>)| {
             matches!(key, MetadataKey::Format | MetadataKey::Loss)
         };
@@ -166,7 +169,7 @@ impl Journal {
         Ok(true)
     }
 
-    /// Starts again at the beginning, after all records have moved to the database together with this mark.
+    /// Restarts the journal with a new mark. The database must already have committed all records and that mark.
     pub(super) fn begin(&mut self, mark: Option<Mark>) -> io::Result<()> {
         (self.mark, self.len, self.records) = (mark, 0, 0);
         if mark.is_some() && self.reserved < FILE_LEN {
@@ -175,8 +178,8 @@ impl Journal {
         self.file.rewind()
     }
 
-    /// Extends the file to its final length: votes need space when the disk is full, and a sync is faster if the length
-    /// does not change. If the disk has no space for that, the file grows as needed.
+    /// Preallocates the file, so that votes can be stored on a full disk. Syncs are also faster if the length is fixed.
+    /// If there is no space to preallocate, the file grows on demand.
     fn reserve(&mut self) -> io::Result<()> {
         self.file.seek(SeekFrom::Start(self.reserved as u64))?;
         match self.file.write_all(&vec![0; FILE_LEN - self.reserved]) {
@@ -197,8 +200,8 @@ fn record(bytes: &[u8], mark: Mark) -> Option<&[u8]> {
     (crc32fast::hash(checked) == u32::from_be_bytes(*checksum)).then_some(content)
 }
 
-/// Decodes the writes of a record. Returns `None` if the record has another sequence number. Records of the first
-/// programs have none.
+/// Decodes the writes of a record. Returns `None` if the record is malformed or its sequence number is not `number`.
+/// Records from older versions have no sequence number, and are accepted.
 fn read_saves(content: &[u8], number: u64) -> Option<Vec<DiskWrite>> {
     let (mut reader, mut saves) = (Reader::new(content), Vec::new());
     while !reader.is_empty() {

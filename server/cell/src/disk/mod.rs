@@ -1,9 +1,11 @@
-//! Files of a server, written by a thread of their own. `cell.redb` is a database with the content of [`Saved`].
-//! `cell.journal` has the newest writes, which are not in the database yet. `cell.watermark` records how far both were
-//! synced, to detect lost writes.
+//! The files in a server's data directory, which a dedicated thread writes.
 //!
-//! Pending writes are written together, so a slow disk writes more at once. Only snapshots that nothing waits for are
-//! written step by step in between.
+//! - `cell.redb` is the database. It holds the metadata, snapshot and log entries of [`Saved`].
+//! - `cell.journal` holds the newest writes until they move to the database, because it is cheaper to sync.
+//! - `cell.watermark` records how far the other two files were synced. At startup, it reveals lost writes.
+//!
+//! The thread handles all queued writes with one sync, so a slow disk gets larger batches. Background snapshots are
+//! written in small steps between those batches.
 
 mod journal;
 mod observer;
@@ -37,12 +39,12 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 
 /// Database key of the format version.
 const FORMAT_KEY: u8 = 0;
-/// Database key of the mark of the journal's current records. The first format has no mark, as its programs know no
-/// journal.
+/// Database key of the *mark*, a random ID that the journal's current records also carry. A database in the first format
+/// has no mark, because that format has no journal.
 const MARK_KEY: u8 = 5;
 /// Database key of the [`Stamp`].
 const STAMP_KEY: u8 = 7;
-/// Format of a new file. Each level of the cell's log has the next number.
+/// Format number of a new database. It grows by one with each level (format version) of the cell's log.
 const FORMAT: usize = 1;
 
 /// Maximum delay of a sync with [`Fsync::Everysec`].
@@ -52,18 +54,20 @@ const SYNC_AFTER: Duration = Duration::from_secs(1);
 pub(crate) const RESTORE: &str = "if the cell has other servers, they send this one what they have; otherwise restore a \
                                   backup with `kv-demo cell restore FILE`";
 
-/// Time at which writes are synced to disk, relative to the acknowledgement.
+/// The policy for when writes are synced to disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Fsync {
-    /// Before the acknowledgement.
+    /// Sync each write before acknowledging it.
     #[default]
     Always,
-    /// At most a second after the acknowledgement. A server that crashes loses its last second. If others fail at the
-    /// same time, the last acknowledged changes can be lost, and a fencing token can be issued twice.
+    /// Sync at most a second after acknowledging a write.
+    ///
+    /// A server that crashes loses its last second of writes. If other servers fail at the same time, acknowledged
+    /// changes can be lost, and a fencing token can be issued twice.
     Everysec,
 }
 
-/// Error when opening a folder. The message is a single line and names the fix.
+/// An error from opening a data directory. The message is a single line that tells the operator what to do.
 #[derive(Debug, Error)]
 pub enum DiskError {
     /// The folder cannot be created or accessed.
@@ -112,8 +116,10 @@ impl DiskError {
     }
 }
 
-/// Open files of a server. Dropping waits until everything is on disk, except for background snapshots, as the log
-/// still has the same content.
+/// The open files of a server.
+///
+/// Dropping this value waits until all queued writes are on disk. An unfinished background snapshot is abandoned, which
+/// loses nothing, because the log still has the entries that the snapshot would replace.
 #[derive(Debug)]
 pub struct Disk {
     writer: storage::WorkerThread<DiskWrite>,
@@ -122,11 +128,13 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Opens or creates the files in a folder. `on_saved` is called from another thread: with the number of the last
-    /// write that is safe, or with an error after which nothing more is written.
+    /// Opens or creates the files in `folder`, and returns their content.
     ///
-    /// If acknowledged changes are missing, [`MetadataKey::Loss`] contains the reason, and the files are copied to
-    /// another folder if the disk has the space. A database that is much larger than its data is compacted.
+    /// The disk's thread calls `on_saved` with the number of the last write that may be acknowledged. If it passes an
+    /// error instead, nothing more will be written.
+    ///
+    /// If acknowledged writes are missing, [`MetadataKey::Loss`] contains the reason, and the files are copied to a
+    /// subdirectory if there is enough space. A database file that is much larger than its data is compacted.
     ///
     /// # Errors
     ///
@@ -144,7 +152,7 @@ impl Disk {
                 let path = folder.join(FILE);
                 return Err(DiskError::Damaged { path, reason: loss.clone() });
             }
-            // The copy is only a precaution, and must not keep the server from being restored.
+            // The copy is only a precaution, so a failure to make it must not prevent the start.
             let copy = match copy_files(folder) {
                 Ok(copy) => format!("A copy of its files is in {}", copy.display()),
                 Err(error) => format!("It keeps no copy of its files: {error}"),
@@ -162,7 +170,7 @@ impl Disk {
         let mut writer = Writer::new(files, pending, fsync, on_saved);
         if has_pending {
             let caught_up = writer.catch_up();
-            // A full disk is tolerable, as the journal has all pending writes except for the record of a loss.
+            // A full disk is tolerable if the journal has all pending writes. It never has the record of a loss.
             let caught_up =
                 if loss.is_none() { writer.tolerate_full_disk(caught_up) } else { caught_up };
             caught_up.map_err(|error| DiskError::unopened(folder)(error.into()))?;
@@ -213,7 +221,7 @@ struct Files {
     journal: Journal,
     watermark: Watermark,
     position: Position,
-    /// Creation time of the last database that was known to be complete. Differs from the actual one in a copy.
+    /// Creation time of the database file when it was last known to be complete. A copied file has a different time.
     created_at: u64,
     /// Format version in the database.
     format: Vec<u8>,
@@ -238,7 +246,7 @@ fn open_files(folder: &Path) -> Result<FolderContent, DiskError> {
     pending.iter().for_each(|save| saved.take(save));
     let (watermark, positions) =
         Watermark::open(&folder.join(WATERMARK_FILE)).map_err(folder_error)?;
-    // Older programs change the mark, but write no stamp.
+    // Older versions change the mark without updating the stamp, so the stamp is current only if the marks match.
     let is_own = |stamp: &Stamp| stamp.mark == mark.unwrap_or_default();
     let position = stamp.as_ref().map(|stamp| {
         let records = if is_own(stamp) { journal.records() } else { u64::MAX };
@@ -263,7 +271,7 @@ fn open_files(folder: &Path) -> Result<FolderContent, DiskError> {
             }
             Position { database, commits, records: 0 }
         }
-        // The watermark's record of the previous database is no longer valid.
+        // Choose a new database ID, so that the watermark's old position no longer applies.
         None => {
             let database = u64::from_be_bytes(entropy().map_err(folder_error)?);
             Position { database, ..Position::default() }
@@ -284,19 +292,20 @@ impl<E: Into<redb::Error>> From<E> for ReadError {
     }
 }
 
-// The numbers are also keys of the database, which has other values under the missing numbers.
+// These numbers are also the database keys. The gaps in the sequence are keys that hold other values.
 form!(impl enum MetadataKey { 0 => Format, 1 => Server, 2 => Cell, 3 => Vote, 6 => Loss });
 
-/// Position of the database. The watermark records the same position, so that each of the two files shows whether the
-/// other is outdated.
+/// The database's ID and commit count, which each commit stores in the database itself.
+///
+/// The watermark records the same values. Comparing the two at startup shows whether either file is out of date.
 #[derive(Debug, PartialEq, Eq)]
 struct Stamp {
     database: u64,
     commits: u64,
-    /// Mark of the journal at that time. Zeros if there is no journal.
+    /// The journal's mark at the time of the commit. All zeros if there is no journal.
     mark: Vec<u8>,
-    /// Creation time of the file in nanoseconds since 1970, different in a copy. 0 if the system does not provide this
-    /// time.
+    /// Creation time of the database file in nanoseconds since 1970, which is used to detect a copied file. 0 if the
+    /// file system does not provide this time.
     created_at: u64,
 }
 
@@ -315,7 +324,7 @@ fn created_at(path: &Path) -> u64 {
     created.and_then(|created| u64::try_from(created.as_nanos()).ok()).unwrap_or_default()
 }
 
-/// Copies all files to a new folder inside the folder. Leaves nothing behind if that fails.
+/// Copies all files to a new subdirectory `damaged-N`. Removes the subdirectory again if the copy fails.
 fn copy_files(folder: &Path) -> io::Result<PathBuf> {
     storage::require_space_for_copy(&folder.join(FILE))?;
     for number in 1_u32.. {
@@ -342,7 +351,7 @@ fn database_key(key: MetadataKey) -> u8 {
     to_bytes(&key)[0]
 }
 
-/// Format of a database whose log has reached a level.
+/// Returns the format number, as decimal text, of a database whose log is at `level`.
 pub(crate) fn format(level: usize) -> Vec<u8> {
     (FORMAT + level).to_string().into_bytes()
 }

@@ -1,5 +1,6 @@
-//! Step-by-step writing of snapshots of any length. Until a snapshot is complete, the previous snapshot remains valid,
-//! together with the log after it.
+//! Stores snapshots in the database in parts, so that a large snapshot does not block other writes.
+//!
+//! The previous snapshot and the log after it remain valid until the last part of the new snapshot is committed.
 
 use redb::{Database, ReadTransaction, ReadableTable as _, TableDefinition, WriteTransaction};
 
@@ -8,14 +9,14 @@ use super::{FACTS, LOG};
 use crate::parcel::{Parcel, ParcelHead, ParcelParts};
 use crate::saved::DiskWrite;
 
-/// Parts of snapshots, by number of the snapshot and index of the part. The first part is written last, as it contains
-/// the total length.
+/// Table of snapshot parts, keyed by snapshot number and part index. Part 0 is written last, because it contains the
+/// total length.
 const PARTS: TableDefinition<'_, (u64, u64), &[u8]> = TableDefinition::new("snapshots");
 
-/// Key of the number of the valid snapshot, in the table of metadata.
+/// Key in the metadata table that holds the number of the valid snapshot.
 const NUMBER: u8 = 4;
 
-/// Maximum number of obsolete parts removed in one step, as the database has to read them.
+/// Maximum number of obsolete parts removed in one step. Removal is slow, because the database reads each part.
 const REMOVED_PARTS_MAX: u64 = 8;
 /// Maximum number of log entries removed in one step.
 const REMOVED_ENTRIES_MAX: usize = 10_000;
@@ -61,7 +62,7 @@ impl SnapshotWriter {
         let (mut metadata, mut parts) = (writing.open_table(FACTS)?, writing.open_table(PARTS)?);
         let number = metadata.get(NUMBER)?.map_or(0, |number| from_bytes(number.value())) + 1;
         if self.written == 0 {
-            // Parts of an earlier snapshot that was never completed.
+            // Remove any parts that an unfinished snapshot left behind.
             parts.retain_in((number, 0).., |_, _| false)?;
         }
         if let Some(part) = self.parts.next() {
@@ -77,7 +78,7 @@ impl SnapshotWriter {
     }
 }
 
-/// A background write: a snapshot, then the removal of old data.
+/// A background task that writes a snapshot, and then removes the old snapshot and the covered log entries.
 pub(super) struct BackgroundSnapshot {
     number: u64,
     cut_before: u64,
@@ -99,8 +100,10 @@ impl BackgroundSnapshot {
         self.data_len
     }
 
-    /// Makes one step. Returns the number of the write when everything is done. `logged` is the size in bytes of
-    /// entries written since the last step: the log must not grow faster than the snapshot that will replace it.
+    /// Performs one step. Returns the number of the `DiskWrite` once the task is complete.
+    ///
+    /// `logged` is the size in bytes of the entries written since the previous step. The step writes at least twice as
+    /// many bytes of the snapshot, so that the snapshot outpaces the growth of the log.
     pub(super) fn advance(
         &mut self,
         database: &Database,

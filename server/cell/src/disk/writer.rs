@@ -1,7 +1,11 @@
-//! Thread that writes a server's files. While the disk is full, writes that do not fit into the journal wait.
+//! The thread that writes a server's files.
 //!
-//! Every other error ends the thread, and with it the server. That includes a failed sync, even if its cause is a lack
-//! of space: nobody knows which of the writes before it have reached the disk.
+//! A write normally goes to the journal, and later moves to the database together with other writes. After each of
+//! these steps, the thread records the new position in the watermark file, which reveals lost writes at the next start.
+//!
+//! While the disk is full, writes that do not fit into the journal wait in memory and are retried. Any other error stops
+//! the thread, and the server exits. That includes a failed sync, even for lack of space, because it is then unknown
+//! which earlier writes have reached the disk.
 
 use std::io;
 use std::path::PathBuf;
@@ -26,21 +30,24 @@ use super::{
 use crate::form::{from_bytes, to_bytes};
 use crate::saved::{DiskWrite, MetadataKey};
 
-/// Minimum interval between syncs of the watermark, as a multiple of the duration of the last sync. So they take at
-/// most a hundredth of the disk's time; on most disks the interval is some hundredths of a second.
+/// Interval between syncs of the watermark, as a multiple of the duration of the previous sync.
+///
+/// The watermark thus takes about 1 % of the disk's time. On most disks the interval is some tens of milliseconds. It
+/// never exceeds `SYNC_AFTER`.
 const WATERMARK_PAUSE: u32 = 100;
 /// Interval of write attempts while the disk is full.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// Minimum free space in bytes for another attempt, as the database grows by more than the data written to it.
+/// Free space in bytes that is needed before a write is retried. The database grows by more than the data written.
 const ROOM_MIN: u64 = 4 << 20;
 /// Maximum size in bytes of entries that wait for a sync with [`Fsync::Everysec`].
 const UNSYNCED_MAX: usize = 8 << 20;
-/// Free space in bytes below which writes are synced before the acknowledgement, even with [`Fsync::Everysec`]:
-/// acknowledged writes must fit onto the disk.
+/// Free space in bytes below which even [`Fsync::Everysec`] syncs before it acknowledges. Otherwise an acknowledged
+/// write might later not fit on the disk.
 const ROOM_TO_WAIT: u64 = 64 << 20;
-/// Maximum size in bytes of the data that a running server compacts. No write is acknowledged during a compaction, so a
-/// database with more data shrinks only at the next start. The limit is below the first snapshot of a growing cell, whose
-/// file would only grow again.
+/// Maximum size in bytes of the data in a database that is compacted while the server runs.
+///
+/// Compaction blocks all writes, so a larger database is compacted only at startup. The limit is also below the size of
+/// a growing cell's first snapshot, where compaction would be wasted.
 const COMPACTED_MAX: usize = 8 << 20;
 /// Minimum interval between compactions, so that a busy server does not shrink and grow its file at every snapshot.
 const COMPACTION_PAUSE: Duration = Duration::from_secs(60);
@@ -53,7 +60,7 @@ pub(super) struct Writer<F> {
     watermark: Watermark,
     /// Position of database and journal, as recorded in the watermark.
     position: Position,
-    /// Creation time of the last database that was known to be complete.
+    /// Creation time of the database file when it was last known to be complete. Used to detect a copied file.
     created_at: u64,
     /// Format version in the database.
     format: Vec<u8>,
@@ -152,7 +159,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         }
     }
 
-    /// Writes `saves`, and earlier writes if their sync is due. Reports safe writes.
+    /// Stores `saves`, and any earlier writes whose sync is due. Then reports them through `on_saved`.
     fn store(&mut self, saves: Vec<DiskWrite>, is_last: bool) -> Result<(), redb::Error> {
         let now = self.clock.now();
         let is_due = is_last || self.sync_at.is_some_and(|at| at <= now);
@@ -167,8 +174,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
             } else if waits {
                 self.sync_at = self.sync_at.or(Some(now + SYNC_AFTER));
             }
-            // Only a successful attempt may report. The thread also wakes up for the watermark and for snapshots, and
-            // the writes that a full disk has refused are then still only in memory.
+            // Report only in this branch, after a successful write. The thread also wakes up for the watermark and for
+            // snapshots, and at those times writes that a full disk refused may still be only in memory.
             if let Some(last) = self.last_unreported.take() {
                 (self.on_saved)(Ok(last));
             }
@@ -251,8 +258,9 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         Ok(())
     }
 
-    /// Compacts the database if its file is much longer than its `data_len` bytes of data, and returns whether it did.
-    /// No background snapshot may be in progress, as its parts would be removed.
+    /// Compacts the database if the file is much larger than its `data_len` bytes of data. Returns whether it did.
+    ///
+    /// Do not call this during a background snapshot, because the parts written so far would be removed.
     pub(super) fn shrink(&mut self, data_len: usize) -> Result<bool, redb::Error> {
         let is_oversized = storage::is_oversized(&self.path, data_len);
         let Some(mut database) = self.database.take_if(|_| is_oversized) else { return Ok(false) };
@@ -280,7 +288,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         if self.database.is_none() {
             self.reopen()?;
         }
-        // Committed entries must be safe on this server's disk before they are applied.
+        // Use the journal's reserve, because the server cannot apply committed entries until they are on its disk.
         match self.add_to_journal(Room::DiskIsFull) {
             Ok(true) => {
                 self.last_unreported.take().into_iter().for_each(|last| (self.on_saved)(Ok(last)));
@@ -292,17 +300,17 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         Ok(())
     }
 
-    /// Defers background snapshots. Returns all other writes.
+    /// Sets `save` aside and returns `None` if it is a background snapshot. Otherwise returns it for writing now.
     fn defer_snapshot(&mut self, mut save: DiskWrite) -> Option<DiskWrite> {
-        // Only the database stores the format. Servers save it again after each start, and on a full disk votes would
-        // have to wait for that write.
+        // Drop the format if it is unchanged. Servers save it after each start, and it cannot go to the journal. On a
+        // full disk, that write would block the votes behind it.
         save.metadata.retain(|(key, bytes)| *key != MetadataKey::Format || *bytes != self.format);
         if save.may_wait {
             self.next_background = Some(save);
             return None;
         }
         if save.snapshot.is_some() {
-            // An older snapshot must not replace this one.
+            // Cancel background snapshots, which are older and must not replace this snapshot.
             (self.background, self.next_background) = (None, None);
         }
         Some(save)
@@ -317,13 +325,13 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         let database = self.database.take().ok_or(redb::Error::PreviousIo)?;
         let position = Position { commits: self.position.commits + 1, records: 0, ..self.position };
         if self.position.commits == 0 {
-            // File and watermark must match even if the power fails now.
+            // Before the first commit, sync the new database ID to the watermark, so that both match after a power failure.
             self.watermark.write(position)?;
             self.watermark.sync()?;
         }
         for (key, bytes) in self.pending.iter().flat_map(|save| &save.metadata) {
             match key {
-                // From now on, the file itself records whether it is complete.
+                // The loss record now says whether the file is complete, so stop treating the file as a copy.
                 MetadataKey::Loss => self.created_at = created_at(&self.path),
                 MetadataKey::Format => self.format.clone_from(bytes),
                 _ => {}
@@ -342,8 +350,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         Ok(())
     }
 
-    /// Writes everything pending to the database, with the new position. Returns the mark with which the journal starts
-    /// again.
+    /// Commits all pending writes and the new position to the database. Returns the new mark, the ID that the journal's
+    /// next records must carry.
     fn commit(
         &self,
         database: &Database,
@@ -372,7 +380,7 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
                     log.insert(index, bytes.as_slice())?;
                 }
             }
-            // Programs that can open the first format do not know the journal.
+            // The first format gets no mark and thus no journal, because older versions would open it and miss the journal.
             if metadata.get(FORMAT_KEY)?.is_some_and(|it| it.value() != format(0)) {
                 let next: journal::Mark = entropy()?;
                 metadata.insert(MARK_KEY, next.as_slice())?;
@@ -386,8 +394,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         Ok(mark)
     }
 
-    /// Opens the database again after a failed write. If the write has succeeded nevertheless, the records of the
-    /// journal are obsolete.
+    /// Reopens the database after a failed commit. The commit may have reached the disk despite the error. In that case
+    /// the pending writes are done, and the journal restarts.
     fn reopen(&mut self) -> Result<(), redb::Error> {
         let database = storage::reopen(&self.path).map_err(|error| match error {
             StorageError::Folder(error) => redb::Error::Io(error),
