@@ -1,5 +1,5 @@
-//! Binary encoding of structs and enums. Both directions are generated from the same list of fields, so that reading
-//! cannot differ from writing.
+//! Binary encoding of structs and enums. The `form!` macro generates the encoder and the decoder from one list of
+//! fields, so that the two cannot disagree.
 
 use core::marker::PhantomData;
 use core::time::Duration;
@@ -11,8 +11,10 @@ use crate::codec::{Malformed, Reader, Write as _};
 
 pub(crate) type Read<T> = Result<T, Malformed>;
 
-/// Encoding of a `T`. Most types implement the trait for themselves. Where a limit applies, a marker type stands for
-/// the encoding: [`UpTo`], [`Count`], [`List`].
+/// A binary encoding for values of type `T`.
+///
+/// Most types implement this trait for themselves. Values that need a size limit are encoded through a marker type that
+/// carries the limit: [`UpTo`], [`Count`] or [`List`].
 pub(crate) trait Form<T = Self> {
     fn write(value: &T, out: &mut Vec<u8>);
 
@@ -20,9 +22,10 @@ pub(crate) trait Form<T = Self> {
     fn read(reader: &mut Reader<'_>, what: &'static str) -> Read<T>;
 }
 
-/// Implements [`Form`] from the fields of a struct in the order of the encoded bytes, or from the numbered variants of
-/// an enum, each field with an encoding. The order of fields and the numbers of variants must never change, as stored
-/// data depend on both.
+/// Implements [`Form`] for a struct or an enum.
+///
+/// List a struct's fields in the order of their bytes, each with its encoding. For an enum, also give each variant a
+/// number. Never change the order of fields or the numbers of variants, because stored data depends on both.
 macro_rules! form {
     (impl struct $name:ident { $($field:ident: $form:ty),+ }) => {
         form!(impl struct $name { $($field: $form,)+ });
@@ -105,7 +108,7 @@ pub(crate) fn from_bytes<T: Form>(bytes: &[u8], what: &'static str) -> Read<T> {
     Ok(value)
 }
 
-/// Fails with the name `what` unless a decoded value meets a condition.
+/// Returns an error that names `what` if `holds` is false.
 pub(crate) fn ensure(holds: bool, what: &'static str) -> Read<()> {
     if holds { Ok(()) } else { Err(Malformed(what)) }
 }

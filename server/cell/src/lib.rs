@@ -9,8 +9,8 @@
 //!
 //! `kv-demo cell` is such a program: `kv-demo/cell/src/serve.rs` starts a server.
 
-// Modules that change with the protocol between servers are hidden. The project's own simulator, fuzzers and programs
-// use them:
+// Modules whose API changes with the protocol between servers are hidden from the documentation. They are public only
+// for this project's simulator, fuzzers and programs. The crate has these layers:
 //
 // | module | content |
 // |---|---|
@@ -22,7 +22,7 @@
 // | `parcel` | payloads for disks and peers, which may stream a whole state |
 // | `saved` | persistent state of a server |
 // | `cell` | one server as a state machine, without sockets, disks and clocks |
-// | `disk`, `serve` | the same with disk, sockets and clock, in tasks of tokio |
+// | `disk`, `serve` | the real disk, sockets and clock, which drive `cell` from tokio tasks |
 // | `http` | the HTTP API |
 // | `restore` | restoring a backup through any client |
 //

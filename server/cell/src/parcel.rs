@@ -1,6 +1,7 @@
-//! Payloads for a disk or another server, possibly with a whole state. The bytes of a state are generated during
-//! writing and freed during reading: all bytes at once would take as much memory as the state, and block the server for
-//! too long.
+//! Streaming of payloads that may contain a snapshot of the whole state, for the disk or for another server.
+//!
+//! A `Parcel` encodes the state part by part while it is written, and a `LongReader` frees each part after decoding it.
+//! Encoding everything at once would double the memory use and block the server for too long.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -11,11 +12,10 @@ use crate::codec::{Malformed, Reader, Write as _};
 use crate::form::{Form, Read};
 use crate::state::State;
 
-/// Size in bytes of each part of an encoded state, except the last. With the database's overhead a part fills a page of
-/// 1 MiB; slightly more would take half of the next larger page.
+/// Size in bytes of each part of an encoded state, except the last. A part and the database's overhead just fit into a
+/// 1 MiB page. A slightly larger part would need a 2 MiB page.
 const PART_LEN: usize = (1 << 20) - 256;
-/// Maximum length in bytes of an encoded value of a state: a word of a Redis command, with some space for the
-/// surroundings.
+/// Maximum length in bytes of one encoded item in a state: the longest argument of a Redis command, plus framing.
 pub(crate) const VALUE_MAX: usize = COMMAND_LEN_MAX + (64 << 10);
 
 /// A payload to save or to send.
@@ -25,7 +25,7 @@ pub struct Parcel {
     state: Option<PackedState>,
 }
 
-/// An immutable state, and the bytes before it.
+/// A state that is not encoded yet, and the bytes that precede its encoding.
 #[derive(Clone, Debug)]
 struct PackedState {
     before: Vec<u8>,
@@ -86,7 +86,7 @@ impl ParcelHead {
     }
 }
 
-/// Encodes a state part by part. Encoded data are freed unless something else refers to the state.
+/// An iterator that encodes a state part by part. It frees the state as it goes, unless a clone shares the data.
 pub(crate) struct ParcelParts {
     pieces: Box<dyn Iterator<Item = Vec<u8>> + Send>,
     buffer: Vec<u8>,

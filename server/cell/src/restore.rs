@@ -1,7 +1,8 @@
-//! Restores the keys of a backup while the cell is in use: all of them or none, and never a key that a session holds.
+//! Restores the key-value data of a backup into a running cell. Keys that a session holds are never overwritten.
 //!
-//! A cell accepts only a part of a large backup per transaction. So all keys are read first, and each part is stored
-//! only if none of the keys has changed since. After a failure, the parts already stored are reverted.
+//! A large backup does not fit into one transaction. So the client first reads all affected keys, and then writes the
+//! backup in parts. Each part succeeds only if its keys are unchanged since that read. If a part fails, the client
+//! reverts the earlier parts, so that either all keys are restored or none.
 
 mod data;
 
@@ -57,7 +58,7 @@ impl CurrentKey {
 pub struct KeyChange {
     /// The key.
     pub key: String,
-    /// Expected modify index; `None` if the key must not exist. Otherwise the step fails.
+    /// The step fails unless the key has this modify index. `None` requires that the key does not exist.
     pub modified: Option<u64>,
     /// New content; `None` deletes the key.
     pub to: Option<KeyContent>,
@@ -72,9 +73,9 @@ pub struct ChangeFailure {
     pub why: String,
 }
 
-/// Client of a cell, as far as restoring needs it.
+/// The operations on a cell that a restore needs.
 pub trait KeyClient {
-    /// Error of a request without a response. A change may have taken effect.
+    /// The error for a request that got no response. The request may still have taken effect.
     type NoResponse;
 
     /// Reads keys.
@@ -84,8 +85,9 @@ pub trait KeyClient {
     /// If there is no response.
     fn read(&mut self, keys: &[&str]) -> Result<Vec<Option<CurrentKey>>, Self::NoResponse>;
 
-    /// Applies all steps or none, and returns the index of the entry. A step for a key that is owned by a session must
-    /// be the only one, and fails if the session has ended.
+    /// Applies the steps as one transaction, and returns the index of its log entry.
+    ///
+    /// A step whose key is owned by a session must be alone in `steps`. It fails if that session has ended.
     ///
     /// # Errors
     ///
@@ -105,11 +107,11 @@ pub struct Restored {
     pub held: Vec<String>,
     /// Keys that were not restored because the sessions that owned them have ended.
     pub ended: Vec<String>,
-    /// Locks that are free: their restored values may name the holders at the time of the backup.
+    /// Keys that have been used as locks and are now unlocked. Their restored values may name a former holder.
     pub free: Vec<String>,
 }
 
-/// Reason why a backup was not restored. Each message is one line that names the fix.
+/// The reason why a backup was not restored. Each message is one line that tells the operator what to do.
 #[derive(Debug, Error)]
 pub enum RestoreError<E> {
     /// A key exists with another value.
@@ -141,12 +143,14 @@ pub enum RestoreError<E> {
     Silent(E),
 }
 
-/// Restores a backup. Keys with other values are replaced if `overwrite` is set, else they are an error. Keys that
-/// equal the backup already count as restored.
+/// Restores a backup.
+///
+/// A key that exists with a different value is replaced if `overwrite` is set, and is an error otherwise. Keys that
+/// already match the backup count as restored.
 ///
 /// # Errors
 ///
-/// [`RestoreError`]
+/// Returns a [`RestoreError`], whose variant tells whether the cell may have been changed.
 pub fn restore<K: KeyClient>(
     cell: &mut K,
     backup: &BTreeMap<String, KeyContent>,
@@ -169,7 +173,7 @@ pub fn restore<K: KeyClient>(
             match found {
                 Some(found) if found.content == *content => restored.keys += 1,
                 None if content.owner.is_some() => owned.push(step),
-                // The owner of the key in the backup has ended, and another client has created it anew.
+                // The backup's key was ephemeral. Its session has ended, and another client has since recreated the key.
                 Some(found) if content.owner.is_some() && !found.is_held() => {
                     restored.ended.push(step.key);
                 }
@@ -200,7 +204,7 @@ pub fn restore<K: KeyClient>(
         }
     }
     restored.keys += done.len();
-    // Keys owned by sessions come last: if a session has ended, its key is left out, and nothing has to be reverted.
+    // Restore ephemeral keys last, one at a time. If a key's session has ended, skip the key without reverting anything.
     for step in owned {
         match cell.change(core::slice::from_ref(&step)).map_err(RestoreError::Silent)? {
             Ok(_) => restored.keys += 1,

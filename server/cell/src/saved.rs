@@ -1,4 +1,4 @@
-//! Persistent state of a server, and the writes that change it. To the disk, all values are plain bytes.
+//! The persistent state of a server, and the writes that change it. At this layer, all values are opaque bytes.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use crate::parcel::Parcel;
 /// Content of a server's disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Saved {
-    /// Single values.
+    /// Small values that are stored next to the log, such as the server's ID and its vote.
     pub metadata: BTreeMap<MetadataKey, Vec<u8>>,
     /// Snapshot of the state, in parts of any length.
     pub snapshot: Vec<Vec<u8>>,
@@ -15,7 +15,7 @@ pub struct Saved {
     pub entries: BTreeMap<u64, Vec<u8>>,
 }
 
-/// Key of a single value.
+/// The key of a metadata value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MetadataKey {
     /// Version of the storage format. Programs refuse to open unknown versions.
@@ -31,22 +31,24 @@ pub enum MetadataKey {
     Loss,
 }
 
-/// Value of [`MetadataKey::Loss`] in a copied folder, which may be older than the original was.
+/// The value of [`MetadataKey::Loss`] if the data directory is a copy, and may therefore be out of date.
 pub const COPY: &str = "the folder is a copy, and may be older than what the server confirmed";
 
 /// An atomic write to a disk. Writes are applied in order.
 #[derive(Clone, Debug, Default)]
 pub struct DiskWrite {
-    /// Number that [`Cell::handle_saved`](crate::cell::Cell::handle_saved) receives once this write and all before it
-    /// would survive a power failure.
+    /// Sequence number of the write. Pass it to [`Cell::handle_saved`](crate::cell::Cell::handle_saved) once this write
+    /// and all earlier writes are stored.
     pub number: u64,
-    /// Set if other servers rely on this write, as on a vote. Must be synced at once, however rarely the disk is synced
-    /// otherwise.
+    /// Set if Raft's safety depends on this write, as with a vote. Such a write must be synced before it is reported as
+    /// saved, whatever the fsync policy.
     pub is_promise: bool,
-    /// Set for a background write, which later writes may overtake: a snapshot of data that the disk already contains,
-    /// together with the removal of the entries covered by the snapshot. A later snapshot supersedes an earlier one.
+    /// Set for a background write, which later writes may overtake.
+    ///
+    /// Such a write only compacts the log: it stores a snapshot and removes the entries that the snapshot covers. A
+    /// later snapshot supersedes it.
     pub may_wait: bool,
-    /// Single values to replace.
+    /// Metadata values to replace.
     pub metadata: Vec<(MetadataKey, Vec<u8>)>,
     /// A new snapshot.
     pub snapshot: Option<Parcel>,

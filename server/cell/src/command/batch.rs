@@ -1,7 +1,7 @@
-//! Batches of Redis commands, and how the log represents them.
+//! Batches of Redis commands, which a server forwards to the leader, and their replies.
 //!
-//! Only the leader executes commands. So randomness, time and everything else that they depend on is decided once, and
-//! the log contains the resulting writes.
+//! A batch holds consecutive commands from one connection. Only the leader executes a batch, and it logs the resulting
+//! writes. So commands that use the clock or random numbers have the same effect on every server.
 
 use core::time::Duration;
 use std::io::Write as _;
@@ -17,7 +17,7 @@ use crate::codec::Reader;
 use crate::consensus::ServerId;
 use crate::form::{Count, Form, List, Read, UpTo, form};
 
-/// Request of a Redis client to the leader.
+/// A batch as it is sent to the leader.
 #[derive(Clone, Debug)]
 pub(crate) struct BatchRequest {
     /// Deduplicates retries of the batch.
@@ -32,11 +32,11 @@ pub(crate) struct BatchRequest {
 pub(crate) struct BlockedState {
     /// Time for which the client has been blocked.
     pub(crate) waited: Duration,
-    /// Set when the client is to be unblocked.
+    /// Set if the client's wait should be cancelled.
     pub(crate) end: Option<End>,
 }
 
-/// Way in which a blocked client is unblocked without an element.
+/// The reply that a blocked client gets when its wait is cancelled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
     /// Reply as after the command's timeout.
@@ -47,8 +47,8 @@ pub enum End {
 
 /// Maximum number of steps in a batch. A connection puts further commands into the next batch.
 pub const STEPS_MAX: usize = 131_072;
-/// Maximum size in bytes of the reply to a batch. Further commands are still executed, but only get an error reply that
-/// says so.
+/// Maximum size in bytes of the reply to a batch. A command whose reply does not fit is still executed, but its reply is
+/// replaced by an error.
 const ANSWERS_LEN_MAX: usize = 64 << 20;
 /// Maximum number of keys that a connection watches.
 pub const WATCHED_MAX: usize = 16_384;
@@ -56,8 +56,8 @@ pub const WATCHED_MAX: usize = 16_384;
 pub(crate) const WRITES_MAX: usize = 256 << 10;
 /// Maximum length in bytes of a reply that the state keeps for retries.
 pub(crate) const STORED_REPLY_MAX: usize = 1 << 10;
-/// The same for a blocking command. It is larger, as the element in the reply was removed from the data and exists
-/// nowhere else.
+/// Replaces `STORED_REPLY_MAX` for blocking commands. The limit is higher because a popped element exists only in the
+/// reply, and is lost if the reply is dropped.
 pub(crate) const STORED_ELEMENT_MAX: usize = 32 << 10;
 /// Maximum number of keys in the leader's answer to [`LIST_BLOCKED`].
 pub(crate) const KEY_WAITERS_MAX: usize = 1_000;
@@ -71,14 +71,15 @@ pub struct Batch {
     pub db: u8,
     /// Protocol version of the connection.
     pub protocol: Protocol,
-    /// Wall clock of the server that received the batch, in milliseconds since 1970. The reference for absolute times
-    /// in commands, and the initial value of the cell's own time.
+    /// Wall-clock time of the server that received the batch, in Unix milliseconds.
+    ///
+    /// Absolute times in commands are interpreted against this clock. The first batch also starts the cell's clock.
     pub wall_ms: u64,
     /// The steps in order.
     pub steps: Vec<BatchStep>,
 }
 
-/// A key with blocked clients, and their number at each server.
+/// A key on which clients are blocked, with the number of those clients at each server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct KeyWaiters {
     pub(crate) db: u8,
@@ -91,7 +92,7 @@ pub(crate) struct KeyWaiters {
 pub enum BatchStep {
     /// Executes a command on the data.
     Run(Vec<Bytes>),
-    /// Emits a prepared reply, for commands that need no data.
+    /// Appends a reply that the client's server has already computed, for a command that does not access the data.
     Say(Bytes),
     /// Executes the next `len` steps as a transaction, or none of them if a watched key has changed.
     Exec {
@@ -116,11 +117,11 @@ pub struct Watched {
     pub db: u8,
     /// The key.
     pub key: Bytes,
-    /// Number of its last change.
+    /// Version of the key: the sequence number of its last change.
     pub changed: u64,
 }
 
-/// Reply to a batch: the database that the connection has selected now, and the bytes for the client.
+/// The reply to a batch: the database that is selected after the batch, and the bytes to send to the client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BatchReply(Bytes);
 
@@ -138,7 +139,7 @@ impl BatchReply {
         self.0.len()
     }
 
-    /// Returns whether the reply is that of a single command that found nothing.
+    /// Returns whether the reply is a single nil, which a blocking command returns if it finds nothing.
     pub(crate) fn found_nothing(&self) -> bool {
         matches!(self.0.get(1..), Some(b"$-1\r\n" | b"*-1\r\n" | b"_\r\n"))
     }
@@ -150,8 +151,9 @@ impl BatchReply {
         List::<KeyWaiters, KEY_WAITERS_MAX>::read(&mut Reader::new(&said[head..]), "who waits").ok()
     }
 
-    /// Returns the database and the bytes for the client; `None` if the reply was too long to keep, though the batch
-    /// was executed.
+    /// Splits the reply into the selected database and the bytes for the client.
+    ///
+    /// Returns `None` if the batch was executed but its reply was too large to keep for a retry.
     #[must_use]
     pub fn open(mut self) -> Option<(u8, Bytes)> {
         let db = self.0.try_get_u8().ok()?;
@@ -159,9 +161,10 @@ impl BatchReply {
     }
 }
 
-/// Offset of a server's clock from the cell's time, in milliseconds but rounded to whole seconds. As the two are not
-/// read at the same moment, a finer value would vary between commands, and clients would read another expiry than they
-/// set.
+/// Returns how many milliseconds a server's wall clock is ahead of the cell's clock, truncated to whole seconds.
+///
+/// The two clocks are read at slightly different moments. A more precise offset would jitter between commands, and a
+/// client would read back a different expiry time than it had set.
 pub(crate) const fn ahead_ms(wall_ms: u64, now_ms: u64) -> i64 {
     wall_ms.cast_signed().saturating_sub(now_ms.cast_signed()) / 1_000 * 1_000
 }
@@ -186,7 +189,7 @@ impl Batch {
         // The first byte is the database, filled in below.
         let mut out = vec![0];
         let mut steps = self.steps.iter();
-        // Remaining steps of the present transaction.
+        // Number of steps left in the current transaction.
         let mut to_come = 0_usize;
         while let Some(step) = steps.next() {
             let index = self.steps.len() - steps.len() - 1;
@@ -229,13 +232,13 @@ impl Batch {
         BatchReply(out.into())
     }
 
-    /// Keys for which the batch blocks: those of a single blocking command that finds nothing.
+    /// Returns the keys and timeout to wait for, if the batch consists of a single blocking command.
     pub(crate) fn waits(&self) -> Option<Wait> {
         if let [BatchStep::Run(words)] = &self.steps[..] { parse_wait(words) } else { None }
     }
 
-    /// Consumer group of the batch's only command, if that is `XREADGROUP`. Its syntax must be valid, as checked by
-    /// [`waits`](Self::waits).
+    /// Returns the consumer group if the batch is a single `XREADGROUP`. Call [`waits`](Self::waits) first, which
+    /// validates the syntax.
     pub(crate) fn group(&self) -> Option<&Bytes> {
         let [BatchStep::Run(words)] = &self.steps[..] else { return None };
         let (name, mut rest) = words.split_first()?;
@@ -259,7 +262,7 @@ impl Batch {
             let why = "client unblocked via CLIENT UNBLOCK";
             return self.error_reply(Fault::new("UNBLOCKED", why));
         }
-        // On an empty dataset, the command finds nothing and yields the right form of a nil reply.
+        // The form of the nil reply depends on the command. Running the command on an empty dataset produces it.
         let (runner, ctx) = (&mut Runner::default(), &mut Context::default());
         let said = self.run(runner, &mut Dataset::default(), ctx);
         let nothing = || BatchReply::new(self.db, self.protocol, &Reply::NoList);

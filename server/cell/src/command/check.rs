@@ -1,7 +1,7 @@
-//! Limits of commands that can be checked without the state.
+//! Size limits for commands, which can be checked without looking at the state.
 //!
-//! Limits decide the result of an entry, so all servers of a cell must agree: a changed limit needs a higher
-//! [`LEVEL`](super::LEVEL).
+//! A limit determines whether a log entry succeeds, so all servers of a cell must use the same limits. To change a
+//! limit, raise [`LEVEL`](super::LEVEL), the version of the log format.
 
 use bytes::Bytes;
 
@@ -10,7 +10,7 @@ use super::{
     SessionSpec, TTL_MAX, TXN_BYTES_MAX, Timer, VALUE_MAX,
 };
 
-/// All texts of [`Refusal::TooMuch`]. Snapshots store their positions in this list: append only.
+/// All messages of [`Refusal::TooMuch`]. Snapshots store a message as its index in this list, so only append to it.
 pub(crate) const LIMITS: [&str; 14] = [
     OTHER,
     KEY,
@@ -61,7 +61,7 @@ impl Command {
     pub fn level(&self) -> usize {
         match self {
             Self::RaiseVersion(level) => *level,
-            // Only the leader creates such entries, after checking the version.
+            // No client may submit this command. The leader creates it, and checks the version itself.
             Self::RedisWrites(_) => usize::MAX,
             Self::StoreScript(_) => REDIS_LEVEL,
             Self::Txn(ops) => usize::from(check_txn(ops, &LIMITS_FIRST).is_err()),
@@ -72,8 +72,7 @@ impl Command {
         }
     }
 
-    /// Checks the lengths of keys, values and names and the number of steps, which no state would accept beyond the
-    /// limits.
+    /// Checks the size limits that do not depend on the state, such as key length and number of steps.
     ///
     /// # Errors
     ///

@@ -1,7 +1,7 @@
 //! Binary encoding of log entries and of stored replies.
 //!
-//! Later versions must read the bytes of earlier versions: the number and the fields of a variant never change. A new
-//! format gets a new number.
+//! New versions must be able to read old data. Never change the number or the fields of a variant. Add a variant with a
+//! new number instead.
 
 use core::time::Duration;
 

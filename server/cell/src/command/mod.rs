@@ -1,5 +1,6 @@
-//! Commands of the replicated state machine, and their results. Each [`Entry`] of the log is applied once, with the
-//! same result on every server.
+//! The commands of a cell's replicated state machine, and their results.
+//!
+//! Each [`Entry`] of the Raft log holds one command. Every server applies it once, and gets the same result.
 
 mod batch;
 pub(crate) mod check;
@@ -21,15 +22,18 @@ pub use self::batch::{Batch, BatchReply, BatchStep, End, STEPS_MAX, WATCHED_MAX,
 pub use self::runner::Runner;
 pub(crate) use self::runner::{APPLY_WRITES, COUNT_SUBSCRIBERS, LIST_BLOCKED, RUN_RESTRICTED};
 
-/// Highest version of the log that this program can read. New kinds of commands, larger limits and changed semantics
-/// each get a higher version. [`Command::level`] returns the version that an entry needs, and the state machine changes
-/// its behaviour only from that version on. Servers exchange their supported versions, and the leader raises the cell's
-/// version by an entry once all servers support the next.
+/// Highest *level* (version of the log format) that this program supports.
+///
+/// Raise this number to add a command, increase a limit or change a command's behaviour. The new behaviour must apply
+/// only once the cell has reached that level. [`Command::level`] returns the level that a command needs.
+///
+/// Servers announce their supported level by gossip. When all servers support a higher level, the leader raises the
+/// cell's level with a log entry.
 pub const LEVEL: usize = 3;
-/// Version of the log from which a cell serves clients of Redis.
+/// Lowest level at which a cell serves Redis clients.
 pub const REDIS_LEVEL: usize = 2;
-/// Version of the log from which the leader [upgrades](rumormill_redis::data::upgrade) the Redis data, which brings
-/// libraries of functions.
+/// Level at which the leader [upgrades](rumormill_redis::data::upgrade) the Redis data to the format that supports
+/// function libraries.
 pub const FUNCTIONS_LEVEL: usize = 3;
 
 /// Maximum length of a key in bytes.
@@ -38,7 +42,7 @@ pub const KEY_MAX: usize = 1_024;
 pub const VALUE_MAX: usize = 512 << 10;
 /// Maximum number of steps in a transaction. Consul allows 128 operations, some of which take two steps here.
 pub const OPS_MAX: usize = 256;
-/// Maximum size in bytes of all keys and values in a transaction: a value of maximum length fits together with the key.
+/// Maximum total size in bytes of the keys and values in a transaction. This fits one key and value of maximum length.
 pub const TXN_BYTES_MAX: usize = VALUE_MAX + KEY_MAX;
 /// Maximum number of sessions that hold one lock for reading.
 pub const HOLDERS_MAX: usize = 10_000;
@@ -58,18 +62,20 @@ pub struct SessionId(pub u128);
 /// One entry of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Client and request number. Without them, a retried request is applied twice.
+    /// Identifies the request for deduplication. Without a ticket, a retried request is applied again.
     pub ticket: Option<Ticket>,
     /// The command to apply.
     pub command: Command,
 }
 
-/// Deduplicates retries: the state machine stores the reply to each request, also a refusal, until the client
-/// acknowledges the reply. At most 64 unacknowledged requests per client; further requests are refused until then.
-/// Among clients without a session, only the 4096 most recent are remembered.
+/// The identity of a request, which lets the state machine deduplicate retries.
+///
+/// The state machine stores each reply, including refusals, until the client acknowledges it. A client may have 64
+/// unacknowledged replies, and further requests are refused. Replies to clients without a session are kept only for the
+/// 4096 most recently active clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ticket {
-    /// Client ID: a session, or a server on behalf of clients without one.
+    /// ID of the client. This is a session ID, or an ID that a server uses on behalf of clients without a session.
     pub asker: u128,
     /// Request number, incremented with each request of the client.
     pub number: u64,
@@ -93,23 +99,23 @@ pub enum Command {
     Txn(Vec<Op>),
     /// Opens a session. The ID of a session that has ended cannot be reused.
     OpenSession(SessionId, SessionSpec),
-    /// Ends a session. The session's locks pass to the next waiting sessions, and ephemeral keys are deleted. With
-    /// [`deletes_locked`](SessionSpec::deletes_locked), so are the keys locked by the session.
+    /// Ends a session. Its locks pass to the next queued sessions, and its ephemeral keys are deleted. With
+    /// [`deletes_locked`](SessionSpec::deletes_locked), the keys that it has locked for writing are deleted too.
     EndSession(SessionId, Ending),
-    /// Removes a session from the queue for a lock. If it holds the lock by now, the result is that of `Acquire`.
+    /// Removes a session from a lock's queue. If it was granted the lock meanwhile, the result has the fencing token.
     StopWaiting {
         /// The lock's key.
         key: Bytes,
         /// The waiting session.
         session: SessionId,
     },
-    /// Reports the expiry of a timer set by [`Event::TimerSet`]. Proposed only by the leader, by the leader's clock.
+    /// Reports that a timer started by [`Event::TimerSet`] has expired. Only the leader runs timers and proposes this.
     TimerExpired(Timer),
     /// Raises the version of the log. Proposed only by the leader, once all servers support the version.
     RaiseVersion(usize),
     /// Applies the writes of Redis commands that the leader has executed. Proposed only by the leader.
     RedisWrites(RedisWrites),
-    /// Stores a Lua script of Redis clients for every future leader. `None` deletes all scripts.
+    /// Stores a Lua script, so that future leaders can run it. `None` deletes all scripts.
     StoreScript(Option<Bytes>),
 }
 
@@ -118,9 +124,9 @@ pub enum Command {
 pub struct RedisWrites {
     /// The cell's time from this entry on, in milliseconds since 1970.
     pub now_ms: u64,
-    /// First part: discards an incomplete earlier write, whose leader has failed.
+    /// Set in the first part. Any incomplete writes that a failed leader left behind are discarded.
     pub begins: bool,
-    /// Last part: the writes are complete.
+    /// Set in the last part, which applies the writes of all parts.
     pub ends: bool,
     /// The encoded writes, or a part of them.
     pub writes: Bytes,
@@ -139,17 +145,17 @@ pub struct SessionSpec {
     pub ends_with_node: bool,
     /// Time without renewal after which the session expires. `None`: never.
     pub ttl: Option<Duration>,
-    /// Lock-delay: time for which the session's locks cannot be acquired after the session has expired, so that
-    /// operations of the client that are still in progress can finish.
+    /// Time for which nobody can acquire the session's locks after it has expired. This gives the former holder time to
+    /// finish operations that are still in progress.
     pub lock_delay: Duration,
-    /// Whether the session's end deletes the keys that it has locked for writing, as Consul's behaviour `delete`.
+    /// Whether ending the session deletes the keys that it has locked for writing, like Consul's `delete` behaviour.
     pub deletes_locked: bool,
 }
 
 /// Reason why a session ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// Closed by the client after finishing all operations: no lock-delay.
+    /// The client closed the session after finishing its work, so no lock-delay applies.
     Closed,
     /// Expired, or ended by an operator. Operations of its client may still be in progress, so the lock-delay applies.
     Expired,
@@ -200,9 +206,11 @@ pub enum Op {
     Delete(Bytes, Condition),
     /// Deletes all keys with this prefix.
     DeleteTree(Bytes),
-    /// Acquires a key's lock. A session that already holds the lock keeps the same token, and can change the value in
-    /// this way. The only reader becomes the writer, with a new token, unless other sessions wait. A writer that asks
-    /// to read stays the writer.
+    /// Acquires a key's lock.
+    ///
+    /// A session that already holds the lock keeps its fencing token, and may use this step to change the value. A sole
+    /// reader may upgrade to a write lock if no session is queued, and then gets a new token. A writer that requests a
+    /// read lock keeps its write lock.
     Acquire {
         /// The key, created if missing.
         key: Bytes,
@@ -210,12 +218,12 @@ pub enum Op {
         session: SessionId,
         /// Shared or exclusive.
         mode: LockMode,
-        /// Whether the session joins the queue if the lock is not free; otherwise the step fails. A session that
-        /// repeats the request keeps its position, and the latest request counts.
+        /// Whether to join the queue if the lock is not available. Otherwise the step fails. A session that is already
+        /// queued keeps its position, and this request replaces its earlier one.
         waits: bool,
         /// Value stored when the lock is granted. `None` keeps the present one.
         value: Option<Bytes>,
-        /// As in `Set`.
+        /// Flags stored when the lock is granted. `None` keeps the current flags.
         flags: Option<u64>,
     },
     /// Releases a key's lock. Fails unless the session holds it.
@@ -226,7 +234,7 @@ pub enum Op {
         session: SessionId,
         /// Value stored on release. `None` keeps the present one.
         value: Option<Bytes>,
-        /// As in `Set`.
+        /// Flags stored on release. `None` keeps the current flags.
         flags: Option<u64>,
     },
 }
@@ -244,8 +252,7 @@ pub enum Condition {
     Modified(u64),
     /// The session holds the key's lock.
     HeldBy(SessionId),
-    /// The key's lock is held with this fencing token. A resource checks that before it accepts an operation of a
-    /// client.
+    /// The key's lock is held with this fencing token. A protected resource can use this to validate a client's token.
     Token(u64),
 }
 
@@ -283,8 +290,8 @@ pub struct Record {
     pub owner: Option<SessionId>,
 }
 
-/// Fencing token of a lock: the index of the entry that granted the lock. So tokens grow from grant to grant, over all
-/// locks of the cell.
+/// A lock's fencing token: the index of the log entry that granted the lock. Tokens therefore increase across all locks
+/// of the cell.
 pub type Token = u64;
 
 /// Result of an entry.
@@ -292,10 +299,10 @@ pub type Token = u64;
 pub enum Outcome {
     /// Success. A transaction has one answer per step, other commands have none, except `StopWaiting`.
     Done(Vec<Answer>),
-    /// Nothing was changed. The failed steps, by position, with the reasons.
+    /// The command failed and changed nothing. Lists the position of each failed step with the reason.
     Refused(Vec<(usize, Refusal)>),
-    /// Not applied now, though perhaps before: the client has already acknowledged this request number, or it was a
-    /// session that has ended.
+    /// The request is a stale duplicate and was ignored. It may have been applied earlier, but its reply is gone,
+    /// because the client has acknowledged it or the client's session has ended.
     Forgotten,
     /// Reply to Redis commands, which were executed.
     BatchReply(BatchReply),
@@ -340,7 +347,7 @@ pub enum Refusal {
     TooMuch(&'static str),
 }
 
-/// Effect of an entry, for watchers.
+/// An effect of applying an entry. Events wake up watches, and start or stop the leader's timers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A key was created, changed, locked, released or deleted.

@@ -1,14 +1,16 @@
-//! Allocation of request numbers for deduplication.
+//! Allocates tickets: the pairs of client ID and request number by which the state machine deduplicates retries.
 
 use std::collections::BTreeSet;
 
 use super::{RequestId, Ticket};
 
-/// Window for requests that are answered soon. The state machine distinguishes the last 64 numbers of a client.
+/// Window size for requests that normally finish quickly. It stays below the 64 replies stored for each client ID.
 pub(crate) const WINDOW: u64 = 48;
 
-/// Client IDs with request numbers. Whenever the windows of all client IDs are full, another ID is added, so that a
-/// slow request, such as waiting for a lock, delays no other.
+/// An allocator of tickets over a growing range of client IDs.
+///
+/// Each client ID has a sliding window that starts at its oldest unanswered request. When all windows are full, the
+/// allocator adds a client ID. So a slow request, such as one that waits for a lock, never blocks other requests.
 #[derive(Debug)]
 pub(crate) struct RequestNumbers {
     first_asker: u128,
@@ -32,7 +34,7 @@ impl ClientWindow {
 }
 
 impl RequestNumbers {
-    /// Starts at the client ID `first_asker`. The following IDs must be unused by others.
+    /// Creates an allocator that uses client IDs from `first_asker` upwards. Nothing else may use those IDs.
     pub(crate) const fn new(first_asker: u128, window: u64) -> Self {
         Self { first_asker, window, clients: Vec::new() }
     }
@@ -51,7 +53,7 @@ impl RequestNumbers {
         Ticket { asker, number: client.last, done: client.done() }
     }
 
-    /// Marks a request as answered or abandoned. Ignores requests of other clients.
+    /// Marks a request as answered or abandoned. Ignores client IDs that this allocator did not issue.
     pub(crate) fn settle(&mut self, (asker, number): RequestId) {
         let index = usize::try_from(asker.wrapping_sub(self.first_asker)).unwrap_or(usize::MAX);
         if let Some(client) = self.clients.get_mut(index) {

@@ -1,4 +1,6 @@
-//! Execution of single Redis commands within the memory limit of the data.
+//! Executes single Redis commands on the leader, and enforces the memory limit.
+//!
+//! Servers also send a few internal commands this way. Their names contain spaces, so they match no Redis command.
 
 use core::fmt;
 use std::sync::{Arc, OnceLock};
@@ -11,33 +13,32 @@ use rumormill_redis::data::{
 use rumormill_redis::reply::{Fault, Reply};
 use rumormill_redis::topics::TopicKind;
 
-/// Internal command that applies the encoded writes in the second word. Redis clients cannot send this command, as no
-/// Redis command has such a name.
+/// Internal command that applies the encoded writes in its first argument. Used to restore backups.
 pub(crate) const APPLY_WRITES: &[u8] = b"put what was kept";
 
-/// Internal command that returns the number of subscribers of the channel in the second word.
+/// Internal command that returns the number of subscribers to the channel in its first argument.
 pub(crate) const COUNT_SUBSCRIBERS: &[u8] = b"how many hear";
 
 /// Internal command to the leader that lists the blocked clients as [`KeyWaiters`](super::KeyWaiters).
 pub(crate) const LIST_BLOCKED: &[u8] = b"who waits";
 
-/// Internal command that executes the following words for a caller with rules, who is encoded in the last word.
+/// Internal command that wraps the command of a restricted caller, one whose token has access rules.
 ///
-/// A leader that does not know this command executes nothing, and replies `unknown command` with this name. The name is
-/// therefore the explanation that the client needs, and must never change.
+/// The arguments are the wrapped command, followed by the encoded caller. An older leader executes nothing and replies
+/// `unknown command` with this name. So the name doubles as the error message for the client. It must never change.
 pub(crate) const RUN_RESTRICTED: &[u8] =
     b"for a token with rules: the leader is too old to check them, so upgrade all servers of the cell";
 
-/// Executes single commands. A server may support more commands than the dataset itself, such as scripts.
+/// An executor for single Redis commands. A server can extend the dataset's own commands, for example with scripting.
 pub struct Runner {
     execute: Box<Execute>,
     memory: Memory,
     uses: Arc<AccessTracker>,
-    /// The audit log for the commands that scripts of restricted callers call.
+    /// The audit log, which records the commands called by the scripts of restricted callers.
     access: Arc<OnceLock<Access>>,
 }
 
-/// Executes a command, within the rules of its caller if it has one.
+/// A function that executes a command. If it is given a restricted caller, it must enforce that caller's access rules.
 type Execute =
     dyn FnMut(&mut Dataset, &mut Context, &[Bytes], Option<&mut RedisCaller>) -> Reply + Send;
 
@@ -54,19 +55,19 @@ impl fmt::Debug for Runner {
 }
 
 impl Runner {
-    /// Creates a runner from a function that executes all commands of [`run`], and perhaps more.
+    /// Creates a runner from a function. The function must support at least the commands of [`run`].
     #[must_use]
     pub fn new(
         mut run: impl FnMut(&mut Dataset, &mut Context, &[Bytes]) -> Reply + Send + 'static,
     ) -> Self {
-        // `run` cannot obey rules, so a restricted caller gets only the commands of the dataset.
+        // `run` does not check access rules, so restricted callers bypass it and get only the dataset's commands.
         Self::with_callers(Box::new(move |dataset, ctx, words, caller| match caller {
             Some(caller) => caller.run(dataset, ctx, words),
             None => run(dataset, ctx, words),
         }))
     }
 
-    /// Creates a runner from a function that obeys the rules of restricted callers itself.
+    /// Creates a runner from a function that enforces the access rules of restricted callers itself.
     pub(crate) fn with_callers(execute: Box<Execute>) -> Self {
         Self { execute, memory: Memory::default(), uses: Arc::default(), access: Arc::default() }
     }
@@ -77,8 +78,9 @@ impl Runner {
         Self { access, ..self }
     }
 
-    /// Sets the memory limit of the data. `uses` records accesses for eviction; code that executes other commands on
-    /// the same data records its accesses there, too.
+    /// Sets the memory limit for the data.
+    ///
+    /// `uses` tracks key accesses to choose keys for eviction. Share it with any other code that reads the same data.
     #[must_use]
     pub fn with_memory_limit(self, memory: Memory, uses: Arc<AccessTracker>) -> Self {
         Self { memory, uses, ..self }
@@ -106,8 +108,9 @@ impl Runner {
         }
     }
 
-    /// Executes a command. If the data exceed the memory limit, keys are evicted first. If that does not suffice, a
-    /// command that needs more memory is refused and undone.
+    /// Executes a command, first evicting keys if the data exceeds the memory limit.
+    ///
+    /// If eviction cannot free enough memory, a command that grows the data is rolled back and returns an `OOM` error.
     pub(super) fn run(
         &mut self,
         dataset: &mut Dataset,

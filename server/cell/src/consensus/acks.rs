@@ -1,5 +1,7 @@
-//! Table of how far each server has acknowledged the log. The leader logs the table, and candidates tell each voter its
-//! own position: so a server that was started from an old copy of its disk learns that entries are missing.
+//! A table of how far each server has acknowledged the log, used to detect a server that runs on an old disk.
+//!
+//! The leader regularly attaches the table to a log entry, so every server learns it. In a vote request, a candidate
+//! tells each voter that voter's index from the table. If the voter's log is shorter, the voter has lost entries.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +12,7 @@ use super::PEERS_MAX;
 use crate::codec::Reader;
 use crate::form::{Form, List};
 
-/// First byte of an entry's context that contains a table. Earlier programs ignore the context of normal entries.
+/// First byte of an entry's `context` field if that field holds a table. Older versions ignore the field.
 const TABLE: u8 = 1;
 
 type Pairs = List<(u64, u64), PEERS_MAX>;
@@ -34,7 +36,7 @@ impl AckTable {
         };
         let table: Vec<(u64, u64)> =
             Pairs::read(&mut Reader::new(table), "acknowledged").unwrap_or_default();
-        // No server can have acknowledged the entry itself.
+        // A table is written before its entry is replicated, so valid indexes are below the entry's own index.
         let table = table.into_iter().filter(|&(_, index)| index < entry.index);
         table.for_each(|(server, index)| self.note(server, index));
     }
@@ -63,8 +65,8 @@ pub(crate) fn is_vote_request(message: &Message) -> bool {
     matches!(message.msg_type, MessageType::MsgRequestVote | MessageType::MsgRequestPreVote)
 }
 
-/// Returns the index up to which the receiver of a vote request has acknowledged the log, as far as the candidate
-/// knows. The candidate itself has all entries up to there. 0 for other messages.
+/// Returns the index that, according to a vote request, the receiver has acknowledged in the past. The index never
+/// exceeds the candidate's own log. Returns 0 for other messages.
 pub(crate) fn acknowledged_index(message: &Message) -> u64 {
     let index = message.context.as_ref().try_into().map(u64::from_be_bytes).ok();
     let is_known = |index: &u64| is_vote_request(message) && *index <= message.index;

@@ -1,6 +1,8 @@
-//! The voters that a candidate names in its vote requests. A server that has lost entries may have lost changes of the
-//! voters with them, so it must not decide by its own list whose logs it has to compare. It must also
-//! know whether the candidate has lost entries too.
+//! The *electorate*: the list of voters that a candidate attaches to its vote requests.
+//!
+//! A server that has lost log entries may have lost membership changes too. So it uses the candidate's list, not its
+//! own, to decide which logs it must compare before it votes. The request also says whether the candidate itself has
+//! lost entries.
 
 use raft::eraftpb::{Entry, Message};
 
@@ -12,12 +14,13 @@ use crate::form::{Form as _, List};
 
 type Servers = List<ServerId, { 2 * PEERS_MAX }>;
 
-/// Context of the electorate's entry if the candidate is known to lack entries.
+/// Value of the `context` field, in the entry that carries the electorate, if the candidate has lost entries.
 const DAMAGED: &[u8] = &[1];
 
 impl Consensus {
-    /// Adds the electorate to a vote request: the voters, and the servers that get a vote by an entry that has not been
-    /// applied yet. Raft and earlier programs ignore the entries of a vote request.
+    /// Attaches the electorate to a vote request. It includes servers whose promotion is logged but not applied yet.
+    ///
+    /// The list travels as an entry of the message, which Raft and older versions ignore in a vote request.
     pub(crate) fn add_electorate_to_vote_request(&self, message: &mut Message) {
         if !is_vote_request(message) {
             return;

@@ -1,5 +1,5 @@
-//! Validation of messages. The crate `raft` would panic on some invalid messages, and a peer must not be able to stop
-//! this server.
+//! Validates incoming Raft messages. The `raft` crate panics on some invalid messages, and a faulty peer must not be
+//! able to crash this server.
 
 use raft::eraftpb::{ConfState, Message, MessageType};
 use raft::{RawNode, StateRole};

@@ -28,8 +28,8 @@ pub(crate) struct Log {
     entries: VecDeque<Entry>,
     /// Size in bytes of all entries.
     bytes: usize,
-    /// Set if a follower needs a newer snapshot, such as a server that joined after this snapshot and is not in the
-    /// member list.
+    /// Set if a follower needs a newer snapshot. For example, a new server rejects a snapshot that does not list it as
+    /// a member.
     needs_snapshot: Cell<bool>,
     /// Set if the disk may lack entries that this server had acknowledged, until a leader restores them.
     loss: Option<LossKind>,
@@ -39,7 +39,7 @@ pub(crate) struct Log {
 /// Reason why a log may lack acknowledged entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LossKind {
-    /// The folder is a copy. It lacks nothing if an operator has moved it while the server was stopped.
+    /// The data directory is a copy. It may be out of date, or complete if an operator only moved a stopped server.
     Copy,
     /// Entries are known to be missing.
     Damage,
@@ -109,7 +109,7 @@ impl Log {
         &mut self.acks
     }
 
-    /// Stores a payload, and returns a reference to use as data of a snapshot.
+    /// Stores a snapshot's payload, and returns the handle to put in the snapshot's `data` field.
     pub(super) fn store_payload(&mut self, payload: SnapshotPayload) -> Bytes {
         self.payloads.put(payload)
     }
@@ -137,7 +137,7 @@ impl Log {
         self.entry_at(index).map(|entry| entry.term)
     }
 
-    /// The entries behind this index that have not been compacted.
+    /// Returns the entries after `index` that have not been compacted.
     pub(super) fn entries_after(&self, index: u64) -> impl Iterator<Item = &Entry> {
         self.entries.range(self.entries.partition_point(|entry| entry.index <= index)..)
     }
@@ -168,7 +168,7 @@ impl Log {
         &self.conf_state
     }
 
-    /// Appends entries, and removes existing ones from the first new index on.
+    /// Appends entries, replacing any existing entries at or after the first new index.
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         while self.entries.back().is_some_and(|last| last.index >= first.index) {
@@ -194,8 +194,8 @@ impl Log {
         self.needs_snapshot.get()
     }
 
-    /// Stores a snapshot and removes the entries that it covers, except for the last `kept` bytes, as followers may lag
-    /// slightly behind. Returns the index from which on the disk should keep entries.
+    /// Stores a snapshot and removes the entries that it covers. Keeps up to `kept` bytes of the log for followers that
+    /// lag slightly. Returns the first index that the disk should keep.
     pub(crate) fn compact(&mut self, snapshot: Snapshot, kept: usize) -> u64 {
         let covered = snapshot.get_metadata().index;
         self.needs_snapshot.set(false);

@@ -1,4 +1,4 @@
-//! Changes of the cell's members through the log.
+//! Raft's membership changes: proposing, decoding and applying them. Each change concerns one server.
 
 use bytes::Bytes;
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType};
@@ -27,7 +27,8 @@ impl MembershipChange {
     }
 }
 
-/// Decodes the change of members in an entry, with the `context_suffix` of its proposal. `None` for other entries.
+/// Decodes the membership change in an entry, and the `context_suffix` that was proposed with it. Returns `None` for a
+/// normal entry.
 pub(super) fn read_change(entry: &Entry) -> Result<Option<(MembershipChange, Bytes)>, Malformed> {
     if entry.get_entry_type() == EntryType::EntryNormal {
         return Ok(None);
@@ -57,15 +58,17 @@ impl Consensus {
         let (kind, server) = change.to_raft();
         let mut proposed = ConfChange { node_id: server.0, ..ConfChange::default() };
         proposed.set_change_type(kind);
-        // The context repeats the change in the cell's own encoding, for the followers.
+        // Followers read the change from the context, in our own encoding, because we do not use protobuf.
         let mut context = vec![kind as u8];
         context.put_u64(server.0);
         context.extend_from_slice(context_suffix);
         self.node.propose_conf_change(context, proposed).is_ok()
     }
 
-    /// Commits the removal of the only other voter, if that is the next change in this server's log. With two voters,
-    /// every leader needs this server's vote and so has its log: no entry of that log can ever be replaced.
+    /// Commits the removal of the only other voter without a quorum, if that is the next membership change in the log.
+    ///
+    /// This is safe with two voters. Any leader needs this server's vote, and must therefore have this server's whole
+    /// log, so no entry in that log can ever be overwritten.
     pub(crate) fn commit_removal_of_other_voter(&mut self) {
         let (voters, me) = (self.voters(), ServerId(self.node.raft.id));
         if voters.len() != 2
@@ -106,7 +109,7 @@ impl Consensus {
         let is_voter = peers.voters.contains(&self.node.raft.id);
         self.node.mut_store().set_conf_state(peers);
         if self.leads() && !is_voter {
-            // This server was removed before the election. `raft` would look for it among the voters, and panic.
+            // This leader has just applied its own removal. Step down, because `raft` panics if the leader is no voter.
             self.node.raft.become_follower(self.term(), raft::INVALID_ID);
         }
         Ok(Some((change, context_suffix)))

@@ -1,5 +1,7 @@
-//! Encoding of Raft's messages and entries, for peers and disks. Every length has a limit. The encoding of the crate
-//! `raft`, protobuf, has no limits, and a crafted message can exhaust the stack of its decoder.
+//! Our own binary encoding of Raft's messages and entries, for the network and the disk.
+//!
+//! Every length is bounded. We avoid the `raft` crate's protobuf encoding, because it has no limits and a crafted
+//! message can overflow its decoder's stack.
 
 use core::ops::Deref;
 
@@ -124,8 +126,8 @@ impl Form for EntryType {
     }
 }
 
-/// Encodes a non-empty snapshot with at least one voter, but without the data: the payload follows after everything
-/// else, in an encoding known only to the caller.
+/// Encodes the metadata of a snapshot, which must be non-empty and list at least one voter. The caller appends the
+/// snapshot's data separately, in its own encoding.
 impl Form for Snapshot {
     fn write(value: &Self, out: &mut Vec<u8>) {
         let meta = value.get_metadata();

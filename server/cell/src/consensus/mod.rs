@@ -1,5 +1,8 @@
-//! Replication of the log by Raft. This is a wrapper of the crate `raft`: random numbers come from a seed, messages
-//! that would cause a panic are rejected, and [`ConsensusOutput`] lists the work in the order in which to do it.
+//! Log replication, as a wrapper around the `raft` crate.
+//!
+//! The wrapper draws election timeouts from a seed, so that simulations are repeatable. It rejects messages on which
+//! `raft` would panic. It also holds back outgoing messages until the disk writes that they depend on are durable. The
+//! caller polls for [`ConsensusOutput`], which lists the work to do.
 
 mod acks;
 mod electorate;
@@ -48,8 +51,8 @@ const MESSAGE_BYTES: u64 = 1 << 20;
 const IN_FLIGHT: usize = 256;
 /// Maximum size in bytes of uncommitted entries. Beyond this limit, the leader rejects proposals.
 const UNCOMMITTED_BYTES: u64 = 64 << 20;
-/// Maximum number of messages that wait for the disk although they have no write of their own. Older ones are dropped:
-/// a server whose disk hangs would otherwise collect a response to every heartbeat.
+/// Maximum number of messages, without a write of their own, that may queue up behind a pending disk write. The oldest
+/// are dropped. Otherwise a server with a hanging disk would accumulate a response to every heartbeat.
 const HELD_MESSAGES_MAX: usize = 256;
 
 /// Raft's state machine of one server.
@@ -61,8 +64,8 @@ pub(crate) struct Consensus {
     timeout_drawn_for: (u64, StateRole),
     /// Number of elections that this server has started since it last knew a leader.
     elections: usize,
-    /// Ticks by which this candidate's election timeout is still put off. Each vote needs a sync, and on slow disks all
-    /// votes would otherwise arrive after the candidate has given up.
+    /// Number of ticks by which this candidate's election timeout is still extended. Each voter must sync its vote, so
+    /// with slow disks the votes would otherwise arrive after the election has timed out.
     extra_ticks: usize,
     /// Disk writes in progress, with the messages that wait for them.
     unsaved: VecDeque<Unsaved>,
@@ -77,7 +80,7 @@ pub(crate) struct Consensus {
 #[derive(Debug)]
 struct Unsaved {
     number: u64,
-    /// Set if there was nothing to write: confirmed together with the previous write.
+    /// Set if there was nothing to write. The messages then wait only for earlier writes.
     is_empty: bool,
     /// Set if the write contains a vote, or a new term.
     is_promise: bool,
@@ -133,7 +136,8 @@ pub(crate) fn snapshot(index: u64, term: u64, peers: ConfState) -> Snapshot {
 }
 
 impl Consensus {
-    /// Continues a log. The entries covered by its snapshot count as applied. `names` are for log messages.
+    /// Creates a Raft node from a stored log. Entries covered by the snapshot count as applied. `names` maps server IDs
+    /// to names for diagnostic output.
     pub(crate) fn new(
         id: ServerId,
         log: Log,
@@ -149,7 +153,7 @@ impl Consensus {
             max_inflight_msgs: IN_FLIGHT,
             check_quorum: true,
             pre_vote: true,
-            // Would merge entries into a message whose last index differs.
+            // With batching, `raft` would add entries to a pending message even if they do not follow its last index.
             batch_append: false,
             max_uncommitted_size: UNCOMMITTED_BYTES,
             max_committed_size_per_ready: MESSAGE_BYTES,
@@ -180,7 +184,7 @@ impl Consensus {
         self.logger.set_names(names);
     }
 
-    /// Replaces the election timeout, which `raft` draws from its own random number generator.
+    /// Overrides the election timeout with a value from our seeded generator, whenever the term or role has changed.
     fn draw_election_timeout(&mut self) {
         let raft = &mut self.node.raft;
         let now = (raft.term, raft.state);
@@ -201,20 +205,22 @@ impl Consensus {
         }
     }
 
-    /// Returns whether a leader's snapshot is not on disk yet. Until then, this server must not campaign: `raft` would
-    /// look for entries that the snapshot has replaced.
+    /// Returns whether a snapshot from the leader is still being written to disk. The server must not campaign during
+    /// that time, because `raft` would look for entries that the snapshot has replaced.
     fn awaits_snapshot(&self) -> bool {
         self.unsaved.iter().any(|next| next.covered.is_some())
     }
 
-    /// Returns whether the whole log is on disk. `raft` panics if a leader still waits for writes of earlier terms.
+    /// Returns whether the whole log is on disk. `raft` panics if a server becomes leader before that is the case.
     fn has_all_saved(&self) -> bool {
         let log = &self.node.raft.raft_log;
         self.unsaved.is_empty() && log.persisted == log.last_index()
     }
 
-    /// Advances the time by one tick. A follower with unfinished disk writes skips the tick: it should not become
-    /// leader, and `raft` panics if an only voter elects itself before older entries are saved.
+    /// Advances Raft's timers by one tick.
+    ///
+    /// A follower with pending disk writes skips the tick, so that it starts no election. It would make a poor leader,
+    /// and `raft` panics if a sole voter elects itself before its entries are on disk.
     pub(crate) fn tick(&mut self) {
         if self.node.raft.state == StateRole::Candidate && !self.has_all_saved() {
             // The voters' disks are probably as slow as this one, and may have to finish another write first.
@@ -228,8 +234,10 @@ impl Consensus {
         self.draw_election_timeout();
     }
 
-    /// Starts a new log and campaigns at once, as the founder knows that there is no leader. Other servers are
-    /// contacted after [`on_saved`](Self::on_saved) was called with 0: until then, a crash could undo the log.
+    /// Creates the Raft node of a new cell and campaigns at once, because no leader can exist yet.
+    ///
+    /// The caller must store the log, and then call [`on_saved`](Self::on_saved) with 0. No message is sent before
+    /// then, because a crash could still lose the log.
     pub(crate) fn bootstrap(
         id: ServerId,
         log: Log,
@@ -245,7 +253,7 @@ impl Consensus {
             messages: Vec::new(),
         };
         consensus.unsaved.push_back(log);
-        // Only messages of other servers can be rejected.
+        // Starting a campaign cannot fail.
         let _ = consensus.node.campaign();
         consensus.draw_election_timeout();
         consensus
@@ -254,14 +262,14 @@ impl Consensus {
     /// Starts an election, beginning with pre-votes.
     pub(crate) fn campaign(&mut self) {
         if self.has_all_saved() && self.node.raft.promotable() {
-            // Only messages of other servers can be rejected.
+            // Starting a campaign cannot fail.
             let _ = self.node.campaign();
             self.draw_election_timeout();
         }
     }
 
-    /// Elects the only voter, after skipping this many terms. If other voters exist after all, the entries of both sides
-    /// then have different terms, so that the divergence can be noticed.
+    /// Elects a sole voter, after raising its term by `skipped_terms`. If other voters exist after all, the two logs
+    /// then have different terms, which makes the fork detectable.
     pub(crate) fn campaign_alone(&mut self, skipped_terms: u64) {
         if self.has_all_saved() {
             self.node.raft.become_follower(self.term() + skipped_terms, raft::INVALID_ID);
@@ -273,7 +281,7 @@ impl Consensus {
     ///
     /// # Errors
     ///
-    /// Returns an error if no correct server sends such a message.
+    /// Returns an error if the message violates the protocol.
     pub(crate) fn receive(
         &mut self,
         message: Message,
@@ -294,14 +302,14 @@ impl Consensus {
         let could_win_election =
             kind == MessageType::MsgRequestVoteResponse && !self.has_all_saved();
         if could_win_election || kind == MessageType::MsgTimeoutNow && self.awaits_snapshot() {
-            // Treated as lost.
+            // Drop the message, because this server must not become leader before its pending writes are on disk.
             return Ok(());
         }
         if kind == MessageType::MsgReadIndex && self.has_quorum_with(&message) {
             self.ready_messages.push(self.read_index_response(message));
             return Ok(());
         }
-        // `raft` still rejects messages of removed servers, and messages for a role that this server no longer has.
+        // Ignore errors. They only mean that the sender was removed, or that our role has changed since.
         let _ = self.node.step(message);
         self.draw_election_timeout();
         Ok(())
@@ -343,23 +351,24 @@ impl Consensus {
         self.node.store().acks().add_to(message);
     }
 
-    /// Adds the leader's commit index to a heartbeat, in a field that Raft leaves unused. Raft's own field is capped at
-    /// what the follower has, so a follower could not tell from it that it lags.
+    /// Puts the leader's commit index into a heartbeat's otherwise unused `index` field.
+    ///
+    /// Raft caps the `commit` field at what the follower has acknowledged, so that field cannot show a follower its lag.
     pub(crate) fn add_commit_to_heartbeat(&self, message: &mut Message) {
         if message.get_msg_type() == MessageType::MsgHeartbeat {
             message.index = self.committed();
         }
     }
 
-    /// Asks a quorum to confirm that this server knows all committed entries. The result is in
-    /// [`ConsensusOutput::reads`], unless a message is lost.
+    /// Requests a read index: the leader's commit index, confirmed by a quorum. The result appears in
+    /// [`ConsensusOutput::reads`] under `number`. The caller must retry if a message is lost.
     pub(crate) fn request_read_index(&mut self, number: u64) {
-        // The leader keeps the requests of all servers in one table.
+        // Include our ID, because the leader keeps the read requests of all servers in one table.
         let request = [self.node.raft.id.to_be_bytes(), number.to_be_bytes()].concat();
         let Some(leader) = self.leader().filter(|_| !self.leads()) else {
             return self.node.read_index(request);
         };
-        // `raft` would delay the message until the disk is synced, and omit the term.
+        // Build the message ourselves, because `raft` would hold it until the disk is synced and would omit our term.
         let raft = &self.node.raft;
         let data = request.into();
         let mut message =
@@ -369,8 +378,10 @@ impl Consensus {
         self.ready_messages.push(message);
     }
 
-    /// Returns whether the leader can answer a read request without asking other servers: leader and sender form a
-    /// quorum, and both are in the leader's term. So nobody had been elected in a later term when the request was sent.
+    /// Returns whether this leader can answer a read request without a round of heartbeats.
+    ///
+    /// That is the case if the leader and the sender form a quorum and are in the same term. No later leader can then
+    /// have been elected before the request was sent.
     fn has_quorum_with(&self, request: &Message) -> bool {
         let raft = &self.node.raft;
         let both = [raft.id, request.from].into_iter().collect();
@@ -431,7 +442,7 @@ impl Consensus {
             return (!output.messages.is_empty()).then_some(output);
         }
         let mut ready = self.node.ready();
-        // Read requests of other servers are not forwarded to the next leader, as those servers ask again.
+        // Drop read requests that `raft` would forward for other servers. Those servers retry with the new leader.
         let me = self.node.raft.id;
         let own = |messages: Vec<Message>| messages.into_iter().filter(move |m| m.from == me);
         let mut messages: Vec<_> = own(ready.take_messages()).collect();
@@ -451,22 +462,22 @@ impl Consensus {
             save.is_promise = (before.term, before.vote) != (hard_state.term, hard_state.vote);
             log.set_hard_state(hard_state.clone());
         }
-        // A new commit index alone is not worth a sync, so the next entries are saved with it. Until then, a server
-        // that starts without the others serves slightly older reads.
+        // A new commit index alone is not worth a sync, so it is stored with the next entries. The only cost is that a
+        // server that restarts in isolation may serve slightly older stale reads.
         save.hard_state = log.hard_state().clone();
         let covered = save.snapshot.as_ref().map(|(snapshot, _)| snapshot.get_metadata().index);
         let is_empty = !ready.must_sync();
         let is_promise = save.is_promise;
         let can_send = !is_promise && !self.unsaved.iter().any(|next| next.is_promise);
-        // Leaders need not wait for the disk, as votes were saved before the election. An only voter, however, elects
-        // itself: after a crash that loses the term, it would use the same term again for other entries.
+        // A leader may send entries before they are on its own disk, but not before its term is. A sole voter wins
+        // before its vote is synced. If a crash lost that term, it could reuse the term for different entries.
         if can_send {
             output.messages.append(&mut messages);
         }
         let persisted_messages = own(ready.take_persisted_messages());
         self.node.advance_append_async(ready);
-        // Responses to heartbeats confirm no entries, and are sent at once: a slow disk must not cost the cell its
-        // leader.
+        // Heartbeat responses acknowledge no entries, so send them at once. Otherwise slow disks on the followers would
+        // make the leader step down.
         let (heartbeats, persisted_messages): (Vec<_>, Vec<_>) = persisted_messages
             .partition(|m| can_send && m.get_msg_type() == MessageType::MsgHeartbeatResponse);
         output.messages.extend(heartbeats);
@@ -507,8 +518,8 @@ impl Consensus {
         self.node.store().needs_snapshot()
     }
 
-    /// Replaces applied entries by a snapshot, except for the last `kept` bytes. Returns the snapshot, and the index
-    /// from which on the disk should keep entries.
+    /// Replaces the entries up to `index` with a snapshot, but keeps up to `kept` bytes of the log. Returns the
+    /// snapshot, and the first index that the disk should keep.
     pub(crate) fn compact(
         &mut self,
         index: u64,
@@ -523,7 +534,7 @@ impl Consensus {
         (snapshot, keep_from)
     }
 
-    /// Reports the loss of a snapshot. A received snapshot is confirmed by the follower.
+    /// Reports that a snapshot did not reach a follower. Success needs no report, because the follower acknowledges it.
     pub(crate) fn report_lost_snapshot(&mut self, to: ServerId) {
         self.node.report_snapshot(to.0, raft::SnapshotStatus::Failure);
     }
@@ -534,7 +545,7 @@ impl Consensus {
     }
 }
 
-/// Returns the leader's commit index if the message tells it.
+/// Returns the leader's commit index if the message contains it.
 pub(crate) fn leader_commit(message: &Message) -> Option<u64> {
     match message.get_msg_type() {
         MessageType::MsgHeartbeat => Some(message.index.max(message.commit)),

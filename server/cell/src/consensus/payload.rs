@@ -1,6 +1,8 @@
-//! Payloads of snapshots. `raft` passes a snapshot's data on as bytes without reading them, but the encoded state would
-//! take as much memory as the state itself. So the data is only a number that refers to a payload in a table. The
-//! payload is freed with the last copy of the number.
+//! Keeps the payload of a snapshot (the cell's state) outside the `raft` crate.
+//!
+//! `raft` expects a snapshot's data as bytes, but encoding the state up front would double its memory use. `raft` never
+//! reads those bytes, so we give it a small handle that refers to a payload in a table. The payload is freed when the
+//! last copy of the handle is dropped.
 
 use core::any::Any;
 use std::collections::BTreeMap;
@@ -18,7 +20,7 @@ pub(super) struct PayloadTable {
     payloads: BTreeMap<u64, Weak<dyn Any + Send + Sync>>,
 }
 
-/// Owner of a snapshot's data, which keeps the payload alive.
+/// The owner of the bytes in a snapshot's `data` field. It keeps the payload alive while those bytes exist.
 struct PayloadHandle {
     number: [u8; 8],
     _payload: SnapshotPayload,
@@ -31,7 +33,7 @@ impl AsRef<[u8]> for PayloadHandle {
 }
 
 impl PayloadTable {
-    /// Adds a payload, and returns a reference to use as data of a snapshot.
+    /// Adds a payload, and returns the handle to put in the snapshot's `data` field.
     pub(super) fn put(&mut self, payload: SnapshotPayload) -> Bytes {
         self.payloads.retain(|_, payload| payload.strong_count() > 0);
         self.last += 1;

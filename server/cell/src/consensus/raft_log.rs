@@ -30,7 +30,7 @@ impl ToTracing {
         }
     }
 
-    /// Replaces the IDs of known servers. They are random numbers of 64 bits, so no term or index equals one.
+    /// Replaces server IDs in `line` by names. IDs are random 64-bit numbers, so a term or index will not match one.
     fn replace_ids(&self, line: &str) -> String {
         let (names, mut named) = (self.names(), String::new());
         for part in line.split_inclusive(|it: char| !it.is_ascii_digit()) {

@@ -5,14 +5,14 @@ use raft::eraftpb::HardState;
 
 use super::{Consensus, LossKind, ServerId};
 
-/// How this server's log relates to an entry that another server has committed.
+/// The result of comparing this server's log with an entry that another server has committed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LogRelation {
-    /// The log has the entry, or has compacted an entry that may be the same.
+    /// The log contains the entry, or the entry is compacted and its term is plausible.
     Contains,
     /// The log does not have the entry, and a leader could still restore it.
     Lacks,
-    /// This server has committed entries that cannot be in one log with the entry.
+    /// The entry conflicts with entries that this server has committed.
     Contradicts,
 }
 

@@ -1,8 +1,8 @@
-//! Restores the Redis data of a cell by the same rule as its keys: all or nothing, and existing keys are replaced only
-//! on request.
+//! Restores the Redis data of a backup into a running cell. Either all keys are restored or none.
 //!
-//! All data are read first. Then keys are restored in parts, and each part is applied only if none of the keys has
-//! changed since. A large value is built under a temporary name, and then replaces the old value atomically.
+//! The client first reads the cell's current data. It then writes the backup in parts, and each part succeeds only if
+//! its keys are unchanged since that read. If a part fails, the client reverts the earlier parts. A value that is too
+//! large for one part is built under a temporary key, and then replaces the old value atomically.
 
 use std::collections::BTreeSet;
 
@@ -22,9 +22,9 @@ const TEMPORARY_TTL_MS: u64 = 600_000;
 /// Number of retries after a failure that other clients may have caused.
 const RETRIES: usize = 3;
 
-/// Client of a cell's Redis data, as far as restoring needs it.
+/// The operations on a cell's Redis data that a restore needs.
 pub trait DataClient {
-    /// Error of a request without a response. A write may have taken effect.
+    /// The error for a request that got no response. The request may still have taken effect.
     type NoResponse;
 
     /// Reads all data, and the cell's time.
@@ -34,8 +34,8 @@ pub trait DataClient {
     /// If there is no response.
     fn read(&mut self) -> Result<(Dataset, u64), Self::NoResponse>;
 
-    /// Applies writes if no key was changed since the given version. Returns the number of the last change, or the
-    /// reason of a refusal.
+    /// Applies `writes` if all `keys` still have the given versions. Returns the version of the last change, or the
+    /// reason for a refusal.
     ///
     /// # Errors
     ///
@@ -47,7 +47,7 @@ pub trait DataClient {
     ) -> Result<Result<u64, String>, Self::NoResponse>;
 }
 
-/// A backup to be restored, with the cell's data before that.
+/// A planned restore: the backup, and a copy of the cell's previous data for reverting it.
 #[derive(Debug)]
 pub struct DataRestore {
     backup: Dataset,
@@ -61,12 +61,13 @@ pub struct DataRestore {
 type FailedKey = (Bytes, String);
 
 impl DataRestore {
-    /// Compares the cell's data with the backup. Changes nothing. Keys that already have the same value stay unchanged,
-    /// including the expiry.
+    /// Plans a restore by comparing the cell's data with the backup, without changing anything. Keys that already have
+    /// the backup's value will be left alone, and keep their current expiry.
     ///
     /// # Errors
     ///
-    /// [`RestoreError`], also if keys have other values and `overwrite` is not set.
+    /// Returns a [`RestoreError`] if the cell does not respond, or if a key has a different value and `overwrite` is
+    /// not set.
     pub fn new<D: DataClient>(
         cell: &mut D,
         backup: Dataset,
@@ -84,7 +85,7 @@ impl DataRestore {
     ///
     /// # Errors
     ///
-    /// [`RestoreError`]
+    /// Returns a [`RestoreError`], whose variant tells whether the cell may have been changed.
     pub fn restore<D: DataClient>(
         &self,
         cell: &mut D,
@@ -96,7 +97,7 @@ impl DataRestore {
             let Err((key, why)) = put.map_err(RestoreError::Silent)? else {
                 return Ok(self.backup.count(self.now_ms) + self.backup.library_count());
             };
-            // An apparent change by another client may be an own write with a lost response.
+            // The conflict may come from our own write, if its response was lost and it was retried. Reread to find out.
             (current, now_ms) = cell.read().map_err(RestoreError::Silent)?;
             let left: Vec<_> = self.backup.missing_in(&current, now_ms).collect();
             let is_as_before =

@@ -1,4 +1,4 @@
-//! Changes of the state by a log entry. Each step is recorded, so that a failed transaction can be rolled back.
+//! The changes that one log entry makes to the state. An undo log allows a failed transaction to be rolled back.
 
 use std::collections::BTreeSet;
 
@@ -12,22 +12,24 @@ use crate::command::{Event, SessionId};
 
 /// Maximum size of a state in bytes, as counted by [`State::bytes`].
 pub(super) const BYTES_MAX: usize = 1 << 30;
-/// Memory overhead of a key in bytes, beside name and value.
+/// Memory overhead of a key in bytes, in addition to its name and value.
 const NODE_BYTES: usize = 256;
 /// Memory overhead in bytes of a session that holds a lock or waits for it.
 const LOCK_BYTES: usize = 1_024;
 
-/// Update of the state by one entry.
+/// The changes made so far by the entry that is being applied. End the update with `finish` or `roll_back`.
 #[derive(Debug)]
 pub(super) struct EntryUpdate<'a> {
     pub(super) state: &'a mut State,
     pub(super) index: u64,
     /// Keys whose locks the entry has acquired.
     pub(super) acquired: BTreeSet<Bytes>,
-    /// Keys whose locks may be free for waiting sessions. These are served once per key, at the end, so that no two
-    /// writers get the same fencing token.
+    /// Keys whose locks may have become available to queued sessions.
+    ///
+    /// Each queue is served only once, in `finish`. The fencing token is the entry's index, so granting a lock twice in
+    /// one entry would give two writers the same token.
     pub(super) freed: BTreeSet<Bytes>,
-    /// Remaining size in bytes of the records in the result.
+    /// Number of bytes by which the records in the reply may still grow.
     pub(super) reply_budget: usize,
     /// Previous values, in the order of the changes.
     undo: Vec<Undo>,
@@ -57,7 +59,7 @@ impl<'a> EntryUpdate<'a> {
         self.undo.push(Undo::Node(key.clone(), before));
     }
 
-    /// Returns the previous value.
+    /// Sets or removes a session's hold on a lock, and returns the previous hold.
     pub(super) fn put_hold(
         &mut self,
         key: &Bytes,
@@ -69,7 +71,7 @@ impl<'a> EntryUpdate<'a> {
         before
     }
 
-    /// Returns the previous value.
+    /// Sets or removes the request at a position in a lock's queue, and returns the previous request.
     pub(super) fn put_request(
         &mut self,
         key: &Bytes,
@@ -123,7 +125,7 @@ impl<'a> EntryUpdate<'a> {
         changed.dedup();
         let nodes = &self.state.nodes;
         let deleted = changed.iter().filter(|key| !nodes.contains_key(*key)).count();
-        // Only the last `DELETIONS_MAX` deletions can be remembered, so the others are skipped.
+        // Only `DELETIONS_MAX` tombstones are kept, so do not record those that would be discarded at once.
         let mut skipped = deleted.saturating_sub(DELETIONS_MAX);
         if skipped > 0 {
             self.state.deletions = RecentItems::starting_at(self.index);
@@ -151,8 +153,10 @@ impl Undo {
     }
 }
 
-/// All changes of keys and locks go through these methods. Each returns the previous value, which reverts the change
-/// when it is put back, and also updates the lists of the sessions and the memory size.
+/// Low-level setters, through which all changes to keys and locks must go.
+///
+/// They keep the memory estimate and each session's sets of keys up to date. Each setter returns the previous value.
+/// Passing that value back to the setter undoes the change.
 impl State {
     pub(super) fn put_node(&mut self, key: &Bytes, node: Option<KeyNode>) -> Option<KeyNode> {
         let bytes = |node: &KeyNode| NODE_BYTES + key.len() + node.value.len();

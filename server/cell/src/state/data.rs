@@ -1,5 +1,7 @@
-//! Data of Redis clients. The log contains only writes, computed by the leader. So they depend neither on time nor on
-//! randomness.
+//! The Redis data in the replicated state.
+//!
+//! The leader executes Redis commands and logs only the resulting writes. Applying those writes is deterministic, even
+//! if the commands used the clock or random numbers.
 
 use bytes::Bytes;
 use rumormill_redis::data::{Dataset, Write};
@@ -12,7 +14,7 @@ use crate::command::{BatchReply, Outcome, RedisWrites, Ticket, WRITES_MAX};
 use crate::form::{Form as _, Read, ensure};
 use crate::parcel::{LongReader, VALUE_MAX};
 
-/// Maximum number of parts of an incomplete write.
+/// Maximum number of log entries over which one group of writes may be split.
 const PARTS_MAX: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,18 +23,18 @@ pub(crate) struct RedisData {
     pub(crate) now_ms: u64,
     pub(crate) dataset: Dataset,
     pub(crate) scripts: Scripts,
-    /// Parts of a write whose last part is not committed yet.
+    /// The parts received so far of writes that span several log entries. They are applied with the last part.
     parts: Vec<Bytes>,
 }
 
 impl State {
-    /// Data of Redis clients.
+    /// Returns the Redis data.
     pub(crate) const fn data(&self) -> &RedisData {
         &self.data
     }
 
-    /// Applies an entry of the local leader, like [`apply`](Self::apply). `dataset` is the result, as the leader has
-    /// already executed the writes.
+    /// Applies an entry that this server has proposed as leader. Unlike [`apply`](Self::apply), this does not repeat
+    /// the writes, but adopts `dataset`, which already contains them.
     pub(crate) fn apply_executed(&mut self, index: u64, writes: &RedisWrites, dataset: Dataset) {
         self.applied = index;
         self.apply_writes(writes, Some(dataset));
@@ -70,8 +72,8 @@ impl State {
     }
 }
 
-/// Decodes writes up to the first that is malformed. All servers stop at the same write, since newer kinds of writes
-/// need a higher version of the log.
+/// Decodes writes, and stops at the first malformed one. All servers stop at the same point, because a new kind of write
+/// is logged only after every server supports it.
 pub(crate) fn read_writes(mut parts: Vec<Bytes>) -> impl Iterator<Item = Write> {
     let mut bytes = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
     core::iter::from_fn(move || Write::decode(&mut bytes).ok())

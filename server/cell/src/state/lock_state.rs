@@ -10,8 +10,9 @@ use crate::command::{HOLDERS_MAX, LockMode, SessionId, Token};
 /// Maximum number of sessions in the queue for a lock.
 pub(super) const QUEUE_MAX: usize = 10_000;
 
-/// A lock that is held, waited for, or under a lock-delay. Locks outlive their keys: after a deletion, the next session
-/// in the queue gets the lock, and the key is created again.
+/// The state of a lock that is held, has waiters, or is under a lock-delay.
+///
+/// A lock can outlive its key. If the key is deleted, the next session in the queue gets the lock and recreates the key.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct LockState {
     /// A single writer, or any number of readers.
@@ -22,7 +23,7 @@ pub(super) struct LockState {
     pub(super) delay: Option<LockDelay>,
 }
 
-/// A session's hold of a lock.
+/// The mode and fencing token with which a session holds a lock.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) struct Hold {
     pub(super) mode: LockMode,
@@ -41,7 +42,7 @@ impl Versioned for Hold {}
 
 impl Versioned for LockRequest {}
 
-/// Changes of a key that come with acquiring or releasing its lock. `None` keeps the present value.
+/// The value and flags to store in a key when its lock is acquired or released. `None` keeps the current content.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct ValueUpdate {
     pub(super) value: Option<Bytes>,

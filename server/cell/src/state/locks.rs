@@ -8,7 +8,7 @@ use super::lock_state::{Hold, LockDelay, LockRequest, LockState, QUEUE_MAX, Valu
 use crate::command::{Answer, Event, LockMode, Refusal, SessionId, Timer, Token, check};
 
 impl EntryUpdate<'_> {
-    /// Acquires a lock, or adds the session to the queue.
+    /// Acquires a lock. If the lock is not available, queues the session if `waits` is set, and fails otherwise.
     pub(super) fn acquire(
         &mut self,
         key: &Bytes,
@@ -34,15 +34,16 @@ impl EntryUpdate<'_> {
             Err(Refusal::TooMuch(check::LINE))
         } else {
             self.put_request(key, position.unwrap_or(self.index), Some(request));
-            // A session that waited for writing and now waits for reading may get the lock beside other readers.
+            // A queued session may have changed its request from write to read, and may now be able to join the readers.
             self.freed.insert(key.clone());
             Ok(Answer::Waits)
         }
     }
 
-    /// Acquires a lock that the session already holds. The only reader becomes the writer at once, unless other
-    /// sessions wait. A writer that asks to read stays the writer, since a late copy of an old request must not weaken
-    /// the lock.
+    /// Handles a request for a lock that the session already holds.
+    ///
+    /// A sole reader may upgrade to a write lock, provided that no other session is queued. A writer is never
+    /// downgraded, because the read request may be a delayed duplicate of an old request.
     fn acquire_held(
         &mut self,
         key: &Bytes,
@@ -97,7 +98,7 @@ impl EntryUpdate<'_> {
         Ok(Answer::Ok)
     }
 
-    /// Grants a lock to waiting sessions as long as it is free for them.
+    /// Grants a lock to queued sessions in order, until it reaches a session that must keep waiting.
     pub(super) fn grant_to_waiting(&mut self, key: &Bytes, events: &mut Vec<Event>) {
         while let Some(position) = self.state.lock(key).and_then(LockState::next_position) {
             if let Some(request) = self.put_request(key, position, None) {
@@ -108,8 +109,8 @@ impl EntryUpdate<'_> {
         }
     }
 
-    /// Starts a lock-delay. A delay already in effect starts again with the longer of both durations: without a clock,
-    /// the state cannot tell how much of it has passed.
+    /// Starts a lock-delay. If one is already running, it restarts with the longer of the two durations. The state has
+    /// no clock, so it cannot tell how much of the first delay remains.
     pub(super) fn start_delay(&mut self, key: &Bytes, duration: Duration, events: &mut Vec<Event>) {
         let before = self.state.lock(key).and_then(|lock| lock.delay);
         let duration = before.map_or(duration, |before| before.duration.max(duration));
@@ -121,7 +122,7 @@ impl EntryUpdate<'_> {
         events.push(Event::TimerSet(Timer::LockDelay { key: key.clone(), since }, duration));
     }
 
-    /// Ends the delay started by an entry, unless a later one is in effect.
+    /// Ends the lock-delay that began at the log index `since`. Does nothing if a later delay has replaced it.
     pub(super) fn end_delay(&mut self, key: &Bytes, since: u64, events: &mut Vec<Event>) {
         let delay = self.state.lock(key).and_then(|lock| lock.delay);
         if delay.is_some_and(|delay| delay.since == since) {

@@ -1,4 +1,6 @@
-//! Replicated state machine of a cell. Equal logs produce equal states and equal results on all servers.
+//! The replicated state machine of a cell: keys, locks, sessions and Redis data.
+//!
+//! Applying a log entry is deterministic, so the same log produces the same state and the same results on every server.
 //!
 //! | module | content |
 //! |---|---|
@@ -10,8 +12,8 @@
 //! | `scripts` | Lua scripts of Redis clients |
 //! | `replies` | stored replies, which deduplicate retries |
 //! | `change` | atomic changes by an entry |
-//! | `recent` | indexes of recent deletions and ended sessions, with a limit |
-//! | `relocation` | continuation of a state in a new cell |
+//! | `recent` | bounded sets of tombstones for deleted keys and ended sessions |
+//! | `relocation` | moving a state into a new cell after disaster recovery |
 //! | `snapshot` | encoding of a whole state |
 
 mod change;
@@ -45,21 +47,23 @@ use crate::command::{Answer, Command, Ending, Entry, Event, Outcome, SessionId, 
 
 /// Maximum number of ended sessions that the state remembers.
 const ENDED_MAX: usize = 65_536;
-/// Maximum number of deletions that the state remembers.
+/// Maximum number of tombstones for deleted keys. Blocking queries use them to find the index of a deletion.
 const DELETIONS_MAX: usize = 16_384;
 
-/// State of a cell. It depends on the log alone, not on clocks or randomness. Copies are cheap at any size, as they
-/// share unchanged parts.
+/// The replicated state of a cell.
+///
+/// The state depends only on the log, never on a clock or on random numbers. Cloning is cheap at any size, because
+/// clones share all unchanged data.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
     applied: u64,
-    /// Version of the log, supported by all servers.
+    /// Version of the log format in use. All servers of the cell support this version.
     level: usize,
     nodes: SharedMap<Bytes, KeyNode>,
     locks: SharedMap<Bytes, Arc<LockState>>,
     sessions: SharedMap<SessionId, Arc<Session>>,
     sessions_changed_at: u64,
-    /// IDs of ended sessions. Their late requests are refused.
+    /// IDs of recently ended sessions, so that delayed requests from those sessions can be rejected.
     ended_sessions: RecentItems<SessionId, ENDED_MAX>,
     /// Deleted keys, with the index of the entry that deleted each.
     deletions: RecentItems<Bytes, DELETIONS_MAX>,
@@ -69,7 +73,7 @@ pub struct State {
     bytes: usize,
 }
 
-/// Size of a state and numbers of its sessions and locks, without Redis' data.
+/// Statistics on the size of a state, excluding the Redis data.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Usage {
     /// Approximate memory of keys, locks and sessions.
@@ -88,8 +92,9 @@ impl State {
         Self { level, ..Self::default() }
     }
 
-    /// Applies an entry, and appends its effects to `events`. Entries up to the last applied index are skipped, and
-    /// yield [`Outcome::Forgotten`].
+    /// Applies an entry, and appends its effects to `events`.
+    ///
+    /// If `index` has already been applied, this does nothing and returns [`Outcome::Forgotten`].
     pub fn apply(&mut self, index: u64, entry: &Entry, events: &mut Vec<Event>) -> Outcome {
         if index <= self.applied {
             return Outcome::Forgotten;
@@ -162,7 +167,7 @@ impl State {
         self.bytes + self.data.dataset.bytes()
     }
 
-    /// Counts what the state holds. Takes time in proportion to the number of locks.
+    /// Computes the statistics. This iterates over all locks.
     pub(crate) fn usage(&self) -> Usage {
         Usage {
             bytes: self.bytes,
@@ -189,8 +194,8 @@ impl State {
 }
 
 impl EntryUpdate<'_> {
-    /// Removes a session from the queue for a lock. If the session has acquired the lock in the meantime, the result is
-    /// that of `Acquire`.
+    /// Removes a session from a lock's queue. If the session was granted the lock in the meantime, it keeps the lock,
+    /// and the outcome contains the fencing token.
     fn leave_queue(&mut self, key: &Bytes, id: SessionId) -> Outcome {
         let position = self.state.sessions.get(&id).and_then(|session| session.waits.get(key));
         if let Some(&position) = position {

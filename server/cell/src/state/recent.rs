@@ -1,8 +1,8 @@
-//! Indexes of recent events, such as deletions.
+//! A bounded record of recent events, such as the deletion of a key, with the log index at which each happened.
 
 use rumormill_shared_map::SharedMap;
 
-/// Last index of each item. Keeps at most `MAX` items, and forgets the oldest first.
+/// Maps each item to the log index of its latest event. Beyond `MAX` items, the oldest item is evicted.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct RecentItems<K, const MAX: usize> {
     last_index: SharedMap<K, u64>,
@@ -22,7 +22,7 @@ impl<K: Ord + Clone, const MAX: usize> RecentItems<K, MAX> {
         Self { forgotten_until, ..Self::default() }
     }
 
-    /// Records an event of an item. Returns the item that is forgotten in exchange.
+    /// Records that `item` had an event at `index`. Returns the item that was evicted to make room, if any.
     pub(super) fn record(&mut self, item: K, index: u64) -> Option<K> {
         if let Some(before) = self.last_index.insert(item.clone(), index) {
             self.by_age.remove(&(before, item.clone()));
@@ -60,7 +60,7 @@ impl<K: Ord + Clone, const MAX: usize> RecentItems<K, MAX> {
         self.by_age.last_key_value().map(|(entry, ())| entry)
     }
 
-    /// All events after this index are remembered.
+    /// Returns the index of the newest evicted event. No event after this index has been evicted.
     pub(super) const fn forgotten_until(&self) -> u64 {
         self.forgotten_until
     }

@@ -1,4 +1,4 @@
-//! Keys with their values, and reads of them.
+//! The keys and values in the replicated state, and the operations that read them.
 
 use core::cmp::Ordering;
 
@@ -29,7 +29,7 @@ impl Versioned for KeyNode {
     }
 }
 
-/// Range of all keys with this prefix.
+/// Returns a comparator that says whether a key sorts before, within or after the keys with this prefix.
 fn prefix_range(prefix: &[u8]) -> impl Fn(&Bytes) -> Ordering + Copy {
     move |key| if key.starts_with(prefix) { Ordering::Equal } else { (**key).cmp(prefix) }
 }
@@ -83,9 +83,10 @@ impl State {
         self.with_prefix(prefix).map(|(key, _)| key)
     }
 
-    /// Returns the index of the last change or deletion of any key with this prefix. As old deletions are forgotten,
-    /// the result may be too high, but never too low. So compare it with [`applied`](Self::applied) at the time of your
-    /// last read, not with an earlier result of this method.
+    /// Returns the index of the last change or deletion of any key with this prefix.
+    ///
+    /// The result is an upper bound, and may rise without a change when old tombstones are discarded. To detect a
+    /// change, compare it with the value of [`applied`](Self::applied) at your last read, not with an earlier result.
     #[must_use]
     pub fn changed_at(&self, prefix: &[u8]) -> u64 {
         let changed = self.nodes.changed_at(prefix_range(prefix));
@@ -98,8 +99,8 @@ impl State {
         self.deletions.forgotten_until()
     }
 
-    /// Returns `true` only if another state has the same keys with this prefix, and the same locks. May return `false`
-    /// for equal states.
+    /// Checks cheaply whether `other` has the same keys and locks under this prefix. `true` is reliable, but `false`
+    /// may be returned even if they are equal.
     pub(crate) fn is_same_below(&self, other: &Self, prefix: &[u8]) -> bool {
         self.nodes.is_same_within(&other.nodes, prefix_range(prefix))
             && self.locks.is_same_within(&other.locks, prefix_range(prefix))
@@ -115,7 +116,7 @@ impl State {
         self.locks.get(key).map(|lock| &**lock)
     }
 
-    /// Returns the index of the last change or deletion of a key, with the precision of
+    /// Returns the index of the last change or deletion of a key. For a missing key, this is an upper bound, as with
     /// [`changed_at`](Self::changed_at).
     #[must_use]
     pub fn key_changed_at(&self, key: &[u8]) -> u64 {
@@ -124,7 +125,7 @@ impl State {
         changed.or_else(deleted).unwrap_or_else(|| self.deletions.forgotten_until())
     }
 
-    /// Executes a transaction that only reads, without a log entry. `None` if it contains other steps.
+    /// Executes a read-only transaction, which needs no log entry. Returns `None` if any step would write.
     #[must_use]
     pub fn read(&self, ops: &[Op]) -> Option<Outcome> {
         let mut budget = ANSWER_BYTES_MAX;
@@ -133,8 +134,8 @@ impl State {
         Some(combine(answers))
     }
 
-    /// Executes a step that only reads; `None` for other steps. `budget` is the remaining size of records in the
-    /// result.
+    /// Executes a read-only step, or returns `None` if the step would write. `budget` is the number of bytes by which
+    /// the reply may still grow.
     pub(super) fn read_step(&self, op: &Op, budget: &mut usize) -> Option<Result<Answer, Refusal>> {
         Some(match op {
             Op::Get(key) => records_answer(self.get(key).into_iter(), budget),
@@ -202,7 +203,8 @@ pub(super) fn records_answer(
 }
 
 impl Record {
-    /// Approximate memory in bytes. Must be equal on all servers, as results depend on it.
+    /// Estimates the record's memory in bytes. All versions must use this formula, because it decides whether a
+    /// transaction exceeds its limit.
     pub(super) const fn bytes(&self) -> usize {
         256 + self.key.len() + self.value.len() + 32 * self.holders.len()
     }

@@ -1,11 +1,12 @@
-//! Continuation of a state in a new cell.
+//! Prepares the state of a lost cell for use in a new cell, as part of disaster recovery.
 
 use super::State;
 use super::recent::RecentItems;
 
 impl State {
-    /// Continues at a later index. The entries in between are unknown, and changes that clients have seen may be lost.
-    /// So all keys count as changed, which makes clients read them again.
+    /// Advances the state to a later log index, and marks every key as modified at that index.
+    ///
+    /// Clients may have seen changes that were lost with the old cell. The new modify indexes make them reread all keys.
     pub(crate) fn move_to(&mut self, index: u64) {
         (self.applied, self.sessions_changed_at) = (index, index);
         self.nodes.for_each_mut(|node| node.modified = index);

@@ -1,4 +1,8 @@
-//! Deduplicates retries: a repeated request gets the stored reply, and is not applied again.
+//! Deduplication of retried requests.
+//!
+//! A request carries a *ticket* with a client ID and a request number. The state stores each reply under that ticket,
+//! so a retry gets the stored reply instead of being applied again. Each ticket also acknowledges the replies that the
+//! client has received, which can then be deleted.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,7 +17,7 @@ use crate::command::{Answer, Outcome, Record, Refusal, SessionId, Ticket, check}
 
 /// Maximum number of stored replies for a client.
 pub(super) const UNACKNOWLEDGED_MAX: usize = 64;
-/// Maximum number of clients without a session.
+/// Maximum number of clients without a session whose replies are kept. The least recently active client is evicted.
 pub(super) const SESSIONLESS_MAX: usize = 4_096;
 
 /// Memory overhead in bytes of a stored reply.
@@ -83,13 +87,13 @@ impl State {
         known.or_else(|| is_full.then(too_many))
     }
 
-    /// Returns the maximum size in bytes of the records in a reply, so that the reply can be stored.
+    /// Returns how many bytes of records a reply may contain, given the replies already stored for this client.
     pub(super) fn reply_budget(&self, ticket: Option<&Ticket>) -> usize {
         let Some(ticket) = ticket else {
             return ANSWER_BYTES_MAX;
         };
         let stored = self.replies.clients.get(&ticket.asker).map_or(0, |client| client.bytes);
-        // A full cell must still answer, so that clients can delete keys.
+        // Allow replies beyond the state's size limit, so that clients of a full cell can still list and delete keys.
         let rest = (BYTES_MAX + ANSWER_BYTES_MAX).saturating_sub(self.bytes);
         ANSWER_BYTES_MAX.saturating_sub(stored).min(rest)
     }

@@ -1,5 +1,6 @@
-//! Lua scripts of Redis clients. They are replicated, since clients later name a script only by its hash, to any
-//! leader.
+//! The Lua scripts that Redis clients have loaded.
+//!
+//! Scripts are replicated, because a client may later call a script by its hash alone, after the leader has changed.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

@@ -72,7 +72,7 @@ impl EntryUpdate<'_> {
         if self.state.sessions.contains_key(&id) {
             return refused(Refusal::SessionExists);
         }
-        // A late copy of the request must not open the session again, since nobody would close it.
+        // A delayed duplicate must not reopen an ended session, because no client would ever close it.
         if self.state.ended_sessions.all().contains_key(&id) {
             return refused(Refusal::NoSession);
         }
@@ -104,7 +104,7 @@ impl EntryUpdate<'_> {
             if ending != Ending::Closed && !lock_delay.is_zero() {
                 self.start_delay(&key, lock_delay, events);
             }
-            // A reader's end must not delete the key of other readers.
+            // Only a writer's key is deleted. A reader may share the key with other readers.
             if deletes_locked && hold.is_some_and(|hold| hold.mode == LockMode::Write) {
                 self.delete(&key);
             } else {

@@ -1,7 +1,7 @@
-//! Encoding of a whole state. Equal states have equal bytes.
+//! The snapshot format: a binary encoding of the whole replicated state. Equal states encode to identical bytes.
 //!
-//! Derived data is omitted: the lists of the sessions, and the memory size. Decoding changes the state by the same
-//! methods as entries do, and then checks the invariants.
+//! A snapshot omits derived data, namely the memory estimate and each session's sets of keys. The decoder rebuilds that
+//! data by using the same setters as log entries do. It also checks the invariants of the state.
 
 use core::iter::{from_fn, once};
 use core::time::Duration;
@@ -24,8 +24,8 @@ use crate::command::{
 use crate::form::{Form, Read, ensure, form, to_bytes};
 use crate::parcel::LongReader;
 
-/// First byte of a snapshot in version 0 of the log. Each later version adds one, so that older programs refuse the
-/// snapshot.
+/// First byte of a snapshot at level 0 (the first version of the log format). The state's level is added to this byte,
+/// so that older programs reject a snapshot that they cannot read.
 const VERSION: u8 = 1;
 /// Error for a snapshot of a later version.
 pub(crate) const NEWER: Malformed = Malformed("snapshot's version: a newer program wrote it");
@@ -76,8 +76,8 @@ impl State {
         self.clone().into_pieces().for_each(|piece| out.extend(piece));
     }
 
-    /// Encodes a snapshot lazily. Each piece contains an item that a client has created, or the number of items that
-    /// follow.
+    /// Encodes a snapshot lazily, in small pieces. A piece is typically one key, session or lock. The last piece is the
+    /// checksum.
     pub(crate) fn into_pieces(self) -> impl Iterator<Item = Vec<u8>> {
         let start = encode_piece(|out| {
             out.push(VERSION + u8::try_from(self.level).expect("there are few levels"));
@@ -124,7 +124,7 @@ impl State {
         Self::read_whole(&mut bytes.into())
     }
 
-    /// Decodes a snapshot that extends to the end of the bytes.
+    /// Decodes a snapshot, which must take up all the remaining bytes of `reader`.
     pub(crate) fn read_whole(reader: &mut LongReader) -> Read<Self> {
         reader.begin_checksum();
         let version = reader.u8("snapshot's version")?;

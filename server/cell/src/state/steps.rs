@@ -1,4 +1,4 @@
-//! Steps of a transaction.
+//! Executes the steps of a key-value transaction.
 
 use bytes::Bytes;
 
@@ -13,7 +13,7 @@ impl EntryUpdate<'_> {
         combine(ops.iter().map(|op| {
             let bytes_before = self.state.bytes;
             let answer = self.step(op)?;
-            // Steps that shrink the state are allowed even if it is too large.
+            // A step that does not grow the state is allowed even if the state is over its limit.
             if self.state.bytes > bytes_before.max(BYTES_MAX) {
                 return Err(Refusal::TooMuch(check::STATE_BYTES));
             }
@@ -76,7 +76,7 @@ impl EntryUpdate<'_> {
             lock_count: before.map_or(0, |node| node.lock_count),
             owner: owner.or(before.and_then(|node| node.owner)),
         };
-        // As in Consul, storing an equal value changes nothing. Later conditions on the modify index still hold.
+        // As in Consul, storing an identical value keeps the modify index, so a pending check-and-set still succeeds.
         let is_same =
             |before: &KeyNode| KeyNode { modified: before.modified, ..node.clone() } == *before;
         let same = before.filter(|before| self.state.level > 0 && is_same(before)).cloned();
@@ -88,7 +88,7 @@ impl EntryUpdate<'_> {
         records_answer([record].into_iter(), &mut self.reply_budget)
     }
 
-    /// Deletes a key and its lock. The next session in the queue gets the lock, and the key is created again.
+    /// Deletes a key and releases its lock. If a session is queued for the lock, it gets the lock and recreates the key.
     pub(super) fn delete(&mut self, key: &Bytes) {
         if !self.state.nodes.contains_key(key) {
             return;
