@@ -173,7 +173,8 @@ pub fn restore<K: KeyClient>(
             match found {
                 Some(found) if found.content == *content => restored.keys += 1,
                 None if content.owner.is_some() => owned.push(step),
-                // The backup's key was ephemeral. Its session has ended, and another client has since recreated the key.
+                // The backup's key was ephemeral. Its session has ended, and another client has since
+                // recreated the key.
                 Some(found) if content.owner.is_some() && !found.is_held() => {
                     restored.ended.push(step.key);
                 }
@@ -204,7 +205,8 @@ pub fn restore<K: KeyClient>(
         }
     }
     restored.keys += done.len();
-    // Restore ephemeral keys last, one at a time. If a key's session has ended, skip the key without reverting anything.
+    // Restore ephemeral keys last, one at a time. If a key's session has ended, skip the key without
+    // reverting anything.
     for step in owned {
         match cell.change(core::slice::from_ref(&step)).map_err(RestoreError::Silent)? {
             Ok(_) => restored.keys += 1,

@@ -141,7 +141,8 @@ impl PeerMessage {
             }
             if !raft.get_snapshot().is_empty() {
                 match storage::read_payload(&mut reader) {
-                    // The sender is not at fault. Pass the message on, so that this server notices that it is too old and exits.
+                    // The sender is not at fault. Pass the message on, so that this server notices that it is
+                    // too old and exits.
                     Err(NEWER) => return Ok(message),
                     state => *payload = Some(state?),
                 }
@@ -194,7 +195,8 @@ impl Cell {
                 }
             }
             MessageBody::Removed => {
-                // Messages do not name their recipient. If the cell differs, this was for an earlier server at our address.
+                // Messages do not name their recipient. If the cell differs, this was for an earlier
+                // server at our address.
                 if self.joined.is_some_and(|joined| joined.cell == cell) {
                     self.roster.mark_removed(self.settings.id);
                 }

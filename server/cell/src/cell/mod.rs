@@ -208,7 +208,8 @@ impl Cell {
         let applied = stored.log.newest_snapshot().get_metadata().index;
         let (roster, state) =
             stored.payload.as_ref().map(storage::unpack_payload).unwrap_or_default();
-        // This process uses 65 536 consecutive client IDs: the lower half for writes, the upper half for blocking commands.
+        // This process uses 65 536 consecutive client IDs: the lower half for writes, the upper half for
+        // blocking commands.
         let first_client = seed_half(settings.seed, 0) & !0xffff;
         // Numbering starts at random, so that a late response from before a restart cannot match a new request.
         let first_number = (seed_half(settings.seed, 16) >> 80) as u64;

@@ -1,8 +1,8 @@
 //! Log recovery: decides when a restarted server may vote.
 //!
 //! A restarted server may lack entries that it has acknowledged. A crash may have lost the last second of writes, or
-//! the data directory may be an old copy. Suppose that A and B commit an entry that C lacks, and B restarts without that
-//! entry. If B then voted for C, C would become leader and the committed entry would be lost.
+//! the data directory may be an old copy. Suppose that A and B commit an entry that C lacks, and B restarts without
+//! that entry. If B then voted for C, C would become leader and the committed entry would be lost.
 //!
 //! # With a leader
 //!
@@ -58,8 +58,8 @@ const LEADERLESS_FOR: Duration = Duration::from_millis(1_500);
 /// Time without a leader after which a sole voter elects itself. This is longer than `LEADERLESS_FOR`, because no other
 /// voter could prevent a wrong election.
 const ALONE_FOR: Duration = Duration::from_secs(3);
-/// Replaces `ALONE_FOR` on a server that has no seeds and has never seen another server. If a leader knows this server's
-/// address, a few of its heartbeats arrive within this time.
+/// Replaces `ALONE_FOR` on a server that has no seeds and has never seen another server. If a leader knows this
+/// server's address, a few of its heartbeats arrive within this time.
 const ALONE_WITHOUT_SEEDS_FOR: Duration = Duration::from_millis(600);
 /// Upper limit of the random number that a sole voter adds to its term after a restart. If the log forks, the two
 /// branches then have different terms, which makes the fork detectable.

@@ -104,7 +104,8 @@ impl Cell {
     /// Reports whether the disk is full. The server refuses its clients' writes meanwhile.
     pub fn set_disk_full(&mut self, is_full: bool) {
         if core::mem::replace(&mut self.saves.is_disk_full, is_full) && !is_full {
-            // The pending writes were waiting for free space. Reset their deadlines, so that the disk does not look slow.
+            // The pending writes were waiting for free space. Reset their deadlines, so that the disk
+            // does not look slow.
             self.saves.stalled_until = 0;
             let due = self.saves.pending.iter_mut().filter_map(|save| save.due_at.as_mut());
             due.for_each(|due_at| *due_at = (self.ticks + STALL_TICKS).max(*due_at));
@@ -121,7 +122,8 @@ impl Cell {
             let _ = self.operate(Operation::Transfer(None));
         }
         if self.is_left_behind() {
-            // This server can no longer see changes. End the watches, so that clients retry and are told to go elsewhere.
+            // This server can no longer see changes. End the watches, so that clients retry and are
+            // told to go elsewhere.
             let finished = self.reads.end_agreed_watches();
             finished.into_iter().for_each(|id| self.reply(id, Ok(ClientResponse::ReadAllowed)));
             let stuck = self.reads.take_unapplied_calls();

@@ -1,12 +1,14 @@
 //! Speculative execution of Redis commands on the leader.
 //!
-//! The log contains the writes that commands produce, not the commands. Suppose that a client sends `INCR n` to follower
-//! B. B forwards the command to leader A. A executes it on *speculative* data, which already includes all uncommitted
-//! writes, and proposes the resulting write. A also keeps a cheap copy of the data for that entry. When the entry is
-//! committed, the copy becomes A's state, and A sends the reply to B. If A loses leadership, it drops all copies.
+//! The log contains the writes that commands produce, not the commands. Suppose that a client sends `INCR n` to
+//! follower B. B forwards the command to leader A. A executes it on *speculative* data, which already includes
+//! all uncommitted writes, and proposes the resulting write. A also keeps a cheap copy of the data for that
+//! entry. When the entry is committed, the copy becomes A's state, and A sends the reply to B. If A loses
+//! leadership, it drops all copies.
 //!
 //! A reply is held back until every entry that it depends on is committed. A command that wrote nothing has no entry of
-//! its own. Its reply also waits for a quorum to confirm that A still leads, because a newer leader may have newer data.
+//! its own. Its reply also waits for a quorum to confirm that A still leads, because a newer leader may
+//! have newer data.
 //!
 //! B retransmits the request until it gets a reply, to a new leader if necessary. Each request has a *ticket* (a client
 //! ID and a request number) for deduplication. Writes are logged with their replies, so any leader can answer a
@@ -370,7 +372,8 @@ impl Cell {
         proposal
     }
 
-    /// Records the replies to unblocked clients. Their commands may write, so this repeats until no more clients wake up.
+    /// Records the replies to unblocked clients. Their commands may write, so this repeats until no
+    /// more clients wake up.
     fn record_unblocked(
         &mut self,
         speculation: &mut SpeculativeState,

@@ -134,7 +134,8 @@ impl Cell {
         self.roster.is_removed(self.settings.id)
     }
 
-    /// Returns the fatal error, if any: an entry that this version cannot read, or a log that conflicts with the cell's.
+    /// Returns the fatal error, if any: an entry that this version cannot read, or a log that conflicts
+    /// with the cell's.
     ///
     /// After a fatal error, the server applies no more entries, and the caller must shut it down.
     #[must_use]

@@ -1,7 +1,7 @@
 //! Timeouts for snapshots that the leader sends to followers.
 //!
-//! After sending a snapshot, Raft sends that follower no entries until the snapshot is acknowledged or reported as lost.
-//! A lost snapshot is sent again in full. So a slow transfer must not time out, or it would restart forever.
+//! After sending a snapshot, Raft sends that follower no entries until the snapshot is acknowledged or reported as
+//! lost. A lost snapshot is sent again in full. So a slow transfer must not time out, or it would restart forever.
 
 use core::time::Duration;
 

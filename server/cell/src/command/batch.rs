@@ -47,8 +47,8 @@ pub enum End {
 
 /// Maximum number of steps in a batch. A connection puts further commands into the next batch.
 pub const STEPS_MAX: usize = 131_072;
-/// Maximum size in bytes of the reply to a batch. A command whose reply does not fit is still executed, but its reply is
-/// replaced by an error.
+/// Maximum size in bytes of the reply to a batch. A command whose reply does not fit is still executed, but its reply
+/// is replaced by an error.
 const ANSWERS_LEN_MAX: usize = 64 << 20;
 /// Maximum number of keys that a connection watches.
 pub const WATCHED_MAX: usize = 16_384;

@@ -353,7 +353,8 @@ impl Consensus {
 
     /// Puts the leader's commit index into a heartbeat's otherwise unused `index` field.
     ///
-    /// Raft caps the `commit` field at what the follower has acknowledged, so that field cannot show a follower its lag.
+    /// Raft caps the `commit` field at what the follower has acknowledged, so that field cannot show a
+    /// follower its lag.
     pub(crate) fn add_commit_to_heartbeat(&self, message: &mut Message) {
         if message.get_msg_type() == MessageType::MsgHeartbeat {
             message.index = self.committed();

@@ -3,8 +3,9 @@
 //! Syncing the journal takes a quarter of the time of a database commit. So writes are appended here first, and move to
 //! the database in bulk when the journal is full. The journal then starts again at the beginning of the file.
 //!
-//! Old records are not erased. Instead, each move stores a new random *mark* in the database, and only records with that
-//! mark are valid. Each record also has a sequence number, which reveals a record that the disk wrote to the wrong place.
+//! Old records are not erased. Instead, each move stores a new random *mark* in the database, and only records
+//! with that mark are valid. Each record also has a sequence number, which reveals a record that the disk wrote
+//! to the wrong place.
 
 use std::fs::File;
 use std::io::{self, Seek as _, SeekFrom, Write as _};

@@ -39,8 +39,8 @@ const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 
 /// Database key of the format version.
 const FORMAT_KEY: u8 = 0;
-/// Database key of the *mark*, a random ID that the journal's current records also carry. A database in the first format
-/// has no mark, because that format has no journal.
+/// Database key of the *mark*, a random ID that the journal's current records also carry. A database in the first
+/// format has no mark, because that format has no journal.
 const MARK_KEY: u8 = 5;
 /// Database key of the [`Stamp`].
 const STAMP_KEY: u8 = 7;

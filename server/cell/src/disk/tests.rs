@@ -285,7 +285,7 @@ fn a_write_that_a_full_disk_refused_is_reported_only_after_a_retry() {
     fs::remove_dir_all(folder).unwrap();
 }
 
-/// A misplaced record is intact, and its content was once valid.
+/// A record in the wrong place has a valid checksum, so only its sequence number reveals the damage.
 #[test]
 fn a_record_that_the_disk_has_put_elsewhere_does_not_count() {
     let folder = folder("elsewhere");
@@ -373,7 +373,7 @@ fn the_file_shrinks_when_a_short_snapshot_has_replaced_a_long_log() {
 #[test]
 fn a_long_file_with_little_data_shrinks_at_the_start() {
     let folder = folder("shrinks-at-start");
-    // The second entry lies behind the others, so that cutting off the file's free end is not enough.
+    // The second entry is stored after the others in the file, so truncating the file cannot free the space.
     let last = DiskWrite { entries: vec![(101, vec![8; 1_000_000])], ..entry(101) };
     let cut = DiskWrite { number: 102, cut_before: Some(101), ..DiskWrite::default() };
     run(&folder, vec![long_entries()], |number| match number {

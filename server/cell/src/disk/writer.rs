@@ -3,9 +3,9 @@
 //! A write normally goes to the journal, and later moves to the database together with other writes. After each of
 //! these steps, the thread records the new position in the watermark file, which reveals lost writes at the next start.
 //!
-//! While the disk is full, writes that do not fit into the journal wait in memory and are retried. Any other error stops
-//! the thread, and the server exits. That includes a failed sync, even for lack of space, because it is then unknown
-//! which earlier writes have reached the disk.
+//! While the disk is full, writes that do not fit into the journal wait in memory and are retried. Any other error
+//! stops the thread, and the server exits. That includes a failed sync, even for lack of space, because it is then
+//! unknown which earlier writes have reached the disk.
 
 use std::io;
 use std::path::PathBuf;
@@ -325,7 +325,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
         let database = self.database.take().ok_or(redb::Error::PreviousIo)?;
         let position = Position { commits: self.position.commits + 1, records: 0, ..self.position };
         if self.position.commits == 0 {
-            // Before the first commit, sync the new database ID to the watermark, so that both match after a power failure.
+            // Before the first commit, sync the new database ID to the watermark, so that both match
+            // after a power failure.
             self.watermark.write(position)?;
             self.watermark.sync()?;
         }
@@ -380,7 +381,8 @@ impl<F: Fn(Result<u64, String>)> Writer<F> {
                     log.insert(index, bytes.as_slice())?;
                 }
             }
-            // The first format gets no mark and thus no journal, because older versions would open it and miss the journal.
+            // The first format gets no mark and thus no journal, because older versions would open it
+            // and miss the journal.
             if metadata.get(FORMAT_KEY)?.is_some_and(|it| it.value() != format(0)) {
                 let next: journal::Mark = entropy()?;
                 metadata.insert(MARK_KEY, next.as_slice())?;

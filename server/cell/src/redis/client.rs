@@ -1,5 +1,7 @@
-//! Executes the commands of one client. Pipelined commands form a batch. If any command in a batch may write, the
-//! leader executes the batch; otherwise this server does, after a quorum has confirmed that its state is current.
+//! Executes the commands of one Redis client.
+//!
+//! Pipelined commands are collected into a *batch*. If any command in the batch may write, the leader executes the
+//! whole batch. Otherwise this server executes it, after a quorum has confirmed that its state is current.
 
 use core::mem::take;
 use core::pin::pin;
@@ -26,28 +28,30 @@ use crate::cell::request::{Freshness, RequestError};
 use crate::command::{Batch, BatchReply, BatchStep, RUN_RESTRICTED, Runner, STEPS_MAX, Watched};
 use crate::serve::wall_ms;
 
-/// Maximum length of a batch in bytes, exceeded by its last command at most.
+/// Size in bytes at which a batch is executed. The command that crosses this limit is still part of the batch.
 const BATCH_LEN_MAX: usize = 1 << 20;
-/// Maximum number of commands in a batch, without those of a transaction at its end.
+/// Number of commands at which a batch is executed. A transaction is never split, so it may exceed this limit.
 const BATCH_COMMANDS_MAX: usize = 8_192;
 /// Maximum number of commands in a transaction, so that it still fits at the end of a full batch.
 const TRANSACTION_COMMANDS_MAX: usize = STEPS_MAX - BATCH_COMMANDS_MAX;
-/// Maximum size in bytes of the copies of a caller's rules in a transaction. Each script and each list of keys carries a
-/// copy to the leader, which the limit on the transaction's own length does not count.
+/// Maximum total size in bytes of the access rules that one transaction sends to the leader.
+///
+/// If the client's token has rules, each script and each command that lists keys carries its own copy of them. The
+/// normal size limit for transactions does not count these copies.
 const TRANSACTION_RULES_MAX: usize = 4 << 20;
 
 pub(super) struct Client<'a> {
     pub(super) shared: &'a SharedState,
     pub(super) session: Session,
     pub(super) connection: Connection<'a>,
-    /// Number of the Sentinel port, if the client has connected to that.
+    /// The port number, if the client connected to the Sentinel port rather than the Redis port.
     sentinel_port: Option<u16>,
     /// Steps of the next batch.
     steps: Vec<BatchStep>,
     steps_len: usize,
     needs_data: bool,
     may_write: bool,
-    /// Size of the rules that the commands queued since `MULTI` will carry, in bytes.
+    /// Size in bytes of the access rules that will accompany the commands queued since `MULTI`.
     queued_rules_len: usize,
 }
 
@@ -108,7 +112,8 @@ impl<'a> Client<'a> {
                     was_active = true;
                     let is_batch_full =
                         self.steps.len() >= BATCH_COMMANDS_MAX || self.steps_len >= BATCH_LEN_MAX;
-                    // `CLIENT REPLY` applies to a batch as a whole, so a command without reply ends the batch.
+                    // Replies are suppressed for a whole batch or not at all, so end the batch if
+                    // `CLIENT REPLY` mutes it.
                     if is_batch_full || !self.session.wants_reply() {
                         self.flush().await;
                     }
@@ -237,7 +242,7 @@ impl<'a> Client<'a> {
 
     fn add_to_batch(&mut self, command: &Command<Handler>, mut words: Vec<Bytes>) {
         self.needs_data = true;
-        // Without `STORE` or `STOREDIST` these run locally: they are slow, and would hold up the leader for all clients.
+        // Without `STORE` or `STOREDIST`, these commands only read. They are slow, so keep them off the leader.
         let stores =
             |word: &Bytes| word.get(..5).is_some_and(|it| it.eq_ignore_ascii_case(b"store"));
         let only_reads = matches!(command.name, "sort" | "georadius" | "georadiusbymember")
@@ -332,7 +337,7 @@ impl<'a> Client<'a> {
         }
         self.connection.update_memory(&mut self.session);
         if self.session.is_over {
-            // The client was just evicted for its memory use, and gets that error instead of the replies.
+            // The client was just evicted for using too much memory. It gets that error instead of the replies.
             return;
         }
         let supported = if may_write { self.check_redis_supported().await } else { Ok(()) };
@@ -362,7 +367,8 @@ impl<'a> Client<'a> {
         let chance = self.shared.next_seed.fetch_add(1 << 32, Ordering::Relaxed);
         let mut ctx = Context { now_ms, chance, ..Context::default() };
         let result = batch.run(&mut self.shared.stats.read_runner(), &mut dataset, &mut ctx);
-        // `PFCOUNT` writes its estimate into the value, which can wait for a client that needs no majority.
+        // A read can write: `PFCOUNT` caches its estimate in the value. Repeat such a batch at the leader, unless the
+        // client chose `READONLY`, which must work without a quorum.
         if ctx.writes.is_empty() || self.session.is_read_only {
             return Ok(result);
         }
@@ -373,10 +379,10 @@ impl<'a> Client<'a> {
         self.shared.relay.run_batch(Arc::clone(batch)).await.map_err(write_error)
     }
 
-    /// Checks that all servers support Redis commands: a leader of an older release would not reply.
+    /// Checks that all servers support Redis commands, because a leader of an older release would never reply.
     ///
-    /// The check waits for a new cell's leader, so it must precede [`batch`](Self::batch): the cell's clock starts at
-    /// the timestamp of the first batch.
+    /// Call this before [`batch`](Self::batch). The check may wait for a new cell's first election, and the first
+    /// batch's timestamp must be fresh, because it starts the cell's clock.
     pub(super) async fn check_redis_supported(&self) -> Result<(), RequestError> {
         if !self.shared.is_redis_supported.load(Ordering::Relaxed) {
             self.read_dataset().await?;
@@ -385,7 +391,7 @@ impl<'a> Client<'a> {
         Ok(())
     }
 
-    /// Freshness of the client's reads.
+    /// Returns the consistency of this client's reads: linearizable, unless the client has sent `READONLY`.
     pub(super) const fn freshness(&self) -> Freshness {
         if self.session.is_read_only { Freshness::Local } else { Freshness::Agreed }
     }

@@ -1,4 +1,4 @@
-//! The command table, and the commands that need no data.
+//! The table that maps each Redis command to its handler, and the commands that do not access the data.
 
 use std::sync::LazyLock;
 
@@ -17,14 +17,14 @@ use super::introspection::{self, CellView};
 use super::{Outcome, SharedState, durability};
 use crate::serve::SlowCommand;
 
-/// Way in which a command is executed.
+/// Specifies where and how a command is executed.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Handler {
-    /// On the dataset: locally if the batch only reads, otherwise at the leader.
+    /// Runs on the dataset: on this server if all commands pipelined with it only read, and otherwise on the leader.
     Data,
-    /// On the dataset, always at the leader.
+    /// Runs on the dataset, always on the leader.
     Leader,
-    /// By the session, in the same way as at a node.
+    /// Handled by the connection's `Session`, which is shared code with the Redis port of a node.
     Session(SessionCommand),
     /// `READONLY` and `READWRITE`.
     ReadOnly(bool),
@@ -36,11 +36,11 @@ pub(super) enum Handler {
     },
     /// `CLIENT UNBLOCK`.
     Unblock,
-    /// Immediately at this server, without the dataset.
+    /// Runs immediately on this server, without the dataset.
     Local(fn(&[Bytes], &SharedState) -> Outcome),
-    /// With a view of the cell.
+    /// Runs on this server, and reads the cell's status, such as its leader and members.
     Inspect(fn(&[Bytes], &CellView<'_>) -> Outcome),
-    /// From the command table: `COMMAND`, and the `HELP` of commands with subcommands.
+    /// Answered from the command table: `COMMAND`, and the `HELP` subcommands.
     Help,
     /// Refused with this reason.
     Refuse(&'static str),
@@ -165,7 +165,7 @@ static COMMANDS: LazyLock<Commands<Handler>> = LazyLock::new(|| {
     Commands::new(CELL_COMMANDS, &all.collect::<Vec<_>>())
 });
 
-/// Looks up a command and checks that the client may use it, by its rules and in its current state.
+/// Looks up a command, and checks that the client's access rules and connection state allow it.
 pub(super) fn find(
     words: &[Bytes],
     session: &Session,
@@ -182,11 +182,11 @@ pub(super) fn find(
     Ok(command)
 }
 
-/// Returns whether a command can be queued until `EXEC`. The rest would take effect before it is known whether the
-/// transaction runs.
+/// Returns whether a command may be queued inside `MULTI`. The commands that may not would take effect before the
+/// leader has decided whether the transaction runs.
 fn is_allowed_in_transaction(command: &Command<Handler>) -> bool {
     match command.run {
-        // It would vouch for writes that have not happened yet.
+        // `SAVE` would report the transaction's writes as durable before they have been executed.
         _ if command.name == "save" => false,
         Handler::Data
         | Handler::Leader

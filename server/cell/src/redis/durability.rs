@@ -1,5 +1,6 @@
-//! Commands that wait for writes to be replicated or saved. All reply at once: a majority of the servers has each write
-//! before it is acknowledged.
+//! Redis commands that wait for writes to be replicated or saved, such as `WAIT` and `SAVE`.
+//!
+//! In a cell, these commands reply at once, because a write is only acknowledged after a quorum has it.
 
 use bytes::Bytes;
 use rumormill_redis::reply::{Fault, OK, Reply};
@@ -10,12 +11,13 @@ use super::{Outcome, SharedState};
 use crate::disk::Fsync;
 use crate::serve::wall_ms;
 
-/// `WAIT`. Counts the servers of a majority, less the one that stands for Redis' master.
+/// Handles `WAIT`. Reports the number of replicas in a quorum, which is the quorum's size without the leader.
 pub(super) fn wait(_: &[Bytes], view: &CellView<'_>) -> Outcome {
     Ok(Reply::count(view.voters / 2))
 }
 
-/// Checks that acknowledged writes are on the disks. Otherwise no server learns when the others have synced.
+/// Fails unless writes are synced before they are acknowledged. With any other policy, this server cannot know when the
+/// other servers have synced.
 fn check_synced(command: &str, shared: &SharedState) -> Result<(), Fault> {
     match shared.fsync {
         Fsync::Always => Ok(()),
@@ -54,7 +56,7 @@ pub(super) fn bgrewriteaof(_: &[Bytes], _: &SharedState) -> Outcome {
     Ok(Reply::Word("Background append only file rewriting started"))
 }
 
-/// `LASTSAVE`: the present time, or a second ago if writes are synced that much later.
+/// Handles `LASTSAVE`. Reports the current time, or one second earlier with `--fsync everysec`.
 pub(super) fn lastsave(_: &[Bytes], shared: &SharedState) -> Outcome {
     let delay = i64::from(shared.fsync == Fsync::Everysec);
     Ok(Reply::Number((wall_ms() / 1_000).cast_signed() - delay))

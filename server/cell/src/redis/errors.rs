@@ -6,7 +6,7 @@ use crate::cell::request::RequestError;
 
 pub(super) const UPGRADE_PENDING: &str = "not all servers of this cell support Redis commands yet: upgrade all of them to the same version";
 
-/// Converts the error of a read, which is always safe to retry. Client libraries know these error codes.
+/// Converts a failed read into a Redis error. A read is safe to retry, so this uses codes that client libraries know.
 pub(super) fn read_error(error: RequestError) -> reply::Fault {
     let code = match error {
         RequestError::NoMajority => {

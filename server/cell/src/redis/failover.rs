@@ -1,4 +1,5 @@
-//! Publishes `+switch-master` when the leader changes. Each server notifies its own clients, as each Sentinel does.
+//! Emulates Redis Sentinel's failover event: when the leader changes, each server publishes `+switch-master` to its own
+//! clients.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -18,7 +19,8 @@ const NAMES_MAX: usize = 64;
 /// Maximum length of a master name in bytes.
 const NAME_LEN_MAX: usize = 128;
 
-/// Master names that Sentinel clients have asked for. A client ignores events for any name but its own.
+/// The master names that Sentinel clients have queried. An event is published for each name, because a client ignores
+/// events for other names.
 #[derive(Debug)]
 pub(super) struct MasterNames(BTreeSet<Bytes>);
 

@@ -24,7 +24,7 @@ pub(super) const DEFAULT_MASTER_NAME: &str = "mymaster";
 #[derive(Debug)]
 pub(super) struct CellView<'a> {
     pub(super) shared: &'a SharedState,
-    /// Number of the Sentinel port, if the client has connected to that.
+    /// The port number, if the client connected to the Sentinel port rather than the Redis port.
     sentinel_port: Option<u16>,
     leader: Option<ServerId>,
     pub(super) voters: usize,
@@ -74,7 +74,7 @@ impl<'a> CellView<'a> {
         })
     }
 
-    /// The view for a client that may have connected to the Sentinel port.
+    /// Sets the Sentinel port to which the client connected. `None` means the normal Redis port.
     pub(super) fn at(self, sentinel_port: Option<u16>) -> Self {
         Self { sentinel_port, ..self }
     }
@@ -101,7 +101,8 @@ impl<'a> CellView<'a> {
         self.endpoints.iter().filter(|endpoint| Some(endpoint.id) != self.leader)
     }
 
-    /// The memory settings in the report are the leader's, because only those take effect.
+    /// Collects the data for `INFO` and `CONFIG GET`. It shows the leader's memory settings, because only the leader
+    /// evicts keys.
     fn report(&self) -> ServerReport {
         ServerReport {
             port: self.shared.port,

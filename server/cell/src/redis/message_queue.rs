@@ -7,7 +7,7 @@ use rumormill_redis::reply::Reply;
 use rumormill_redis::session::UNREAD_MESSAGES_MAX;
 use tokio::sync::{mpsc, oneshot};
 
-/// Memory per message and subscriber, in addition to the payload, which all subscribers share.
+/// Memory overhead in bytes for each message and subscriber. The payload is extra, and all subscribers share it.
 const MESSAGE_OVERHEAD: usize = 256;
 
 /// A message in one subscriber's queue.
@@ -81,8 +81,8 @@ impl MessageSender {
 }
 
 impl MessageReceiver {
-    /// Waits for the next message, or only for the sender's end unless `is_wanted`. Returns `None` once the sender is
-    /// dropped, also on later calls.
+    /// Waits for the next message. If `is_wanted` is false, messages stay queued, and this only waits for the sender to
+    /// be dropped. Once the sender is dropped, every call returns `None`.
     pub(super) async fn recv(&mut self, is_wanted: bool) -> Option<ReceivedMessage> {
         if self.closed.is_terminated() {
             return None;
@@ -115,7 +115,7 @@ impl MessageReceiver {
 mod tests {
     use super::*;
 
-    /// A killed client that was blocked, and has unsent replies, asks a second time.
+    /// `recv` is called again after the sender is dropped if a blocked client is killed while it has unsent replies.
     #[tokio::test]
     async fn the_end_of_the_sender_is_reported_any_number_of_times() {
         let (_, mut receiver) = MessageSender::new();

@@ -1,4 +1,4 @@
-//! The Redis port of a server. It has a thread of its own, so that slow reads do not delay Raft.
+//! The Redis port of a cell's server. The port runs on its own thread, so that slow reads do not delay Raft.
 //!
 //! | module | content |
 //! |---|---|
@@ -6,7 +6,7 @@
 //! | `connection` | I/O between a client's socket and its session |
 //! | `commands` | the command table, and commands that need no data |
 //! | `errors` | error replies for requests that the cell could not serve |
-//! | `relay` | passes the requests of all clients to the server's task together |
+//! | `relay` | groups the requests of all clients, and passes them to Raft's thread |
 //! | `blocking` | blocking commands, such as `BLPOP` |
 //! | `message_queue` | published messages that a subscriber has not read yet |
 //! | `subscriptions` | `SUBSCRIBE`, and delivery from the log to subscribers |
@@ -72,7 +72,8 @@ use crate::serve::{CommandStats, Handle, PubSub, Server};
 const CLIENTS_MAX: usize = 10_000;
 /// Maximum memory of all clients together, in bytes. Above it, the largest client is disconnected.
 const CLIENT_MEMORY_MAX: usize = 512 << 20;
-/// Memory of all clients above which a client must read its replies before more of its commands are read.
+/// Total client memory in bytes above which backpressure applies: a client's commands are not read until it has read
+/// its pending replies.
 const CLIENT_MEMORY_HIGH: usize = CLIENT_MEMORY_MAX / 5 * 4;
 /// Pause after a failed `accept`, which usually means that too many files are open.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
@@ -189,8 +190,9 @@ impl SharedState {
         after > before
     }
 
-    /// Disconnects the largest clients until the total is within the limit. Returns whether `caller` is among them: its
-    /// connection is left open, so that it can be sent an error first.
+    /// Disconnects the clients that use the most memory, until the total is within the limit.
+    ///
+    /// Returns whether `caller` was evicted. Its connection is left open, so that it can first be sent an error.
     fn evict(&self, caller: Option<ClientKey>) -> bool {
         let mut is_caller = false;
         loop {
@@ -238,7 +240,7 @@ pub fn check(addr: SocketAddr, password: Option<&Password>) -> Result<(), RedisP
 ///
 /// # Errors
 ///
-/// [`RedisPortError`]; nothing stays open then.
+/// Returns a [`RedisPortError`] if the port needs a password or cannot be set up. The listener is then closed.
 pub fn serve(
     listener: std::net::TcpListener,
     server: &Server,
@@ -248,12 +250,12 @@ pub fn serve(
     serve_with_sentinel(listener, None, server, password, tls)
 }
 
-/// Like [`serve`], with a second listener at which `INFO` and `ROLE` describe the server as a Sentinel. Some clients
-/// accept no other server as one.
+/// Like [`serve`], but with a second listener on which `INFO` and `ROLE` identify the server as a Redis Sentinel. Some
+/// client libraries check this before they use a Sentinel.
 ///
 /// # Errors
 ///
-/// [`RedisPortError`]; nothing stays open then.
+/// Returns a [`RedisPortError`] if a port needs a password or cannot be set up. Both listeners are then closed.
 pub fn serve_with_sentinel(
     listener: std::net::TcpListener,
     sentinel: Option<std::net::TcpListener>,
@@ -269,7 +271,7 @@ pub fn serve_with_sentinel(
 ///
 /// # Errors
 ///
-/// [`RedisPortError`]; nothing stays open then.
+/// Returns a [`RedisPortError`] if a port needs a password or cannot be set up. Both listeners are then closed.
 pub fn serve_with_access(
     listener: std::net::TcpListener,
     sentinel: Option<std::net::TcpListener>,

@@ -1,6 +1,8 @@
-//! Passes the reads and batches of all clients to the server's task, and the replies back. That task runs on another
-//! thread, and waking a thread costs more than executing a command. So the requests of one turn of the event loop are
-//! sent together, all reads among them share one quorum check, and all replies wake the same task.
+//! Relays the requests of all Redis clients to the task that runs Raft, and relays the replies back.
+//!
+//! That task runs on another thread, and waking a thread costs more than executing a command. So the relay sends all
+//! requests from one turn of the event loop together, and all reads among them share one quorum check. Replies return
+//! through the relay's single task, which also saves wake-ups.
 
 use std::sync::Arc;
 
@@ -23,7 +25,7 @@ enum RelayInput {
     BatchDone(oneshot::Sender<BatchResult>, BatchResult),
 }
 
-/// Queue of the relay's task. Its length is bounded, as each client waits for its reply.
+/// A handle to the relay's task. The channel needs no limit, because each client has only one request in flight.
 #[derive(Clone, Debug)]
 pub(super) struct Relay(mpsc::UnboundedSender<RelayInput>);
 

@@ -1,5 +1,7 @@
-//! Replication of Lua scripts. Each script goes through the log once, so that later leaders have it: a client that has
-//! sent a script uses `EVALSHA` from then on.
+//! Replication of Lua scripts.
+//!
+//! A client sends a script once, and then calls it by hash with `EVALSHA`. So each script is written to the Raft log,
+//! to make it available to future leaders.
 
 use bytes::Bytes;
 use rumormill_redis::reply;

@@ -1,4 +1,4 @@
-//! Subscriptions, and the delivery of published messages from the log to subscribers.
+//! Redis Pub/Sub. Published messages go through the Raft log, and each server delivers them to its own subscribers.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use crate::cell::request::Freshness;
 use crate::command::{BatchReply, BatchStep, COUNT_SUBSCRIBERS, RedisWrites};
 use crate::state::read_writes;
 
-/// Maximum time that a subscription to keyspace notifications waits for the leader to learn of it.
+/// Maximum time that `SUBSCRIBE` to a keyspace channel waits for the leader to learn of the subscription.
 const NOTIFICATIONS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval at which the leader is polled during that wait.
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Delivers the messages among the committed writes, until the server stops.
+/// Watches the committed writes, and delivers the published messages among them. Runs until the server stops.
 pub(super) async fn deliver_messages(
     shared: Arc<SharedState>,
     mut writes: Receiver<(u64, RedisWrites)>,
@@ -138,8 +138,8 @@ impl Client<'_> {
         self.session.push(&reply.unwrap_or_else(Reply::Fault));
     }
 
-    /// Waits until the leader knows of a subscriber for each keyspace channel: it generates no notifications before
-    /// that.
+    /// Waits until the leader knows of a subscriber for each keyspace channel in `names`. The leader generates keyspace
+    /// notifications only for channels that it knows to have subscribers.
     async fn await_notifications(&self, names: &[Bytes]) {
         for name in names.iter().filter(|name| name.starts_with(ABOUT_KEYS)) {
             if self.check_redis_supported().await.is_err() {
@@ -163,9 +163,10 @@ impl Client<'_> {
         }
     }
 
-    /// Returns the log index at which a new subscription starts. A server that has just started needs a quorum read for
-    /// this, or it would replay old messages. Without a quorum the local index is used, so that subscribing still
-    /// works.
+    /// Returns the log index from which a new subscription receives messages.
+    ///
+    /// This uses a linearizable read, because a server that is still catching up would otherwise deliver old messages.
+    /// Without a quorum, it falls back to the local index, so that clients can still subscribe.
     async fn next_log_index(&self) -> u64 {
         let read = |freshness| self.shared.handle.read(freshness, None, |cell| cell.applied() + 1);
         match read(self.freshness()).await {

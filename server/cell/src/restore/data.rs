@@ -97,7 +97,8 @@ impl DataRestore {
             let Err((key, why)) = put.map_err(RestoreError::Silent)? else {
                 return Ok(self.backup.count(self.now_ms) + self.backup.library_count());
             };
-            // The conflict may come from our own write, if its response was lost and it was retried. Reread to find out.
+            // The conflict may come from our own write, if its response was lost and it was retried.
+            // Reread to find out.
             (current, now_ms) = cell.read().map_err(RestoreError::Silent)?;
             let left: Vec<_> = self.backup.missing_in(&current, now_ms).collect();
             let is_as_before =

@@ -72,8 +72,8 @@ impl State {
     }
 }
 
-/// Decodes writes, and stops at the first malformed one. All servers stop at the same point, because a new kind of write
-/// is logged only after every server supports it.
+/// Decodes writes, and stops at the first malformed one. All servers stop at the same point, because a new kind of
+/// write is logged only after every server supports it.
 pub(crate) fn read_writes(mut parts: Vec<Bytes>) -> impl Iterator<Item = Write> {
     let mut bytes = if parts.len() == 1 { parts.remove(0) } else { parts.concat().into() };
     core::iter::from_fn(move || Write::decode(&mut bytes).ok())

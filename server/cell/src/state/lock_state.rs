@@ -12,7 +12,8 @@ pub(super) const QUEUE_MAX: usize = 10_000;
 
 /// The state of a lock that is held, has waiters, or is under a lock-delay.
 ///
-/// A lock can outlive its key. If the key is deleted, the next session in the queue gets the lock and recreates the key.
+/// A lock can outlive its key. If the key is deleted, the next session in the queue gets the lock and
+/// recreates the key.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct LockState {
     /// A single writer, or any number of readers.

@@ -34,7 +34,8 @@ impl EntryUpdate<'_> {
             Err(Refusal::TooMuch(check::LINE))
         } else {
             self.put_request(key, position.unwrap_or(self.index), Some(request));
-            // A queued session may have changed its request from write to read, and may now be able to join the readers.
+            // A queued session may have changed its request from write to read, and may now be able to
+            // join the readers.
             self.freed.insert(key.clone());
             Ok(Answer::Waits)
         }

@@ -6,7 +6,8 @@ use super::recent::RecentItems;
 impl State {
     /// Advances the state to a later log index, and marks every key as modified at that index.
     ///
-    /// Clients may have seen changes that were lost with the old cell. The new modify indexes make them reread all keys.
+    /// Clients may have seen changes that were lost with the old cell. The new modify indexes make them
+    /// reread all keys.
     pub(crate) fn move_to(&mut self, index: u64) {
         (self.applied, self.sessions_changed_at) = (index, index);
         self.nodes.for_each_mut(|node| node.modified = index);

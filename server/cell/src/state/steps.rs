@@ -88,7 +88,8 @@ impl EntryUpdate<'_> {
         records_answer([record].into_iter(), &mut self.reply_budget)
     }
 
-    /// Deletes a key and releases its lock. If a session is queued for the lock, it gets the lock and recreates the key.
+    /// Deletes a key and releases its lock. If a session is queued for the lock, it gets the lock and
+    /// recreates the key.
     pub(super) fn delete(&mut self, key: &Bytes) {
         if !self.state.nodes.contains_key(key) {
             return;
