@@ -26,7 +26,7 @@
 // | `http` | the HTTP API |
 // | `restore` | restoring a backup through any client |
 //
-// Modules import only from those above them in this table.
+// Each module builds on the modules above it in this table.
 #[doc(hidden)]
 pub mod cell;
 pub mod client;

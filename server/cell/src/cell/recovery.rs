@@ -28,8 +28,8 @@
 //!   the only copies of a committed entry, and no election is safe.
 //! - A copy, or a damaged server in a cell of two, waits until it knows the last entry of every other voter. It then
 //!   votes only for a log that is at least as up to date as all of those.
-//! - The server may itself have the most up-to-date log. It stands for election if a quorum of the other voters grants
-//!   it a pre-vote, which proves that it has every committed entry.
+//! - The server may itself have the most up-to-date log. It stands for election if the pre-votes of other voters form a
+//!   quorum without its own vote. That proves that it has every committed entry.
 //!
 //! These rules use the list of voters that the candidate sends, because the lost entries may have changed the voters.
 //!
