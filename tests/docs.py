@@ -44,6 +44,7 @@ ELSEWHERE = [
     ("docs/how-to/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
     ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
     ("docs/benchmarks.md", r"^tests/(large_cell|store|crash).py|^\(cd lab/compare", ".ci/run"),
+    ("docs/benchmarks.md", r"^tests/(datacenters|disk_space).py", ".ci/steps/processes.sh"),
     ("docs/benchmarks.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
     ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim mutants", ".ci/run"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
