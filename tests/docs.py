@@ -42,6 +42,7 @@ ELSEWHERE = [
     ("docs/how-to/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
     ("docs/how-to/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
     ("docs/how-to/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
+    ("docs/how-to/experiment.md#run-a-topology-by-hand", r"^kv-demo topology|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
     ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
     ("docs/benchmarks.md", r"^tests/(large_cell|store|crash).py|^\(cd lab/compare", ".ci/run"),
     ("docs/benchmarks.md", r"^tests/(datacenters|disk_space).py", ".ci/steps/processes.sh"),
