@@ -319,7 +319,7 @@ def datacentres(m):
 def chubbygo(m):
     ports = [8900, 8901, 8902]
     Path("client_config.json").write_text(json.dumps({"client_address": [f"localhost:{port}" for port in ports]}))
-    server, client = section("how-to/migrating.md#from-chubbygo-to-a-cell")
+    server, client = section("how-to/migrating.md#start-the-cell")
     for port in ports:
         others = [f"localhost:{other}" for other in ports if other != port]
         config = {"myport": f":{port}", "servers_address": others, "snapshotfilename": f"{port}.hdb"}
@@ -339,7 +339,7 @@ def elections(m):
 
 @walk
 def keys(m):
-    keygen, node = section("how-to/encryption.md#encryption-keys")
+    keygen, node = section("how-to/encryption.md#encrypt-a-new-cluster")
     m.type([keygen])
     start_seed(m, "--encrypt-key-file cluster.keys")
     m.type([node], replace=BESIDE_SEED)
