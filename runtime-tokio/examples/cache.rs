@@ -1,7 +1,11 @@
-//! A cache whose keys are sharded over its members. Run `cargo run --example cache -- ada
-//! localhost:7001`, then the same with `bob localhost:7002 localhost:7001`, and with a third name.
-//! Type `KEY=VALUE` to write, `KEY` to read, or an empty line for the number of keys per member.
-//! Ctrl-C hands a member's keys over. A crash loses them, and a partition may revive old values.
+//! A cache whose keys are sharded over its members.
+//!
+//! Run `cargo run --example cache -- ada localhost:7001`. Start more members with arguments such as
+//! `bob localhost:7002 localhost:7001`. Type `KEY=VALUE` to write, `KEY` to read, or an empty line to see the number of
+//! keys per member.
+//!
+//! On Ctrl-C, a member hands its keys over to the others. A crash loses the keys, and a partition may revive old
+//! values.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::{collections::BTreeMap, env, error::Error, process, time::Duration};
@@ -38,7 +42,7 @@ pub(crate) async fn serve(cluster: &Cluster, stop: impl Future) -> Result<()> {
         tokio::select! {
             biased;
             _ = &mut stop => break,
-            // A key that has moved away would be stale if it ever came back.
+            // Drop keys that now belong to another member. Their values would be stale if ownership came back to us.
             Some(_) = owners.next() => shard.retain(|key, _| is_ours(key)),
             Some(request) = requests.next() => {
                 let command = String::from_utf8_lossy(&request.payload).into_owned();
@@ -51,12 +55,12 @@ pub(crate) async fn serve(cluster: &Cluster, stop: impl Future) -> Result<()> {
         }
         loads.set_owned(&cluster.name().to_string(), shard.len().to_string())?;
     }
-    // A member with another view may have sent us keys of others, which we must not hand over.
+    // A member with an outdated member list may have sent us keys that we do not own. Do not hand those over.
     shard.retain(|key, _| is_ours(key));
     cluster.set_tags([("role", "draining")])?;
     drop(requests);
     for (key, value) in shard {
-        // A key that no member takes merely becomes a miss.
+        // If no member accepts a key, the only consequence is a cache miss.
         execute(cluster, &format!("{key}={value}")).await.ok();
     }
     cluster.leave().await;
@@ -84,6 +88,6 @@ async fn main() -> Result<()> {
         result = serve(&cluster, tokio::signal::ctrl_c()) => result?,
         result = run_console(&cluster, args.collect()) => result?,
     }
-    // Returning would make tokio wait for the next line of standard input.
+    // Exit directly. If `main` returned, tokio would block until the pending read of standard input completes.
     process::exit(0)
 }

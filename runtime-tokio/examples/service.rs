@@ -1,7 +1,7 @@
-//! A service of three processes with replicated flags and a leader that runs a job every second. Ctrl-C ends each.
+//! A service of three processes with replicated flags, and a leader that runs a job every second.
 //!
-//! Arguments: NAME ADDR [SEED]..., such as `ada localhost:7001`, then `bob localhost:7002 localhost:7001` and `eve
-//! localhost:7003 localhost:7001`.
+//! Usage: `NAME ADDR [SEED]...`. For example, start the processes with `ada localhost:7001`,
+//! `bob localhost:7002 localhost:7001` and `eve localhost:7003 localhost:7001`. Press Ctrl-C to exit.
 
 use std::{env, error::Error, time::Duration};
 
@@ -18,7 +18,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
         signal = tokio::signal::ctrl_c() => signal.map_err(Into::into),
         served = serve(&cluster, &name, args.collect()) => served,
     };
-    // The others learn at once that this member is gone, and have all that it wrote.
+    // Leaving hands our last writes to another member, and tells the cluster at once that we are gone.
     cluster.leave().await;
     result
 }

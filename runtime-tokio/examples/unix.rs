@@ -1,6 +1,7 @@
 //! Two members that communicate over Unix sockets, as programs on one machine may do: `cargo run --example unix`
 //!
-//! Unix sockets have no IP addresses. So each member makes one up, whose port names its two socket files in a folder.
+//! Members address each other by IP address and port, which Unix sockets do not have. So each member makes up an
+//! address, and the port number determines the names of its two socket files.
 
 #[cfg(unix)]
 mod unix {

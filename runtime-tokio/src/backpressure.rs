@@ -1,13 +1,17 @@
-//! Backpressure for broadcasts: tasks take turns, and each waits until the node can take its payload.
+//! Backpressure for broadcasts.
+//!
+//! A node drops broadcasts when its outgoing queue overflows. So `Cluster::broadcast` waits here until the queue has
+//! room. Tasks that broadcast concurrently are served in the order of their calls.
 
 use rumormill::{BroadcastError, Channel, RumorId};
 
 use crate::shared::{Shared, State};
 
 impl State {
-    /// Returns whether the node can take a broadcast.
+    /// Returns whether the node has room for another broadcast.
     pub(crate) fn may_broadcast(&self) -> bool {
-        // Without the relay route, a node has no backlog, and drops rumours when their queue is full.
+        // A node reports a backlog only if it broadcasts through relays. Any other node just drops broadcasts
+        // when its queue is full, so we also keep that queue half empty.
         let room = self.node.params().rumor_queue_bytes_max / 2;
         !self.has_unpolled_broadcast
             && !self.node.is_backlogged()
@@ -16,8 +20,9 @@ impl State {
 }
 
 impl Shared {
-    /// Waits until the node can take a broadcast, and then starts it. No `await` follows the start, so a cancelled call
-    /// has sent nothing.
+    /// Waits until the node has room for a broadcast, and then starts the broadcast.
+    ///
+    /// Cancel safe: nothing is awaited after the start, so a cancelled call has sent nothing.
     pub(crate) async fn broadcast(
         &self,
         channel: Channel,
@@ -32,7 +37,7 @@ impl Shared {
                 if state.listeners.has_ended() {
                     return Err(BroadcastError::Left);
                 }
-                // The node refuses a payload that is too long, and that error need not wait.
+                // The node will reject an oversized payload anyway, so the caller gets that error without waiting.
                 if state.may_broadcast() || payload.len() > state.node.broadcast_len_max() {
                     break;
                 }

@@ -1,6 +1,7 @@
-//! Members for programs without async: the same calls, blocking.
+//! A blocking API, for programs that do not use async.
 //!
-//! Each member runs in a thread of its own.
+//! The types of this module wrap the async types of the same names. Each member runs on a background thread with its
+//! own tokio runtime.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/watch_threads.rs")]
@@ -8,7 +9,7 @@
 //!
 //! # Panics
 //!
-//! Blocking calls panic in a task of tokio. Use [`rumormill_tokio::Cluster`](crate::Cluster) there.
+//! Blocking calls panic inside a tokio task. Use [`rumormill_tokio::Cluster`](crate::Cluster) there.
 
 mod direct;
 mod request;
@@ -28,38 +29,40 @@ use crate::{ElectionMethod, GroupEvent, JoinError, MapError, Member, RotateError
 pub use direct::Receipt;
 pub use request::Requests;
 
-/// An async handle of this crate, with blocking calls.
+/// Wrapper that gives one of this crate's async handles a blocking API.
 #[derive(Clone, Debug)]
 pub struct Blocking<T> {
     inner: T,
     runtime: Handle,
 }
 
-/// This program as a member of a cluster. Every thread can have a clone: all clones are handles of the same member.
+/// Handle to a running member of a cluster. All clones refer to the same member, so every thread can have one.
 ///
-/// Dropping the last clone stops the member without a leave message: the other members then detect a failure. Call
-/// [`leave`](Self::leave) instead.
+/// Call [`leave`](Self::leave) to shut the member down. If you drop the last clone instead, the member stops without a
+/// leave message, and the other members report a failure.
 pub type Cluster = Blocking<crate::Cluster>;
 
 /// Events of the cluster since the call of [`Cluster::events`]. [`next`](Iterator::next) blocks until an event arrives.
 /// See [`rumormill_tokio::Events`](crate::Events) for the size of the queue.
 ///
-/// It ends when the member has left, with [`EventKind::LeaveDone`](rumormill::EventKind::LeaveDone), or has stopped.
+/// The iterator ends when the member stops. After a leave, the last event is
+/// [`EventKind::LeaveDone`](rumormill::EventKind::LeaveDone).
 pub type Events = Blocking<crate::Events>;
 
 /// The members with a certain tag; see [`Cluster::watch`]. [`next`](Iterator::next) blocks until the set has changed.
 ///
-/// A slow reader gets the latest set and none in between. It ends when the member leaves or stops.
+/// A slow reader skips intermediate sets and gets only the latest. The iterator ends when the member leaves or stops.
 pub type Watch = Blocking<crate::Watch>;
 
-/// This member's participation in an election; see [`Cluster::elect`]. Ends when dropped.
+/// Handle to an election; see [`Cluster::elect`]. Dropping the handle withdraws this member from the election.
 pub type Election = Blocking<crate::Election>;
 
-/// This member's participation in a group; see [`Cluster::group`]. Ends when dropped. A thread can wait for messages
-/// while others send.
+/// Handle to a multicast group; see [`Cluster::group`]. Dropping the handle removes this member from the group.
+///
+/// One thread can wait for messages while other threads send.
 pub type Group = Blocking<crate::Group>;
 
-/// This member's participation in key rotation; see [`Cluster::keys`]. Ends when dropped.
+/// Handle to key rotation; see [`Cluster::keys`]. The member accepts new keys only while this handle exists.
 pub type Keys = Blocking<crate::Keys>;
 
 /// A replicated map; see [`Cluster::map`] and [`rumormill_tokio::Map`](crate::Map). Its calls never block.
@@ -138,14 +141,14 @@ impl Map {
         self.inner.snapshot()
     }
 
-    /// Returns whether this copy lacks writes of other members because it has no room for them; see
+    /// Returns whether this copy is too full to store the writes of other members; see
     /// [`rumormill_tokio::Map`](crate::Map::is_overfull).
     #[must_use]
     pub fn is_overfull(&self) -> bool {
         self.inner.is_overfull()
     }
 
-    /// Removes a key for all members. A key without a value is no error.
+    /// Removes a key for all members. Removing a key that does not exist succeeds.
     ///
     /// # Errors
     ///
@@ -159,8 +162,9 @@ impl Map {
         self.inner.iter()
     }
 
-    /// Watches the map: yields each present key with its value, then each key that any member changes, with `None` if
-    /// it was removed, has expired, or is hidden because its owner is dead.
+    /// Returns an iterator over all existing entries, followed by each change that any member makes.
+    ///
+    /// The value is `None` if the key was removed, has expired, or is hidden because its owner is dead.
     #[must_use]
     #[track_caller]
     pub fn watch(&self) -> MapWatch {
@@ -181,8 +185,10 @@ impl Election {
         self.inner.leader()
     }
 
-    /// Blocks until the leader changes, and returns the new leader, or `Some(None)` if there is none. `None` if the
-    /// member has left or stopped, or can no longer store its vote.
+    /// Blocks until the leader changes.
+    ///
+    /// Returns `Some(Some(leader))` for a new leader, and `Some(None)` if there is no leader now. Returns `None` if
+    /// this member has left or stopped, or can no longer store its vote.
     #[must_use]
     pub fn changed(&self) -> Option<Option<Leadership>> {
         self.runtime.block_on(self.inner.changed())
@@ -206,7 +212,7 @@ impl Group {
         self.runtime.block_on(self.inner.next())
     }
 
-    /// Blocks until all members have received everything that this member has sent, such as before leaving.
+    /// Blocks until all live members of the group have received this member's messages. Call it before leaving.
     pub fn settled(&self) {
         self.runtime.block_on(self.inner.settled());
     }
@@ -217,7 +223,7 @@ impl Keys {
     ///
     /// # Errors
     ///
-    /// [`RotateError`] names the members that prevented the rotation. No member is cut off: try again.
+    /// [`RotateError`] lists the members that prevented the rotation. All members can still communicate, so try again.
     pub fn rotate(&self, key: Key) -> Result<(), RotateError> {
         self.runtime.block_on(self.inner.rotate(key))
     }
@@ -228,7 +234,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`StartError`], whose message names the fix. No socket stays bound.
+    /// [`StartError`], whose message explains how to fix the problem. No socket stays bound.
     pub fn start(options: NodeOptions) -> Result<Self, StartError> {
         Self::start_with(options, &ExtraOptions::default())
     }
@@ -248,17 +254,18 @@ impl Cluster {
         Ok(Self { inner: cluster, runtime: handle })
     }
 
-    /// Joins the cluster through any of these seeds, and blocks until a seed has answered. Each seed is retried until
-    /// then, also after an error. All members can use the same list, as this member's own address is ignored; a list
-    /// without other addresses succeeds at once.
+    /// Joins the cluster through any of these seeds, and blocks until a seed has answered.
+    ///
+    /// The member retries each seed in the background, even after this call has returned an error. The member ignores
+    /// its own address, so all members can use the same list. A list without any other address succeeds at once.
     ///
     /// For host names, use [`join_hosts`](Self::join_hosts).
     ///
     /// # Errors
     ///
-    /// [`JoinError::Unanswered`] when each seed has failed once. Where all members start at the same time, that is no
-    /// reason to give up: continue, or call it again to wait until each has failed once more. [`JoinError::NameTaken`]
-    /// if another member has the same name.
+    /// - [`JoinError::Unanswered`] when every seed has failed once. This is normal if all members start at the same
+    ///   time. You can continue, or call `join` again to wait for another attempt at each seed.
+    /// - [`JoinError::NameTaken`] if another member has the same name.
     pub fn join(&self, seeds: &[SocketAddr]) -> Result<(), JoinError> {
         self.runtime.block_on(self.inner.join(seeds))
     }
@@ -276,7 +283,7 @@ impl Cluster {
         self.runtime.block_on(self.inner.join_hosts(hosts))
     }
 
-    /// Returns the replicated map with this name, and blocks until it has the values of the present members; see
+    /// Opens the replicated map with this name, and blocks until it has loaded the values of the live members; see
     /// [`rumormill_tokio::Cluster`](crate::Cluster::map).
     ///
     /// # Errors
@@ -292,7 +299,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If the snapshot is damaged or of another map, or if the member has already opened the map or has left.
+    /// If the snapshot is damaged or belongs to another map, if the map is already open, or if the member has left.
     pub fn restore_map(&self, name: &str, snapshot: &[u8]) -> io::Result<Map> {
         let inner = self.runtime.block_on(self.inner.restore_map(name, snapshot))?;
         Ok(Map { inner, runtime: self.runtime.clone() })
@@ -323,9 +330,11 @@ impl Cluster {
         self.inner.tag_values(key)
     }
 
-    /// Watches the members whose tag `key` has this value: yields the present set, then the whole set again whenever a
-    /// member joins, leaves, fails, moves or changes its tags. A member that restarts with the same address and tags
-    /// before its failure is detected causes no change.
+    /// Watches the members whose tag `key` has this value.
+    ///
+    /// The watch yields the current set first. It yields the whole set again whenever one of these members joins,
+    /// leaves, fails, or changes its address or tags. A restart goes unnoticed if the member returns with the same
+    /// address and tags before its failure is detected.
     ///
     /// ```no_run
     /// # fn watch(cluster: rumormill_tokio::blocking::Cluster) {
@@ -340,18 +349,21 @@ impl Cluster {
         Watch { inner: self.inner.watch(key, value), runtime: self.runtime.clone() }
     }
 
-    /// Subscribes to the events of the cluster from now on. Each subscription gets all events. To miss no member,
-    /// subscribe first, then read [`members`](Self::members), then wait.
+    /// Subscribes to all future events of the cluster. Each subscription gets its own copy of every event.
     ///
-    /// This member's own start and own changes of tags are not reported. The last event is the own departure.
+    /// To track all members, subscribe first and then read [`members`](Self::members). In the opposite order you would
+    /// miss a member that joins in between.
+    ///
+    /// There are no events for this member's own start or its own tag changes. The last event reports that it has left.
     #[must_use]
     #[track_caller]
     pub fn events(&self) -> Events {
         Events { inner: self.inner.events(), runtime: self.runtime.clone() }
     }
 
-    /// Replaces all tags that this member shows to the cluster. The limit is 512 bytes in total, including a tag for
-    /// each election and group; see [`Node::set_tags`]. The last of several tags with the same key counts.
+    /// Replaces all tags that this member publishes. If a key is repeated, the last value wins.
+    ///
+    /// Tags may total 512 bytes, including one internal tag for each election and group; see [`Node::set_tags`].
     ///
     /// # Errors
     ///
@@ -364,10 +376,11 @@ impl Cluster {
     }
 
     /// Broadcasts a message to all other members, whose applications receive it as
-    /// [`EventKind::Rumor`](rumormill::EventKind::Rumor). Blocks while the cluster has yet to take this member's earlier
-    /// messages. Threads take turns in the order of their calls.
+    /// [`EventKind::Rumor`](rumormill::EventKind::Rumor).
     ///
-    /// The message reaches the present members; it is no error if there are none. See
+    /// Blocks while too many earlier broadcasts are queued. Threads are served in the order of their calls.
+    ///
+    /// The message goes to the current members, and the call succeeds even if there are none. See
     /// [`rumormill_tokio::Cluster`](crate::Cluster::broadcast) for members that join later.
     ///
     /// # Errors
@@ -384,7 +397,7 @@ impl Cluster {
         self.inner.is_replayed(id)
     }
 
-    /// Takes part in the election with this name, among all members that do the same; see
+    /// Joins the election with this name. All members that call this with the same name elect one leader; see
     /// [`rumormill_tokio::Cluster`](crate::Cluster::elect).
     ///
     /// # Errors
@@ -396,7 +409,7 @@ impl Cluster {
         Ok(Election { inner, runtime: self.runtime.clone() })
     }
 
-    /// Takes part in the group with this name: all its members receive each message once, in the given order; see
+    /// Joins the multicast group with this name, whose members receive each message once, in the given order; see
     /// [`rumormill_tokio::Cluster`](crate::Cluster::group).
     ///
     /// ```no_run
@@ -443,15 +456,16 @@ impl Cluster {
         Ok(Keys { inner: self.inner.keys(save)?, runtime: self.runtime.clone() })
     }
 
-    /// Leaves the cluster, and blocks for 10 s at most; see [`rumormill_tokio::Cluster`](crate::Cluster::leave). The
-    /// member has then ended for all clones, and its port is free.
+    /// Leaves the cluster gracefully; see [`rumormill_tokio::Cluster`](crate::Cluster::leave) for the steps and their
+    /// timeouts.
     ///
-    /// Any thread can call it on a clone. All subscriptions and watches then end.
+    /// Any thread can call this on any clone. When the call returns, the member has stopped, its port is free, and all
+    /// subscriptions and watches have ended.
     pub fn leave(&self) {
         self.runtime.block_on(self.inner.leave());
     }
 
-    /// Runs a closure on the member's [`Node`], which offers everything that a member can do; see
+    /// Runs a closure on the member's [`Node`], which gives access to the whole protocol; see
     /// [`Cluster::call`](crate::Cluster::call).
     pub fn call<R>(&self, call: impl FnOnce(&mut Node, Instant) -> R) -> R {
         self.inner.call(call)
@@ -463,7 +477,7 @@ impl Cluster {
         self.call(call)
     }
 
-    /// Current time on the member's clock, which also stamps events.
+    /// Current time on the member's clock. The timestamps of events use the same clock.
     #[must_use]
     pub fn now(&self) -> Instant {
         self.inner.now()

@@ -1,4 +1,7 @@
-//! The application's handle of a member.
+//! `Cluster`, the handle through which an application starts and uses a member.
+//!
+//! A member consists of a `Node`, which is the protocol's state machine, and a background task that does the node's
+//! I/O. Other modules add methods to `Cluster` for joining, requests, elections, groups and key rotation.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,10 +22,10 @@ use crate::streams;
 use crate::transport::{self, InputTask, Port, Transport};
 use crate::watch::{Watch, Watches, new_watch_registry};
 
-/// This program as a member of a cluster. Every task can have a clone: all clones are handles of the same member.
+/// Handle to a running member of a cluster. All clones refer to the same member, so every task can have one.
 ///
-/// Dropping the last clone stops the member without a leave message: the other members then detect a failure. Call
-/// [`leave`](Self::leave) instead.
+/// Call [`leave`](Self::leave) to shut the member down. If you drop the last clone instead, the member stops without a
+/// leave message, and the other members report a failure.
 #[derive(Clone, Debug)]
 pub struct Cluster {
     shared: Arc<Shared>,
@@ -40,7 +43,7 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`StartError`], whose message names the fix. No socket stays bound.
+    /// [`StartError`], whose message explains how to fix the problem. No socket stays bound.
     ///
     /// # Panics
     ///
@@ -74,16 +77,17 @@ impl Cluster {
         }))
     }
 
-    /// Starts a member that uses a custom transport in place of UDP and TCP. Binds nothing. Other members send to the
-    /// address [`advertise`](NodeOptions::advertise) if set, else [`bind`](NodeOptions::bind), and the transport has to
-    /// deliver that traffic.
+    /// Starts a member that uses a custom transport in place of UDP and TCP. No socket is bound.
+    ///
+    /// The member announces the address [`advertise`](NodeOptions::advertise), or [`bind`](NodeOptions::bind) if
+    /// `advertise` is unset. The transport must deliver the traffic that other members send to that address.
     ///
     /// Examples: `runtime-tokio/examples/unix.rs` over Unix sockets, `runtime-tokio/examples/quic` over QUIC.
     ///
     /// # Errors
     ///
-    /// [`StartError`] if `advertise` is `0.0.0.0` or `[::]`, or if the system provides no random numbers. Such an address
-    /// in `bind` only causes a warning in the log, because members on a single host can reach each other there.
+    /// [`StartError`] if `advertise` is `0.0.0.0` or `[::]`, or if the system provides no random numbers. An
+    /// unspecified address in `bind` only logs a warning, because it works among members on a single host.
     pub fn with_transport(
         transport: impl Transport,
         options: NodeOptions,
@@ -122,9 +126,10 @@ impl Cluster {
         Self { shared, local, maps, watches: new_watch_registry(), _interest: interest, running }
     }
 
-    /// Live and suspect members, including this member, sorted by name. [`call`](Self::call) avoids the copy: use that
-    /// to read a single property of thousands of members, or to see failed members. After [`leave`](Self::leave), the
-    /// result is the last known set without this member.
+    /// Returns the live and suspect members, including this member, sorted by name.
+    ///
+    /// The result is a copy. Use [`call`](Self::call) to avoid copying thousands of members, or to see failed members.
+    /// After [`leave`](Self::leave), the result is the last known set without this member.
     #[must_use]
     pub fn members(&self) -> Vec<OwnedMember> {
         self.shared.lock().node.members().live().by_name()
@@ -143,10 +148,14 @@ impl Cluster {
         members.iter().filter_map(|member| member.tag(key).map(str::to_owned)).collect()
     }
 
-    /// Watches the members whose tag `key` has this value: yields the present set, then the whole set again whenever a
-    /// member joins, leaves, fails, moves or changes its tags. A member that restarts with the same address and tags
-    /// before its failure is detected causes no change. The set includes this member if it has the tag, and unlike
-    /// [`events`](Self::events), a watch also reports this member's own changes of tags.
+    /// Watches the members whose tag `key` has this value.
+    ///
+    /// The watch yields the current set first. It yields the whole set again whenever one of these members joins,
+    /// leaves, fails, or changes its address or tags. A restart goes unnoticed if the member returns with the same
+    /// address and tags before its failure is detected.
+    ///
+    /// The set includes this member if it has the tag. Unlike [`events`](Self::events), a watch also reports this
+    /// member's own tag changes.
     ///
     /// ```no_run
     /// # async fn watch(cluster: rumormill_tokio::Cluster) {
@@ -157,18 +166,20 @@ impl Cluster {
     /// # }
     /// ```
     ///
-    /// Call it once, before the loop. A loop that calls it in each round gets a warning in the log, and the unchanged
-    /// set once a second. [`members_with`](Self::members_with) returns the present set alone.
+    /// Call `watch` once, before the loop. If a loop calls it in every iteration, a warning is logged, and the loop
+    /// receives the unchanged set once a second. To read the current set once, use
+    /// [`members_with`](Self::members_with).
     #[must_use]
     #[track_caller]
     pub fn watch(&self, key: impl Into<String>, value: impl Into<String>) -> Watch {
         Watch::new(Arc::clone(&self.shared), &self.watches, &key.into(), &value.into())
     }
 
-    /// Subscribes to the events of the cluster from now on, among them the broadcasts of other members. Each
-    /// subscription gets all events, unless it falls more than [`EVENTS_MAX`](crate::EVENTS_MAX) behind. A member that
-    /// joins also gets [replays](Self::is_replayed) of recent broadcasts. Subscribe once, before the loop and before
-    /// [`join`](Self::join):
+    /// Subscribes to all future events of the cluster, including the broadcasts of other members.
+    ///
+    /// Each subscription gets every event, unless it falls more than [`EVENTS_MAX`](crate::EVENTS_MAX) events behind.
+    /// After joining, a member also receives [replays](Self::is_replayed) of recent broadcasts. Subscribe once, before
+    /// your loop and before [`join`](Self::join):
     ///
     /// ```no_run
     /// use rumormill_tokio::rumormill::{Channel, EventKind};
@@ -190,10 +201,13 @@ impl Cluster {
     /// # }
     /// ```
     ///
-    /// `while let Some(event) = cluster.events().next().await` loses nothing either: a task that has dropped a
-    /// subscription after exactly one event continues it, if it subscribes again on the same line within a second.
+    /// Subscribing in the loop's condition, as in `while let Some(event) = cluster.events().next().await`, also loses
+    /// no events. A subscription that is dropped after exactly one event is kept for a second. The same task resumes it
+    /// by subscribing again on the same source line.
     ///
-    /// To miss no member, subscribe first, then read [`members`](Self::members), then wait.
+    /// To track all members, subscribe first and then read [`members`](Self::members). In the opposite order you would
+    /// miss a member that joins in between.
+    ///
     /// [`Tags::of`](rumormill::Tags::of) decodes the tags in events about members. This member's own start and own
     /// changes of tags are not reported. After [`leave`](Self::leave), the last event is
     /// [`LeaveDone`](rumormill::EventKind::LeaveDone).
@@ -203,10 +217,13 @@ impl Cluster {
         self.shared.lock().listeners.subscribe()
     }
 
-    /// Returns the replicated [`Map`] with this name, which all members share that do the same. The first call waits
-    /// until the map has the values of the present members; so does a later [`join`](Self::join). Both give up, with a
-    /// warning in the log, on members that do not answer for 10 s. A member that has no map at all may not answer.
-    /// The first wait for it ends after one second, and later calls do not wait for it.
+    /// Opens the replicated [`Map`] with this name. All members that open the same name share one map.
+    ///
+    /// The first call waits until the map has loaded the values of the live members. A later [`join`](Self::join) waits
+    /// in the same way. If a member does not answer within 10 s, the call logs a warning and returns anyway.
+    ///
+    /// A member that has never opened a map may be another program that never answers. The call waits at most one
+    /// second for such a member, and later calls do not wait for it again.
     ///
     /// ```
     /// use rumormill_tokio::{Cluster, NodeOptions};
@@ -224,8 +241,9 @@ impl Cluster {
     /// The member keeps the map for as long as it runs, and each call with the name returns the same map. The number of
     /// maps has no limit, but each one exchanges two small datagrams a second when idle.
     ///
-    /// Members of release 0.1.3 find a map only by a tag, so the member publishes such tags where its own tags leave
-    /// room, first for the maps that those members have. It logs a warning if one of those does not fit.
+    /// Members of release 0.1.3 discover maps only through tags. So this member publishes a tag for each map, as far as
+    /// its other tags leave room. Maps that a 0.1.3 member has opened come first, and a warning is logged if the tag of
+    /// such a map does not fit.
     ///
     /// # Errors
     ///
@@ -252,30 +270,36 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     ///
-    /// The member is then in the position of one that was cut off since the snapshot. Its entries keep their versions, so
-    /// they overwrite no later write. They keep their expiry, too. Owned entries show only while their owner still runs.
+    /// A restored member behaves as if it had been partitioned since the snapshot. Its entries keep their versions, so
+    /// they cannot overwrite later writes. They also keep their expiry times. Owned entries are visible only while
+    /// their owner is still running.
     ///
-    /// No snapshot is too old. Members forget a removed key after a minute or more, but they remember for good which
-    /// writes they have had. So they never accept such a write again, and the restored copy drops it as soon as it meets
-    /// one of them: before this call or `join` returns. Until then the copy shows the state of the snapshot.
+    /// A snapshot of any age is safe to restore. Members discard the tombstone of a removed key after a minute or more,
+    /// but they permanently remember which writes they have seen, and never accept those writes again. The restored
+    /// copy drops its outdated entries when it first syncs with such a member, which happens before this call or `join`
+    /// returns. Until then the copy shows the state of the snapshot.
     ///
-    /// A removed key returns in only two cases:
+    /// A removed key can reappear in only two cases:
     ///
-    /// - No member remembers the removal, because all that knew of it have ended without a later snapshot.
-    /// - No member but this one has had the removed write, and the key was removed more than a minute ago. That is so if
-    ///   the write never left its writer, or if the cluster has started empty since the snapshot.
+    /// - All members that knew of the removal have stopped without taking a later snapshot.
+    /// - The key was removed more than a minute ago, and no other running member has ever seen the write in the
+    ///   snapshot. This happens if the write never left its writer, or if the cluster has restarted empty since the
+    ///   snapshot.
     ///
     /// # Errors
     ///
-    /// [`InvalidData`](io::ErrorKind::InvalidData) if the snapshot is damaged, of another map or of a later format.
-    /// [`AlreadyExists`](io::ErrorKind::AlreadyExists) if the member has already opened the map. Otherwise the same as
-    /// [`map`](Self::map).
+    /// - [`InvalidData`](io::ErrorKind::InvalidData) if the snapshot is damaged, belongs to another map, or has a newer
+    ///   format.
+    /// - [`AlreadyExists`](io::ErrorKind::AlreadyExists) if the member has already opened the map.
+    /// - Any error of [`map`](Self::map).
     pub async fn restore_map(&self, name: &str, snapshot: &[u8]) -> io::Result<Map> {
         Ok(Map::new(Arc::clone(&self.shared), self.maps.open(name, Some(snapshot)).await?))
     }
 
-    /// Metrics in the text format of Prometheus, to be served as `text/plain; version=0.0.4`: those of
-    /// [`Node::figures`], those of each [election](Self::elect), and the following ones with the label `map`.
+    /// Returns the member's metrics in Prometheus' text format. Serve them as `text/plain; version=0.0.4`.
+    ///
+    /// The text includes the metrics of [`Node::figures`] and of each [election](Self::elect). Each map adds the
+    /// following metrics, with its name in the label `map`:
     ///
     /// | `rumormill_map_…` | meaning |
     /// |---|---|
@@ -301,12 +325,13 @@ impl Cluster {
         format!("{}{}", state.node.figures(), state.machines.figures(self.shared.now()))
     }
 
-    /// Replaces all tags that this member shows to the cluster. The limit is 512 bytes in total, including a tag for
-    /// each election and group; see [`Node::set_tags`]. The last of several tags with the same key counts. Keys that
-    /// begin with `in:` are reserved.
+    /// Replaces all tags that this member publishes. If a key is repeated, the last value wins.
     ///
-    /// This member's own [`members_with`](Self::members_with) reflects the new tags at once. Other members learn of them
-    /// by gossip, so they may act on the old tags for a moment.
+    /// Tags may total 512 bytes, including one internal tag for each election and group; see [`Node::set_tags`]. Keys
+    /// that begin with `in:` are reserved for internal tags.
+    ///
+    /// This member's own [`members_with`](Self::members_with) reflects the new tags at once. Other members learn of
+    /// them by gossip, so they may act on the old tags for a moment.
     ///
     /// # Errors
     ///
@@ -323,28 +348,30 @@ impl Cluster {
     /// Broadcasts a message to all other members, whose applications receive it as
     /// [`EventKind::Rumor`](rumormill::EventKind::Rumor) from [`events`](Self::events).
     ///
-    /// Waits while the cluster has yet to take this member's earlier messages, so a loop sends as fast as the network
-    /// allows. Tasks take turns in the order of their calls. Cancel safe, as in `select!`: a cancelled call has sent
-    /// nothing. Call [`leave`](Self::leave) before the program ends, or the last messages may be lost.
+    /// The call waits while too many earlier broadcasts are queued, so a loop sends as fast as the network allows.
+    /// Concurrent tasks are served in the order of their calls. The call is cancel safe: a cancelled call has sent
+    /// nothing. Call [`leave`](Self::leave) before the program exits, or the last messages may be lost.
     ///
-    /// `Ok` means that the message is on its way; having no other member is no error. With [`NodeOptions::quick`]:
+    /// `Ok` means that the message is queued, even if there is no other member. With [`NodeOptions::quick`], delivery
+    /// depends on the state of the recipient:
     ///
-    /// | member | receives the message |
-    /// |---|---|
-    /// | is present | once, although packets are lost |
-    /// | is cut off | if it is back within about 20 s. Otherwise it gets [`EventKind::RumorsMissed`](rumormill::EventKind::RumorsMissed), provided that it had an earlier broadcast of this member |
-    /// | joins or restarts within about 20 s | as a replay, **even if it had the message before its restart**: see [`is_replayed`](Self::is_replayed) |
-    /// | joins more than 30 s later | never |
-    /// | is this member | never, not even after a restart |
+    /// - A reachable member receives the message once, even if packets are lost.
+    /// - A partitioned member receives the message if the partition heals within about 20 s. After a longer partition
+    ///   it gets [`EventKind::RumorsMissed`](rumormill::EventKind::RumorsMissed) instead, but only if it has received
+    ///   an earlier broadcast from this member.
+    /// - A member that joins or restarts within about 20 s receives the message as a replay, **even if it has already
+    ///   received the message before its restart**. See [`is_replayed`](Self::is_replayed).
+    /// - A member that joins more than 30 s later never receives the message.
+    /// - The sender never receives its own message, not even after a restart.
     ///
-    /// With [`NodeOptions::lan`], gossip may pass a present member over, especially in a burst, and no loss is repaired
-    /// or reported. [The core's documentation](rumormill#who-receives-a-broadcast) has the details. Use a
+    /// With [`NodeOptions::lan`], gossip may miss a reachable member, especially in a burst. Such losses are neither
+    /// repaired nor reported. [The core's documentation](rumormill#who-receives-a-broadcast) has the details. Use a
     /// [`map`](Self::map) for information that new and returning members need.
     ///
     /// # Errors
     ///
-    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if the member leaves or
-    /// stops during the wait.
+    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if the member leaves
+    /// or stops during the wait.
     pub async fn broadcast(
         &self,
         channel: Channel,
@@ -353,16 +380,20 @@ impl Cluster {
         self.shared.broadcast(channel, payload).await
     }
 
-    /// Leaves the cluster: waits until another member has all values of this member's [maps](Self::map), then until its
-    /// answers to [requests](Self::serve) have arrived, and then until the leave message has been sent several times.
-    /// Each step takes 5 s at most. The member has then ended for all clones, and the port is free.
+    /// Leaves the cluster gracefully, and stops the member.
     ///
-    /// Nobody acknowledges the leave message, so members behind a partition see a failure instead, and writes that have
-    /// reached no other member are lost. Messages broadcast just before are sent with the leave message, as far as there
-    /// is space.
+    /// The call waits for three things in turn, for at most 5 s each:
     ///
-    /// Any task can leave through a clone, such as a task that waits for Ctrl-C. All subscriptions and watches then
-    /// end. A cancelled call may leave the member running with maps that refuse writes: call it again.
+    /// 1. Another member has all values of this member's [maps](Self::map).
+    /// 2. This member's answers to [requests](Self::serve) have arrived.
+    /// 3. The leave message has been sent several times.
+    ///
+    /// Nobody acknowledges the leave message, so members behind a partition see a failure instead. Writes that have
+    /// reached no other member are lost. Broadcasts that are still queued travel with the leave message if they fit.
+    ///
+    /// Any task can call this on any clone, for example a task that waits for Ctrl-C. When the call returns, the port
+    /// is free, and all subscriptions and watches have ended. If you cancel the call, the member may keep running with
+    /// maps that reject writes. Call `leave` again in that case.
     pub async fn leave(&self) {
         self.maps.hand_off().await;
         self.shared.flush_answers().await;
@@ -376,16 +407,18 @@ impl Cluster {
         async move { running.closed().await }
     }
 
-    /// Runs a closure on the member's [`Node`], which offers the whole protocol. Another task carries out the resulting
-    /// output at once. The closure blocks the member, so keep it short.
+    /// Runs a closure on the member's [`Node`], which gives access to the whole protocol.
     ///
-    /// Elections, groups and key rotation need tags, so they do not go together with a meta of another form from
-    /// [`Node::set_meta`]. While one of them runs, such a meta is discarded with an error in the log.
-    /// Maps leave such a meta alone.
+    /// The member's task sends any resulting messages right afterwards. The closure blocks the member, so keep it
+    /// short.
+    ///
+    /// Elections, groups and key rotation store tags in the member's metadata. While one of them is active, metadata
+    /// from [`Node::set_meta`] that is not encoded as tags is discarded, and an error is logged. Maps work with any
+    /// metadata.
     ///
     /// # Panics
     ///
-    /// If the closure calls a method of this `Cluster` or of a clone, which would never return.
+    /// If the closure calls a method of this `Cluster` or of a clone. That call would otherwise deadlock.
     pub fn call<R>(&self, call: impl FnOnce(&mut Node, Instant) -> R) -> R {
         self.shared.call(|state, now| call(&mut state.node, now))
     }
@@ -396,7 +429,7 @@ impl Cluster {
         self.call(call)
     }
 
-    /// Current time on the member's clock, which also stamps events.
+    /// Current time on the member's clock. The timestamps of events use the same clock.
     #[must_use]
     pub fn now(&self) -> Instant {
         self.shared.now()
@@ -410,8 +443,10 @@ impl Cluster {
         &self.maps
     }
 
-    /// Number of datagrams that this member has dropped so that those for healthy members keep flowing. They were for
-    /// hosts that do not answer ARP, or found the socket buffer or the custom transport full.
+    /// Returns the number of outgoing datagrams that this member has dropped to keep its socket usable.
+    ///
+    /// A datagram is dropped if its destination does not answer ARP, or if the socket buffer or the custom transport
+    /// stays full.
     #[must_use]
     pub fn datagrams_shed(&self) -> u64 {
         self.shared.datagrams_shed.load(Ordering::Relaxed)
@@ -424,8 +459,8 @@ impl Cluster {
     }
 }
 
-/// Discards the events of the node's own start. Nobody can have subscribed yet, and an early subscriber would see such
-/// events only by chance.
+/// Discards the events that a new node reports about itself. Otherwise a race with the member's task would decide
+/// whether the first subscriber sees them.
 fn discard_start_events(node: &mut Node) {
     let mut buf = vec![0; node.params().packet_size_max()];
     while let Output::Event(_) = node.poll_output(&mut buf) {}

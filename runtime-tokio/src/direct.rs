@@ -8,11 +8,13 @@ use crate::receipts::Receipt;
 use crate::shared::{Shared, State};
 
 impl Cluster {
-    /// Sends a message to one member, whose application receives it as [`EventKind::Message`] from
-    /// [`events`](Self::events), with this member's name. The messages for one member arrive in order and at most once.
+    /// Sends a reliable message to one member.
     ///
-    /// The call returns as soon as the message is queued, so a loop sends as fast as the recipient reads. It waits while
-    /// 8 MiB are queued for the recipient. Cancel safe, as in `select!`: a cancelled call has sent nothing.
+    /// The recipient gets an [`EventKind::Message`] with this member's name from [`events`](Self::events). Messages to
+    /// the same member arrive in order and at most once.
+    ///
+    /// The call returns as soon as the message is queued. It waits while 8 MiB are queued for the recipient, so a loop
+    /// sends as fast as the recipient reads. The call is cancel safe: a cancelled call has sent nothing.
     ///
     /// Each queued message is acknowledged or fails, and the [`Receipt`] tells which. A failure is also an
     /// [`EventKind::MessageFailed`] with the payload, so a program may drop its receipts and watch its events instead.
@@ -37,11 +39,11 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     ///
-    /// An acknowledgement means that the recipient has put the message into its subscriptions. A subscription that is
-    /// being read slows its senders down. One that is not read for an eighth of
-    /// [`stream_timeout`](rumormill::Config::stream_timeout) no longer does, and drops its oldest events at
-    /// [the limit](crate::EVENTS_MAX). [`Node::send_reliable`] says what holds for members of memberlist and of release
-    /// 0.1.3.
+    /// An acknowledgement means that the recipient has queued the message for its event subscriptions. A slow
+    /// subscriber applies backpressure to the senders. But a subscriber that reads nothing for an eighth of
+    /// [`stream_timeout`](rumormill::Config::stream_timeout) stops applying backpressure, and loses its oldest events
+    /// at [the limit](crate::EVENTS_MAX). See [`Node::send_reliable`] for the guarantees when the recipient runs
+    /// memberlist or release 0.1.3.
     ///
     /// [`EventKind::Message`]: rumormill::EventKind::Message
     /// [`EventKind::MessageFailed`]: rumormill::EventKind::MessageFailed
@@ -63,8 +65,9 @@ impl Cluster {
 }
 
 impl Shared {
-    /// Waits until the node accepts a reliable message, and then calls `on_queued` under the same lock. No `await`
-    /// follows that, so a cancelled call has sent nothing.
+    /// Waits until the node accepts a reliable message, and then calls `on_queued` without releasing the lock.
+    ///
+    /// Cancel safe: nothing is awaited after the message is queued, so a cancelled call has sent nothing.
     pub(crate) async fn send_when_room<R>(
         &self,
         to: &NodeName,

@@ -1,4 +1,8 @@
-//! The task that drives a member: it carries out the node's output, and passes datagrams and the time to the node.
+//! The driver: the background task that does all I/O for a member's node.
+//!
+//! The node is a state machine without sockets or timers. The driver passes it received datagrams and the current time.
+//! It then *drains* the node: it polls the node's outputs and executes them, by sending datagrams, opening streams and
+//! delivering events to the application's subscriptions.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -22,12 +26,12 @@ use crate::transport::{InputTask, Port};
 const BUFFER_LEN: usize = 65_536;
 /// Maximum number of datagrams read at once, so that other tasks of the runtime are not starved.
 const READS_MAX: usize = 256;
-/// Number of events after which the driver lets other tasks run. A reader on the same thread can empty its queue only
-/// then, and would otherwise lose a burst.
+/// Number of events after which the driver yields to other tasks. A subscriber on the same thread can read only while
+/// the driver yields, so a burst of events would otherwise overflow its queue.
 const EVENTS_PER_YIELD: usize = EVENTS_MAX / 8;
-/// Interval at which the driver checks whether a reader has caught up, while reliable messages are paused for it.
+/// Interval at which the driver checks whether a slow subscriber has caught up, so that reliable messages can resume.
 const PAUSE_INTERVAL: Duration = Duration::from_millis(1);
-/// Timeout of a node that has no timer.
+/// Time for which the driver sleeps if the node has no timer set.
 const DAY: Duration = Duration::from_secs(86_400);
 
 pub(crate) struct Driver {
@@ -42,10 +46,10 @@ enum MemberStatus {
     Left,
 }
 
-/// Wakes all tasks that wait for the member when its task ends, also by a panic.
+/// Guard that wakes all waiting tasks when the driver exits, even if the driver panics.
 struct EndGuard {
     shared: Arc<Shared>,
-    /// Wakes the tasks that wait for the end when it is dropped.
+    /// Dropping this receiver completes the futures of `Cluster::ended`.
     _running: mpsc::Receiver<()>,
 }
 
@@ -68,7 +72,8 @@ impl Driver {
     ) {
         let shared = Arc::clone(&self.shared);
         let _end = EndGuard { shared: Arc::clone(&shared), _running: running };
-        // Dropped before the end is announced, to free the port, as the application may bind the same port again.
+        // Locals are dropped in reverse order, so this rebinding closes the listener before `_end` announces the exit.
+        // The application may then bind the same port again at once.
         let input = input;
         crate::environment::select! {
             () = self.drive() => {}
@@ -118,15 +123,15 @@ impl Driver {
 struct DriverLoop<'a> {
     driver: &'a Driver,
     guard: SendGuard,
-    /// A datagram that found the socket buffer full. The node is not polled until it is sent, so that no message is
-    /// composed and lost. The guard limits that wait.
+    /// A datagram that could not be sent because the socket buffer was full. Until it is sent, we do not poll the node,
+    /// because further datagrams would be lost. `guard` limits how long this may take.
     retained: Option<(SocketAddr, Vec<u8>)>,
     wake_at: Option<Instant>,
     /// Version of the member list when its watchers were last woken.
     members_version: u64,
     /// Number of events for the application since the driver last yielded for them.
     unyielded_events: usize,
-    /// Whether the node holds reliable messages back, because a subscription has many unread ones.
+    /// Whether the node has paused incoming reliable messages, because a subscriber has too many unread ones.
     are_messages_paused: bool,
     out: Vec<u8>,
     packet: Vec<u8>,
@@ -137,14 +142,14 @@ impl DriverLoop<'_> {
         self.unyielded_events >= EVENTS_PER_YIELD
     }
 
-    /// Pauses reliable messages while a reader is behind, so that their senders wait and the reader loses none.
+    /// Pauses incoming reliable messages while a subscriber lags. The senders then wait, and no message is dropped.
     fn pace_messages(&mut self, state: &mut State) {
         let stall_timeout = state.node.params().stream_timeout / 8;
         self.are_messages_paused = state.listeners.has_slow_reader(stall_timeout);
         state.node.set_messages_paused(self.are_messages_paused);
     }
 
-    /// Carries out the node's output, until the socket is full or the driver must yield.
+    /// Executes the node's outputs until none is left, the socket buffer is full, or the driver must yield.
     fn drain(&mut self) -> MemberStatus {
         if self.are_messages_paused {
             self.pace_messages(&mut self.driver.shared.lock());
@@ -200,7 +205,7 @@ impl DriverLoop<'_> {
         MemberStatus::Running
     }
 
-    /// Sets the next wake-up, and wakes the tasks that wait for what the drain has changed.
+    /// Schedules the next wake-up, and notifies tasks that wait for queue space or for a change of the member list.
     fn on_drained(&mut self, state: &mut State, node_wakes_at: Option<Instant>) {
         let shared = &self.driver.shared;
         let recheck_at = self.are_messages_paused.then(|| shared.now() + PAUSE_INTERVAL);
@@ -242,11 +247,11 @@ impl DriverLoop<'_> {
                 Ok((len, from)) => {
                     let mut state = self.driver.shared.lock();
                     let now = self.driver.shared.now();
-                    // The node counts packets that it refuses.
+                    // The node counts invalid packets itself, so the error can be ignored.
                     let _ = state.node.handle_packet(now, canonical(from), &self.packet[..len]);
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
-                // The error belongs to a datagram sent earlier.
+                // UDP reports errors about previously sent datagrams here, such as an ICMP "port unreachable".
                 Err(error) => tracing::trace!(%error, "failed to receive a datagram"),
             }
             if self.drain() == MemberStatus::Left {
@@ -269,7 +274,7 @@ impl DriverLoop<'_> {
     }
 }
 
-/// Sends the datagrams of the last broadcast: a program may end, or drop its member, as soon as `broadcast` has returned.
+/// Flushes the last broadcast, because a program may drop its member as soon as `broadcast` has returned.
 impl Drop for DriverLoop<'_> {
     fn drop(&mut self) {
         while !std::thread::panicking() && self.retained.is_none() {

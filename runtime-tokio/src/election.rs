@@ -1,4 +1,7 @@
-//! Leader election for applications.
+//! Leader election: `Cluster::elect` and the `Election` handle.
+//!
+//! The algorithms are in the crate `rumormill-group`. This module runs them beside the node, stores this member's vote
+//! in a file, and exports metrics.
 
 use std::fmt;
 use std::io;
@@ -19,24 +22,28 @@ use crate::shared::machines::{MachineHandle, MachineKind, NextStep, UnreadQueue}
 /// Method of electing a leader. All participants must use the same method.
 #[derive(Clone, Debug)]
 pub struct ElectionMethod {
-    /// Number of participants, and the file that stores this member's vote. `None`: the highest name leads.
+    /// Number of participants, and the file that stores this member's vote. `None` selects `highest_name`.
     majority: Option<(usize, PathBuf)>,
 }
 
 impl ElectionMethod {
-    /// The live member with the highest name leads, which costs no message. There may be two leaders while a member
-    /// joins or fails, and in a partitioned network, and a member that has not joined yet leads alone. So give such a
-    /// leader only work that can safely be done twice.
+    /// Makes the live member with the highest name the leader. This method needs no messages.
+    ///
+    /// There may be two leaders while a member joins or fails, or during a partition. A member that has not joined yet
+    /// also considers itself the leader. So give such a leader only work that can safely be done twice.
     #[must_use]
     pub const fn highest_name() -> Self {
         Self { majority: None }
     }
 
-    /// A majority of `members` elects the leader, so that there are never two. Without a live majority there is none.
+    /// Elects the leader by a majority of `members`. There are never two leaders, and there is no leader without a
+    /// quorum.
     ///
-    /// `members` must be at least the number of all names that take part, or else each side of a partition may find a
-    /// majority. [`Cluster::elect`] refuses 0. `ballot` is the file for this member's vote: each member needs its own
-    /// file for each election, and needs the same file again after a restart.
+    /// `members` must be at least the total number of participants. With a smaller number, each side of a partition may
+    /// find a majority. [`Cluster::elect`] rejects 0.
+    ///
+    /// `ballot` is the file that stores this member's vote. Each member needs its own file for each election, and must
+    /// use the same file again after a restart.
     #[must_use]
     pub fn majority_of(members: usize, ballot: impl Into<PathBuf>) -> Self {
         Self { majority: Some((members, ballot.into())) }
@@ -47,12 +54,13 @@ impl ElectionMethod {
 #[deprecated = "renamed to `ElectionMethod`"]
 pub type Electorate = ElectionMethod;
 
-/// This member's participation in an election; see [`Cluster::elect`]. Ends when dropped.
+/// Handle to an election; see [`Cluster::elect`]. Dropping the handle withdraws this member from the election.
 pub struct Election(MachineHandle<election::Election, Option<Leadership>>);
 
 impl Cluster {
-    /// Takes part in the election with this name, among all members that do the same. They recognise each other by a
-    /// tag.
+    /// Joins the election with this name. All members that call this with the same name elect one leader.
+    ///
+    /// The participants recognise each other by an internal tag.
     ///
     /// ```no_run
     /// use rumormill_tokio::ElectionMethod;
@@ -80,8 +88,14 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// If the vote cannot be read or stored, if this member takes part already, or if the name is longer than 59 bytes
-    /// or does not fit into the member's tags, and for a majority of 0 members: see [`ParticipationError`].
+    /// Returns an error that wraps a [`ParticipationError`] in these cases:
+    ///
+    /// - The vote cannot be read or stored.
+    /// - This member already takes part in the election.
+    /// - The name is longer than 59 bytes.
+    /// - The method is a majority of 0 members.
+    ///
+    /// The call also fails if the election's tag does not fit into the member's tags.
     pub fn elect(&self, name: &str, method: ElectionMethod) -> io::Result<Election> {
         let (algorithm, expected, ballot_file) = match method.majority {
             Some((0, _)) => return Err(ParticipationError::NoVoters.into()),
@@ -147,8 +161,8 @@ fn add_figures(
     }
 }
 
-/// Stores a vote. If that fails, the member leaves the election: after forgetting a vote, a member might help to elect
-/// a second leader.
+/// Stores a vote, and returns whether that succeeded. After a failure the member leaves the election, because a member
+/// that forgets its vote could vote twice and help to elect a second leader.
 fn save_ballot(disk: Disk, path: &Path, ballot: &[u8]) -> bool {
     let written = disk.write(path, ballot);
     if let Err(error) = &written {
@@ -159,28 +173,32 @@ fn save_ballot(disk: Disk, path: &Path, ballot: &[u8]) -> bool {
 }
 
 impl Election {
-    /// Returns whether this member leads. That may end at any time, so check before each action. On Linux and macOS
-    /// the lease also runs out while the machine is suspended. A virtual machine whose clocks were stopped may take a
-    /// second to notice that another member leads.
+    /// Returns whether this member is the leader. Leadership can end at any time, so check before each action.
+    ///
+    /// On Linux and macOS, the leader's lease also expires while the machine is suspended. A paused virtual machine
+    /// whose clocks stood still may need a second to notice that another member leads.
     #[must_use]
     pub fn leads(&self) -> bool {
         self.0.read(election::Election::leads).unwrap_or(false)
     }
 
-    /// The current leader, as far as this member knows. For a leader elected by a majority,
-    /// [`Basis::Quorum`] contains an epoch that grows with each leader. Use it as a
-    /// fencing token: a resource that refuses smaller epochs is safe from a leader that was suspended and does not know
-    /// that it was replaced.
+    /// Returns the current leader, as far as this member knows.
+    ///
+    /// If a majority elected the leader, [`Basis::Quorum`] contains an epoch that grows with each leader. Use the epoch
+    /// as a fencing token. A resource that rejects smaller epochs is safe from an old leader that was suspended and
+    /// does not know that it has been replaced.
     #[must_use]
     pub fn leader(&self) -> Option<Leadership> {
         self.0.read(|election, now| election.leadership(now).cloned()).flatten()
     }
 
-    /// Waits until the leader changes, and returns the new leader, or `Some(None)` if there is none. `None` if the
-    /// member has left or stopped, or can no longer store its vote. Cancel safe, as in `select!`.
+    /// Waits until the leader changes. Cancel safe.
     ///
-    /// Of the changes since the last call, only the latest is returned, and at once. It may name the same leader as
-    /// before. Each change wakes one caller, so call this from a single task.
+    /// Returns `Some(Some(leader))` for a new leader, and `Some(None)` if there is no leader now. Returns `None` if
+    /// this member has left or stopped, or can no longer store its vote.
+    ///
+    /// If there were changes since the last call, the latest one is returned at once. Its leader may be the same as
+    /// before. Each change wakes only one caller, so call this method from a single task.
     pub async fn changed(&self) -> Option<Option<Leadership>> {
         self.0.next().await
     }

@@ -2,7 +2,7 @@
 //! threads, and the order in which `select!` polls.
 //!
 //! Within a simulation, each of these comes from the simulated world instead, so that a seed repeats a run exactly.
-//! Other modules of this crate must therefore not ask the system themselves.
+//! Other modules of this crate must therefore use this module instead of calling the operating system directly.
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};
@@ -13,7 +13,7 @@ use std::time::Duration;
 use rumormill_mio::{Clock, StartError};
 use tokio::task::JoinHandle;
 
-/// Returns the value of the expression if this thread runs a simulation, and otherwise does nothing.
+/// Returns early with the given expression if this thread runs a simulation. Otherwise does nothing.
 macro_rules! return_if_simulated {
     (|$world:pat_param| $simulated:expr) => {
         #[cfg(feature = "simulation")]
@@ -23,9 +23,10 @@ macro_rules! return_if_simulated {
     };
 }
 
-/// Tokio's `select!`, which polls its branches from top to bottom within a simulation. Tokio draws the order from a
-/// generator that stable tokio cannot seed. Outside of simulations the order stays random, so that a flood on one
-/// branch starves no other.
+/// Wrapper of tokio's `select!` that is deterministic within a simulation.
+///
+/// Tokio polls the branches in a random order, and stable tokio cannot seed that generator. So a simulation polls them
+/// from top to bottom. In production the order stays random, so that a busy branch cannot starve the others.
 macro_rules! select {
     ($($branches:tt)*) => {{
         #[cfg(feature = "simulation")]
@@ -59,8 +60,8 @@ pub(crate) fn start_host_clock() -> Option<Clock> {
     Some(Clock::start())
 }
 
-/// Runs a job that may block. A simulation runs the job in an ordinary task, because a thread would finish at a moment
-/// that no seed decides.
+/// Runs a job that may block. A simulation uses an ordinary task instead of a thread, because the timing of a thread is
+/// not reproducible.
 pub(crate) fn spawn_blocking<R: Send + 'static>(
     job: impl FnOnce() -> R + Send + 'static,
 ) -> JoinHandle<R> {
@@ -68,7 +69,7 @@ pub(crate) fn spawn_blocking<R: Send + 'static>(
     tokio::task::spawn_blocking(job)
 }
 
-/// Looks up the addresses of a seed for the member at `own`. Blocks.
+/// Resolves the `HOST:PORT` of a seed, preferring the address family of `own`. Blocks.
 pub(crate) fn resolve(own: SocketAddr, seed: &str) -> Result<Vec<SocketAddr>, StartError> {
     return_if_simulated!(|world| world.resolve(seed));
     rumormill_mio::resolve_for(own, seed)

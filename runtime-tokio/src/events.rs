@@ -1,4 +1,8 @@
 //! Subscriptions to the events of a member.
+//!
+//! Each subscription has its own bounded queue, and the member's task copies every event into all queues. A full queue
+//! drops its oldest events. Reliable messages are protected by backpressure: when they fill half of a queue, the node
+//! pauses their delivery until the subscriber catches up or is considered stalled.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -19,18 +23,19 @@ const RESUME_WITHIN: Duration = Duration::from_secs(1);
 
 /// Maximum number of unread events per [`Events`]. Beyond the limit the oldest events are dropped.
 ///
-/// Reliable messages of other members wait at their senders while half as many are unread, for as long as the
-/// subscription is being read: see [`Cluster::send`](crate::Cluster::send).
+/// When unread reliable messages reach half of this limit, their senders wait, provided that the subscription is still
+/// being read. See [`Cluster::send`](crate::Cluster::send).
 pub const EVENTS_MAX: usize = 4_096;
 
-/// Maximum size in bytes of messages and states in the unread events of an [`Events`]. Beyond the limit the oldest
-/// events are dropped, but never the last.
+/// Maximum total size in bytes of the payloads of unread events, per [`Events`].
+///
+/// Beyond the limit the oldest events are dropped. The newest event is always kept.
 pub const EVENT_BYTES_MAX: usize = 64 << 20;
 
 /// Events of the cluster since the call of [`Cluster::events`](crate::Cluster::events). Also a
 /// [`futures_core::Stream`].
 ///
-/// It ends when the member has left, with [`EventKind::LeaveDone`], or has stopped.
+/// The stream ends when the member stops. After a leave, the last event is [`EventKind::LeaveDone`].
 #[derive(Debug)]
 pub struct Events(Subscription<Arc<Mutex<Queue>>>);
 
@@ -38,10 +43,10 @@ pub struct Events(Subscription<Arc<Mutex<Queue>>>);
 struct Queue {
     events: VecDeque<Event>,
     bytes: usize,
-    /// Number and bytes of the events that [the node can pause](is_pausable).
+    /// Number and total size of the queued events that are subject to [backpressure](is_pausable).
     pausable: usize,
     pausable_bytes: usize,
-    /// Time since which the queue is congested and was not read.
+    /// Time at which we first found the queue congested. Each read resets it to `None`.
     stalled_since: Option<Clock>,
     /// Number of events dropped since the last read.
     dropped: u64,
@@ -101,8 +106,10 @@ impl Queue {
         Some(event)
     }
 
-    /// Returns whether reliable messages should wait for this queue's reader. A reader that has stalled for the timeout
-    /// may never come back, and must not hold up maps and the other subscriptions.
+    /// Returns whether reliable messages should pause until this queue's reader catches up.
+    ///
+    /// A reader that has read nothing for `stall_timeout` no longer counts. It may never read again, and must not block
+    /// the maps and the other subscriptions.
     fn has_slow_reader(&mut self, stall_timeout: Duration) -> bool {
         let is_congested =
             self.pausable >= EVENTS_MAX / 2 || self.pausable_bytes >= EVENT_BYTES_MAX / 2;
@@ -122,7 +129,7 @@ impl Queue {
     }
 }
 
-/// Returns whether [`Node::set_messages_paused`](rumormill::Node::set_messages_paused) holds such an event back.
+/// Returns whether [`Node::set_messages_paused`](rumormill::Node::set_messages_paused) pauses events of this kind.
 pub(crate) const fn is_pausable(event: &Event) -> bool {
     matches!(
         event.fact,
@@ -146,7 +153,7 @@ fn bytes_of(event: &Event) -> usize {
 #[derive(Debug)]
 pub(crate) struct EventQueues {
     queues: Vec<Weak<Mutex<Queue>>>,
-    /// Source of the application's subscriptions.
+    /// Keeps recently dropped subscriptions, so that the application can resume them.
     resumable: Arc<Subscriptions<Arc<Mutex<Queue>>>>,
     has_ended: bool,
 }
@@ -164,7 +171,7 @@ impl EventQueues {
         Events(Arc::clone(&self.resumable).subscribe(String::new(), || self.add_queue()))
     }
 
-    /// Subscribes to the events from now on, and never to earlier ones.
+    /// Creates an internal subscription. It never resumes a dropped one, so it sees only future events.
     pub(crate) fn add(&mut self) -> Events {
         Events(Subscriptions::new(Duration::ZERO).subscribe(String::new(), || self.add_queue()))
     }
@@ -183,7 +190,7 @@ impl EventQueues {
 
     /// Returns whether a subscription has many unread reliable messages, and is still being read.
     pub(crate) fn has_slow_reader(&self, stall_timeout: Duration) -> bool {
-        // Each queue is asked, so that the timeouts of several stalled readers run side by side.
+        // Unlike `any`, `count` visits every queue. This starts the stall timers of all congested queues together.
         let queues = self.queues.iter().filter_map(Weak::upgrade);
         queues.filter(|queue| lock(queue).has_slow_reader(stall_timeout)).count() > 0
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
-/// Samples by the name of their metric, because the format wants all samples of a metric in one group.
+/// Lines of text, grouped by metric name. Prometheus requires all samples of a metric to be adjacent.
 #[derive(Debug, Default)]
 pub(crate) struct Figures(BTreeMap<String, String>);
 

@@ -1,4 +1,6 @@
-//! Joining a cluster through seeds: addresses, or host names that are looked up again.
+//! Joining a cluster through seeds, which are the addresses of known members.
+//!
+//! A seed can also be a host name. A background task then resolves the name periodically, and joins any new address.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -17,7 +19,7 @@ use crate::shared::{Shared, State};
 #[derive(Clone, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum JoinError {
-    /// No seed has accepted this member yet. They are retried with growing pauses.
+    /// No seed has accepted this member yet. The member retries the seeds with exponential backoff.
     #[error(
         "no seed has answered yet, the last of them {seed}: {reason}. {}; this member tries it again as long as it runs",
         remedy(.reason)
@@ -28,7 +30,7 @@ pub enum JoinError {
         /// Reason of its failure.
         reason: StreamFailure,
     },
-    /// Another member has the same name. The cluster accepts only that member. Leave, and start again with another
+    /// Another member already has this name, and the cluster keeps that member. Leave, and start again with another
     /// name.
     #[error("the member at {by} has the name {name} already: choose another name")]
     NameTaken {
@@ -46,7 +48,7 @@ pub enum JoinError {
         /// The seed as it was given.
         address: String,
     },
-    /// No host has an address yet. The names are looked up again with growing pauses.
+    /// None of the host names could be resolved. The member retries them with exponential backoff.
     #[error("{reason}. Correct the name; this member looks it up again as long as it runs")]
     UnknownHost {
         /// Message of the last lookup, with the name.
@@ -57,15 +59,16 @@ pub enum JoinError {
 rumormill::debug_as_message!(JoinError);
 
 impl JoinError {
-    /// Returns whether the member keeps trying by itself. Where members start at the same time, print such an error and
-    /// continue.
+    /// Returns whether the member keeps retrying in the background.
+    ///
+    /// Such errors are normal when all members start at the same time. Log the error and continue.
     #[must_use]
     pub const fn is_retried(&self) -> bool {
         matches!(self, Self::Unanswered { .. } | Self::UnknownHost { .. })
     }
 }
 
-/// The fix for the failure of a seed, as the start of a sentence.
+/// Returns advice on fixing the failure of a seed, for use in an error message.
 const fn remedy(reason: &StreamFailure) -> &'static str {
     use StreamError::{Encrypted, IncompatibleVersions, LabelMismatch, Plaintext, Sealed};
     match reason {
@@ -87,10 +90,13 @@ const fn remedy(reason: &StreamFailure) -> &'static str {
 }
 
 impl Cluster {
-    /// Joins the cluster through any of these seeds. Waits until a seed has answered, and until this member's
-    /// [maps](Self::map) have the values of the other members. Each seed is retried until it answers, also after an
-    /// error and if the caller no longer waits. Only the first 64 seeds of a list count, and they replace the oldest
-    /// seeds of earlier calls if there are more than 64 in all.
+    /// Joins the cluster through any of these seeds.
+    ///
+    /// Waits until a seed has answered, and until this member's [maps](Self::map) have loaded the values of the other
+    /// members. The member retries each seed in the background, even if this call fails or is cancelled.
+    ///
+    /// A member retries at most 64 seeds. Only the first 64 of the list are used, and they evict the oldest seeds of
+    /// earlier calls if necessary.
     ///
     /// All members can use the same list, as this member's own address is ignored. A list without other addresses
     /// succeeds at once, and the log says that the member is alone. For host names, use
@@ -98,9 +104,10 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`JoinError::Unanswered`] when each seed has failed once. Where all members start at the same time, that is no
-    /// reason to give up: continue, or call it again to wait until each has failed once more. [`JoinError::NameTaken`]
-    /// if another member has the same name, and [`JoinError::Left`] if this member has left or stopped.
+    /// - [`JoinError::Unanswered`] when every seed has failed once. This is normal if all members start at the same
+    ///   time. You can continue, or call `join` again to wait for another attempt at each seed.
+    /// - [`JoinError::NameTaken`] if another member has the same name.
+    /// - [`JoinError::Left`] if this member has left or stopped.
     pub async fn join(&self, seeds: &[SocketAddr]) -> Result<(), JoinError> {
         let seeds = &seeds[..seeds.len().min(SEEDS_MAX)];
         self.reach_seed(seeds).await?;
@@ -114,13 +121,14 @@ impl Cluster {
         Ok(())
     }
 
-    /// Like [`join`](Self::join), with seeds as people write them: `192.0.2.7:7946`, or `seeds.example:7946`, which
-    /// stands for all addresses of that name. No lookup blocks the runtime.
+    /// Like [`join`](Self::join), but accepts seeds as strings, such as `192.0.2.7:7946` or `seeds.example:7946`.
     ///
-    /// The names of the last call are looked up again for as long as the member runs, with pauses that grow from
-    /// [`join_retry`](rumormill::Config::join_retry) to [`join_retry_max`](rumormill::Config::join_retry_max), and new
-    /// addresses are joined. So a name may appear late or move, as in Kubernetes. The result of the call concerns only
-    /// the addresses of the first lookup.
+    /// A host name stands for all of its addresses. DNS lookups do not block the runtime.
+    ///
+    /// The member keeps resolving the names of the most recent call, and joins any new address. So a name may appear
+    /// late or change its addresses, as in Kubernetes. The interval between lookups grows from
+    /// [`join_retry`](rumormill::Config::join_retry) to [`join_retry_max`](rumormill::Config::join_retry_max). The
+    /// result of this call reflects only the first lookup.
     ///
     /// ```no_run
     /// # async fn join(cluster: rumormill_tokio::Cluster) -> Result<(), rumormill_tokio::JoinError> {
@@ -175,7 +183,7 @@ impl Cluster {
 
     /// Contacts the seeds, and waits until one has answered or each has failed.
     async fn reach_seed(&self, seeds: &[SocketAddr]) -> Result<(), JoinError> {
-        // Never a resumed subscription, whose events would be answers to an earlier call.
+        // Use a fresh subscription. A resumed one could hold the results of an earlier call.
         let mut events = self.shared().lock().listeners.add();
         let own = self.check_running()?;
         let mut others = seeds.iter().copied().filter(|seed| *seed != own);
@@ -184,7 +192,8 @@ impl Cluster {
         });
         let mut untried: BTreeSet<_> = leases.iter().map(|lease| **lease).collect();
         if untried.is_empty() {
-            // Any other seed has found the node's list full of seeds for which other calls still wait.
+            // Either the list has no address but our own, which is a success, or the node had no room for the seeds
+            // because other calls are still waiting for theirs.
             let reason = StreamFailure::TooManyStreams;
             return others
                 .next_back()
@@ -202,7 +211,7 @@ impl Cluster {
                 {
                     return Err(JoinError::Unanswered { seed, reason });
                 }
-                // The answer may be among the dropped events.
+                // Dropped events may have included `SeedReached`. Knowing another member shows that we have joined.
                 EventKind::Resync { .. } if self.call(|node, _| node.live_members()) > 1 => {
                     return Ok(());
                 }
@@ -223,7 +232,7 @@ struct Hosts {
 }
 
 impl Hosts {
-    /// Returns the addresses of all hosts, and the error of the last host without any.
+    /// Resolves all hosts. Returns their addresses, and the error of the last host that could not be resolved.
     async fn look_up(&self) -> Result<(BTreeSet<SocketAddr>, Option<JoinError>), JoinError> {
         let (mut found, mut unknown) = (BTreeSet::new(), None);
         for host in &self.hosts {
@@ -241,7 +250,7 @@ impl Hosts {
     }
 }
 
-/// Looks the hosts up again and again. Joins new addresses, and gives up on those that the names have lost.
+/// Resolves the hosts periodically. Joins new addresses, and stops retrying addresses that have disappeared from DNS.
 async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts, mut known: BTreeSet<SocketAddr>) {
     if hosts.hosts.iter().all(|host| host.parse::<SocketAddr>().is_ok()) {
         return;
@@ -253,7 +262,7 @@ async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts, mut known: BTreeSet<Soc
         pause = pause_max.min(pause * 2);
         let Ok((mut found, unknown)) = hosts.look_up().await else { continue };
         if unknown.is_some() {
-            // A failed lookup does not show that an address is gone.
+            // After a failed lookup we cannot tell which addresses are gone, so we keep the known ones.
             found.extend(known.iter().take(SEEDS_MAX));
         }
         shared.call(|state, now| {
@@ -262,7 +271,7 @@ async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts, mut known: BTreeSet<Soc
             let new = &(&found - &known) - &members;
             for lost in &known - &found {
                 if !seeds.forget(node, lost) {
-                    // The next round tries again.
+                    // A `join` call still waits for this seed. Keep it, and try to forget it after the next lookup.
                     found.insert(lost);
                 }
             }

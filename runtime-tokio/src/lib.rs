@@ -30,8 +30,8 @@
 //! | set an encryption key, a label or a timeout | [`NodeOptions::configure`] |
 //! | see warnings | install a subscriber of `tracing`, such as `tracing_subscriber::fmt::init()` |
 //!
-//! [The tutorial](tutorial) develops a program with a protocol of its own: messages, state for members that join later,
-//! encryption, and a test under packet loss.
+//! [The notice board](tutorial) is a worked example of a program with its own protocol. It covers broadcasts, state
+//! transfer to members that join later, encryption, and a test under packet loss.
 //!
 //! # Leader election and ordered multicast
 //!
@@ -45,8 +45,8 @@
 //!
 //! # Testing your service
 //!
-//! With the feature `simulation`, the module of that name runs your unchanged service in a test with virtual time, under
-//! partitions, delay, packet loss and crashes. A seed repeats each run exactly.
+//! With the feature `simulation`, the module of that name runs your unchanged service in a test with virtual time,
+//! under partitions, delay, packet loss and crashes. A seed repeats each run exactly.
 //!
 //! # Everything else
 //!
@@ -56,16 +56,18 @@
 //!
 //! # Limits
 //!
-//! An unread [`Events`] holds at most 4096 events, or 64 MiB. Then the oldest are dropped, and a
-//! [`EventKind::Resync`](rumormill::EventKind::Resync) reports their number. [`Cluster::broadcast`] waits while half of
-//! the queue for outgoing messages is in use. [`Cluster::send`] and [`Cluster::request`] wait while 8 MiB are queued for
-//! the recipient. A [`Requests`] holds 4096 unread requests, or 64 MiB, and answers that cannot be queued yet take at most
-//! 64 MiB more. A [`Map`] holds 64 MiB. The member's [`Config`](rumormill::Config) limits all other queues.
+//! - An [`Events`] holds at most 4096 unread events, or 64 MiB. Beyond that it drops the oldest events, and reports
+//!   their number in an [`EventKind::Resync`](rumormill::EventKind::Resync).
+//! - [`Cluster::broadcast`] waits while the queue of outgoing broadcasts is more than half full.
+//! - [`Cluster::send`] and [`Cluster::request`] wait while 8 MiB are queued for the recipient.
+//! - A [`Requests`] holds at most 4096 unread requests, or 64 MiB. Answers that wait to be sent may use another 64 MiB.
+//! - A [`Map`] holds at most 64 MiB.
+//! - The member's [`Config`](rumormill::Config) limits all other queues.
 //!
 //! # Errors
 //!
-//! The message of a [`StartError`] names the fix, also when `main` returns the error. After the start, network errors
-//! are logged with `tracing` and never end a member.
+//! The message of a [`StartError`] explains how to fix the problem. Its `Debug` output is the same message, so `main`
+//! can simply return the error. After the start, network errors are logged with `tracing` and never stop a member.
 
 mod backpressure;
 pub mod blocking;

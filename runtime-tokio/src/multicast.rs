@@ -1,4 +1,7 @@
-//! Ordered multicast within a group of members, for applications.
+//! Ordered multicast: `Cluster::group` and the `Group` handle.
+//!
+//! The protocols are in the crate `rumormill-group`. This module runs them beside the node, and queues the delivered
+//! messages for the application.
 
 use std::fmt;
 use std::io;
@@ -15,7 +18,7 @@ use crate::shared::machines::{EventHandler, MachineHandle, MachineKind, NextStep
 
 /// Maximum size in bytes of unread messages.
 const UNREAD_MAX: usize = 64 << 20;
-/// Number of received bytes between two checks of the size.
+/// Interval, in received bytes, at which the queue is checked against `UNREAD_MAX`.
 const CHECK_EVERY: usize = UNREAD_MAX / 8;
 
 /// Event of a group.
@@ -29,9 +32,10 @@ pub enum GroupEvent {
         /// Content of the message.
         message: Bytes,
     },
-    /// Earlier messages are missing, because this member joined late or left 64 MiB unread, or because a partition has
-    /// separated it from their sender. Members keep messages for 30 s after they have declared a recipient dead. So
-    /// both sides of a longer partition may get this event.
+    /// This member has missed some messages.
+    ///
+    /// That happens if it joined late, left 64 MiB unread, or was partitioned from the sender. A sender keeps messages
+    /// for only 30 s after declaring a recipient dead, so both sides of a longer partition may get this event.
     Missed,
     /// Whether this member can reach a majority. Without one, totally ordered messages are not delivered.
     Serves(bool),
@@ -39,22 +43,24 @@ pub enum GroupEvent {
 
 impl GroupEvent {
     fn len(&self) -> usize {
-        // Memory per event besides its content.
+        // The 128 bytes approximate the memory that an event needs besides its content.
         let text = if let Self::Message { message, .. } = self { message.len() } else { 0 };
         text + 128
     }
 }
 
-/// This member's participation in a group; see [`Cluster::group`]. Ends when dropped.
+/// Handle to a multicast group; see [`Cluster::group`]. Dropping the handle removes this member from the group.
 pub struct Group(MachineHandle<Multicast, GroupEvent>);
 
 impl Cluster {
-    /// Takes part in the group with this name. All members of the group receive each message once, whatever the network
-    /// loses. A member that cannot get some messages any more gets [`GroupEvent::Missed`] in their place. A tag marks the
-    /// participants.
+    /// Joins the multicast group with this name.
     ///
-    /// A total order starts when `members` participants are present, and continues while a majority is alive;
-    /// `Way::Sequencer` suits nearly all cases. The other orders ignore the number.
+    /// All members of the group receive each message once, despite packet loss. If some messages are no longer
+    /// available, a member gets [`GroupEvent::Missed`] in their place. The participants recognise each other by an
+    /// internal tag.
+    ///
+    /// With a total order, delivery starts when `members` participants are present, and continues while a majority is
+    /// alive. `Way::Sequencer` is the right total order for nearly all uses. The other orders ignore `members`.
     ///
     /// ```no_run
     /// use rumormill_tokio::GroupEvent;
@@ -71,12 +77,12 @@ impl Cluster {
     /// # }
     /// ```
     ///
-    /// A member that joins late or restarts misses the earlier messages that all members had received. It may get those
-    /// that were still on their way, even if it had them before its restart. To transfer state to such members, drive a
-    /// [`Multicast`] yourself, with a [`MachineDriver`](rumormill_group::MachineDriver).
+    /// A member that joins late or restarts misses the messages that all members had already received. It may receive
+    /// messages that were still in flight, even a second time after a restart. To transfer state to such members, drive
+    /// a [`Multicast`] yourself, with a [`MachineDriver`](rumormill_group::MachineDriver).
     ///
-    /// The participation lasts as long as a [`Cluster`] of this member exists. A member that has left a group cannot
-    /// join it again.
+    /// The handle does not keep the member running, so also keep a [`Cluster`]. A member that has left a group cannot
+    /// join that group again.
     ///
     /// # Errors
     ///
@@ -113,7 +119,7 @@ fn handle_event(
             Event::Message { from, message } => {
                 push_event(unread, GroupEvent::Message { from, message });
             }
-            // A member that receives the state too late asks again.
+            // This API has no application state, so we send an empty one. If that fails, the new member asks again.
             Event::StateWanted(ticket) => drop(multicast.give_state(now, &ticket, Bytes::new())),
             Event::State { .. } => push_event(unread, GroupEvent::Missed),
             Event::Serves(serves) => push_event(unread, GroupEvent::Serves(serves)),
@@ -126,9 +132,11 @@ fn handle_event(
 }
 
 impl Group {
-    /// Sends a message to all members of the group, this one included. Waits while too many earlier messages are
-    /// undelivered, or the network has yet to take this member's broadcasts. `Ok` means that the message is queued: it
-    /// may be lost if this member crashes or leaves before it has [`settled`](Self::settled), or is cut off for long.
+    /// Sends a message to all members of the group, including this member.
+    ///
+    /// Waits while too many earlier messages are undelivered, or while the node's broadcasts are backlogged. `Ok` means
+    /// only that the message is queued. The message may still be lost if this member is partitioned for a long time, or
+    /// if it crashes or leaves before [`settled`](Self::settled) has returned.
     ///
     /// # Errors
     ///
@@ -136,7 +144,7 @@ impl Group {
     pub async fn send(&self, message: impl Into<Bytes>) -> io::Result<()> {
         let message = message.into();
         let sent = self.0.retry_with_node(|multicast, node, now| {
-            // A parcel that waited in the backlog would be taken for lost, and be sent to each member again.
+            // A message that waits in the node's backlog would time out, and be retransmitted to every member.
             if node.is_backlogged() {
                 return None;
             }
@@ -152,10 +160,11 @@ impl Group {
         self.0.next().await
     }
 
-    /// Waits until all live members have received everything that this member has sent, such as before leaving.
+    /// Waits until all live members of the group have received this member's messages. Call it before leaving.
     ///
-    /// Members that count as dead are not awaited. So a member that is cut off from all others returns from this call
-    /// once it has declared them dead, although nobody has its messages. The call also returns when this member stops.
+    /// The call does not wait for dead members. If this member is partitioned from all others, the call therefore
+    /// returns once it has declared them dead, although nobody has its messages. The call also returns when this member
+    /// stops.
     pub async fn settled(&self) {
         self.0.retry(|multicast, _| multicast.is_settled().then_some(())).await;
     }

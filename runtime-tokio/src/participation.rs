@@ -1,4 +1,4 @@
-//! Errors of elections, groups, maps and key rotation, which travel inside an [`io::Error`].
+//! Errors of elections, groups, maps and key rotation. The public methods wrap them in an [`io::Error`].
 
 use std::io;
 use std::path::PathBuf;
@@ -7,8 +7,9 @@ use thiserror::Error;
 
 /// Reason why a member cannot take part in an election, a group, a map or key rotation.
 ///
-/// These calls return an [`io::Error`] with this error inside, or with a [`MetaError`](rumormill::MetaError) if the
-/// member has left, or if its tags have no space for one more election, group or key rotation.
+/// The methods return an [`io::Error`], from which you can downcast this error. They wrap a
+/// [`MetaError`](rumormill::MetaError) instead if the member has left, or if its tags have no room for another internal
+/// tag.
 ///
 /// ```
 /// use rumormill_tokio::{Cluster, ElectionMethod, NodeOptions, ParticipationError};
@@ -36,7 +37,7 @@ pub enum ParticipationError {
     /// The handle of an earlier call with this name still exists.
     #[error("this member already takes part under this name: use the handle of the first call")]
     AlreadyTakesPart,
-    /// The handle of an earlier call for this group was dropped.
+    /// This member was in the group before, and left it by dropping the handle.
     #[error("this member has left the group: start a new member, or choose another name")]
     LeftGroup,
     /// The member has left the cluster or stopped.

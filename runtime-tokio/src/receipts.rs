@@ -1,4 +1,7 @@
-//! Receipts, which tell the sender of a reliable message its outcome.
+//! Receipts: futures that tell the sender of a reliable message whether the recipient has acknowledged it.
+//!
+//! The node reports a failed message as an event, but has no event for an acknowledgement. So a message that is no
+//! longer pending and has not failed counts as acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::pin::Pin;
@@ -9,8 +12,8 @@ use tokio::sync::oneshot;
 
 type Outcome = Result<(), MessageFailure>;
 
-/// Outcome of a message that [`Cluster::send`](crate::Cluster::send) has queued. Await it to learn whether the recipient
-/// has acknowledged the message. Dropping it does not cancel the message.
+/// Outcome of a message that [`Cluster::send`](crate::Cluster::send) has queued. Await it to learn whether the
+/// recipient has acknowledged the message. Dropping it does not cancel the message.
 #[derive(Debug)]
 pub struct Receipt(oneshot::Receiver<Outcome>);
 
@@ -22,8 +25,8 @@ impl Future for Receipt {
     }
 }
 
-/// Returns whether an event reports a failed message of a map, a group or an election. Those protocols repair their
-/// losses, and the application did not send the message.
+/// Returns whether an event reports a failed internal message, such as one of a map, a group or an election. Such
+/// events are hidden from the application, because these protocols retransmit by themselves.
 pub(crate) const fn is_internal_failure(fact: &EventKind) -> bool {
     matches!(fact, EventKind::MessageFailed { channel: Channel(0xfff0..=0xfff2), .. })
 }
@@ -77,7 +80,7 @@ impl Receipts {
     }
 }
 
-/// Completes the oldest receipt for as long as `outcome_of` knows its outcome.
+/// Completes receipts from the oldest on, and stops at the first one for which `outcome_of` returns `None`.
 fn complete_oldest(
     receipts: &mut VecDeque<(MessageId, oneshot::Sender<Outcome>)>,
     outcome_of: &dyn Fn(MessageId) -> Option<Outcome>,

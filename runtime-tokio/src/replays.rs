@@ -1,12 +1,14 @@
-//! Replayed broadcasts, for applications.
+//! Detection of replays: recent broadcasts that a member receives although they were sent before it joined.
 
 use rumormill::RumorId;
 
 use crate::Cluster;
 
 impl Cluster {
-    /// Returns whether a received broadcast is a replay: it was started before this member joined. After a restart, the
-    /// earlier process may have received the same broadcast, so skip a replay if its command must not run twice.
+    /// Returns whether a received broadcast is a replay, which means that it was sent before this member joined.
+    ///
+    /// If this member has restarted, its previous process may already have handled the same broadcast. So skip replays
+    /// of commands that must not run twice.
     ///
     /// ```no_run
     /// use rumormill_tokio::rumormill::EventKind;
@@ -22,8 +24,8 @@ impl Cluster {
     /// # }
     /// ```
     ///
-    /// `true` is certain. A broadcast from just before the join, or from a member of memberlist, may get `false`:
-    /// [`Node::is_replayed`](rumormill::Node::is_replayed) has the limits.
+    /// The result `true` is always correct. The result may wrongly be `false` for a broadcast that was sent just before
+    /// the join, or by Go's memberlist. See [`Node::is_replayed`](rumormill::Node::is_replayed) for details.
     #[must_use]
     pub fn is_replayed(&self, id: &RumorId) -> bool {
         self.shared().lock().node.is_replayed(id)

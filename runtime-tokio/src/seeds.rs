@@ -1,15 +1,15 @@
-//! The seeds that a member has passed to its node.
+//! Tracks the seeds through which the node is trying to join.
 //!
-//! A node retries at most [`SEEDS_MAX`] unanswered seeds, and reports nothing about a seed that it has refused or was
-//! told to forget. A call of `join` that waited for such a seed would never return. So the oldest seeds make room for
-//! new ones, and no seed is forgotten while a call waits for it.
+//! A node retries at most [`SEEDS_MAX`] seeds. It reports no event for a seed that it has rejected or forgotten, so a
+//! `join` call that waited for such a seed would hang. This module prevents that in two ways. It evicts the oldest seed
+//! to make room for a new one, and it never evicts a seed for which a call is still waiting.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rumormill::{Instant, Node, SEEDS_MAX};
 
-/// A seed, which is not forgotten while a caller holds a clone.
+/// Reference-counted address of a seed. A waiting `join` call holds a clone, which protects the seed from eviction.
 pub(crate) type SeedLease = Arc<SocketAddr>;
 
 /// The latest seeds, oldest first. Some may have answered since.

@@ -1,4 +1,7 @@
-//! State that the tasks of a member share: the node, behind a lock that is never held across an `await`.
+//! State that is shared between the application's handles and the *driver*, which is the task that does a member's I/O.
+//!
+//! The node and everything around it sit behind one mutex, which is never held across an `await`. A handle locks the
+//! mutex, calls the node, and then wakes the driver to send whatever the node has produced.
 
 pub(crate) mod machines;
 pub(crate) mod tags;
@@ -26,18 +29,18 @@ use machines::Machines;
 #[derive(Debug)]
 pub(crate) struct Shared {
     state: Mutex<State>,
-    /// Thread that runs a closure on the node, if any.
+    /// Thread that is currently inside `call`, if any. Used to detect re-entrant calls.
     caller: Mutex<Option<ThreadId>>,
     /// Notified when the node was called and may have output.
     pub(crate) called: Notify,
     /// Notified when the member list has changed, or this member has ended.
     pub(crate) changed: Arc<Notify>,
-    /// Notified when the node's output was carried out and the node can take a broadcast, or this member has ended.
+    /// Notified when the node has room for another broadcast, or when this member has stopped.
     pub(crate) polled: Notify,
     /// Notified when reliable messages have left the node's queues, or this member has ended.
     pub(crate) dequeued: Notify,
-    /// Held by the task whose turn it is to broadcast. The lock guards no data that a panic could leave half changed, and
-    /// the public handles must stay unwind safe.
+    /// Makes broadcasting tasks wait in line. `AssertUnwindSafe` keeps the public handles unwind safe, and is correct
+    /// because this mutex guards no data.
     pub(crate) broadcast_turn: AssertUnwindSafe<tokio::sync::Mutex<()>>,
     /// Number of datagrams that were dropped before they reached the network.
     pub(crate) datagrams_shed: AtomicU64,
@@ -58,15 +61,15 @@ pub(crate) struct State {
     pub(crate) receipts: Receipts,
     pub(crate) requests: Exchange,
     pub(crate) machines: Machines,
-    /// Whether a broadcast was started since the node's output was last carried out. The next broadcast waits for that,
-    /// because a node keeps only so many datagrams between two polls.
+    /// Whether a broadcast was started since the driver last drained the node's output. The next broadcast waits for
+    /// the driver, because the node buffers only a limited number of datagrams.
     pub(crate) has_unpolled_broadcast: bool,
     /// Task that looks up the host names of the seeds again.
     pub(crate) lookups: Option<AbortHandle>,
     pub(crate) seeds: Seeds,
 }
 
-/// Marks the thread as calling the node until it is dropped.
+/// Guard that records the current thread in `Shared::caller` for the duration of a call.
 struct CallGuard<'a>(&'a Shared);
 
 impl<'a> CallGuard<'a> {
@@ -113,7 +116,7 @@ impl Shared {
 
     /// Locks the state without waking the driver: for reads, and for the driver itself.
     pub(crate) fn lock(&self) -> MutexGuard<'_, State> {
-        // Otherwise the thread and all its tasks would block for ever.
+        // A re-entrant call would deadlock this thread and all of its tasks, so we panic instead.
         let is_guard = *self.caller() == Some(thread::current().id());
         assert!(
             !is_guard,
@@ -161,7 +164,7 @@ impl Shared {
 }
 
 impl State {
-    /// Ends everything that depends on the member's task, which has ended.
+    /// Shuts down all subscriptions, receipts, requests, machines and streams, after the driver has exited.
     pub(crate) fn end(&mut self) {
         self.listeners.end();
         self.receipts.end(&self.node);

@@ -1,4 +1,7 @@
-//! The streams of a member, each in a task of its own.
+//! Moves bytes between the node and its streams, which are TCP connections or streams of a custom transport.
+//!
+//! Each stream runs in its own task. The node writes one chunk at a time, and waits for `StreamInput::Written` before
+//! it produces the next chunk.
 
 use std::future::pending;
 use std::io;
@@ -19,7 +22,7 @@ use crate::shared::{Shared, State};
 
 /// Maximum number of bytes read at once.
 const CHUNK_LEN: usize = 16_384;
-/// Pause after a failure to accept, such as for want of file descriptors.
+/// Delay after `accept` has failed, for example because the process has run out of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 /// A bidirectional byte stream.
@@ -46,8 +49,8 @@ impl Shared {
             if matches!(input, StreamInput::Failed) {
                 state.streams.remove(&stream);
             }
-            // Errors need no handling: the node has closed the stream in the meantime, or counts malformed bytes and
-            // closes the stream now.
+            // Errors can be ignored. Either the node has already closed the stream, or the bytes were malformed, in
+            // which case the node counts them and closes the stream itself.
             let _ = state.node.handle_stream(now, stream, input);
         });
     }
@@ -70,8 +73,8 @@ pub(crate) async fn accept(shared: &Arc<Shared>, tcp: &TcpListener) {
     }
 }
 
-/// Makes short writes leave at once. The node batches by itself, and Nagle's algorithm would hold a message back until
-/// the previous one is acknowledged. A socket that refuses the option still works.
+/// Sets `TCP_NODELAY`. The node batches its writes already, and Nagle's algorithm would delay a message until the
+/// previous one is acknowledged. Errors are ignored, because the socket also works without the option.
 pub(crate) fn disable_nagle(tcp: &TcpStream) {
     let _ = tcp.set_nodelay(true);
 }
@@ -121,7 +124,8 @@ pub(crate) async fn dial<S: Stream>(
     }
 }
 
-/// Replaces a guessed address by the source address of a stream that this member has dialled.
+/// Corrects the advertised address, if it was only guessed at the start. `source` is the local address of an outgoing
+/// connection, which shows through which interface this host reaches other members.
 pub(crate) fn correct_guessed_addr(shared: &Shared, source: SocketAddr) {
     shared.call(|state, now| {
         if let Some(addr) = address_by(source, &state.node) {
@@ -139,8 +143,8 @@ async fn serve<S: Stream>(shared: &Shared, stream: StreamId, io: S, chunks: Chun
     }
 }
 
-/// Passes input to the node. Returns only if the stream breaks: after the peer's end of input, the node may still have
-/// something to write.
+/// Passes received bytes to the node. Returns only if the stream breaks. It does not return at EOF, because that would
+/// also cancel the writer, and the node may still have something to write.
 async fn read<S: Stream>(shared: &Shared, stream: StreamId, mut io: ReadHalf<S>) {
     let mut chunk = vec![0; CHUNK_LEN];
     loop {
@@ -164,7 +168,7 @@ async fn write<S: Stream>(
     while let Some(chunk) = chunks.recv().await {
         let written = crate::environment::select! {
             written = write_out(&mut io, &chunk) => written,
-            // The node sends the next chunk only after this one: the channel was closed.
+            // The node sends no chunk while one is being written, so this completes only if the node closes the stream.
             _ = chunks.recv() => return,
         };
         match written {
@@ -176,7 +180,7 @@ async fn write<S: Stream>(
     let _ = io.shutdown().await;
 }
 
-/// Writes a chunk, whatever a transport would keep back to fill its packets.
+/// Writes a chunk and flushes it, because a custom transport may buffer writes.
 async fn write_out<S: Stream>(io: &mut WriteHalf<S>, chunk: &[u8]) -> io::Result<()> {
     io.write_all(chunk).await?;
     io.flush().await

@@ -1,9 +1,11 @@
-//! Subscriptions that survive a loop which subscribes in its head.
+//! Makes it safe to subscribe inside the condition of a `while let` loop.
 //!
-//! `while let Some(event) = cluster.events().next().await` makes a new subscription in each round, and drops it after
-//! one item. The compiler cannot refuse that, and each new subscription would miss what the dropped one has queued. So
-//! a subscription that is dropped after exactly one item is kept for a moment, and the same task gets it back if it
-//! subscribes again at the same place in its source.
+//! `while let Some(event) = cluster.events().next().await` creates a new subscription in every iteration, and drops it
+//! after one item. The compiler cannot catch this mistake, and the events queued in each dropped subscription would be
+//! lost.
+//!
+//! So when a subscription is dropped after exactly one item, we keep its state for a moment. If the same task
+//! subscribes again from the same source location, it *resumes* that state.
 
 use std::collections::VecDeque;
 use std::panic::Location;
@@ -16,14 +18,14 @@ use tokio::time::Instant;
 
 use crate::sync::lock;
 
-/// Maximum number of dropped subscriptions that are kept. The oldest goes first.
+/// Maximum number of dropped subscriptions that are kept. The oldest is evicted first.
 const DROPPED_MAX: usize = 64;
 
-/// Caller that subscribes, and the subject.
+/// Identity of a subscriber. A dropped subscription is resumed only if all fields are equal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Subscriber {
     location: &'static Location<'static>,
-    /// The task, which may move between threads, or the thread outside of tasks.
+    /// The subscribing task, or the subscribing thread if the caller is not in a task.
     task: Result<task::Id, ThreadId>,
     subject: String,
 }
@@ -35,7 +37,7 @@ struct DroppedSubscription<T> {
     dropped_at: Instant,
 }
 
-/// Source of subscriptions with the state `T`.
+/// Factory of subscriptions with the state `T`, which also keeps the recently dropped ones.
 #[derive(Debug)]
 pub(crate) struct Subscriptions<T> {
     /// Time for which a dropped subscription can be resumed.
@@ -91,7 +93,7 @@ impl<T: Clone> Subscription<T> {
         self.items += 1;
     }
 
-    /// Place in the application's source that has subscribed.
+    /// Source location at which the application subscribed.
     pub(crate) const fn location(&self) -> &'static Location<'static> {
         self.subscriber.location
     }

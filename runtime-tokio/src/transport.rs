@@ -17,10 +17,10 @@ use crate::shared::Shared;
 use crate::streams::{self, Chunks};
 use crate::sync::lock;
 
-/// Number of datagrams being sent through a custom transport, up to which any destination may have more of them.
+/// Number of datagrams that a custom transport may have in flight before the limit per destination applies.
 const SHARED_IN_FLIGHT: usize = 1_024;
-/// Number of datagrams in flight that each destination may have beyond that. A transport whose sends to vanished
-/// members hang would otherwise leave nothing for the healthy ones.
+/// Limit per destination once `SHARED_IN_FLIGHT` is reached. Without this reserve, sends that hang on dead members
+/// could use up all slots and block the traffic to healthy members.
 const RESERVED_IN_FLIGHT: usize = 32;
 /// Maximum number of datagrams in flight. Further ones are lost, as on any network.
 const IN_FLIGHT_MAX: usize = 8_192;
@@ -47,13 +47,13 @@ pub trait Transport: Send + Sync + 'static {
     fn accept(&self) -> impl Future<Output = (SocketAddr, Self::Stream)> + Send;
 }
 
-/// Sends and receives for the member's task, over UDP and TCP or a custom transport.
+/// The transport as the member's task uses it: either UDP and TCP, or a custom transport.
 pub(crate) enum Port {
     Udp {
         socket: UdpSocket,
         local: SocketAddr,
-        /// Whether the advertised address was guessed. It is then replaced by the source address of the first useful
-        /// stream.
+        /// Whether the advertised address was guessed. If so, the local address of an outgoing connection may replace
+        /// it.
         is_addr_guessed: bool,
     },
     Other(Box<dyn TransportSender>),
@@ -77,7 +77,7 @@ struct InFlight {
     by_destination: BTreeMap<SocketAddr, usize>,
 }
 
-/// Counts one datagram as in flight until it is dropped, also if the transport panics.
+/// Guard that counts one datagram as in flight. Dropping it releases the slot, even if the transport panics.
 struct SendPermit {
     in_flight: Arc<Mutex<InFlight>>,
     to: SocketAddr,
@@ -142,8 +142,8 @@ impl Port {
         }
     }
 
-    /// Waits until a retained datagram should be sent again. The system reports space only when half of the buffer is
-    /// free, so there is a timeout.
+    /// Waits until it is time to retry a datagram that did not fit into the socket buffer. The wait has a timeout,
+    /// because the kernel reports the socket as writable only when half of the buffer is free.
     pub(crate) async fn writable(&self) {
         if let Self::Udp { socket, .. } = self {
             let _ = timeout(RETRY_AFTER, socket.writable()).await;
@@ -161,7 +161,8 @@ impl Port {
             Self::Udp { socket, local, .. } => {
                 let outcome = guard.send(socket, now, for_family(to, *local), datagram);
                 if outcome == SendOutcome::Retained {
-                    // The guard has bypassed tokio, which must learn of the full buffer for `writable` to wait.
+                    // `guard` made the system call itself, so tokio still considers the socket writable. Clear that
+                    // readiness, or `writable` would return at once.
                     let full = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
                     let _ = socket.try_io(Interest::WRITABLE, full);
                 }
@@ -209,7 +210,7 @@ pub(crate) async fn receive_all<T: Transport>(shared: &Arc<Shared>, transport: &
     let datagrams = async {
         loop {
             let (from, datagram) = transport.receive().await;
-            // The node counts packets that it refuses.
+            // The node counts invalid packets itself, so the error can be ignored.
             shared.call(|state, now| {
                 let _ = state.node.handle_packet(now, from, &datagram);
             });
@@ -224,7 +225,7 @@ pub(crate) async fn receive_all<T: Transport>(shared: &Arc<Shared>, transport: &
     tokio::join!(datagrams, streams);
 }
 
-/// Task that receives streams, or everything from a custom transport. The member's driver polls it.
+/// Future that accepts TCP connections, or receives all input of a custom transport. The member's task polls it.
 pub(crate) type InputTask = Pin<Box<dyn Future<Output = ()> + Send>>;
 
 #[cfg(test)]

@@ -11,15 +11,15 @@
 //!
 //! # 1. Broadcasts and state
 //!
-//! Two mechanisms keep the members in agreement. [`broadcast`](rumormill::Node::broadcast) sends a message to all
-//! members that are present *now*. Members that join later, or were cut off, get the
-//! [state](rumormill::Node::set_channel_state) of a member they meet. So the messages must tolerate repetition and any
-//! order: here each note has a number, and the highest wins.
+//! Two mechanisms keep the members in sync. [`broadcast`](rumormill::Node::broadcast) sends a message to all current
+//! members. A member that joins later, or returns from a partition, instead receives the whole
+//! [state](rumormill::Node::set_channel_state) of another member. So a note may arrive twice or out of order. The board
+//! handles that by numbering the notes of each member, and keeping the note with the highest number.
 //!
-//! [`Cluster::map`](crate::Cluster::map) does all this for keys and values. The board shows the parts, for data that
-//! merges by other rules.
+//! [`Cluster::map`](crate::Cluster::map) does all of this for keys and values. Follow the board's pattern if your data
+//! needs other merge rules.
 //!
-//! The board uses neither sockets nor tokio. That pays off in the last step.
+//! The board uses neither sockets nor tokio, so step 4 can run it in a simulator.
 //!
 //! ```
 #![doc = include_str!("../examples/notices/board.rs")]
@@ -27,7 +27,7 @@
 //!
 //! # 2. The program
 //!
-//! One task waits for events and for input. [`Cluster::call`](crate::Cluster::call) lends the node to the board. A tag
+//! One task waits for events and for input. [`Cluster::call`](crate::Cluster::call) gives the board the node. A tag
 //! marks the members that run this program, in case other programs share the cluster.
 //!
 //! ```ignore
@@ -45,12 +45,12 @@
 //!
 //! # 4. Test under packet loss
 //!
-//! A service that is written against [`Cluster`](crate::Cluster) is tested with this crate's feature `simulation`, whose
-//! module begins with an example. The board needs only a node, so it can use the simulator of the core, which also has
-//! clock skew, narrow links and thousands of members.
+//! To test a service that uses [`Cluster`](crate::Cluster), see this crate's module `simulation`. The board needs only
+//! a node, so it can use the core's simulator `rumormill-sim` instead. That simulator also models clock skew and
+//! limited bandwidth, and scales to thousands of members.
 //!
-//! `rumormill-sim` runs the same board on the same nodes in virtual time. Here a fifth of all datagrams is lost, and a
-//! sixth member joins late. A failure prints a seed that reproduces the run exactly.
+//! The following test runs the unchanged board in virtual time. The network loses a fifth of all datagrams, and a sixth
+//! member joins late. A failure prints a seed that reproduces the run exactly.
 //!
 //! ```
 //! # mod board {

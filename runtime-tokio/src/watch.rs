@@ -1,4 +1,8 @@
 //! Stream of the members that have a certain tag.
+//!
+//! Some programs call `cluster.watch(..).next()` repeatedly. In a tight loop, each new watch would yield the current
+//! set at once, and the loop would spin. So such a call *resumes* the watch that was just dropped, and waits for a
+//! change.
 
 use std::future::poll_fn;
 use std::pin::Pin;
@@ -15,23 +19,24 @@ use tokio::time::{Sleep, sleep};
 use crate::shared::Shared;
 use crate::subscription::{Subscription, Subscriptions};
 
-/// Time for which a dropped watch can be resumed. Short, since a program may take the first item of a new watch
-/// whenever it needs the members.
+/// Time for which a dropped watch can be resumed. It is short, because a program may also create a watch now and then
+/// just to read the current members, and expects an immediate result.
 const RESUME_WITHIN: Duration = Duration::from_millis(1);
-/// Time after which a resumed watch yields the unchanged members, so that such a program never waits for ever.
+/// Time after which a resumed watch yields the members even if they are unchanged, so that the caller never hangs.
 const REPEAT_AFTER: Duration = Duration::from_secs(1);
 
-/// The members that have a certain tag, whenever they have changed; see [`Cluster::watch`](crate::Cluster::watch). Also
-/// a [`futures_core::Stream`].
+/// Stream of the members that have a certain tag; see [`Cluster::watch`](crate::Cluster::watch). Implements
+/// [`futures_core::Stream`].
 ///
-/// A slow reader gets the latest set and none in between. It ends when the member leaves or stops.
+/// A slow reader skips intermediate sets and gets only the latest. The stream ends when the member leaves or stops.
 #[derive(Debug)]
 pub struct Watch {
     shared: Arc<Shared>,
     subscription: Subscription<rumormill::Watch>,
-    /// Notified of changes. Created before the last look at the members, so that no change in between is missed.
+    /// Completes when the member list changes. It is created before we read the members, so that no change is missed.
     changed: Pin<Box<OwnedNotified>>,
-    /// For a resumed watch until its first item: a watch that has not looked yet, and the time at which it takes over.
+    /// A fresh watch that replaces a resumed one after `REPEAT_AFTER`, with the timer for that. Cleared at the first
+    /// item.
     fallback: Option<(rumormill::Watch, Option<Pin<Box<Sleep>>>)>,
 }
 
@@ -68,10 +73,10 @@ impl Watch {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }
 
-    /// Replaces a resumed watch by a new one when its time is over. Returns whether it did.
+    /// Replaces a resumed watch by the fresh one once `REPEAT_AFTER` has passed. Returns whether it did.
     fn poll_fallback(&mut self, cx: &mut Context<'_>) -> bool {
         let is_over = |(_, timer): &mut (_, Option<Pin<Box<Sleep>>>)| {
-            // Another executor has no timers of tokio.
+            // Tokio's timers panic on other executors, so there we switch at once.
             Handle::try_current().is_err()
                 || timer
                     .get_or_insert_with(|| Box::pin(sleep(REPEAT_AFTER)))

@@ -5,7 +5,7 @@ use rumormill_tokio::rumormill::{BroadcastError, Channel, Event, EventKind, Inst
 /// The channel of this program's own messages.
 const NOTES: Channel = Channel(1);
 
-/// Maximum number of members whose notes are stored: other members decide how many names there are.
+/// Maximum number of members whose notes are stored. The names come from the network, so their number must be limited.
 const NOTES_MAX: usize = 1_000;
 
 /// The last note of each member, and its number.

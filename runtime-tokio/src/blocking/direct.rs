@@ -31,7 +31,7 @@ impl Receipt {
     ///
     /// # Errors
     ///
-    /// [`MessageFailure`] if no acknowledgement will come. The message may have arrived all the same.
+    /// [`MessageFailure`] if no acknowledgement will come. The message may still have been delivered.
     pub fn wait(self) -> Result<(), MessageFailure> {
         self.runtime.block_on(self.inner)
     }

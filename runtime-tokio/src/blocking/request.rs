@@ -8,8 +8,10 @@ use rumormill::{Channel, NodeName};
 use super::{Blocking, Cluster};
 use crate::{AlreadyServed, Request, RequestError};
 
-/// The requests on one channel; see [`Cluster::serve`]. [`next`](Iterator::next) blocks until a request arrives, and
-/// ends when the member has left or stopped. [`rumormill_tokio::Requests`](crate::Requests) has the limits.
+/// Iterator over the requests on one channel; see [`Cluster::serve`].
+///
+/// [`next`](Iterator::next) blocks until a request arrives, and returns `None` once the member has left or stopped.
+/// See [`rumormill_tokio::Requests`](crate::Requests) for the limits of the queue.
 pub type Requests = Blocking<crate::Requests>;
 
 impl Iterator for Requests {
@@ -34,7 +36,8 @@ impl Cluster {
         payload: &[u8],
         timeout: Duration,
     ) -> Result<Bytes, RequestError> {
-        // The request runs on the member's thread. Here its timer would panic if that thread's runtime ended meanwhile.
+        // Spawn the request on the member's thread. If we polled it on this thread, its timer would panic when the
+        // member's runtime shuts down during the wait.
         let (cluster, to, payload) = (self.inner.clone(), to.clone(), payload.to_vec());
         let request = async move { cluster.request(&to, channel, &payload, timeout).await };
         self.runtime.block_on(self.runtime.spawn(request)).unwrap_or(Err(RequestError::Stopped))

@@ -1,4 +1,4 @@
-//! Messages between members about key rotation.
+//! Wire format of key rotation: the coordinator sends a command for each step, and every member answers it.
 
 use rumormill::{Key, Keyring, KeyringError};
 use rumormill_group::Peer;
@@ -19,7 +19,7 @@ pub(super) enum RotationStep {
 #[derive(Clone, Debug)]
 pub(super) struct KeyCommand {
     pub(super) from: Peer,
-    /// Number that the answer repeats, to distinguish it from answers to other commands.
+    /// Identifier that the answer echoes, so that the coordinator can match answers to commands.
     pub(super) command_id: u64,
     pub(super) step: RotationStep,
     pub(super) key: Key,
@@ -28,7 +28,7 @@ pub(super) struct KeyCommand {
 #[derive(Debug)]
 pub(super) enum Message {
     Command(KeyCommand),
-    /// Answer to a command with its number: success, or the reason of the refusal.
+    /// Answer to a command: the sender, the command's id, and either success or the reason for the refusal.
     Answer(Peer, u64, Result<(), String>),
 }
 
@@ -85,7 +85,8 @@ impl Message {
             2 => RotationStep::Remove,
             3 => {
                 let (command_id, is_done) = (reader.u64("command_id")?, reader.bool("outcome")?);
-                // Escaped, as the text of another member may be shown in a terminal.
+                // Escape control characters, because this text comes from another member and may be printed to a
+                // terminal.
                 let reason = reader.text(REASON_MAX * 4, "reason")?.escape_debug().to_string();
                 let outcome = if is_done { Ok(()) } else { Err(reason) };
                 return Ok(Self::Answer(from, command_id, outcome));

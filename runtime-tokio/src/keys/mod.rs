@@ -1,4 +1,7 @@
 //! Key rotation: one call changes the encryption key of all members.
+//!
+//! This file holds the public API, and runs the application's callback that stores the keys. The protocol is in
+//! `rotation`, and its wire format is in `message`.
 
 mod message;
 mod rotation;
@@ -27,14 +30,16 @@ const TAG: &str = "in:k/";
 /// Callback that stores the keys for the next start of the program.
 type SaveKeyring = dyn FnMut(&Keyring) -> io::Result<()> + Send;
 
-/// This member's participation in key rotation; see [`Cluster::keys`]. Ends when dropped.
+/// Handle to key rotation; see [`Cluster::keys`]. The member accepts new keys only while this handle exists.
 pub struct Keys {
     shared: Arc<Shared>,
     service: Arc<KeyService>,
 }
 
-/// Members that have not confirmed a step of [`Keys::rotate`]. No member is cut off: the new key may be in use, but the
-/// old one still decrypts. Call it again, from any member, with the same key or another.
+/// Error of [`Keys::rotate`], which lists the members that did not confirm a step.
+///
+/// All members can still communicate: the new key may be in use, but every member can decrypt what the others send.
+/// Call `rotate` again, on any member, with the same key or another one.
 #[derive(Clone, PartialEq, Eq, Error)]
 #[error("not all members have changed the key: {}. No member is cut off: solve this and try again", listed(.members))]
 #[non_exhaustive]
@@ -59,7 +64,7 @@ impl RotateError {
 struct KeyService {
     rotation: Mutex<Rotation>,
     save: Arc<Mutex<SaveKeyring>>,
-    /// Notified of the outcome of a rotation that this member has started.
+    /// Channel that returns the outcome to the caller of `rotate`, while this member coordinates a rotation.
     caller: Mutex<Option<oneshot::Sender<Result<(), RotateError>>>>,
 }
 
@@ -100,13 +105,15 @@ impl MachineTask for KeyService {
 }
 
 impl Cluster {
-    /// Takes part in key rotation: this member gets the new key whenever a member that lists it as live calls
-    /// [`Keys::rotate`]. Call it at all members, before [`join`](Self::join), and keep the result: dropping it ends the
-    /// participation.
+    /// Enables key rotation on this member, which then receives the new key whenever any member calls [`Keys::rotate`].
     ///
-    /// `save` stores the keys, the encrypting one first, where the program reads its
-    /// [`Config::keyring`](rumormill::Config::keyring) at the next start: without them it could not rejoin. The member
-    /// uses new keys only after they are stored, and refuses the rotation if `save` fails. `save` may block.
+    /// Call this method on all members, before [`join`](Self::join). Keep the returned handle, because dropping it
+    /// disables rotation. A rotation reaches only the members that its caller lists as live.
+    ///
+    /// `save` must store the keyring, primary key first, so that the program can load it into
+    /// [`Config::keyring`](rumormill::Config::keyring) at its next start. Without the new keys, a restarted member
+    /// could not rejoin. The member uses new keys only after `save` has succeeded, and rejects the rotation if `save`
+    /// fails. `save` may block.
     ///
     /// ```no_run
     /// use std::{fs, io};
@@ -160,17 +167,19 @@ impl Cluster {
 }
 
 impl Keys {
-    /// Makes `key` the only key of all members in three steps: installs it everywhere, makes all members encrypt with
-    /// it, removes all other keys. Each step starts when all members have confirmed the previous one. Messages are
-    /// delivered meanwhile. It takes some seconds, and continues if the caller no longer waits.
+    /// Makes `key` the only key of all members.
     ///
-    /// Members that count as failed at the start do not get the key, whether they are down or behind a partition. They
-    /// can rejoin only with the key: copy the stored keys of another member. So check [`Cluster::members`] first.
+    /// A rotation has three steps: all members install the key, then encrypt with it, and then remove all other keys.
+    /// Each step starts when all members have confirmed the previous one, so traffic is never interrupted. A rotation
+    /// takes some seconds, and continues if you cancel this call.
+    ///
+    /// Check [`Cluster::members`] first. A member that is considered failed at the start does not get the key, whether
+    /// it is down or partitioned. It can rejoin only after you have given it a copy of another member's stored keys.
     ///
     /// # Errors
     ///
-    /// [`RotateError`] names the members that do not take part, do not answer for half a minute or cannot store their
-    /// keys. No member is cut off: call it again.
+    /// [`RotateError`] lists the members that have not enabled rotation, do not answer within 30 s, or cannot store
+    /// their keys. All members can still communicate, so you can call `rotate` again.
     pub async fn rotate(&self, key: Key) -> Result<(), RotateError> {
         let (caller, outcome) = oneshot::channel();
         let own = self.shared.call(|state, now| {

@@ -1,11 +1,17 @@
-//! Key rotation within a single member: a state machine beside the node, without sockets and clock.
+//! The key rotation protocol, as a state machine without sockets or clocks.
 //!
-//! The member that starts a rotation is the coordinator. There are three steps, each of which starts when all members
-//! have confirmed the previous step: install the new key, encrypt with the new key, remove all other keys. The commands
-//! for each step are idempotent and independent of earlier steps. So the coordinator can repeat commands, and the next
-//! rotation completes an interrupted one.
+//! The member that starts a rotation is the *coordinator*. Suppose that A rotates the key of members A, B and C:
 //!
-//! A member confirms a step when its program has stored the resulting keys.
+//! 1. A commands B and C to install the new key. They can now decrypt with both keys, but still encrypt with the old
+//!    one.
+//! 2. When both have confirmed, A commands them to encrypt with the new key.
+//! 3. When both have confirmed again, A commands them to remove all other keys.
+//!
+//! A member confirms a step only after its application has stored the resulting keys. The coordinator executes each
+//! step itself after all others have confirmed it.
+//!
+//! Every command is idempotent and includes the effect of the earlier steps. So the coordinator can safely retransmit
+//! commands, and a new rotation completes one that was interrupted.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,10 +30,10 @@ const CHANNEL: Channel = Channel(0xfff1);
 /// Interval at which the current command is sent to all members, including members that have confirmed already, to
 /// renew the coordinator's lease.
 const RESEND_INTERVAL: Duration = Duration::from_secs(1);
-/// Time after which a step that some member has not confirmed ends the rotation.
+/// Time within which all members must confirm a step. Otherwise the rotation fails.
 const STEP_TIMEOUT: Duration = Duration::from_secs(30);
-/// Delay between the last confirmation that the new key is in use and the removal of the old one: messages encrypted
-/// with the old key arrive within this time.
+/// Delay between the switch to the new key and the removal of the old key. It lets messages arrive that are still in
+/// flight and encrypted with the old key.
 const OLD_KEY_GRACE: Duration = Duration::from_secs(5);
 /// Time for which a member refuses commands of other coordinators after each command. Otherwise two simultaneous
 /// rotations could each remove the key that the other has put into use.
@@ -58,7 +64,7 @@ pub(super) struct Rotation {
     /// Tag of the members that take part.
     tag: &'static str,
     command_id: u64,
-    /// Present coordinator, and the end of the lease, until which this member refuses other coordinators.
+    /// The coordinator that this member follows, and the time until which it rejects commands from any other.
     coordinator: Option<(Peer, Instant)>,
     /// Command that takes effect once the program has stored the keys.
     command: Option<KeyCommand>,
@@ -69,8 +75,8 @@ pub(super) struct Rotation {
 }
 
 impl Rotation {
-    /// Creates the state machine. Command numbers start at `seed`, which must differ at each start of the program, so
-    /// that late answers to earlier commands are recognised.
+    /// Creates the state machine. Command ids start at `seed`, which must differ at each start of the program.
+    /// Otherwise a late answer from before a restart could be mistaken for the answer to a new command.
     pub(super) const fn new(tag: &'static str, seed: u64) -> Self {
         Self {
             tag,
@@ -131,7 +137,8 @@ impl Rotation {
         true
     }
 
-    /// Sends due commands. Returns keys that the program must store; [`on_saved`](Self::on_saved) takes the result.
+    /// Sends the commands that are due. If this returns a keyring, the caller must store it and then report the result
+    /// to [`on_saved`](Self::on_saved).
     pub(super) fn turn(&mut self, node: &mut Node, now: Instant) -> Option<Keyring> {
         if let Some(outcome) = self.advance_change(node, now) {
             self.change = None;
@@ -142,7 +149,7 @@ impl Rotation {
 
     pub(super) fn on_saved(&mut self, node: &mut Node, now: Instant, kept: Result<(), String>) {
         let Some(command) = self.command.take() else { return };
-        // Applied again, as the program may have changed its keys meanwhile.
+        // Apply the command to the current keyring, which the application may have changed while we were saving.
         let done = kept.and_then(|()| {
             let ring = command.applied(node.keyring()).map_err(|error| error.to_string())?;
             *node.keyring_mut() = ring;
@@ -151,7 +158,7 @@ impl Rotation {
         self.answer(node, now, &command.from, command.command_id, done);
     }
 
-    /// Reason to refuse the commands of `from`: this member follows another live coordinator.
+    /// Returns a reason to reject the commands of `from`, if this member follows another live coordinator.
     fn refusal_while_busy(&self, node: &Node, now: Instant, from: &Peer) -> Option<String> {
         let (by, until) = self.coordinator.as_ref()?;
         let is_alive = node
@@ -162,7 +169,7 @@ impl Rotation {
     }
 
     fn on_command(&mut self, node: &mut Node, now: Instant, command: KeyCommand) {
-        // A repeated command, or another one while the program still stores keys.
+        // Ignore commands while the application is still storing keys. The coordinator will retransmit them.
         if self.command.is_some() {
             return;
         }
@@ -282,8 +289,10 @@ struct MissingConfirmation {
 }
 
 impl RotateError {
-    /// Returns the error that ends a rotation, if any: members that will not confirm, or all missing ones once the time
-    /// is over.
+    /// Returns the error with which the rotation fails, or `None` if it should keep waiting.
+    ///
+    /// The error lists the members that will never confirm. If there are none but the step has timed out (`is_over`),
+    /// it lists all members that have not confirmed.
     fn if_final(missing: &BTreeMap<NodeName, MissingConfirmation>, is_over: bool) -> Option<Self> {
         let is_hopeless = missing.values().any(|cause| cause.is_final);
         let named = missing.iter().filter(|(_, cause)| cause.is_final || is_over && !is_hopeless);
@@ -310,7 +319,7 @@ impl KeyChange {
             let asked = self.answers.get(member.name);
             let answer = asked.and_then(Option::as_ref).filter(|(boot, _)| *boot == epoch);
             let cause = match answer {
-                // A failed member may return with the keys that it had.
+                // A member that failed during the rotation may come back with its old keys, so we must not go on.
                 _ if member.state == MemberState::Dead && asked.is_some() => {
                     final_failure("has failed or is cut off")
                 }
@@ -341,7 +350,8 @@ fn is_fully_encrypted(node: &Node) -> bool {
     !node.keyring().is_empty() && params.verify_incoming && params.verify_outgoing
 }
 
-/// Sends a message once, unreliably: commands are repeated, and repeated commands are answered again.
+/// Sends a message as a single datagram. Losses do no harm: the coordinator retransmits commands, and members answer
+/// each copy. A command contains the key, so it is never sent unencrypted.
 fn send(node: &mut Node, now: Instant, to: &NodeName, message: &Message) {
     if is_fully_encrypted(node) || !matches!(message, Message::Command(_)) {
         let _ = node.send(now, to, CHANNEL, &message.to_bytes(), Delivery::BestEffort);

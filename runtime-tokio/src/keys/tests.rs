@@ -260,7 +260,7 @@ fn simultaneous_rotations_cut_off_no_member() {
         assert_eq!(last, Ok(()), "seed {seed}");
         assert_all_have(&world, &ids, &[4]);
     }
-    // Either one waits for the other, or each has started and both time out.
+    // Either one rotation waits for the other, or both have started and both time out.
     assert!(ends.iter().any(Result::is_ok) && ends.iter().any(Result::is_err), "{ends:?}");
 }
 

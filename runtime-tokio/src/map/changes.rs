@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::task::Waker;
 
-/// Changed keys, each at most once. Its size is bounded by the map's, however slow the reader is.
+/// Set of changed keys that the reader has not seen yet. It holds each key only once, so a slow reader cannot make it
+/// grow beyond the size of the map.
 #[derive(Debug, Default)]
 pub(super) struct ChangedKeys {
     unread: BTreeSet<String>,
-    /// Keys that have a value as far as the reader knows.
+    /// Keys that the reader believes to exist. The removal of any other key need not be reported.
     reported: BTreeSet<String>,
-    /// Key reported last. The next one comes after it, so that a key which changes all the time starves no other.
+    /// The key that was reported last. Keys are served round-robin from here, so that a hot key cannot starve the
+    /// others.
     cursor: String,
     pub(super) reader: Option<Waker>,
 }

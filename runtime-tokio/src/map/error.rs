@@ -3,8 +3,9 @@
 use kv_store::{KEY_LEN_MAX, VALUE_LEN_MAX};
 use thiserror::Error;
 
-/// Maximum memory of a map in bytes, with some overhead for each key and for recently removed keys. A copy accepts an
-/// eighth more from other members.
+/// Maximum memory of a map in bytes, including the overhead of each key and the tombstones of removed keys.
+///
+/// Local writes fail at this limit. Writes from other members may exceed the limit by an eighth.
 pub const MAP_BYTES_MAX: usize = 64 << 20;
 
 /// Reason why a write to a [`Map`](crate::Map) was refused; nothing changed.

@@ -1,12 +1,14 @@
-//! Replicated maps.
+//! Replicated maps: eventually consistent key-value stores, of which each member keeps a full copy.
 //!
-//! | module | holds |
+//! | module | contents |
 //! |---|---|
-//! | this one | the application's handles of a map |
-//! | `registry` | all maps of a member: opening, loading, and the handoff |
-//! | `service`, `changes` | the state that handles and the member's task share; the queue of a watch |
-//! | `discovery` | which members have which maps |
-//! | `replication`, `owned` | one copy and its messages; the entries that this member owns |
+//! | this one | the public handles `Map` and `MapWatch` |
+//! | `registry` | the set of a member's maps: opens and loads them, and hands them off before the member leaves |
+//! | `service` | the state of one map, which its handles share with the member's task |
+//! | `changes` | the queue of changed keys behind a watch |
+//! | `discovery` | the protocol that finds out which members have which maps |
+//! | `replication` | one copy of a map, and the messages that keep it in sync |
+//! | `owned` | the entries that this member owns |
 //! | `error` | limits and errors |
 
 mod changes;
@@ -42,23 +44,26 @@ use service::{MapService, time};
 /// A map from text to bytes, of which each member has a copy in memory; see [`Cluster::map`](crate::Cluster::map).
 /// Clones are handles of the same map.
 ///
-/// Reads and writes are local and never wait for another member. Other members see a write about as soon as a
-/// broadcast, or after a partition has healed. **The last write wins**: of two writes to a key that did not know of each
-/// other, all members keep the later one by the writers' clocks. So a map suits flags, settings and routes, but no
-/// counters or locks.
+/// Reads and writes are local and never wait for another member. A write reaches the other members about as fast as a
+/// broadcast, or after a partition has healed. **The last write wins**: if two members write a key concurrently, all
+/// members keep the value with the later timestamp. So a map suits flags, settings and routes, but not counters or
+/// locks.
 ///
-/// Values of more than about 1 KiB, and writes that come faster than the network takes them, stay in this member's copy,
-/// from which the others fetch them. Of several writes to one key they may get only the last, and writes to different
-/// keys may arrive in another order.
+/// A write is not broadcast if its value exceeds about 1 KiB, or if the network is congested. The other members then
+/// fetch the value from this member's copy. So they may skip intermediate values of a key, and may see writes to
+/// different keys in another order.
 ///
-/// | an entry from | lasts until it is overwritten or removed, or |
+/// An entry lasts until it is overwritten or removed. It also disappears as follows:
+///
+/// | written by | disappears when |
 /// |---|---|
-/// | [`set`](Self::set) | the last member with the map ends. A [`snapshot`](Self::snapshot) outlasts that |
-/// | [`set_with_ttl`](Self::set_with_ttl) | its time to live is over |
+/// | [`set`](Self::set) | the last member with the map stops, unless you restore a [`snapshot`](Self::snapshot) |
+/// | [`set_with_ttl`](Self::set_with_ttl) | its time to live has passed |
 /// | [`set_owned`](Self::set_owned) | its owner leaves, fails or restarts |
 ///
-/// Members forget a removed or expired key after a minute, but wait up to ten minutes for a member that is cut off. After
-/// a longer partition, a write that the other side has never seen may therefore survive a later removal there.
+/// Members keep the tombstone of a removed or expired key for a minute, or for up to ten minutes while a member is
+/// unreachable. A longer partition can therefore undo a removal. If A writes a key, and B later removes that key
+/// without ever seeing A's write, then A's value survives when the partition heals.
 ///
 /// A write is lost if its writer crashes before another member has received it.
 /// [`Cluster::leave`](crate::Cluster::leave) waits up to 5 s for another member to receive this member's writes.
@@ -85,8 +90,9 @@ impl Map {
         self.service.read().replication.get(key)
     }
 
-    /// Sets the value of a key for all members. A key has 1 to 512 bytes, a value at most 1 MiB. The new entry has no
-    /// time to live and no owner, whatever the key had before.
+    /// Sets the value of a key for all members. A key has 1 to 512 bytes, and a value has at most 1 MiB.
+    ///
+    /// The write clears any time to live or owner that the key had before.
     ///
     /// # Errors
     ///
@@ -104,9 +110,11 @@ impl Map {
     /// # Ok(()) }
     /// ```
     ///
-    /// Each member goes by its wall clock, so the entry also expires at members that are cut off, and in a snapshot. A
-    /// clock that is more than half a second from the median of three or more members is corrected. An expired entry
-    /// counts towards [`MAP_BYTES_MAX`] for another minute, or for ten after a member has left or failed.
+    /// Each member expires the entry by its own wall clock, so expiry also works during a partition and in a snapshot.
+    /// With three or more members, a member compensates for clock skew of more than half a second from the median.
+    ///
+    /// An expired entry counts towards [`MAP_BYTES_MAX`] for another minute, or for ten minutes if a member has
+    /// recently left or failed.
     ///
     /// # Errors
     ///
@@ -120,9 +128,10 @@ impl Map {
         self.write(key, Some((value.as_ref(), Lifetime::Ttl(ttl))))
     }
 
-    /// Like [`set`](Self::set), for an entry that this member owns, such as its load or its shards. A member hides the
-    /// entry while it takes the owner for dead or gone, and shows it again when the owner is back, as after a partition.
-    /// Watches report both.
+    /// Like [`set`](Self::set), for an entry that is visible only while this member is alive, such as its current load.
+    ///
+    /// This member becomes the entry's *owner*. Other members hide the entry when the owner fails or leaves. They show
+    /// it again if the owner comes back after a partition. Watches report both changes.
     ///
     /// ```
     /// # fn report(loads: rumormill_tokio::Map, name: &str) -> Result<(), rumormill_tokio::MapError> {
@@ -137,9 +146,9 @@ impl Map {
     /// Only the owner can [`remove`](Self::remove) it. A restarted member owns nothing until it writes again, so stale
     /// entries do not return with it.
     ///
-    /// Members delete the entries of an owner that has been dead for an hour, or for a minute if the map is three quarters
-    /// full. An owner that was only cut off writes them again as soon as the delete reaches it, so they are missing for a
-    /// moment after such a long partition. Members of release 0.1.3 always delete after a minute.
+    /// Members delete the entries of an owner that has been dead for an hour, or for a minute if the map is three
+    /// quarters full. Members of release 0.1.3 always delete them after a minute. An owner that was only partitioned
+    /// rewrites its entries as soon as it learns of the deletion, so they are missing only briefly.
     ///
     /// # Errors
     ///
@@ -148,7 +157,7 @@ impl Map {
         self.write(key, Some((value.as_ref(), Lifetime::Owner)))
     }
 
-    /// Removes a key for all members. A key without a value is no error.
+    /// Removes a key for all members. Removing a key that does not exist succeeds.
     ///
     /// # Errors
     ///
@@ -165,8 +174,10 @@ impl Map {
         entries.collect::<BTreeMap<_, _>>().into_iter()
     }
 
-    /// Encodes this member's copy for [`Cluster::restore_map`](crate::Cluster::restore_map): all entries with their
-    /// versions, and what has been removed. Later releases can read the bytes. The member pauses while they are copied.
+    /// Serializes this member's copy for [`Cluster::restore_map`](crate::Cluster::restore_map).
+    ///
+    /// The snapshot holds all entries with their versions, and a record of removals. Later releases can read it. The
+    /// member is blocked while the snapshot is taken.
     ///
     /// Do not save the result of [`iter`](Self::iter) and `set` it again. Those writes would be new, so they would
     /// overwrite later values and revive removed keys.
@@ -175,12 +186,12 @@ impl Map {
         self.service.read().replication.snapshot()
     }
 
-    /// Returns whether this copy lacks writes of other members because it has no room for them. The log has a warning
-    /// when that begins.
+    /// Returns whether this copy is too full to store the writes of other members. A warning is logged when that
+    /// begins.
     ///
-    /// A copy overflows when members together have written more than [`MAP_BYTES_MAX`] and an eighth without knowing of each
-    /// other, as on both sides of a partition. The copies then differ until enough keys are removed, at any member. Then
-    /// they converge by themselves within about ten seconds, and no write is lost.
+    /// Concurrent writes, for example on both sides of a partition, can together exceed [`MAP_BYTES_MAX`]. A copy
+    /// tolerates an excess of one eighth. Beyond that, the copies differ until any member removes enough keys. They
+    /// then converge within about ten seconds, and no write is lost.
     ///
     /// ```
     /// # let is_ready = |routes: rumormill_tokio::Map| {
@@ -193,9 +204,10 @@ impl Map {
         self.service.read().replication.is_overfull()
     }
 
-    /// Watches the map: yields each present key with its value, then each key that any member changes, with `None` if
-    /// it was removed, has expired, or is hidden because its owner is dead. A slow reader gets the latest value of a key
-    /// and none in between, but misses no key that still has a value. The same value may be reported twice.
+    /// Returns a stream of all existing entries, followed by each change that any member makes.
+    ///
+    /// The value is `None` if the key was removed, has expired, or is hidden because its owner is dead. A slow reader
+    /// skips intermediate values, but always gets the latest value of each key. The same value may be reported twice.
     ///
     /// ```no_run
     /// # async fn watch(flags: rumormill_tokio::Map) {
@@ -209,7 +221,7 @@ impl Map {
     /// # }
     /// ```
     ///
-    /// A loop that calls `flags.watch().next()` in each round continues one watch, as with
+    /// A loop that calls `flags.watch().next()` in every iteration resumes the same watch, as with
     /// [`Cluster::events`](crate::Cluster::events).
     #[must_use]
     #[track_caller]
@@ -238,8 +250,9 @@ impl fmt::Debug for Map {
 }
 
 impl MapWatch {
-    /// Waits for the next changed key, and returns it with its value, or with `None` if it was removed. `None` when the
-    /// member has left or stopped. Cancel safe, as in `select!`.
+    /// Waits for the next changed key, and returns it with its value. The value is `None` if the key was removed.
+    ///
+    /// Returns `None` when the member has left or stopped. Cancel safe.
     pub async fn next(&mut self) -> Option<(String, Option<Bytes>)> {
         poll_fn(|cx| Pin::new(&mut *self).poll_next(cx)).await
     }

@@ -1,8 +1,10 @@
-//! The entries that this member owns, which it writes again when another member has deleted them.
+//! Tracks the entries that this member has written with `Map::set_owned`, and rewrites them if another member deletes
+//! them.
 //!
-//! Members delete the entries of an owner that has been dead for long, to free their memory. But they cannot tell a dead
-//! owner from one behind a partition. For example, A is cut off for two hours, and B deletes A's entry after one. When the
-//! partition heals, the delete reaches A. A is alive, so it writes the entry again, and that later write wins everywhere.
+//! To free memory, members delete the entries of an owner that has been dead for a long time. But they cannot tell a
+//! dead owner from a partitioned one. Suppose that A is partitioned for two hours, and B deletes A's entry after one
+//! hour. When the partition heals, the deletion reaches A. A then writes the entry again, and that newer write wins
+//! everywhere.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +18,7 @@ pub(super) const OWNED: SetOptions = SetOptions { expires: None, is_bound: true 
 #[derive(Debug, Default)]
 pub(super) struct OwnedEntries {
     values: BTreeMap<String, Bytes>,
-    /// Owned keys that have no value in the store.
+    /// Owned keys that were deleted from the store, and must be written again.
     deleted: BTreeSet<String>,
 }
 
@@ -27,7 +29,7 @@ impl OwnedEntries {
         self.deleted.remove(key);
     }
 
-    /// Follows a change of a key in the store, by this member or another one.
+    /// Updates the owned keys after any member has changed `key` in the store.
     pub(super) fn on_change(&mut self, store: &Store, key: &str) {
         let is_own = store.ephemeral_writer(key.as_bytes()) == Some(store.own());
         if !is_own && !self.values.contains_key(key) {
@@ -44,7 +46,7 @@ impl OwnedEntries {
         }
     }
 
-    /// Writes the deleted entries again. Those for which the store has no room wait for the next call.
+    /// Rewrites the deleted entries. If the store is full, the remaining entries wait for the next call.
     pub(super) fn restore(&mut self, store: &mut Store, now: Now) {
         while let Some(key) = self.deleted.first()
             && store.set(now, key.as_bytes(), &self.values[key], OWNED).is_ok()

@@ -1,5 +1,8 @@
-//! All maps of a member. They stay when the application drops its handles, which would otherwise lose writes that no
-//! other member has yet.
+//! The set of all maps that a member has opened.
+//!
+//! A map stays open after the application drops its handles. Closing it would lose the writes that have not been
+//! replicated yet. For the same reason, a leaving member first *hands off* its maps: it waits until another member has
+//! all of their values.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -30,12 +33,12 @@ pub(crate) struct Maps {
     registry: Arc<Registry>,
 }
 
-/// Part of the maps that the member's task drives. It runs from the start, because a member without maps must answer
-/// the questions of the others, too.
+/// State of all maps, which the member's task drives. It exists from the member's start, because even a member without
+/// maps must answer the discovery questions of other members.
 #[derive(Default)]
 struct Registry {
     state: Mutex<RegistryState>,
-    /// Notified after each turn, and at the end.
+    /// Notified after each call of `turn`, and when the member stops.
     progress: Notify,
 }
 
@@ -102,7 +105,7 @@ impl MachineTask for Registry {
 }
 
 impl Maps {
-    /// Creates the empty set of a member's maps, and has the member's task drive it.
+    /// Creates an empty set of maps, and registers it with the member's task.
     pub(crate) fn new(shared: &Arc<Shared>) -> Self {
         let registry = Arc::new(Registry::default());
         shared.lock().machines.set_maps(Arc::<Registry>::clone(&registry));
@@ -199,7 +202,7 @@ impl Maps {
         }
     }
 
-    /// Refuses further writes, and waits until each map's values are at another member too, or the timeout has expired.
+    /// Rejects further writes, and waits until another member has all values of each map, or until the timeout.
     pub(crate) async fn hand_off(&self) {
         let has_maps = self.shared.call(|_, now| {
             let mut state = lock(&self.registry.state);
@@ -214,7 +217,7 @@ impl Maps {
         let handed_off = self.wait_until(|state, _| {
             state.services.values().all(|service| service.lock().replication.is_handed_off())
         });
-        // Without maps, `leave` needs no timer, and so works on any executor.
+        // Skip the timer if there are no maps, because tokio's timers panic on other executors.
         if has_maps && timeout(HANDOFF_TIMEOUT, handed_off).await.is_err() {
             tracing::warn!(
                 "no other member has confirmed all values of the maps: the last writes may be lost"

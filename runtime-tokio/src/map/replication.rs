@@ -1,5 +1,7 @@
-//! Replication of one map through a node, without sockets and clocks: the store's anti-entropy travels in messages to
-//! single members, and new writes in broadcasts.
+//! Replication of one map, as a state machine without sockets or clocks.
+//!
+//! The data lives in a `Store`. New writes are broadcast to all members. Anti-entropy repairs whatever the broadcasts
+//! miss, through direct messages between the map's *holders*, which are the members that have opened the map.
 //!
 //! Each message is `version u8 | length u8 | tag of the map | message of the store`.
 
@@ -23,8 +25,8 @@ pub(super) const TAG_PREFIX: &str = "in:m/";
 /// Version of the header. Messages with another one belong to no map.
 const VERSION: u8 = 1;
 const LIMITS: Limits = Limits { bytes_max: MAP_BYTES_MAX, when_full: FullPolicy::Refuse };
-/// Time after which the entries of a dead owner are deleted, in milliseconds: normally, and while the map is more than
-/// three quarters full.
+/// Time in milliseconds after which the entries of a dead owner are deleted. The second, shorter timeout applies while
+/// the map is more than three quarters full.
 const DEAD_OWNER_TIMEOUT_MS: u64 = 3_600_000;
 const CROWDED_DEAD_OWNER_TIMEOUT_MS: u64 = 60_000;
 /// Maximum time to live: a hundred years. A longer one could overflow the clocks.
@@ -33,7 +35,7 @@ const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 /// The other live members that have a map, each with the generation of its copy if that is known.
 pub(super) type Holders = BTreeMap<NodeName, Option<u64>>;
 
-/// Time of a call by both clocks.
+/// The current time on both the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Time {
     pub(super) now: Instant,
@@ -77,7 +79,7 @@ pub(super) struct Replication {
     owned: OwnedEntries,
     /// Time of the last call.
     time: Time,
-    /// Whether the next turn has work although [`wake_at`](Self::wake_at) has not come.
+    /// Whether `turn` must run now, before the deadline from [`wake_at`](Self::wake_at).
     has_input: bool,
     /// Time of the next expiry of a key, as of the last turn.
     expiry_at: Option<Instant>,
@@ -95,7 +97,8 @@ impl Replication {
         seed: [u8; 16],
         snapshot: Option<&[u8]>,
     ) -> Result<Self, SnapshotError> {
-        // A restarted member has lost its writes, so it must number new ones under another origin.
+        // Writes are numbered per origin, and a restarted member no longer knows its last number. So each start uses a
+        // new generation, which makes it a new origin.
         let generation = Now::from(time).wall_ms.max(1);
         let own = Origin { name: member.as_bytes().into(), generation };
         let mut store = match snapshot {
@@ -125,7 +128,7 @@ impl Replication {
         })
     }
 
-    /// Number that tells this copy from those of the member's earlier boots.
+    /// Number that distinguishes this copy from the copies that the member had before a restart.
     pub(super) fn generation(&self) -> u64 {
         self.replica.store().own().generation
     }
@@ -148,7 +151,7 @@ impl Replication {
         self.replica.store().is_overfull()
     }
 
-    /// Lets keys expire before a read. Returns `false`, without reading the wall clock, if no key has a time to live.
+    /// Expires keys before a read. If no key has a time to live, returns `false` without reading the wall clock.
     pub(super) fn expire_keys(&mut self, wall_clock: impl FnOnce() -> Duration) -> bool {
         let has_expiries = self.replica.store().next_expiry_ms().is_some();
         if has_expiries {
@@ -172,7 +175,7 @@ impl Replication {
             None if store.ephemeral_writer(bytes).is_some_and(|owner| owner != store.own()) => {
                 return Err(MapError::Owned);
             }
-            // Also without a value here: an earlier write may still be under way.
+            // Write a tombstone even if we have no value, because an earlier write may still be in flight.
             None => store.delete_unseen(now, bytes),
         };
         match written {
@@ -185,13 +188,16 @@ impl Replication {
                 Err(MapError::Full)
             }
             Err(WriteError::ValueTooLong { len }) => Err(MapError::ValueTooLong { len }),
-            // The store's reserved keys are not UTF-8, and its other errors belong to other commands.
+            // Only a bad key length remains. A `&str` cannot be one of the store's reserved keys, which are not UTF-8,
+            // and the store's other errors cannot occur in a set or a delete.
             Err(_) => Err(MapError::KeyLength { len: key.len() }),
         }
     }
 
-    /// Completes a change: hides the new entries of dead owners, and restores this member's deleted entries. Call it
-    /// before anybody reads. Returns the keys that have changed since the last call, each with `true` if it got a value.
+    /// Returns the keys that have changed since the last call, each with `true` if it was set and `false` if removed.
+    ///
+    /// This also hides new entries of dead owners, and restores this member's deleted entries. So call it after every
+    /// change, before the application can read the map.
     pub(super) fn take_changes(&mut self) -> Vec<(String, bool)> {
         self.replica.check_new_writers();
         let store = self.replica.store_mut();
@@ -231,11 +237,11 @@ impl Replication {
         self.has_input || self.wake_at() <= now
     }
 
-    /// Does what is due, and hands all messages to the node.
+    /// Runs the timers that are due, and passes all outgoing messages to the node.
     pub(super) fn turn(&mut self, node: &mut Node, time: Time) {
         self.time = time;
         for payload in self.driver.take_broadcasts(&mut self.replica, node, time.now, |_| false) {
-            // Members fetch what no broadcast has brought.
+            // If the broadcast fails, anti-entropy delivers the writes later.
             let _ = node.broadcast(time.now, CHANNEL, &payload);
         }
         let store = self.replica.store_mut();
@@ -256,7 +262,7 @@ impl Replication {
         let store = self.replica.store();
         let left_ms = store.next_expiry_ms().map(|at| at.saturating_sub(store.clock_ms()));
         self.expiry_at = left_ms.map(|ms| time.now + Duration::from_millis(ms).min(TTL_MAX));
-        // Writes may wait for the end of the backlog.
+        // Writes are held back while the node is backlogged, so we need another turn afterwards.
         self.has_input = node.is_backlogged();
         self.log_overflow();
     }
@@ -274,12 +280,12 @@ impl Replication {
         }
     }
 
-    /// Latest time of the next [`turn`](Self::turn).
+    /// Deadline for the next call of [`turn`](Self::turn).
     pub(super) fn wake_at(&self) -> Instant {
         self.expiry_at.into_iter().fold(self.driver.wake_at(&self.replica), Instant::min)
     }
 
-    /// Returns whether the replica has the values that its holders had when they met, or has given up on them.
+    /// Returns whether the initial sync is over: each holder has either sent its values or timed out.
     pub(super) fn is_loaded(&self) -> bool {
         self.replica.has_synced() || self.holders.is_empty()
     }
@@ -289,7 +295,7 @@ impl Replication {
         self.replica.silent_members()
     }
 
-    /// Starts to ask the members whether they have all values.
+    /// Starts asking the other holders whether they have all of our values, in preparation for leaving.
     pub(super) fn start_handoff(&mut self, now: Instant) {
         self.driver.start_handoff(&mut self.replica, now);
     }

@@ -1,4 +1,4 @@
-//! The state of one map that its handles and the member's task share.
+//! The state of one map, which is shared between the application's handles and the member's task.
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::task::Waker;
@@ -15,7 +15,9 @@ use crate::sync::lock;
 /// Time for which a dropped watch can be resumed.
 const RESUME_WITHIN: Duration = Duration::from_secs(1);
 
-/// A map with its watches. The order of locks is: node, registry of maps, `state`, keys of a watch.
+/// A map with its watches.
+///
+/// To avoid deadlocks, take locks in this order: the node, the registry of maps, `state`, and the keys of a watch.
 pub(crate) struct MapService {
     state: Mutex<MapState>,
     pub(super) watches: Arc<Subscriptions<Arc<Mutex<ChangedKeys>>>>,
@@ -46,12 +48,13 @@ impl MapService {
         Arc::new(Self { state: Mutex::new(state), watches: Subscriptions::new(RESUME_WITHIN) })
     }
 
-    /// Locks the state for a look that does not depend on which keys have expired.
+    /// Locks the state without expiring keys. Use `read` instead to access entries.
     pub(super) fn lock(&self) -> MutexGuard<'_, MapState> {
         lock(&self.state)
     }
 
-    /// Locks the state for a read of entries. Keys expire first, because the member's task may be late or have ended.
+    /// Locks the state and expires keys, so that the caller never sees an expired entry. We cannot leave expiry to the
+    /// member's task, which may be late or may have stopped.
     pub(super) fn read(&self) -> MutexGuard<'_, MapState> {
         let mut state = self.lock();
         if state.replication.expire_keys(wall_clock) {
@@ -80,8 +83,10 @@ impl MapState {
         keys
     }
 
-    /// Passes the changes since the last call to all watches. Must follow each change under the same lock, so that a
-    /// watch never reads a value whose change it gets later.
+    /// Passes the changes since the last call to all watches.
+    ///
+    /// Call it after each change, before releasing the lock. Otherwise a watch could read a new value first, and be
+    /// notified of the same change afterwards.
     fn notify_watches(&mut self) {
         let changes = self.replication.take_changes();
         if changes.is_empty() && !self.has_ended {

@@ -189,7 +189,7 @@ fn a_snapshot_of_format_1_is_restored_and_a_later_format_is_named() {
     let mut map = restore(SNAPSHOT_1).unwrap();
     let values = |map: &Replication| ["kept", "brief", "owned", "removed"].map(|key| map.get(key));
     assert_eq!(values(&map), [Some("1".into()), Some("2".into()), None, None]);
-    // The clock shows the same millisecond as in the earlier boot, whose numbers must not be used again.
+    // The restart happens within the same millisecond, but the new copy must not reuse the old write numbers.
     let earlier = 1_700_000_000_000;
     assert!(map.generation() > earlier);
 

@@ -30,8 +30,8 @@ pub enum RequestError {
     /// The member was declared dead, has left or has restarted, or the connection to it has failed.
     #[error("the member has failed, left or restarted before it answered")]
     MemberLost,
-    /// No answer came within the timeout. That is also the outcome if the member is no [`Cluster`](crate::Cluster) of
-    /// release 0.1.4 or later.
+    /// No answer arrived within the timeout. You also get this error if the recipient does not support requests,
+    /// because it is not a [`Cluster`](crate::Cluster) of release 0.1.4 or later.
     #[error("the member has not answered within the timeout")]
     TimedOut,
     /// This member has left or stopped while the request was under way.
@@ -40,8 +40,10 @@ pub enum RequestError {
 }
 
 impl RequestError {
-    /// Returns whether the member's application may have taken the request, or may still take it. If not, any request
-    /// can safely be repeated, also at another member.
+    /// Returns whether the recipient's application may have received the request, or may still receive it.
+    ///
+    /// If this returns `false`, you can safely retry even a request that is not idempotent, at the same or another
+    /// member.
     ///
     /// ```no_run
     /// # use rumormill_tokio::rumormill::Channel;

@@ -1,4 +1,5 @@
-//! The state of a member's requests and answers, which handles the node's events about them.
+//! Dispatches the node's events for the request protocol: incoming requests go to an inbox, and incoming answers wake
+//! their callers.
 
 use std::collections::BTreeMap;
 
@@ -64,7 +65,8 @@ impl Exchange {
         }
     }
 
-    /// Handles a message from another member or from this one. Returns `false` if the message is not ours.
+    /// Handles a message from another member or from this one. Returns `false` if it is not part of the request
+    /// protocol.
     pub(super) fn on_message(
         &mut self,
         node: &mut Node,

@@ -13,12 +13,12 @@ const REQUESTS_MAX: usize = 4_096;
 /// Maximum size in bytes of the unread requests of a channel.
 const BYTES_MAX: usize = 64 << 20;
 
-/// The request to which an answer belongs.
+/// Destination of an answer: the calling member and its request.
 #[derive(Clone, Debug)]
 pub(super) struct ReturnAddress {
     pub(super) member: NodeName,
     pub(super) id: RequestId,
-    /// Time at which the caller has certainly stopped waiting: the request's arrival plus its timeout.
+    /// Time by which the caller has certainly given up: the arrival time of the request plus its timeout.
     pub(super) deadline: Instant,
 }
 

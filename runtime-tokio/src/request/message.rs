@@ -1,4 +1,4 @@
-//! The bytes of requests and answers. Each begins with [`MAGIC`], and all numbers are big-endian.
+//! Wire format of requests and answers. Each message begins with [`MAGIC`], and all numbers are big-endian.
 //!
 //! | message | layout |
 //! |---|---|
@@ -14,7 +14,8 @@ use super::RequestError;
 
 /// Channel of the messages that carry all requests and answers. The application's channel is inside the request.
 pub(super) const CHANNEL: Channel = Channel(0xfff3);
-/// First bytes of each message. Earlier releases left the channel to applications, whose messages must still reach them.
+/// Prefix of each message. Earlier releases let applications use this channel, so messages without the prefix are still
+/// delivered to the application.
 const MAGIC: &[u8] = b"\xffreq";
 /// Bytes that precede the payload of a request.
 pub(super) const REQUEST_OVERHEAD: usize = MAGIC.len() + 15;
@@ -23,7 +24,7 @@ pub(super) const REQUEST_OVERHEAD: usize = MAGIC.len() + 15;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RequestId(pub(super) u64);
 
-/// Reason why a member sends no answer from its application.
+/// Reason that the recipient sends back in place of an answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
     NotServed = 0,

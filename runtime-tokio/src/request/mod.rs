@@ -11,13 +11,13 @@
 //!
 //! | file | job |
 //! |---|---|
-//! | [`error`] | why a request has no answer |
-//! | [`message`] | the bytes of requests and answers |
+//! | [`error`] | the errors of a request |
+//! | [`message`] | the wire format |
 //! | [`pending`] | this member's requests that wait for an answer |
 //! | [`inbox`] | received requests that wait for the application |
-//! | [`outbox`] | answers that the node cannot take yet |
-//! | [`exchange`] | the state of all three, which handles the node's events |
-//! | [`serve`] | the application's handles for serving |
+//! | [`outbox`] | answers that wait for room in the node's queues |
+//! | [`exchange`] | dispatches the node's events to the three modules above |
+//! | [`serve`] | the public handles for serving requests |
 
 mod error;
 pub(crate) mod exchange;
@@ -70,16 +70,16 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     ///
-    /// The member's application gets the request at most once, and gets the requests of one member in the order in
-    /// which they were sent. Any number of requests may be under way together. They share the connection of
-    /// [`send`](Self::send), and wait like its messages while the member's queue is full; `timeout` includes that wait.
+    /// The recipient's application gets each request at most once. Requests from one member arrive in the order in
+    /// which they were sent, and any number of them may be in flight. Requests share a connection and a queue with
+    /// [`send`](Self::send), so they wait while that queue is full. `timeout` includes this wait.
     ///
-    /// A request is never repeated. Before you repeat one that must not take effect twice, ask
-    /// [`RequestError::may_have_run`]. Dropping the future gives up the answer, but does not recall the request.
+    /// A request is never retried automatically. Before you retry a request that is not idempotent, check
+    /// [`RequestError::may_have_run`]. Dropping the future discards the answer, but does not cancel the request.
     ///
     /// # Errors
     ///
-    /// [`RequestError`]. A member that is declared dead, leaves or restarts ends the wait before the timeout.
+    /// [`RequestError`]. The call fails before the timeout if the recipient is declared dead, leaves or restarts.
     pub async fn request(
         &self,
         to: &NodeName,
@@ -99,8 +99,9 @@ impl Cluster {
 }
 
 impl Shared {
-    /// Waits until the callers have acknowledged all answers, for [`FLUSH_TIMEOUT`] at most. A member must do this before
-    /// it leaves, because a caller stops waiting when the leave message arrives, and that message may overtake answers.
+    /// Waits until the callers have acknowledged all answers, for [`FLUSH_TIMEOUT`] at most. A member must do this
+    /// before it leaves, because a caller stops waiting when the leave message arrives, and that message may overtake
+    /// answers.
     pub(crate) async fn flush_answers(&self) {
         let flushed = async {
             loop {
@@ -143,7 +144,7 @@ impl Shared {
             let queued = self.send_when_room(to, CHANNEL, &message, |_, _| ());
             tokio::select! {
                 biased;
-                // The member may fail, or this one may end, while the request waits for room.
+                // The recipient may fail, or this member may stop, while the request waits for room in the queue.
                 outcome = &mut answer => return outcome.unwrap_or(Err(RequestError::Stopped)),
                 queued = queued => queued.map_err(not_sent)?,
             }
@@ -152,7 +153,7 @@ impl Shared {
     }
 }
 
-/// Converts the node's refusal, whose lengths count our header, to an error about the application's payload.
+/// Converts the node's error. Its lengths include our header, which we subtract so that they refer to the payload.
 fn not_sent(error: SendError) -> RequestError {
     RequestError::NotSent(match error {
         SendError::TooLarge { len, max } => SendError::TooLarge {

@@ -1,7 +1,8 @@
-//! Answers on their way into the node's queues.
+//! Buffers the answers to requests until the node can send them.
 //!
-//! The node refuses an answer while the caller's queue is full, or while it does not list the caller yet: a member that
-//! has just joined may ask before gossip has announced it. Such an answer waits here until its caller has given up.
+//! The node rejects an answer while its queue for the caller is full. It also rejects an answer to an unknown member,
+//! which happens if a new member sends a request before gossip has announced that member. Such an answer waits here and
+//! is retried until the request's timeout.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -12,7 +13,7 @@ use super::message::{CHANNEL, Message, Refusal};
 
 /// Maximum size in bytes of all waiting answers.
 const BYTES_MAX: usize = 64 << 20;
-/// Bytes that a waiting answer counts beside its message, so that the limit also holds for many small answers.
+/// Bytes charged for each waiting answer in addition to its length, so that many tiny answers also reach the limit.
 const OVERHEAD: usize = 128;
 
 #[derive(Debug, Default)]
@@ -71,7 +72,8 @@ impl Outbox {
     }
 }
 
-/// The last answer that the node has taken for each live member. Earlier answers are acknowledged before that one.
+/// Id of the last answer that was sent to each live member. Acknowledgements arrive in order, so once this answer is
+/// acknowledged, all earlier ones are too.
 #[derive(Debug, Default)]
 struct LastAnswers(BTreeMap<NodeName, MessageId>);
 

@@ -11,7 +11,7 @@ use super::message::RequestId;
 
 type Outcome = Result<Bytes, RequestError>;
 
-/// The callers that wait, each with the member that it has asked. A caller removes its entry when it stops waiting.
+/// The waiting callers by request id, each with the recipient of its request. A caller that gives up removes its entry.
 #[derive(Debug)]
 pub(super) struct PendingRequests {
     callers: BTreeMap<RequestId, (NodeName, oneshot::Sender<Outcome>)>,
@@ -41,7 +41,7 @@ impl PendingRequests {
         if self.callers.get(&id).is_some_and(|(to, _)| to == member)
             && let Some((_, caller)) = self.callers.remove(&id)
         {
-            // The caller may be about to remove its entry.
+            // Sending fails if the caller has just given up.
             let _ = caller.send(outcome);
         }
     }

@@ -18,8 +18,10 @@ use crate::Cluster;
 use crate::shared::Shared;
 
 impl Cluster {
-    /// Serves the [requests](Self::request) that members send to this one on a channel. Call it before
-    /// [`join`](Self::join), because until then callers get [`NotServed`](crate::RequestError::NotServed).
+    /// Starts serving the [requests](Self::request) that other members send on a channel.
+    ///
+    /// Call it before [`join`](Self::join). Requests that arrive before this call fail with
+    /// [`NotServed`](crate::RequestError::NotServed).
     ///
     /// A [`Request`] can move to a task of its own, so that a slow answer delays no other:
     ///
@@ -37,17 +39,21 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     ///
-    /// To drain a member, drop the [`Requests`], reply to the requests that you have taken, and then
-    /// [`leave`](Self::leave), which waits up to 5 s for the answers to arrive. Callers whose requests were unread
-    /// learn that these have not run, and can ask another member. If callers choose this member by a tag, first withdraw
-    /// that tag with [`set_tags`](Self::set_tags), as `examples/cache.rs` does.
+    /// To drain a member before shutting it down:
     ///
-    /// `leave` alone does not drain a member. The `Requests` keeps yielding requests until the member has ended, but
-    /// their callers get [`MemberLost`](crate::RequestError::MemberLost) as soon as the leave message arrives, and cannot
-    /// tell whether their requests have run.
+    /// 1. If callers find this member by a tag, remove that tag with [`set_tags`](Self::set_tags), as
+    ///    `examples/cache.rs` does.
+    /// 2. Drop the [`Requests`]. The callers of unread requests learn that these have not run, and can try another
+    ///    member.
+    /// 3. Reply to the requests that you have already read.
+    /// 4. Call [`leave`](Self::leave), which waits up to 5 s for the answers to arrive.
     ///
-    /// Requests have channels of their own, so broadcasts and messages may use the same number. Requests are not
-    /// [events](Self::events).
+    /// `leave` alone does not drain a member. The `Requests` keeps yielding requests until the member has stopped. But
+    /// their callers get [`MemberLost`](crate::RequestError::MemberLost) as soon as the leave message arrives, and
+    /// cannot tell whether their requests have run.
+    ///
+    /// The channel numbers of requests are independent of those of broadcasts and messages. Requests do not appear
+    /// among the [events](Self::events).
     ///
     /// # Errors
     ///
@@ -131,9 +137,9 @@ pub struct Request {
 impl Request {
     /// Sends the answer, and returns at once.
     ///
-    /// Only the caller learns of a failure: its request ends with an error if the answer is too large for a reliable
-    /// message, or does not arrive in time. While 64 MiB of earlier answers wait to be queued, the answer is dropped with a
-    /// warning in the log, and the caller times out.
+    /// Failures are reported only to the caller. Its request fails if the answer is too large for a reliable message,
+    /// or does not arrive in time. If 64 MiB of earlier answers are still waiting to be sent, this answer is dropped
+    /// and a warning is logged. The caller then times out.
     pub fn reply(mut self, answer: impl AsRef<[u8]>) {
         if let Some(to) = self.responder.address.take() {
             let message = Message::Answer { id: to.id, payload: answer.as_ref() }.encode();
@@ -149,7 +155,7 @@ impl fmt::Debug for Request {
     }
 }
 
-/// Sends a refusal when it is dropped, unless its address was taken for an answer.
+/// Guard that sends a refusal if the application drops a request without replying.
 struct Responder {
     shared: Arc<Shared>,
     address: Option<ReturnAddress>,

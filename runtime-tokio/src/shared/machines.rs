@@ -1,5 +1,12 @@
-//! State machines that run beside the node, such as those of `rumormill-group`. Every caller of a machine locks the
-//! node first, including the member's driver, so that tasks cannot deadlock.
+//! Runs the protocols that are layered on top of the node: elections, multicast groups, key rotation and maps.
+//!
+//! Each protocol instance is a state machine, called a *machine* here. The member's task passes the node's events to
+//! all machines, and then gives each machine a *turn*, in which it runs its timers and sends messages through the node.
+//!
+//! A machine announces itself through a tag in the member's metadata (its *meta*). For example, all participants of the
+//! election `cleaner` have the tag `in:e/cleaner`. This module merges these tags with the application's tags.
+//!
+//! To avoid deadlocks, code that needs both locks always locks the node before a machine.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::future::poll_fn;
@@ -25,12 +32,12 @@ const NAME_LEN_MAX: usize = GROUP_LEN_MAX - TAG_PREFIX.len() - 2;
 /// Prefix of the tags that announce a member's participation.
 const TAG_PREFIX: &str = "in:";
 
-/// Kind of a machine. Each kind has its own names.
+/// Kind of a machine. Each kind has its own namespace, so an election and a group may share a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum MachineKind {
     Election,
-    /// Ordered multicast. A member cannot join the same group twice: the group remembers how far the member's messages
-    /// have come.
+    /// Ordered multicast. A member cannot rejoin a group, because the other members remember the sequence numbers of
+    /// its earlier messages.
     Group,
     /// Key rotation. There is a single machine per member.
     Keys,
@@ -63,7 +70,7 @@ pub(crate) enum NextStep {
 /// Events that the application has not read yet.
 pub(crate) type UnreadQueue<T> = VecDeque<T>;
 
-/// Handles an event of a machine, and queues what the application is to read.
+/// Callback that handles an event of a machine, and may queue items for the application.
 pub(crate) type EventHandler<M, T> =
     Box<dyn FnMut(&mut M, Instant, <M as Machine>::Event, &mut UnreadQueue<T>) -> NextStep + Send>;
 
@@ -76,9 +83,9 @@ struct RunningMachine<M: Machine, T> {
     handle_event: EventHandler<M, T>,
     report_figures: Option<FigureReporter<M>>,
     unread: UnreadQueue<T>,
-    /// Tasks that wait for an event, or until the machine accepts more.
+    /// Tasks that wait for an event, or for the machine to accept more input.
     waiting: Vec<Waker>,
-    /// Whether a blocking job is running. The machine is not driven until then.
+    /// Whether a blocking job is running. The machine gets no turn until the job has finished.
     is_busy: bool,
     has_ended: bool,
 }
@@ -171,16 +178,17 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineTask for Mutex<Runni
 #[derive(Default)]
 pub(crate) struct Machines {
     all: Vec<(String, Weak<dyn MachineTask>)>,
-    /// The one machine that runs all maps.
+    /// The machine that runs all maps of this member.
     maps: Option<Arc<dyn MachineTask>>,
     map_tags: Vec<MapTag>,
-    /// The member's meta when the tags were last checked. `None` if the machines or their tags have changed since.
+    /// The member's meta when we last checked its tags. `None` forces a new check, after the machines have changed.
     checked_meta: Option<Vec<u8>>,
     /// Groups that this member has joined, including groups left since.
     left: BTreeSet<String>,
     /// Whether the node or a machine was called since the machines were last driven.
     has_input: bool,
-    /// Whether the node was backlogged at the last look. Machines and their writers wait for the end of a backlog.
+    /// Whether the node's broadcasts were backlogged when we last checked. The machines get a turn when the backlog
+    /// clears, because their senders wait for that.
     was_backlogged: bool,
 }
 
@@ -204,7 +212,7 @@ impl Machines {
         self.maps = Some(maps);
     }
 
-    /// Takes over the tags of the maps, to be published at the end of the present call or turn.
+    /// Fetches the current tags of the maps. They are published at the end of the current call or turn.
     pub(crate) fn read_map_tags(&mut self) {
         if let Some(tags) = self.maps.as_ref().and_then(|maps| maps.take_map_tags()) {
             (self.map_tags, self.checked_meta, self.has_input) = (tags, None, true);
@@ -218,8 +226,10 @@ impl Machines {
         figures
     }
 
-    /// Called after each call of the node by the application. Restores the machines' tags if the call has replaced all
-    /// tags: other members must never see new tags without the tags of the machines.
+    /// Runs after each call from the application, while the node is still locked.
+    ///
+    /// If the call has replaced the member's tags, this restores the machines' tags before anything is gossiped. Other
+    /// members would otherwise think that this member has left its elections and groups.
     pub(crate) fn on_call(&mut self, node: &mut Node, now: Instant) {
         if !self.is_idle() {
             self.has_input = true;
@@ -231,11 +241,11 @@ impl Machines {
     /// application.
     pub(crate) fn on_event(&mut self, node: &mut Node, now: Instant, event: &Event) -> bool {
         self.has_input |= !self.is_idle();
-        // Stops at the first machine that takes it.
+        // `any` stops at the first machine that consumes the event.
         self.each().any(|work| work.on_event(node, now, event))
     }
 
-    /// Drives all machines. `false` if none had anything to do, so that the node has no new output either.
+    /// Gives all machines a turn. Returns `false` if there was nothing to do, in which case the node has no new output.
     pub(crate) fn turn(&mut self, node: &mut Node, now: Instant, shared: &Arc<Shared>) -> bool {
         let is_due = self.wake_at().is_some_and(|at| at <= now);
         let is_dropped = self.all.iter().any(|(_, work)| work.strong_count() == 0);
@@ -282,7 +292,7 @@ impl Machines {
         published
     }
 
-    /// Replaces the tags of the machines among the member's present tags.
+    /// Updates the machines' tags in the member's meta, and keeps the application's tags.
     fn merge_tags(&self, node: &mut Node, now: Instant) -> Result<(), MetaError> {
         let local = node.local();
         if !Advert::is_tag_map(local.meta) {
@@ -394,7 +404,7 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
         Ok(Self { shared, running })
     }
 
-    /// Has [`Cluster::figures`](crate::Cluster::figures) include the metrics that the closure adds, until the machine ends.
+    /// Registers a closure that adds this machine's metrics to [`Cluster::figures`](crate::Cluster::figures).
     pub(crate) fn report_figures(
         &self,
         report: impl Fn(&M, Instant, &mut Figures) + Send + 'static,
@@ -402,8 +412,10 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
         lock(&self.running).report_figures = Some(Box::new(report));
     }
 
-    /// Runs a closure on the machine, again after each of the machine's turns until it returns `Some`. A closure that
-    /// returns `None` must not have changed the machine. Returns `None` if the machine has ended.
+    /// Calls a closure on the machine, and retries after each of the machine's turns until the closure returns `Some`.
+    ///
+    /// A closure that returns `None` must leave the machine unchanged. This method returns `None` if the machine has
+    /// ended.
     pub(crate) async fn retry<R>(
         &self,
         mut call: impl FnMut(&mut M, Instant) -> Option<R>,
@@ -411,8 +423,8 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
         self.retry_with_node(|machine, _, now| call(machine, now)).await
     }
 
-    /// Like [`retry`](Self::retry), for a closure that also reads the node. The machine has a turn when a backlog of the
-    /// node has cleared.
+    /// Like [`retry`](Self::retry), for a closure that also reads the node. The closure is also retried when the node's
+    /// backlog of broadcasts clears.
     pub(crate) async fn retry_with_node<R>(
         &self,
         mut call: impl FnMut(&mut M, &Node, Instant) -> Option<R>,

@@ -1,14 +1,14 @@
-//! Shares the 512 bytes of a member's meta between the application and the machines.
+//! Fits all tags of a member into its 512 bytes of metadata (its *meta*).
 //!
-//! The tags of the application, of elections and of groups must all fit. Maps work without tags, so their tags take only
-//! the room that is left, and give way when the application needs it.
+//! The tags of the application, of elections and of groups are required, and must all fit. The tags of maps are
+//! optional, because only members of release 0.1.3 depend on them. So map tags use only the space that is left over.
 
 use rumormill::MetaError;
 use rumormill::wire::META_LEN_MAX;
 use rumormill::wire::tags::{Advert, write_tags};
 
-/// Maximum length in bytes of the tags of maps that no present member needs. They let a member of release 0.1.3 find the
-/// maps at once when it joins, but every announcement of this member carries them.
+/// Maximum total length in bytes of the map tags that no current member needs. These tags let a member of release 0.1.3
+/// find the maps as soon as it joins. They are limited because they enlarge every announcement of this member.
 const SPARE_TAGS_LEN_MAX: usize = 256;
 /// Maximum length in bytes of the header of a meta with tags.
 const HEADER_LEN_MAX: usize = 4;
@@ -21,8 +21,8 @@ pub(crate) struct MapTag {
     pub(crate) is_needed: bool,
 }
 
-/// Encodes the required tags, and as many tags of maps as fit beside them, in their order. The result is too long for a
-/// meta only if the required tags are.
+/// Encodes the required tags, followed by as many of `map_tags` as fit. The result exceeds the size limit only if the
+/// required tags alone do.
 pub(super) fn compose_meta(
     required: &[(&str, &str)],
     map_tags: &[MapTag],
@@ -37,7 +37,8 @@ pub(super) fn compose_meta(
         } else {
             len + more + Advert::TAG_LEN <= META_LEN_MAX && spare_len + more <= SPARE_TAGS_LEN_MAX
         };
-        // The first tag says how the others are to be read, so it goes wherever a needed tag can follow.
+        // The first tag, `in:m`, tells other members to ask about our maps instead of trusting our tags. If any map tag
+        // is needed, the first tag is therefore treated as needed too.
         if fits
             || index == 0 && len + more <= META_LEN_MAX && map_tags.iter().any(|tag| tag.is_needed)
         {

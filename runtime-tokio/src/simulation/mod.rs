@@ -1,5 +1,7 @@
-//! Tests of your own service in virtual time, under partitions, delay, packet loss and crashes. The same seed gives the
-//! same run. Needs the feature `simulation`, which belongs in the tests only:
+//! Deterministic tests of your own service in virtual time, under partitions, delay, packet loss and crashes.
+//!
+//! The same random seed always produces the same run. This module needs the feature `simulation`, which you should
+//! enable only for tests:
 //!
 //! ```toml
 //! [dev-dependencies]
@@ -59,16 +61,18 @@
 //!
 //! # Hosts
 //!
-//! Each member runs on the host that bears the member's name, and faults apply to hosts.
+//! Each member runs on a simulated host that has the same name as the member. You inject faults into hosts.
 //!
-//! | | in a simulation |
-//! |---|---|
-//! | address | The one in the [`NodeOptions`], which all hosts can reach even if it is `127.0.0.1`. For `0.0.0.0` and `[::]`, each host has an own address in `10.0.0.0/8`. |
-//! | DNS | [`Cluster::join_hosts`] finds a host by its name once a member has started there; see also [`Simulation::set_dns`]. |
-//! | datagrams | They take 1 to 3 ms, so they may overtake each other. |
-//! | streams | As with TCP, bytes keep their order and are retransmitted with growing pauses. A writer waits when 256 KiB are unread. |
-//! | disk | The votes of elections are stored in memory, apart for each host, and survive a crash. Your own files are real. |
-//! | clocks | All hosts have the same time, in steps of 1 ms. Computing takes no time. |
+//! - **Addresses.** A member uses the address in its [`NodeOptions`]. All hosts can reach that address, even if it is
+//!   `127.0.0.1`. A member that binds `0.0.0.0` or `[::]` gets its host's address in `10.0.0.0/8`.
+//! - **DNS.** [`Cluster::join_hosts`] resolves the name of a host once a member has started there. See also
+//!   [`Simulation::set_dns`].
+//! - **Datagrams** take 1 to 3 ms, so they may be reordered.
+//! - **Streams** behave like TCP: bytes stay in order, and are retransmitted with exponential backoff. A writer waits
+//!   when 256 KiB are unread.
+//! - **Disks.** Each host stores the votes of its elections in memory, where they survive a crash. Files that your own
+//!   code writes are real.
+//! - **Clocks.** All hosts have the same time, with a resolution of 1 ms. Computation takes no virtual time.
 //!
 //! To restart a host, [crash](Simulation::crash) it or let its member leave, and start a member with the same name.
 //!
@@ -118,8 +122,8 @@ const CHECK_EVERY: Duration = Duration::from_millis(10);
 /// Handle of one simulated run, with which a test starts members and injects faults; see [`simulate`]. Clones are
 /// handles of the same run.
 ///
-/// Methods that inject a fault panic if no member or task was ever started on the host, because a misspelt name would
-/// leave the test without its fault.
+/// Methods that inject a fault panic if no member or task was ever started on the given host. Otherwise a misspelt name
+/// would silently disable the fault.
 #[derive(Clone, Debug)]
 pub struct Simulation(Arc<World>);
 
@@ -151,10 +155,11 @@ impl Simulation {
     /// leave message. Peers find their streams closed or reset, and new streams refused. For a power failure, after
     /// which peers receive nothing at all, [partition](Self::partition) the host first.
     ///
-    /// Tokio cannot tell which host has called `tokio::spawn`, so **such tasks outlive the crash**. They cannot reach
-    /// another member, and see their own member as stopped: subscriptions and watches end, writes fail, and no election
-    /// is led. A loop over [`Cluster::events`] therefore ends by itself. Keep any other task in a
-    /// [`JoinSet`](tokio::task::JoinSet) of the service, which aborts its tasks when the crash drops it.
+    /// **Tasks from `tokio::spawn` survive the crash**, because the simulation cannot tell which host spawned them.
+    /// Such tasks cannot reach another member, and they see their own member as stopped: subscriptions and watches end,
+    /// writes fail, and `leads` returns `false`. So a loop over [`Cluster::events`] exits by itself. Put any other task
+    /// into a [`JoinSet`](tokio::task::JoinSet) that your service owns. The crash drops the set, which aborts its
+    /// tasks.
     pub async fn crash(&self, host: &str) {
         self.0.crash(host);
         // Time advances only when no task can run, so the aborted tasks are gone after this sleep.
@@ -190,14 +195,16 @@ impl Simulation {
         self.0.heal();
     }
 
-    /// Makes a name in DNS stand for these hosts, like a headless service of Kubernetes. Replaces the name's earlier
-    /// hosts. A host is listed once a member has started there.
+    /// Makes a DNS name resolve to these hosts, like a headless service in Kubernetes. Replaces any earlier record.
+    ///
+    /// A host appears in the answer only after a member has started on it.
     pub fn set_dns(&self, name: &str, hosts: &[&str]) {
         self.0.set_dns(name, hosts);
     }
 
-    /// Returns a number below `bound` that depends on the seed, to choose a victim, a key or a pause. The network has
-    /// another generator, so a change of your service does not change these choices.
+    /// Returns a random number below `bound`, determined by the seed. Use it to choose a victim, a key or a delay.
+    ///
+    /// The network uses a separate generator, so these numbers stay the same when you change your service.
     ///
     /// # Panics
     ///
@@ -237,8 +244,9 @@ impl Simulation {
         }
     }
 
-    /// Sets the virtual time since the start of the run after which the test fails; one hour by default. Members never
-    /// run out of timers, so a test that waits in vain would otherwise never end.
+    /// Sets the maximum virtual duration of the run, after which the test fails. The default is one hour.
+    ///
+    /// Members always have a timer pending, so without a limit a stuck test would run forever.
     pub fn set_time_limit(&self, limit: Duration) {
         self.0.set_time_limit(limit);
     }

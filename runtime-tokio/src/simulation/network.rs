@@ -52,12 +52,12 @@ impl Transport for SimulatedTransport {
 }
 
 impl World {
-    /// Does for a simulated member what [`Cluster::start`] does for a real one.
+    /// Starts a member on the simulated network. [`Cluster::start`] calls this within a simulation.
     pub(crate) async fn start_member(
         self: Arc<Self>,
         options: NodeOptions,
     ) -> Result<Cluster, StartError> {
-        // No real process restarts within a millisecond, and maps tell a member's boots apart by that time.
+        // Maps identify a member's process by its start time in milliseconds, so a restart must take at least 1 ms.
         sleep(Duration::from_millis(1)).await;
         let binding = Binding::new(&self, &options)?;
         let addr = binding.0.addr;

@@ -20,9 +20,11 @@ const SEED_VARIABLE: &str = "RUMORMILL_SEED";
 ///
 /// # Panics
 ///
-/// At the first seed for which `test` returns an error, the [time limit](Simulation::set_time_limit) passes, or any
-/// task panics, even if that panic is caught. The message names the seed. The seed is first run a second time, to check
-/// that it repeats the failure.
+/// Panics at the first seed that fails. A seed fails if `test` returns an error, if the
+/// [time limit](Simulation::set_time_limit) passes, or if any task panics, even if that panic is caught.
+///
+/// The panic message includes the seed. Before panicking, `simulate` runs the seed again to check that the failure is
+/// reproducible.
 #[track_caller]
 pub fn simulate(
     seeds: impl IntoIterator<Item = u64>,
@@ -92,11 +94,11 @@ fn run(
         }
     };
     let result = panic::catch_unwind(AssertUnwindSafe(|| runtime.block_on(supervised)));
-    // The hook has missed a panic if the program has replaced the hook since.
+    // Normally our hook has recorded the panic. This fallback covers a program that has replaced the hook.
     let result = result.unwrap_or_else(|_| Err("the test panicked".to_owned()));
     let failure =
         world.take_panic().or(result.err()).map(|message| world.describe_failure(message));
-    // Tasks are dropped while the world is still current, so that their destructors cannot reach the real one.
+    // Drop the tasks before clearing `CURRENT`, so that their destructors still use the simulated environment.
     drop(runtime);
     CURRENT.set(None);
     failure

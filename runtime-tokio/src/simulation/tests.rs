@@ -23,7 +23,7 @@ fn bind(sim: &Simulation, host: &str) -> (SimulatedTransport, Binding) {
     (SimulatedTransport(Arc::clone(&binding.0)), binding)
 }
 
-/// Returns the ends of a stream at the hosts `ada` and `bob`, and what keeps both hosts listening.
+/// Returns both ends of a stream between the hosts `ada` and `bob`, and the guards that keep both hosts listening.
 async fn open_stream(sim: &Simulation) -> (SimulatedStream, SimulatedStream, [Binding; 2]) {
     let ((ada, ada_binding), (bob, bob_binding)) = (bind(sim, "ada"), bind(sim, "bob"));
     let dialled = ada.connect(bob.0.addr).await.unwrap();

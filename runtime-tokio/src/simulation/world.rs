@@ -1,4 +1,6 @@
-//! The state of one simulated run: hosts with their faults, tasks and files, DNS, and the random number generators.
+//! The *world*: all state of one simulated run.
+//!
+//! The world holds the hosts with their faults, tasks and files, the DNS records, and the random number generators.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +35,7 @@ pub(crate) struct World {
     pub(super) seed: u64,
     start: Instant,
     state: Mutex<WorldState>,
-    /// Message of the first panic. It has an own lock, because a panic may happen while `state` is locked.
+    /// Message of the first panic. It has its own lock, because a panic may happen while `state` is locked.
     panic: Mutex<Option<String>>,
     /// Notified of a panic, and of a new time limit.
     supervisor: Notify,
@@ -41,9 +43,9 @@ pub(crate) struct World {
 
 struct WorldState {
     hosts: Vec<Host>,
-    /// The host that has bound each address last, and the member there unless it has ended.
+    /// For each address, the host that bound it last, and the endpoint there while its member is running.
     addresses: BTreeMap<SocketAddr, (HostId, Weak<Endpoint>)>,
-    /// One side of each partition.
+    /// The active partitions. Each set of hosts is cut off from all hosts outside the set.
     partitions: Vec<BTreeSet<HostId>>,
     /// Names in DNS that stand for several hosts.
     dns: BTreeMap<String, Vec<String>>,
@@ -67,7 +69,7 @@ pub(super) struct Host {
     files: BTreeMap<PathBuf, Vec<u8>>,
 }
 
-/// The random number generator `SplitMix64`, for which every seed is good.
+/// The random number generator `SplitMix64`. It works well even with small seeds such as 0 and 1.
 struct Generator(u64);
 
 impl Generator {
@@ -115,7 +117,7 @@ impl WorldState {
 }
 
 thread_local! {
-    /// The run that this thread carries out. All tasks of a run stay on that thread.
+    /// The world that this thread is simulating. All tasks of a run stay on one thread.
     pub(super) static CURRENT: RefCell<Option<Arc<World>>> = const { RefCell::new(None) };
 }
 
@@ -126,7 +128,7 @@ impl World {
     }
 }
 
-/// How a run has failed. Two runs of a deterministic test fail in the same way.
+/// Description of a failed run. Two runs of a deterministic test with the same seed produce equal values.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Failure {
     pub(super) message: String,
@@ -138,7 +140,7 @@ pub(super) struct Failure {
 
 /// The run as a whole.
 impl World {
-    /// Must be called within the runtime of the run, whose clock it reads.
+    /// Creates the world. Call it inside the run's tokio runtime, because it reads that runtime's clock.
     pub(super) fn new(seed: u64) -> Self {
         let mut choices = Generator(seed);
         let state = WorldState {
@@ -218,7 +220,7 @@ impl World {
     pub(super) fn crash(&self, name: &str) {
         let mut state = lock(&self.state);
         let crashed = state.expect_host(name);
-        // The tasks end first, because a killed process does not see its member stop.
+        // Abort the tasks first. In a real crash, the application never gets to see its member stop.
         state.hosts[crashed].tasks.drain(..).for_each(|task| task.abort());
         let endpoints = state.addresses.values().filter(|(host, _)| *host == crashed);
         endpoints.filter_map(|(_, endpoint)| endpoint.upgrade()).for_each(|it| it.crash());

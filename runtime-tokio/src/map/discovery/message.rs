@@ -1,4 +1,6 @@
-//! Encoding of the questions and answers about maps.
+//! Wire format of map discovery. A member asks "I have these maps; do you?", and the recipient answers for each map.
+//!
+//! A *generation* is a number that identifies one copy of a map. It changes when the copy's member restarts.
 //!
 //! ```text
 //! message:  02 | 01 for a question, 00 for an answer | sender's name | entry...
@@ -10,7 +12,7 @@
 use rumormill::NodeName;
 use rumormill::codec::{Reader, Write as _};
 
-/// First byte, which differs from that of the messages of replication.
+/// First byte of every discovery message. Replication messages use the same channel, but start with another byte.
 const KIND: u8 = 2;
 /// Maximum length of the entries of a question in bytes, so that question and answer fit a datagram.
 pub(super) const NAMES_LEN_MAX: usize = 800;

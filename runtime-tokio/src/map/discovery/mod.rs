@@ -1,18 +1,21 @@
-//! Finds out which members have which maps.
+//! Discovers which members have opened which maps. Those members are the *holders* of a map.
 //!
-//! Tags cannot tell: they have room for about thirty maps, and they spread by gossip, so a member may not yet know the
-//! tag of a map that was created a moment ago. So a member that opens a map asks the others.
+//! Tags are not enough for this purpose. They have room for only about thirty maps, and they spread by gossip, so the
+//! tag of a new map arrives late. A member that opens a map therefore asks all other members directly.
 //!
-//! For example, A opens `flags` and asks B and C: "I have `flags`; do you?" Both say no, and A writes a key. Then B opens
-//! `flags` and asks in turn. A learns from the question that B has the map, and B learns from the answer that A has it.
-//! B now fetches the key before its application sees the map. Maps are never closed, so an answer holds until the member
-//! fails or restarts.
+//! For example, A opens `flags` and asks B and C: "I have `flags`; do you?" Both say no, and A writes a key. Then B
+//! opens `flags` and asks in turn. A learns from the question that B has the map, and B learns from the answer that A
+//! has it. B now fetches the key before its application sees the map. Maps are never closed, so an answer stays valid
+//! until the member fails or restarts.
 //!
-//! | member | recognised by | treatment |
-//! |---|---|---|
-//! | has maps, and answers | the tag `in:m` | asked until it answers, and awaited for 10 s |
-//! | has maps of release 0.1.3 | tags `in:m/NAME` without `in:m` | never asked. It finds this member only by such tags |
-//! | any other that reads envelopes | | asked for 10 s and awaited for 1 s, once: it may have just opened its first map |
+//! We treat another member according to its tags:
+//!
+//! - A member with the tag `in:m` has maps and answers questions. We ask until it answers, and wait up to 10 s for
+//!   that.
+//! - A member with tags `in:m/NAME` but without `in:m` runs release 0.1.3, which does not understand questions. We read
+//!   its maps from its tags, and it finds our maps only through our tags.
+//! - Any other member that understands Rumormill's messages is a *stranger*. It may have just opened its first map, or
+//!   it may never answer. We ask it for 10 s, but wait only during the first second after meeting it.
 
 mod message;
 
@@ -29,15 +32,15 @@ use message::{DiscoveryMessage, NAMES_LEN_MAX};
 
 /// Tag of the members that have maps and answer questions.
 const ANSWERS_TAG: &str = "in:m";
-/// Time for which a new map waits for a member that is known to answer.
+/// Maximum time for which opening a map waits for a member that is known to answer questions.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-/// Time for which a new map waits for a member that may not know maps at all.
+/// Maximum time for which opening a map waits for a stranger, counted from when we met the stranger.
 const STRANGER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause before a question is repeated for the first time. It doubles until the last quick attempt.
+/// Delay before the first retransmission of a question. The delay doubles during the first `QUICK_ATTEMPTS` attempts.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 /// Number of attempts with growing pauses, which take about 10 s. A stranger is not asked again afterwards.
 const QUICK_ATTEMPTS: u32 = 8;
-/// Number of the first attempt that uses a stream, in case that a firewall drops datagrams.
+/// Attempt from which questions are sent over a stream, in case a firewall drops datagrams.
 const FIRST_STREAM_ATTEMPT: u32 = 4;
 /// Maximum number of questions in a millisecond, so that the answers of a large cluster fit the socket's buffer.
 const QUESTIONS_PER_MS: usize = 32;
@@ -50,7 +53,8 @@ enum Support {
     Unknown,
 }
 
-/// Support and boot of a member. When they change, the member's earlier answers may be wrong.
+/// A member's support for maps, and an identifier of its current process: the boot epoch, or else the incarnation. When
+/// the fingerprint changes, the member's earlier answers may be outdated.
 type Fingerprint = (Support, Result<BootEpoch, Incarnation>);
 
 fn fingerprint(member: &Member<'_>) -> Fingerprint {
@@ -64,7 +68,7 @@ fn fingerprint(member: &Member<'_>) -> Fingerprint {
     (support, member.advert.map(|advert| advert.epoch).ok_or(member.incarnation))
 }
 
-/// Knowledge about the maps of another live member.
+/// Discovery state for one other live member.
 #[derive(Debug)]
 struct MemberMaps {
     fingerprint: Fingerprint,
@@ -73,7 +77,7 @@ struct MemberMaps {
     has_spoken: bool,
     /// Maps that both members have, each with the generation of the other member's copy if that is known.
     shared: BTreeMap<String, Option<u64>>,
-    /// Maps about which the member has yet to answer, each with the time until which the map waits for that.
+    /// Maps about which the member has not answered yet, each with the deadline for the answer.
     unanswered: BTreeMap<String, Instant>,
     attempts: u32,
     ask_at: Option<Instant>,
@@ -93,7 +97,8 @@ impl MemberMaps {
         }
     }
 
-    /// Records whether the member has a map. Returns whether that is news.
+    /// Records whether the member has a map, and returns whether that changed anything. `copy` is `None` if the member
+    /// lacks the map, and `Some(None)` if it has a copy of unknown generation.
     fn set_shared(&mut self, map: &str, copy: Option<Option<u64>>) -> bool {
         let before = match copy {
             Some(generation) => self.shared.insert(map.to_owned(), generation),
@@ -113,7 +118,7 @@ pub(super) struct Discovery {
     members_version: Option<u64>,
     /// Maps whose holders have changed since the last call of [`take_changed`](Self::take_changed).
     changed: BTreeSet<String>,
-    /// Maps that a member of release 0.1.3 has had.
+    /// Maps that a member of release 0.1.3 has opened. We must publish tags for these maps.
     tagged: BTreeSet<String>,
     are_tags_stale: bool,
     wake_at: Option<Instant>,
@@ -127,7 +132,7 @@ impl Discovery {
         (self.members_version, self.are_tags_stale, self.wake_at) = (None, true, Some(now));
     }
 
-    /// Handles an event of the node. Returns `true` for a message of the discovery.
+    /// Handles an event of the node. Returns `true` if the event was a discovery message.
     pub(super) fn on_event(&mut self, node: &mut Node, now: Instant, event: &Event) -> bool {
         let EventKind::Message { channel: CHANNEL, payload, delivery, .. } = &event.fact else {
             return false;
@@ -139,7 +144,7 @@ impl Discovery {
             let maps = message.maps.iter().map(|&(map, _)| (map, self.own.get(map).copied()));
             let from = node.local().name.clone();
             let answer = DiscoveryMessage { is_question: false, from, maps: maps.collect() };
-            // The member asks again, also if it is still unknown here.
+            // Sending fails if we do not know the asker yet. The asker will then repeat its question.
             let _ = node.send(now, &message.from, CHANNEL, &answer.encode(), *delivery);
         }
         true
@@ -154,7 +159,8 @@ impl Discovery {
         for &(map, generation) in &message.maps {
             let was_unanswered = member.unanswered.remove(map).is_some();
             has_progress |= was_unanswered;
-            // A late "no" must not undo a question by which the member has announced the map since.
+            // Accept a "no" only while our question is open. A delayed "no" may be older than a question in which the
+            // member has since announced the map.
             let counts = was_unanswered || generation.is_some() && self.own.contains_key(map);
             if counts && member.set_shared(map, generation.map(Some)) {
                 self.changed.insert(map.to_owned());
@@ -165,7 +171,7 @@ impl Discovery {
         }
     }
 
-    /// Follows the node's member list, and sends the questions that are due.
+    /// Updates the members from the node's member list, and sends the questions that are due.
     pub(super) fn turn(&mut self, node: &mut Node, now: Instant) {
         self.read_members(node, now);
         if self.wake_at.is_none_or(|at| at > now) {
@@ -181,7 +187,7 @@ impl Discovery {
         self.wake_at = times.min().map(|at| at.max(now + Duration::from_millis(1)));
     }
 
-    /// Latest time of the next [`turn`](Self::turn).
+    /// Deadline for the next call of [`turn`](Self::turn).
     pub(super) const fn wake_at(&self) -> Option<Instant> {
         self.wake_at
     }
@@ -207,15 +213,16 @@ impl Discovery {
         self.changed.extend(before.into_values().flat_map(|gone| gone.shared.into_keys()));
     }
 
-    /// Starts to ask a member that is new, or has a new fingerprint, about all maps.
+    /// Creates the state for a member that is new or has a new fingerprint, and schedules questions about all our maps.
     fn meet_member(
         &mut self,
         now: Instant,
         fingerprint: Fingerprint,
         earlier: Option<MemberMaps>,
     ) -> MemberMaps {
-        // Earlier answers hold until the next one, so that the member's owned entries do not vanish meanwhile. But the
-        // member may never answer if it has restarted as another program, or if only its tags had told of its maps.
+        // We normally keep a member's earlier answers until it answers again, so that the entries that it owns stay
+        // visible. We discard them if the member is now a stranger that may never answer: either it has restarted,
+        // perhaps as another program, or we knew its maps only from tags that it no longer has.
         let is_void =
             earlier.as_ref().is_some_and(|MemberMaps { fingerprint: (support, boot), .. }| {
                 let has_restarted = boot.is_ok() && fingerprint.1.is_ok() && *boot != fingerprint.1;
@@ -266,11 +273,12 @@ impl Discovery {
             .collect()
     }
 
-    /// Returns whether all holders of a map have been reported, apart from members that have not answered in time.
+    /// Returns whether the discovery of a map is complete: every member has answered or timed out, and the caller has
+    /// collected the result with `take_changed`.
     pub(super) fn is_complete(&self, node: &Node, now: Instant, map: &str) -> bool {
         let is_awaited =
             |member: &MemberMaps| member.unanswered.get(map).is_some_and(|&at| now < at);
-        // Members that the node has just met count only after the next turn.
+        // If the member list has changed since our last turn, there may be members that we have not asked yet.
         self.members_version == Some(node.members_version())
             && !self.changed.contains(map)
             && !self.members.values().any(is_awaited)
@@ -282,7 +290,8 @@ impl Discovery {
         silent.filter(|member| !member.is_stranger()).count()
     }
 
-    /// This member's tags for its maps, most important first. `None` if they have not changed since the last call.
+    /// Returns the tags that announce this member's maps, most important first, or `None` if they are unchanged since
+    /// the last call.
     pub(super) fn take_tags(&mut self) -> Option<Vec<MapTag>> {
         std::mem::take(&mut self.are_tags_stale).then(|| {
             let tag = |key, is_needed| MapTag { key, is_needed };

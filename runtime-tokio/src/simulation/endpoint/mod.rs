@@ -28,7 +28,7 @@ pub(super) struct Endpoint {
     pub(super) crashed: Notify,
 }
 
-/// Queue of what has arrived for a member, each item with its sender's address.
+/// Queue of incoming datagrams or streams, each with the address of its sender.
 pub(super) struct Inbox<T> {
     sender: mpsc::Sender<(SocketAddr, T)>,
     receiver: Mutex<mpsc::Receiver<(SocketAddr, T)>>,
@@ -49,7 +49,7 @@ impl<T> Inbox<T> {
         self.receiver.lock().await.recv().await.expect("the inbox holds a sender")
     }
 
-    /// Drops the queued items. No task may wait for one.
+    /// Drops the queued items. Does nothing while a task is waiting in `next`.
     fn clear(&self) {
         if let Ok(mut receiver) = self.receiver.try_lock() {
             while receiver.try_recv().is_ok() {}
@@ -94,7 +94,7 @@ impl Endpoint {
         self.has_crashed.load(Ordering::Relaxed)
     }
 
-    /// Returns whether the endpoint receives. A member that has ended without a crash may still send its last datagrams.
+    /// Returns whether the endpoint can still receive. After a clean stop it cannot, but it may still send datagrams.
     pub(super) fn is_open(&self) -> bool {
         !self.has_crashed() && !self.has_ended.load(Ordering::Relaxed)
     }

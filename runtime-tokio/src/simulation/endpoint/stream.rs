@@ -24,7 +24,7 @@ use crate::sync::lock;
 
 /// Maximum number of bytes that are written and not yet read, in each direction.
 const WINDOW: usize = 256 << 10;
-/// Pause before the first retransmission. It doubles up to [`RETRANSMIT_MAX`]. All four times are those of Linux.
+/// Delay before the first retransmission. It doubles up to [`RETRANSMIT_MAX`]. All timeouts here are Linux's defaults.
 const RETRANSMIT_MIN: Duration = Duration::from_millis(200);
 const RETRANSMIT_MAX: Duration = Duration::from_secs(120);
 /// Time after which a segment that cannot be delivered breaks its stream.
@@ -50,7 +50,7 @@ struct Pipe {
     has_fin_arrived: bool,
     /// Whether the reader has dropped its end of the stream.
     is_abandoned: bool,
-    /// Whether the writer has crashed before its host has sent the segments that are under way.
+    /// Whether the segments in flight are lost, because the writer crashed before its host sent them.
     is_discarded: bool,
     read_error: Option<ErrorKind>,
     write_error: Option<ErrorKind>,
@@ -147,7 +147,7 @@ async fn carry(
     while let Some((sent_at, segment)) = segments.recv().await {
         world.record_traffic((from, to, &segment));
         if let Err(error) = travel(&world, from, to, sent_at).await {
-            // The peer learns of this when it writes.
+            // The peer does not notice the broken stream until its next write, which is answered with a reset.
             lock(&pipes.incoming).is_abandoned = true;
             return pipes.fail(error);
         }
@@ -182,7 +182,7 @@ impl SimulatedStream {
     }
 
     fn send(&self, segment: Segment) {
-        // The task has ended if the stream is broken, which reads and writes report.
+        // Sending fails if the stream is broken. The next read or write reports that error.
         let _ = self.segments.send((Instant::now(), segment));
     }
 }
@@ -240,7 +240,7 @@ impl AsyncWrite for SimulatedStream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        // After a crash, dropping the stream decides how it ends.
+        // A crashed process sends no FIN here. `drop` chooses between a FIN and a reset.
         if !self.is_shut_down && !self.endpoint.has_crashed() {
             self.is_shut_down = true;
             self.send(Segment::Fin);
