@@ -1,6 +1,7 @@
-//! A member controlled by commands on its standard input, which prints its events as JSON lines on its standard output.
-//! It is the counterpart of the Go program in `tests/interop/peer/`, whose `main.go` lists the commands. The tests that
-//! connect both start this program as a process of its own, so that it can be stopped and killed.
+//! A member for interoperability tests. It reads commands from standard input, and prints its events as JSON lines.
+//!
+//! The Go program in `tests/interop/peer/` accepts the same commands, and its `main.go` lists them. The tests run both
+//! programs as separate processes, so that they can stop and kill them.
 //!
 //! | additional command | |
 //! |---|---|
@@ -81,7 +82,7 @@ fn options(mut args: impl Iterator<Item = String>) -> Result<Options> {
                 let (to, millis) = value.split_once('/').ok_or("a delay is ADDR/MILLISECONDS")?;
                 delays.push((to.parse()?, Duration::from_millis(millis.parse()?)));
             }
-            // Replaces all earlier settings, so it has to come first.
+            // This flag resets the protocol settings, so it must precede the flags that change them.
             "--profile" => config = profile(&value)?,
             flag => set(&mut config, flag, &value)?,
         }
@@ -155,7 +156,7 @@ fn print_event(event: &str, fields: &[(&str, &str)]) {
     for (key, value) in fields {
         let _ = write!(line, ",\"{key}\":\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""));
     }
-    // The reader has gone. The end of the input will end this process.
+    // Ignore a closed standard output. The process exits when its standard input closes.
     let _ = writeln!(std::io::stdout(), "{line}}}");
 }
 

@@ -1,7 +1,7 @@
-//! A web server as a member of a cluster, which prints all members with that role whenever they change.
+//! Joins a cluster with the tag `role=web`, and prints all members with that tag whenever they change.
 //!
-//! Arguments: NAME ADDR [SEED]..., such as `ada localhost:7001`, then `bob localhost:7002 localhost:7001`. Enter
-//! ends it.
+//! Usage: `NAME ADDR [SEED]...`. For example, start one process with `ada localhost:7001`, and another with
+//! `bob localhost:7002 localhost:7001`. Press Enter to exit.
 
 use std::{env, error::Error, io, thread};
 

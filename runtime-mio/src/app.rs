@@ -1,4 +1,5 @@
-//! The application, which runs on the event loop beside the nodes.
+//! The `App` trait, through which the event loop calls the application, and `Ctl`, through which the application calls
+//! the loop. One iteration of the loop is called a *turn*.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -11,8 +12,10 @@ use crate::common::RuntimeStats;
 use crate::nodes::Nodes;
 use crate::poller::{NodeKey, Target};
 
-/// Application on the event loop. All calls come from the loop's thread, one at a time, and should return soon: the
-/// nodes of the loop answer nobody meanwhile.
+/// Callbacks of an application that runs on the event loop.
+///
+/// All callbacks run on the loop's thread, one at a time. They should return quickly, because the loop's nodes cannot
+/// answer other members while a callback runs.
 ///
 /// A closure that handles events is an application, too:
 ///
@@ -47,8 +50,8 @@ pub trait App {
 
     /// Reports that a node is no longer [backlogged](Node::is_backlogged), so the application may broadcast again.
     ///
-    /// An application that has much to broadcast stops when the node is backlogged, and continues here or in
-    /// [`on_turn`](Self::on_turn), which follows without waiting.
+    /// An application with many messages should stop broadcasting while the node is backlogged. It can continue here,
+    /// or in [`on_turn`](Self::on_turn), which the loop calls again right afterwards.
     ///
     /// ```
     /// use std::collections::VecDeque;
@@ -80,24 +83,28 @@ pub trait App {
         let _ = (ctl, node);
     }
 
-    /// Observes a datagram of `len` bytes that a node sends, for traces. Cannot change the datagram.
+    /// Observes an outgoing datagram of `len` bytes, for example to trace traffic.
     fn on_datagram(&mut self, node: NodeKey, to: SocketAddr, len: usize, datagram: &Datagram) {
         let _ = (node, to, len, datagram);
     }
 
-    /// Runs at the end of each turn, before the nodes send: the place for work that several events of one turn require
-    /// only once.
+    /// Runs at the end of each iteration of the loop, after the events have been handled.
+    ///
+    /// Use it to batch work that several events would otherwise repeat. The loop sends the resulting messages right
+    /// after.
     fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         let _ = ctl;
     }
 
-    /// Runs after [`on_turn`](Self::on_turn), when the nodes' datagrams have been handed to the system, unless a socket
-    /// buffer is full: the place to answer clients that wait until other members have been notified.
+    /// Runs after [`on_turn`](Self::on_turn), once the nodes' datagrams have been passed to the operating system.
+    ///
+    /// Use it to answer clients that must wait until other members have been notified. If a socket buffer is full, some
+    /// datagrams may still be unsent.
     fn on_sent(&mut self, ctl: &mut Ctl<'_>) {
         let _ = ctl;
     }
 
-    /// Deadline of the next turn, or `None`. Nodes and sockets may cause an earlier turn.
+    /// Returns the time by which the application needs the next turn, if any. I/O may cause an earlier turn.
     fn wake_at(&self) -> Option<Instant> {
         None
     }
@@ -138,7 +145,7 @@ impl Ctl<'_> {
         self.0.node(key)
     }
 
-    /// Runs a closure on a node. The loop carries out the resulting output before the turn ends.
+    /// Runs a closure on a node. The loop sends any resulting messages before the turn ends.
     ///
     /// # Panics
     ///
@@ -194,8 +201,8 @@ impl Ctl<'_> {
         self.0.common.poller.remove(source, token)
     }
 
-    /// Makes all nodes leave the cluster, and then ends the loop, within some seconds. Other members see a departure,
-    /// not a failure.
+    /// Makes all nodes leave their clusters, and then stops the loop. This takes a few seconds at most. Other members
+    /// see a graceful leave instead of a failure.
     pub fn leave_and_stop(&mut self) {
         self.0.leave_and_stop();
     }

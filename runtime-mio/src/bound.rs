@@ -1,4 +1,5 @@
-//! A node with bound sockets that does not run yet: the starting point of every runtime.
+//! Turns `NodeOptions` into bound sockets and a node. Both this runtime and the tokio runtime start their nodes this
+//! way.
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
@@ -9,8 +10,9 @@ use crate::error::StartError;
 use crate::options::{ExtraOptions, NodeOptions};
 use crate::socket::{self, AdvertisedAddr};
 
-/// Sockets and identity of a node, for authors of other runtimes. [`Runtime::add`](crate::Runtime::add) needs none of
-/// it.
+/// The bound sockets and the identity of a node that is not running yet.
+///
+/// You need this type only to write your own runtime. [`Runtime::add`](crate::Runtime::add) binds the sockets itself.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Bound {
@@ -33,7 +35,7 @@ impl NodeOptions {
     ///
     /// # Errors
     ///
-    /// [`StartError`], whose message names the fix. No socket stays bound.
+    /// [`StartError`], whose message explains how to fix the problem. No socket stays bound.
     pub fn bind(self) -> Result<Bound, StartError> {
         self.bind_with(&ExtraOptions::default())
     }
@@ -55,14 +57,15 @@ impl NodeOptions {
         Ok(Bound { udp, tcp, local, is_addr_guessed, identity, params, seed })
     }
 
-    /// Creates a node for a runtime with other sockets or none. Binds nothing. The node advertises
-    /// [`advertise`](Self::advertise) if set, else [`bind`](Self::bind).
+    /// Creates a node without binding any socket, for a runtime with its own transport.
+    ///
+    /// The node announces the address [`advertise`](Self::advertise), or [`bind`](Self::bind) if `advertise` is unset.
     ///
     /// # Errors
     ///
     /// [`StartError::BadAdvertiseAddress`] if `advertise` is `0.0.0.0` or `[::]`, and [`StartError::System`] if the
-    /// system provides no random numbers. Such an address in `bind` only causes a warning in the log, because members on
-    /// a single host can reach each other there.
+    /// system provides no random numbers. An unspecified address in `bind` only logs a warning, because it works among
+    /// members on a single host.
     pub fn into_node(self, now: Instant) -> Result<Node, StartError> {
         let addr = self.advertise.unwrap_or(self.bind);
         if socket::is_unspecified(addr) {
@@ -102,7 +105,7 @@ impl Bound {
     }
 }
 
-/// Name of a node for the log: letters of any language stay, control characters that a terminal would obey are escaped.
+/// Formats a node's name for the log. Keeps Unicode letters, and escapes control characters.
 fn escape_name(name: &NodeName) -> String {
     let text = core::str::from_utf8(name.as_bytes());
     text.map_or_else(|_| name.to_string(), |text| text.escape_debug().to_string())

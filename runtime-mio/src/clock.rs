@@ -1,16 +1,18 @@
-//! Clocks and random numbers of the system. All other files are deterministic.
+//! Access to the system's clocks and random numbers. The rest of this crate gets them only through this module.
 
 use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rumormill::Instant;
 
-/// Monotonic clock of this host. On Linux and macOS it keeps counting while the machine is suspended, since the other
-/// members' clocks do: a leader that wakes up must know that its lease is over.
+/// Monotonic clock of this host.
+///
+/// On Linux and macOS it keeps counting while the machine is suspended. Time goes on for the other members, so a leader
+/// that resumes must see that its lease has expired.
 #[derive(Clone, Copy, Debug)]
 pub struct Clock {
     start: std::time::Instant,
-    /// Time since the boot at the start, if the system has such a clock.
+    /// The system's uptime when this clock was started, if the system reports it.
     boot_time_at_start: Option<Duration>,
 }
 
@@ -28,8 +30,10 @@ impl Clock {
         Instant::ZERO + self.elapsed()
     }
 
-    /// Time for which the machine was suspended since the start of the clock. A runtime whose own clock stops during
-    /// suspend adds this time. The result may be too small by the duration of this call, so keep the largest.
+    /// Returns how long the machine has been suspended since this clock was started.
+    ///
+    /// A runtime whose own clock stops during a suspend should add this time. The result is the difference of two clock
+    /// readings, so it can be slightly too small. Keep the maximum of all results to get a monotonic value.
     #[must_use]
     pub fn suspended(&self) -> Duration {
         self.elapsed().saturating_sub(self.start.elapsed())

@@ -1,4 +1,4 @@
-//! Clock, poll, counters and buffers that the nodes of a loop share.
+//! Resources that all nodes of an event loop share: the clock, the poller, the counters and the I/O buffers.
 
 use std::io;
 
@@ -33,19 +33,19 @@ impl Common {
     }
 }
 
-/// Counters of the event loop, with all I/O errors since the start. Each node has [its own](rumormill::Node::stats),
-/// too.
+/// Counters of the event loop since its start, including all I/O errors. Each node also has
+/// [its own counters](rumormill::Node::stats).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct RuntimeStats {
     /// Datagrams that were delayed by a full socket buffer.
     pub datagrams_retained: u64,
-    /// Datagrams that the system refused to send, such as for want of a route.
+    /// Datagrams that the system refused to send, for example because there was no route.
     pub datagrams_refused: u64,
     /// Datagrams dropped because too many are delayed by [`Runtime::set_delay`](crate::Runtime::set_delay).
     pub datagrams_dropped: u64,
-    /// Datagrams dropped to keep the socket usable: those for hosts that do not answer ARP, and those that found the
-    /// socket buffer full for 100 ms.
+    /// Datagrams dropped to keep the socket usable, because their destination did not answer ARP, or because the socket
+    /// buffer had been full for 100 ms.
     pub datagrams_shed: u64,
     /// Errors while receiving datagrams.
     pub receive_errors: u64,
@@ -55,7 +55,7 @@ pub struct RuntimeStats {
     pub streams_hung_up: u64,
     /// Streams that could not be opened to another member.
     pub connect_errors: u64,
-    /// Turns of the loop.
+    /// Iterations of the loop.
     pub turns: u64,
 }
 

@@ -1,4 +1,4 @@
-//! Artificial latency: datagrams and connections are delayed as if the network were longer.
+//! Artificial latency for experiments: delays outgoing datagrams and connections, as if the peer were far away.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -13,17 +13,17 @@ const DELAYED_MAX: usize = 10_000;
 #[derive(Clone, Copy, Debug)]
 struct Route {
     delay: Duration,
-    /// Departure of the last datagram. Later datagrams never leave earlier, even if the delay shrinks: the order is
-    /// kept.
+    /// Send time of the last queued datagram. No later datagram is sent before this time, so reducing the delay does
+    /// not reorder datagrams.
     last: Instant,
 }
 
-/// Delayed datagrams and connections, ordered by departure.
+/// Delayed datagrams and connection attempts, with the times at which they are due.
 #[derive(Debug, Default)]
 pub(crate) struct DelayQueue {
     routes: BTreeMap<SocketAddr, Route>,
     datagrams: BTreeMap<(Instant, u64), (SocketAddr, Vec<u8>)>,
-    /// Number of the next datagram, which keeps datagrams with the same departure in order.
+    /// Sequence number of the next datagram. It keeps datagrams with the same send time in order.
     number: u64,
     /// Streams that are still to be dialled: when, and to which address.
     dials: BTreeMap<StreamId, (Instant, SocketAddr)>,
@@ -53,19 +53,20 @@ impl DelayQueue {
         true
     }
 
-    /// Removes the next datagram whose departure has come.
+    /// Removes and returns the next datagram that is due.
     pub(crate) fn pop_due(&mut self, now: Instant) -> Option<(SocketAddr, Vec<u8>)> {
         let first = self.datagrams.first_entry().filter(|first| first.key().0 <= now)?;
         Some(first.remove())
     }
 
-    /// Departure of the next datagram.
+    /// Time at which the next datagram is due.
     pub(crate) fn next_send_at(&self) -> Option<Instant> {
         self.datagrams.first_key_value().map(|((at, _), _)| *at)
     }
 
-    /// Delays the dialling of a stream by two round trips: for the handshake, and for a request with its response. The
-    /// accepting side adds no delay, as it does not know the latency.
+    /// Delays a connection attempt by two round trips: one for the handshake, and one for a request and its response.
+    ///
+    /// The whole delay is added here, because the accepting side does not know the latency.
     pub(crate) fn delay_dial(&mut self, now: Instant, stream: StreamId, to: SocketAddr) {
         let delay = self.routes.get(&to).map_or(Duration::ZERO, |route| route.delay);
         self.dials.insert(stream, (now + 4 * delay, to));

@@ -1,5 +1,8 @@
-//! The event loop, which polls and reads the sockets and carries out the output of the nodes. All I/O of all nodes
-//! happens on this thread.
+//! The event loop, which does all I/O of all nodes on one thread.
+//!
+//! One iteration of the loop is a *turn*. A turn waits for sockets or timers, passes the input to the nodes, and then
+//! *drains* them: it polls their outputs, sends their datagrams, and passes their events to the application. Each kind
+//! of work is limited per turn, so that nothing starves.
 
 use std::io;
 use std::net::SocketAddr;
@@ -25,9 +28,10 @@ const EVENTS_MAX: usize = 1_024;
 const READS_MAX: usize = 256;
 /// Maximum number of commands executed per turn.
 const COMMANDS_PER_TURN_MAX: usize = 256;
-/// Maximum number of outputs taken from a node before the next node has its turn.
+/// Maximum number of outputs taken from one node before the loop moves on to the next node.
 const OUTPUTS_MAX: usize = 8_192;
-/// Maximum number of passes over all nodes per turn: the application may call nodes while handling events.
+/// Maximum number of passes when draining all nodes. One pass is not enough, because the application may call any node
+/// while it handles an event.
 const ROUNDS_MAX: usize = 8;
 
 /// An event loop with nodes and an application.
@@ -51,12 +55,13 @@ impl<A: App> Runtime<A> {
         Self::build(|_| Ok(app))
     }
 
-    /// Creates a loop with a single node, for an application that needs the node's key when created. Other callers get
-    /// the key from [`keys`](Self::keys).
+    /// Creates a loop with a single node, and passes the node's key to the closure that creates the application.
+    ///
+    /// You can also get the key from [`keys`](Self::keys) later.
     ///
     /// # Errors
     ///
-    /// [`StartError`], whose message names the fix. No socket stays bound.
+    /// [`StartError`], whose message explains how to fix the problem. No socket stays bound.
     pub fn with_node(
         options: NodeOptions,
         app: impl FnOnce(NodeKey) -> A,
@@ -81,7 +86,7 @@ impl<A: App> Runtime<A> {
     ///
     /// # Errors
     ///
-    /// [`StartError`], whose message names the fix. No socket stays bound.
+    /// [`StartError`], whose message explains how to fix the problem. No socket stays bound.
     pub fn add(&mut self, options: NodeOptions) -> Result<NodeKey, StartError> {
         self.add_with(options, &ExtraOptions::default())
     }
@@ -112,8 +117,8 @@ impl<A: App> Runtime<A> {
         Ok(())
     }
 
-    /// Makes all nodes leave the cluster, and runs until that is done, some seconds at most. Other members see a
-    /// departure, not a failure.
+    /// Makes all nodes leave their clusters, and runs the loop until they have left. This takes a few seconds at most.
+    /// Other members see a graceful leave instead of a failure.
     ///
     /// # Errors
     ///
@@ -123,8 +128,9 @@ impl<A: App> Runtime<A> {
         self.run()
     }
 
-    /// Runs a single turn of the loop: waits for events, timers or commands, `wait` at most (`None`: without a limit),
-    /// and handles a bounded number.
+    /// Runs one iteration of the loop: waits for I/O, timers or commands, and then handles a bounded amount of work.
+    ///
+    /// `wait` is the maximum time to block. With `None`, the call blocks until there is work.
     ///
     /// # Errors
     ///
@@ -195,7 +201,7 @@ impl<A: App> Runtime<A> {
         (&mut self.app, self.nodes.node(key))
     }
 
-    /// Runs a closure on a node between turns. The next turn carries out the resulting output.
+    /// Runs a closure on a node between turns. The next turn sends any resulting messages.
     ///
     /// # Panics
     ///
@@ -210,9 +216,10 @@ impl<A: App> Runtime<A> {
         self.call(key, call)
     }
 
-    /// Delays all datagrams from a node to an address, in order, as if the network in between were longer: for
-    /// experiments. Streams to the address are dialled two round trips later, for the handshake and a request with its
-    /// response.
+    /// Adds artificial latency to all traffic from a node to an address, for experiments.
+    ///
+    /// Datagrams are sent `delay` later, and keep their order. Connections are opened two round trips later, which
+    /// accounts for the handshake and for one request with its response.
     ///
     /// A node delays at most 10 000 datagrams. Further ones are dropped, as by a full queue in a network, and counted
     /// in [`RuntimeStats::datagrams_dropped`]. Datagrams still delayed when the loop ends are lost.
@@ -279,8 +286,8 @@ impl<A: App> Runtime<A> {
         }
     }
 
-    /// Carries out the output of all nodes that were called, and of those that the application calls meanwhile. After
-    /// [`ROUNDS_MAX`] passes, the next turn continues.
+    /// Drains every node that may have output, including nodes that the application calls in the meantime. Work that
+    /// remains after [`ROUNDS_MAX`] passes is left for the next turn.
     fn drain_dirty(&mut self) {
         for _ in 0..ROUNDS_MAX {
             if !self.nodes.all.iter().any(NodeIo::wants_drain) {
@@ -309,7 +316,7 @@ impl<A: App> Runtime<A> {
             }
         }
         if self.nodes.all[key.0].take_backlog_cleared() {
-            // The application's `on_turn` may have run already, and must get a turn to go on writing.
+            // `on_turn` may already have run in this turn. Start the next turn at once, so that it can resume sending.
             self.nodes.has_leftover_work = true;
             self.app.on_backlog_cleared(&mut Ctl(&mut self.nodes), key);
         }

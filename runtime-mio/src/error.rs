@@ -1,4 +1,5 @@
-//! Errors that prevent a node from starting. Later errors become counters: a gossip node outlives its network.
+//! Errors that prevent a node from starting. I/O errors after the start are only counted, because a node must keep
+//! running through network outages.
 
 use std::io;
 use std::net::SocketAddr;
@@ -6,7 +7,7 @@ use std::net::SocketAddr;
 use rumormill::NameError;
 use thiserror::Error;
 
-/// Reason why a node could not start. Each message names the fix.
+/// Reason why a node could not start. Each message explains how to fix the problem.
 #[derive(Error)]
 #[non_exhaustive]
 pub enum StartError {
@@ -67,19 +68,19 @@ pub enum StartError {
         /// Requested address, with port 0.
         addr: SocketAddr,
     },
-    /// All addresses are bound, but no address of this host is reachable from outside.
+    /// The node listens on all interfaces, but none of them has an address that other hosts could reach.
     #[error(
         "this host has no address yet that others could reach: connect it to a network, \
          or bind 127.0.0.1 to stay alone"
     )]
     NoAdvertiseAddress,
-    /// Only IPv4 addresses are bound, and this host has none.
+    /// The node listens on `0.0.0.0`, but this host has only IPv6 addresses.
     #[error("this host has only IPv6 addresses: bind [::]:{port}")]
     OnlyIpv6 {
         /// Requested port.
         port: u16,
     },
-    /// Link-local address, valid on a single interface of this host only: other hosts cannot use such an address.
+    /// The address is link-local. It is valid only together with an interface, so it cannot be advertised.
     #[error("{} is link-local, so other hosts cannot use it: advertise another address", addr.ip())]
     LinkLocal {
         /// The configured or bound address.

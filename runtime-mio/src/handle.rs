@@ -1,4 +1,7 @@
 //! Handles through which other threads call the event loop.
+//!
+//! A handle puts a request into a bounded queue and wakes the loop. A blocking call also checks that the loop keeps
+//! iterating, so that the call fails instead of hanging if no thread runs the loop.
 
 use core::fmt;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, TrySendError, sync_channel};
@@ -19,10 +22,10 @@ use crate::poller::NodeKey;
 pub const COMMANDS_MAX: usize = 1_024;
 /// Interval at which a waiting thread checks whether the loop runs.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-/// Number of consecutive checks without any turn of the loop after which a waiting thread gives up: ten seconds.
+/// Number of consecutive checks that find the loop idle before a waiting thread gives up. This amounts to ten seconds.
 const IDLE_CHECKS_MAX: u32 = 200;
 
-/// Sender of commands and calls to the event loop, for other threads: a bounded queue and a waker. Clones are cheap.
+/// Handle through which other threads send commands and calls to the event loop. Clones are cheap.
 pub struct Handle<C> {
     requests: SyncSender<Request<C>>,
     waker: Arc<Waker>,
@@ -50,8 +53,8 @@ pub(crate) enum Request<C> {
 pub(crate) struct Inbox<C> {
     pub(crate) requests: Receiver<Request<C>>,
     pub(crate) status: Arc<LoopStatus>,
-    /// Keeps pending wake-ups alive: the system forgets them when the waker is dropped, and the last handle may be
-    /// dropped right after sending a command.
+    /// Keeps the waker alive. The system discards a pending wake-up when the waker is dropped, and the last handle may
+    /// be dropped right after it has sent a command.
     _waker: Arc<Waker>,
 }
 
@@ -90,7 +93,7 @@ pub enum HandleError<C> {
     Stopped(C),
 }
 
-/// Needs no `Debug` of the command, so that every result can be unwrapped.
+/// Does not require `C: Debug`, so that `unwrap` works with any command type.
 impl<C> fmt::Debug for HandleError<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
@@ -131,14 +134,15 @@ impl<C> Handle<C> {
             Err(TrySendError::Disconnected(Request::Command(command))) => {
                 return Err(HandleError::Stopped(command));
             }
-            // The queue returns the sent command, so no other case exists.
+            // Unreachable: a failed `try_send` returns the request that we passed, which is a `Command`.
             Err(_) => {}
         }
         Ok(())
     }
 
-    /// Runs a closure on a node and returns the result. Blocks until the loop has run the closure; the loop then
-    /// carries out the node's output.
+    /// Runs a closure on a node and returns the result. Blocks until the loop has run the closure.
+    ///
+    /// The loop sends any resulting messages afterwards.
     ///
     /// ```no_run
     /// # fn ask(handle: &rumormill_mio::Handle<()>, node: rumormill_mio::NodeKey) -> Result<(), Box<dyn std::error::Error>> {
@@ -154,8 +158,8 @@ impl<C> Handle<C> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime. Also on the loop's own thread, where the application would wait for
-    /// itself: use [`Ctl::call`](crate::Ctl::call) there.
+    /// Panics if the key belongs to another runtime. Also panics on the loop's own thread, where the call would
+    /// deadlock. Use [`Ctl::call`](crate::Ctl::call) there.
     pub fn call<R: Send + 'static>(
         &self,
         node: NodeKey,
@@ -180,12 +184,14 @@ impl<C> Handle<C> {
         }
     }
 
-    /// Makes all nodes leave the cluster, and blocks until the loop has ended, some seconds at most. Other members see
-    /// a departure, not a failure. Gives up on a loop that has not run for ten seconds.
+    /// Makes all nodes leave their clusters, and blocks until the loop has stopped. This takes a few seconds at most.
+    ///
+    /// Other members see a graceful leave instead of a failure. The call gives up if the loop does not run for ten
+    /// seconds.
     ///
     /// # Panics
     ///
-    /// On the loop's own thread: the application uses [`Ctl::leave_and_stop`](crate::Ctl::leave_and_stop).
+    /// Panics on the loop's own thread. Use [`Ctl::leave_and_stop`](crate::Ctl::leave_and_stop) there.
     pub fn leave_and_stop(&self) {
         self.assert_other_thread("Ctl::leave_and_stop");
         if self.enqueue(Box::new(Nodes::leave_and_stop)).is_ok() {
@@ -213,8 +219,8 @@ impl<C> Handle<C> {
         Err(Stopped)
     }
 
-    /// Returns whether the loop may still answer. The grace period covers a loop that starts late, and programs that
-    /// call single turns.
+    /// Returns whether the loop may still answer. An idle loop gets a grace period, because its thread may start late,
+    /// or the program may do other work between calls of `Runtime::turn`.
     fn may_still_answer(&self, stalls: &mut StallCounter) -> bool {
         let turns = self.status.turns();
         let runs = self.status.is_in_turn() || turns != stalls.turns;
@@ -232,8 +238,8 @@ impl<C> Handle<C> {
     }
 
     fn wake(&self) {
-        // A failed wake-up delays the command but does not lose it: the loop reads the queue at every turn, and takes a
-        // turn at least whenever a node has something to do.
+        // A failed wake-up only delays the command. The loop reads the queue in every iteration, and the nodes' timers
+        // wake it regularly.
         if let Err(error) = self.waker.wake() {
             tracing::warn!(%error, "failed to wake the event loop");
         }

@@ -18,12 +18,13 @@
 #![doc = include_str!("../examples/watch_mio.rs")]
 //! ```
 //!
-//! A closure is enough for an application that only handles events. An [`App`] also receives commands from other
-//! threads, reads its own sockets, and is called at the end of each turn. Programs with nothing to do between turns
-//! call [`Runtime::run`], which takes all turns.
+//! A closure is enough for an application that only handles events. Implement [`App`] to also receive commands from
+//! other threads, or to poll your own sockets on the same loop. One iteration of the loop is called a *turn*. Call
+//! [`Runtime::turn`] to run a single turn, or [`Runtime::run`] to run the loop until it stops.
 //!
-//! `join` returns at once. The member is alone until it reports [`SeedReached`](rumormill::EventKind::SeedReached):
-//! nobody receives an earlier broadcast, unless [`Mode::Matching`](rumormill::Mode::Matching) repairs that.
+//! `join` returns at once, and the member is alone until it reports [`SeedReached`](rumormill::EventKind::SeedReached).
+//! A broadcast before that event reaches nobody, unless [`Mode::Matching`](rumormill::Mode::Matching) delivers it
+//! later.
 //!
 //! # Limits per turn
 //!
@@ -33,13 +34,13 @@
 //!
 //! # A full socket buffer
 //!
-//! A datagram that finds the buffer full is retained and sent first when there is space. Until then the runtime polls
-//! the node for no further output: unsent messages stay in the node's queues, which count only transmissions that took
-//! place. The node still handles input.
+//! If the UDP send buffer is full, the runtime keeps the datagram and retries it when there is space. Until then the
+//! runtime takes no further output from that node, although the node still handles input. Unsent messages stay in the
+//! node's queues, and do not use up their retransmissions.
 //!
 //! # Backpressure
 //!
-//! A node takes broadcasts faster than the cluster may, and drops them when its queue is full. So stop broadcasting while
+//! A node accepts broadcasts faster than it can send them, and drops them when its queue is full. So pause while
 //! [`Node::is_backlogged`](rumormill::Node::is_backlogged), and continue at [`App::on_backlog_cleared`].
 //!
 //! # Simulated latency
@@ -49,8 +50,8 @@
 //!
 //! # Calls from other threads
 //!
-//! [`Handle::call`] runs a closure on a node and returns the result. A node lends its members;
-//! [`by_name`](rumormill::Members::by_name) returns copies.
+//! [`Handle::call`] runs a closure on a node and returns the result. The result cannot borrow from the node, so use
+//! [`by_name`](rumormill::Members::by_name) to get owned copies of the members.
 //!
 //! ```
 //! # fn web(handle: &rumormill_mio::Handle<()>, ada: rumormill_mio::NodeKey) -> Result<(), rumormill_mio::Stopped> {
@@ -68,8 +69,8 @@
 //!
 //! # Errors
 //!
-//! The message of a [`StartError`] names the fix, also when `main` returns the error. After the start, I/O errors are
-//! counted in [`RuntimeStats`] and never end the loop: a gossip node outlives its network.
+//! The message of a [`StartError`] explains how to fix the problem. Its `Debug` output is the same message, so `main`
+//! can simply return the error. After the start, I/O errors are counted in [`RuntimeStats`] and never stop the loop.
 
 mod app;
 mod bound;

@@ -1,4 +1,5 @@
-//! Status of the event loop, for other threads that wait for it.
+//! Status of the event loop, which lets a waiting thread check that the loop still runs. A *turn* is one iteration of
+//! the loop.
 
 use std::ptr;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 pub(crate) struct LoopStatus {
     /// Whether the loop has ended. Its `Runtime` may still exist.
     has_ended: AtomicBool,
-    /// Thread that runs the current turn, as in [`this_thread`]; 0 between turns.
+    /// The [`this_thread`] value of the thread that runs the current turn, or 0 between turns.
     turn_thread: AtomicUsize,
     /// Number of turns begun so far.
     turns: AtomicUsize,

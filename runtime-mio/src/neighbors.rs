@@ -1,7 +1,8 @@
 //! Reads the kernel's neighbour table, which holds the state of ARP and of IPv6 neighbour discovery.
 //!
-//! Only Linux needs this: other systems do not charge a socket for datagrams that wait for a link-layer address. The
-//! format is that of the manual pages netlink(7) and rtnetlink(7), in the host's byte order.
+//! On Linux, datagrams that wait for ARP count against the socket's send buffer, so `SendGuard` needs to know which
+//! hosts are unresolved. Other systems do not have this problem. The message format is described in netlink(7) and
+//! rtnetlink(7), and uses the host's byte order.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,8 +26,9 @@ const ATTRIBUTE_HEADER_LEN: usize = 4;
 /// Maximum length in bytes of one part of the kernel's reply.
 const PART_LEN_MAX: usize = 32 << 10;
 
-/// Returns the hosts for whose link-layer address the kernel is waiting. Never blocks: the kernel composes each part of
-/// its reply during the system call that precedes it.
+/// Returns the hosts whose link-layer address the kernel is still resolving.
+///
+/// Never blocks, because the kernel prepares each part of its reply during our previous `send` or `recv`.
 pub(crate) fn unresolved_hosts() -> io::Result<BTreeSet<IpAddr>> {
     let protocol = SockProtocol::NetlinkRoute;
     let netlink = socket(AddressFamily::Netlink, SockType::Raw, SockFlag::SOCK_CLOEXEC, protocol)?;

@@ -1,4 +1,7 @@
-//! A node with its sockets and connections.
+//! Connects one node to its UDP socket and its TCP connections.
+//!
+//! If the UDP send buffer is full, the datagram is *retained*: we keep it for a retry, and take no further output from
+//! the node until it has been sent.
 
 mod streams;
 
@@ -28,8 +31,7 @@ pub(crate) struct NodeIo<S = UdpSocket> {
     /// Whether the poll reports space in the UDP send buffer; see `update_write_interest`.
     has_write_interest: bool,
     delayed: DelayQueue,
-    /// Whether the advertised address was guessed. If so, the source address of the first useful stream replaces the
-    /// guess.
+    /// Whether the advertised address was guessed. If so, the local address of an outgoing connection may replace it.
     is_addr_guessed: bool,
     listener: TcpListener,
     /// Whether connections may be waiting. Readiness is edge-triggered; see `UdpPort`.
@@ -65,8 +67,8 @@ impl NodeIo {
         Ok(Self { is_addr_guessed, ..Self::new(key, node, UdpPort::new(udp, local), listener) })
     }
 
-    /// Asks the poll for space in the UDP send buffer while a datagram is retained, and only then: the system reports
-    /// space for each datagram that has left, which would wake the loop as often.
+    /// Registers the UDP socket for writable events, but only while a datagram is retained. A permanent registration
+    /// would wake the loop after every sent datagram.
     pub(crate) fn update_write_interest(&mut self, common: &Common) {
         let is_blocked = self.udp.is_blocked();
         if self.has_write_interest == is_blocked {
@@ -77,7 +79,7 @@ impl NodeIo {
         let target = Target::Udp(self.key);
         match common.poller.change(self.udp.socket_mut(), target, interest) {
             Ok(()) => self.has_write_interest = is_blocked,
-            // The retained datagram is retried by timer, too.
+            // This is not fatal, because a timer also retries the retained datagram.
             Err(error) => {
                 tracing::debug!(%error, "failed to change the poll's interest in the gossip port");
             }
@@ -130,14 +132,14 @@ impl<S: DatagramSocket> NodeIo<S> {
         std::mem::replace(&mut self.was_backlogged, is_backlogged) && !is_backlogged
     }
 
-    /// Returns whether the node may have output that can be carried out now: after a call, while no datagram is
-    /// retained.
+    /// Returns whether the loop should poll this node's output now. That is the case if the node has been called since
+    /// the last poll, and no datagram is retained.
     pub(crate) fn wants_drain(&self) -> bool {
         self.is_dirty && !self.udp.is_blocked()
     }
 
-    /// Polls the next output of the node, and carries out all output that concerns sockets. `None` while a datagram is
-    /// retained.
+    /// Polls the node's next output, performs its socket I/O, and returns the output. Returns `None` while a datagram
+    /// is retained.
     pub(crate) fn next_output(
         &mut self,
         common: &mut Common,
@@ -213,7 +215,7 @@ impl<S: DatagramSocket> NodeIo<S> {
             Some(ReceiveOutcome::Error) => common.stats.receive_errors += 1,
             Some(ReceiveOutcome::Datagram { len, from }) => {
                 let packet = &common.receive_buffer[..len];
-                // The node counts packets that it refuses.
+                // The node counts invalid packets itself, so the error can be ignored.
                 let _ = self
                     .call(common.clock.now(), |node, now| node.handle_packet(now, from, packet));
             }
@@ -241,11 +243,10 @@ impl<S: DatagramSocket> NodeIo<S> {
         }
     }
 
-    /// Wakes the node if the deadline has passed, by the clock and not by the poll's timeout. Sends and dials delayed
-    /// traffic.
+    /// Runs the node's timers if their deadline has passed, and sends the delayed traffic that is due.
     pub(crate) fn tick(&mut self, common: &mut Common) {
         let now = common.clock.now();
-        // The system reports space only once, perhaps before the poll asked for such events.
+        // Retry even without a writable event. Space may have become free before we registered for that event.
         self.on_writable(common);
         if self.wake_at.is_some_and(|at| at <= now) {
             self.wake_at = None;
@@ -262,7 +263,7 @@ impl<S: DatagramSocket> NodeIo<S> {
 
     /// Time at which this node needs the next turn.
     pub(crate) fn next_turn(&self, now: Instant) -> Option<Instant> {
-        // Delayed datagrams wait for a retained one, too.
+        // While a datagram is retained, delayed datagrams cannot be sent either.
         let sending = if self.udp.is_blocked() {
             Some(now + RETRY_AFTER)
         } else {

@@ -1,4 +1,6 @@
-//! The nodes of a loop with their shared state, which the application borrows through `Ctl`.
+//! All nodes of an event loop, with the resources that they share.
+//!
+//! This state is separate from `Runtime`, so that the loop can lend it to the application through `Ctl`.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -54,7 +56,7 @@ impl Nodes {
                 self.call(key, Node::leave);
             }
         }
-        // Without a node, no event would end the next wait.
+        // Make the next poll return at once. A loop without nodes would otherwise never wake up to stop.
         self.has_leftover_work = true;
     }
 

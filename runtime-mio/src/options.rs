@@ -23,7 +23,9 @@ pub struct NodeOptions {
     pub incarnation: Option<Incarnation>,
 }
 
-/// Settings of a new node that [`NodeOptions`] cannot take, because programs write that struct as a literal.
+/// Additional settings of a new node.
+///
+/// Programs construct [`NodeOptions`] as a struct literal, so adding a field there would break them.
 ///
 /// All settings of sockets and runtimes that are added from now on go here; there are none yet. Start from
 /// [`default`](Self::default), assign the fields that you need, and pass the value to
@@ -39,9 +41,10 @@ impl NodeOptions {
         Self { name: Some(name), bind, advertise: None, params, incarnation: None }
     }
 
-    /// Options for a local network, with the parameters of [`Config::lan`]. The address has the
-    /// form that [`resolve`](crate::resolve()) takes. The name is used verbatim, including blanks. (`rumormill_tokio`
-    /// re-exports this type.)
+    /// Creates options for a local network, with the parameters of [`Config::lan`].
+    ///
+    /// `bind` has the form `HOST:PORT`, as for [`resolve`](crate::resolve()). `name` is used verbatim, including
+    /// spaces.
     ///
     /// # Errors
     ///
@@ -55,12 +58,12 @@ impl NodeOptions {
     ///
     /// # Errors
     ///
-    /// Those of [`lan`](Self::lan).
+    /// Returns the same errors as [`lan`](Self::lan).
     pub fn quick(name: impl AsRef<[u8]>, bind: &str) -> Result<Self, StartError> {
         Ok(Self { params: Params::quick(), ..Self::lan(name, bind)? })
     }
 
-    /// Changes single settings, and keeps all others of the preset.
+    /// Changes individual settings. All other settings keep their current values.
     ///
     /// ```
     /// use rumormill_mio::NodeOptions;

@@ -1,4 +1,4 @@
-//! The poll, and the table that maps its tokens to sockets.
+//! Wrapper of `mio::Poll` that remembers which socket each token belongs to.
 
 use std::io;
 use std::time::Duration;
@@ -29,7 +29,8 @@ pub(crate) enum Target {
 pub(crate) struct Poller {
     poll: Poll,
     targets: Vec<Target>,
-    /// Tokens of removed sources, free again in the next turn: pending events of this turn may still carry them.
+    /// Tokens of removed sources. They are reused only in the next iteration of the loop, because events that were
+    /// already polled may still refer to them.
     freed: Vec<Token>,
 }
 

@@ -1,15 +1,16 @@
-//! Resolution of addresses as people write them.
+//! Resolves `HOST:PORT` strings to socket addresses.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 
 use crate::error::StartError;
 
-/// Stands for the member's own address where that is unknown, so that IPv4 is preferred.
+/// Placeholder for the member's own address when that is unknown. It makes lookups prefer IPv4.
 const ANY_IPV4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
-/// Resolves addresses such as `192.0.2.7:7946` or `seeds.example:7946` for [`Node::join`](rumormill::Node::join). A
-/// name stands for all its IPv4 addresses, or without any for all its IPv6 addresses.
+/// Resolves addresses such as `192.0.2.7:7946` or `seeds.example:7946` for [`Node::join`](rumormill::Node::join).
+///
+/// A name resolves to all of its IPv4 addresses. If it has none, it resolves to all of its IPv6 addresses.
 ///
 /// Looks names up once and blocks until the answer arrives. `Cluster::join_hosts` of `rumormill-tokio` does not block,
 /// and looks names up again while the member runs.
@@ -27,8 +28,10 @@ pub fn resolve<T: AsRef<str>>(
     Ok(all)
 }
 
-/// Returns all addresses of a name in the family of the member's own address, or without any those of the other family.
-/// Never both: they mostly lead to the same hosts, and the member would take its own host for a seed that is down.
+/// Resolves a name to its addresses in the same family as `own`, or to those of the other family if there are none.
+///
+/// The result never mixes IPv4 and IPv6, because both usually lead to the same hosts. A member would not recognise its
+/// own address in the other family, and would keep retrying it as a seed that is down.
 ///
 /// # Errors
 ///

@@ -1,16 +1,17 @@
 //! Keeps datagrams for vanished hosts from blocking a UDP socket.
 //!
 //! Suppose that member A sends to B, C and D on its own subnet, and that C and D lose power. Linux queues A's datagrams
-//! for them while ARP fails, three seconds at a time, and charges these datagrams to A's send buffer. One such queue may
-//! be as large as the whole buffer. Soon the socket takes no datagram for B either, so B suspects the healthy A.
+//! for them while ARP fails, three seconds at a time, and charges these datagrams to A's send buffer. One such queue
+//! may be as large as the whole buffer. Soon A cannot send to B either, so B suspects A although A is healthy.
 //!
-//! A full buffer therefore makes the guard ask the kernel which hosts are unresolved. If there are any, the guard *sheds*
-//! the datagrams for these hosts. It also doubles the buffer, because nothing can take back the datagrams that are
-//! queued already. When the kernel gives up on a host, datagrams pass again and start the next round of ARP, so a host
-//! that returns is found.
+//! When the buffer is full, the guard therefore asks the kernel which hosts are unresolved. If there are any, the guard
+//! *sheds* (drops) further datagrams for those hosts. It also doubles the buffer, because datagrams that are already
+//! queued cannot be removed. When the kernel gives up on a host, the guard lets datagrams through again. They trigger
+//! another round of ARP, so a host that comes back is found.
 //!
-//! A buffer that is full because the link is slow loses nothing: the caller retains the datagram and tries again. Only
-//! if the socket takes nothing at all for [`WAIT_MAX`] are datagrams dropped, since streams and events wait behind them.
+//! If the buffer is full only because the link is slow, the caller *retains* the datagram and retries, so nothing is
+//! lost. But streams and events wait behind a retained datagram. So if the socket accepts nothing for [`WAIT_MAX`], the
+//! guard drops datagrams after all.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -20,15 +21,15 @@ use std::time::Duration;
 use rumormill::Instant;
 use socket2::SockRef;
 
-/// Interval of retries at a full socket buffer, should the system not report space before.
+/// Interval at which a retained datagram is retried, unless the socket becomes writable earlier.
 pub const RETRY_AFTER: Duration = Duration::from_millis(5);
-/// Maximum time for which output waits for a socket that takes nothing. A link of 128 kbit/s sends a full datagram in
-/// less.
+/// Maximum time to wait for a full socket before dropping datagrams. Even a link of 128 kbit/s sends a full-sized
+/// datagram within this time.
 const WAIT_MAX: Duration = Duration::from_millis(100);
 /// Age at which the list of unresolved hosts is read again.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(50);
-/// Maximum number of datagrams that are sent between two lookups while shedding. So many fit into the added half of the
-/// buffer, even if all of them are for hosts that have vanished since the last lookup.
+/// Maximum number of datagrams sent between two reads of the neighbour table while shedding. This many fit into the
+/// added half of the buffer, even if all of them go to hosts that have vanished since the last read.
 const SENDS_PER_LOOKUP: u32 = 64;
 /// Time after the last shed datagram at which shedding ends. It exceeds the three seconds for which Linux queues
 /// datagrams, so the buffer is empty when it shrinks.
@@ -43,7 +44,7 @@ pub enum SendOutcome {
     Retained,
     /// The system refused the datagram, as for an unreachable network.
     Refused,
-    /// The datagram was dropped, because its host is unresolved or the socket has long been full.
+    /// The datagram was dropped, because its host is unresolved or the socket has been full for too long.
     Shed,
 }
 
@@ -57,7 +58,7 @@ pub(crate) trait SendSocket {
     /// Sets the size that [`buffer_size`](Self::buffer_size) returns, as far as the system allows.
     fn set_buffer_size(&self, size: usize) -> io::Result<()>;
 
-    /// Returns the hosts for which the system queues datagrams at the expense of the send buffer.
+    /// Returns the hosts that are waiting for ARP. Datagrams for these hosts occupy the send buffer.
     fn unresolved_hosts(&self) -> io::Result<BTreeSet<IpAddr>> {
         #[cfg(target_os = "linux")]
         return crate::neighbors::unresolved_hosts();
@@ -101,8 +102,10 @@ struct Shedding {
 }
 
 impl SendGuard {
-    /// Sends a datagram through a non-blocking socket. This makes the system call itself: after a full buffer, tokio
-    /// would not try again until half of the buffer is free, which takes seconds while ARP fails.
+    /// Sends a datagram through a non-blocking socket.
+    ///
+    /// The guard makes the system call directly instead of going through tokio. After a full buffer, tokio would wait
+    /// until half of the buffer is free, which takes seconds while ARP fails.
     pub fn send<'a>(
         &mut self,
         socket: impl Into<SockRef<'a>>,
@@ -150,7 +153,8 @@ impl SendGuard {
         }
     }
 
-    /// Handles a full buffer. Returns whether shedding has just begun, so that the buffer has space again.
+    /// Starts shedding if the buffer is full because of unresolved hosts. Returns `true` if shedding has just started,
+    /// in which case the buffer was enlarged and the caller should retry.
     fn start_shedding(&mut self, socket: &impl SendSocket, now: Instant) -> bool {
         if self.shedding.is_some() || !self.is_lookup_due(now) {
             return false;
@@ -175,7 +179,7 @@ impl SendGuard {
     fn update_shedding(&mut self, socket: &impl SendSocket, now: Instant) {
         let Some(mut shedding) = self.shedding.take() else { return };
         if now >= shedding.ends_at {
-            // The next time that hosts vanish, the added half must be free again.
+            // Shrink the buffer, so that doubling it makes room again when the next hosts vanish.
             return resize_buffer(socket, shedding.usual_buffer_size);
         }
         if self.is_lookup_due(now) || shedding.sends_since_lookup >= SENDS_PER_LOOKUP {

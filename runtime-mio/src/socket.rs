@@ -98,8 +98,10 @@ impl AdvertisedAddr {
     }
 }
 
-/// Chooses the address to advertise: `requested` if set, else the bound address. For `0.0.0.0` or `[::]`, the source
-/// address that the system would use towards other hosts, else the first reachable address of any interface.
+/// Chooses the address to advertise: `requested` if it is set, or else the bound address.
+///
+/// If the bound address is `0.0.0.0` or `[::]`, we have to guess. We prefer the source address of the default route,
+/// and fall back to the first usable address of any interface.
 pub(crate) fn advertise(
     requested: Option<SocketAddr>,
     bound: SocketAddr,
@@ -126,13 +128,15 @@ pub(crate) fn advertise(
     Ok(AdvertisedAddr::Given(addr))
 }
 
-/// Returns whether an address is `0.0.0.0` or `[::]`, or the first of them mapped to IPv6.
+/// Returns whether an address is `0.0.0.0`, `[::]` or `[::ffff:0.0.0.0]`.
 pub(crate) const fn is_unspecified(addr: SocketAddr) -> bool {
     addr.ip().to_canonical().is_unspecified()
 }
 
-/// The unspecified address to bind for all interfaces: `0.0.0.0`, or `[::]`, which also accepts IPv4, if this host has
-/// only IPv6 or if `wants_v6` because some peer has an IPv6 address.
+/// Returns the wildcard address with which to listen on all interfaces.
+///
+/// The result is `[::]`, which also accepts IPv4, if this host has only IPv6, or has IPv6 and `wants_v6` is set.
+/// Otherwise it is `0.0.0.0`. Set `wants_v6` if any peer has an IPv6 address.
 #[must_use]
 pub fn everywhere(wants_v6: bool) -> IpAddr {
     let (v4, v6) = (Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into());
@@ -143,13 +147,13 @@ pub fn everywhere(wants_v6: bool) -> IpAddr {
     if is_v6 { v6 } else { v4 }
 }
 
-/// An address of this host that others may reach, in a family that a socket bound to `bound` can receive.
+/// Finds an address of this host that other hosts may be able to reach, in a family that a socket on `bound` receives.
 fn own_address(bound: IpAddr) -> Option<IpAddr> {
     route_source(bound).or_else(|| first_reachable(bound))
 }
 
-/// Returns whether an address is valid on one interface only. The wire format has no field for the interface, and other hosts
-/// have other interfaces.
+/// Returns whether an address is link-local. Such an address cannot be advertised, because it is valid only together
+/// with an interface, and interfaces differ from host to host.
 const fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
@@ -159,9 +163,11 @@ const fn is_reachable(ip: IpAddr) -> bool {
     !ip.is_loopback() && !ip.is_unspecified() && !is_link_local(ip)
 }
 
-/// Returns the address that a node should advertise instead of a guess, given the local address (`source`) of a dialled
-/// stream. `None` if the present address is fine. A node without other live members takes the address that leads to its
-/// seed. Any node replaces an address that this host no longer has.
+/// Returns a better address for a node whose advertised address was guessed, or `None` if the current one is fine.
+///
+/// `source` is the local address of an outgoing connection. A node that is still alone switches to that address,
+/// because it leads to the node's seed. A node with other live members switches only if this host has lost the current
+/// address.
 #[must_use]
 pub fn address_by(source: SocketAddr, node: &Node) -> Option<SocketAddr> {
     let (source, own) = (canonical(source).ip(), node.local().addr);
@@ -174,7 +180,7 @@ pub fn address_by(source: SocketAddr, node: &Node) -> Option<SocketAddr> {
     Some(addr)
 }
 
-/// Returns whether an address belongs to this host: only then can it be bound.
+/// Returns whether an address belongs to this host, by trying to bind it.
 fn is_local_ip(ip: IpAddr) -> bool {
     UdpSocket::bind((ip, 0)).is_ok()
 }

@@ -27,8 +27,9 @@ pub(crate) struct Connection {
     socket: TcpStream,
     pub(crate) token: Token,
     is_connecting: bool,
-    /// Whether the node has written its first message on a dialled connection. Input stays in the socket until then:
-    /// other services, such as SSH, send a banner first.
+    /// Whether the node has written its first message on an outgoing connection. We read nothing before that, because
+    /// the node expects no input yet. Input can arrive early if we have reached another service, such as SSH with its
+    /// banner.
     may_read: bool,
     /// Whether input may be waiting. Readiness is edge-triggered; see `UdpPort`.
     is_readable: bool,
@@ -160,8 +161,8 @@ impl Connection {
     }
 }
 
-/// Makes short writes leave at once. The node batches by itself, and Nagle's algorithm would hold a message back until
-/// the previous one is acknowledged. A socket that refuses the option still works.
+/// Sets `TCP_NODELAY`. The node batches its writes already, and Nagle's algorithm would delay a message until the
+/// previous one is acknowledged. Errors are ignored, because the socket also works without the option.
 fn disable_nagle(socket: &TcpStream) {
     let _ = socket.set_nodelay(true);
 }

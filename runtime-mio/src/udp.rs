@@ -1,5 +1,7 @@
-//! The gossip port. A datagram that finds the socket buffer full is retained and sent first when there is space. Until
-//! then the node is not polled for output, so that no message is composed and lost. The [`SendGuard`] limits that
+//! The UDP socket of a node.
+//!
+//! If the send buffer is full, the datagram is *retained*: we keep it, and send it first when there is space. Until
+//! then the loop takes no output from the node, because further datagrams would be lost. The [`SendGuard`] limits this
 //! wait.
 
 use std::io;
@@ -14,8 +16,8 @@ use crate::socket::{canonical, for_family};
 
 /// Operations of a UDP socket, as a trait so that tests can provide a full socket buffer.
 ///
-/// Each datagram takes a system call. `recvmmsg` and `sendmmsg` save little when dozens wait, and cost more in the
-/// usual case of a single datagram.
+/// We make one system call per datagram. Batching with `recvmmsg` and `sendmmsg` saves little even when dozens of
+/// datagrams are waiting, and is slower in the usual case of a single datagram.
 pub(crate) trait DatagramSocket: SendSocket {
     fn receive(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 }
@@ -47,8 +49,8 @@ pub(crate) struct UdpPort<S> {
     local: SocketAddr,
     guard: SendGuard,
     retained: Option<(SocketAddr, Vec<u8>)>,
-    /// Whether datagrams may be waiting. Readiness is edge-triggered: the system does not report again what was left
-    /// unread.
+    /// Whether datagrams may be waiting. Readiness is edge-triggered, so we must remember this until a read returns
+    /// `WouldBlock`.
     is_readable: bool,
 }
 

@@ -19,7 +19,7 @@ use crate::udp::DatagramSocket;
 const ACCEPTS_MAX: usize = 32;
 /// Maximum number of chunks read from one stream per turn.
 const PIECES_MAX: usize = 8;
-/// First and longest pause after a failure to accept, as in memberlist. It doubles in between.
+/// Minimum and maximum of the exponential backoff after `accept` fails. The values are those of memberlist.
 const ACCEPT_PAUSE: (Duration, Duration) = (Duration::from_millis(5), Duration::from_secs(1));
 
 /// Pause in accepting streams, such as after the system ran out of file descriptors.
@@ -170,7 +170,8 @@ impl<S: DatagramSocket> NodeIo<S> {
         }
     }
 
-    /// Replaces a guessed address by the source address of a stream that this node has dialled.
+    /// Corrects the advertised address, if it was only guessed at the start. The local address of an outgoing
+    /// connection shows through which interface this host reaches other members.
     fn correct_guessed_addr(&mut self, common: &Common, stream: StreamId) {
         let connection = self.connections.get(&stream).filter(|_| self.is_addr_guessed);
         let Some(Ok(source)) = connection.map(|connection| connection.socket().local_addr()) else {
@@ -207,8 +208,8 @@ impl<S: DatagramSocket> NodeIo<S> {
     }
 
     fn handle_stream_input(&mut self, common: &Common, stream: StreamId, input: StreamInput<'_>) {
-        // Errors need no handling: the node has closed the stream in the meantime, or counts malformed bytes and closes
-        // the stream now.
+        // Errors can be ignored. Either the node has already closed the stream, or the bytes were malformed, in which
+        // case the node counts them and closes the stream itself.
         let _ = self.call(common.clock.now(), |node, now| node.handle_stream(now, stream, input));
     }
 }
