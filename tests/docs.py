@@ -38,6 +38,8 @@ WALKS_AT_ONCE = 4
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
     ("README.md", r"^cargo (test --workspace|run (--release )?-p kv-demo -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),
+    ("docs/tutorials/rust.md", r"", "tests/rust_tutorial.py"),
     ("docs/README.md", r"^mdbook build", "tests/book.py"),
     ("docs/how-to/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
     ("docs/how-to/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),

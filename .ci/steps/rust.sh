@@ -41,6 +41,12 @@ step_runtimes() {
     check runtime-tokio/tests/service.sh "$DEBUG_DIR/examples/service"
 }
 
+# The Rust tutorial and the README's section on linking the core work as written.
+step_rust_tutorial() {
+    needs build
+    check tests/rust_tutorial.py "$DEBUG_DIR/kv-demo"
+}
+
 # The page to play with builds.
 step_play() {
     use_checks_directory
