@@ -56,7 +56,6 @@ ELSEWHERE = [
 # Page or section, pattern for its commands, and the reason.
 NOT_RUN = [
     ("README.md", r"^cargo install", "builds the program that all other commands run, a second time"),
-    ("README.md", r"^cargo add", "needs the repository's public address; `.ci/run packages` uses its local one"),
     ("docs/how-to/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
