@@ -38,6 +38,8 @@ WALKS_AT_ONCE = 4
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
     ("README.md", r"^cargo (test --workspace|run (--release )?-p kv-demo -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),
+    ("docs/tutorials/rust.md", r"", "tests/rust_tutorial.py"),
     ("docs/README.md", r"^mdbook build", "tests/book.py"),
     ("docs/how-to/deploying.md", r"^deploy/image.sh|^sudo install --owner 65532", "deploy/test.sh"),
     ("docs/how-to/deploying.md#packages", r"packages.sh|apt install", "deploy/test-package.sh"),
@@ -56,7 +58,6 @@ ELSEWHERE = [
 # Page or section, pattern for its commands, and the reason.
 NOT_RUN = [
     ("README.md", r"^cargo install", "builds the program that all other commands run, a second time"),
-    ("README.md", r"^cargo add", "needs the repository's public address; `.ci/run packages` uses its local one"),
     ("docs/how-to/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
