@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Builds all that users install, for x86-64 and ARM: a .tar.gz, a .deb and a container image with the same static program
-# and its licences, and SHA256SUMS. It needs what build.sh and image.sh need, and dpkg-deb.
+# and its licences, and SHA256SUMS. The first two also have the manual and man pages.
+# It needs what build.sh and image.sh need, and dpkg-deb.
 #
 # usage: packages.sh [--out FOLDER] [--arch amd64|arm64] [--profile PROFILE | --program FILE]
 #
@@ -57,6 +58,18 @@ write_completions() { # PROGRAM
     done
 }
 
+# The pages in man/ are generated from the source and committed, so no program has to run here. Each page also gets a
+# link under the program's other name.
+install_man_pages() { # FOLDER
+    local page name
+    mkdir -p "$1"
+    for page in "$here"/man/*.1; do
+        name=$(basename "$page").gz
+        gzip -9 --no-name <"$page" >"$1/$name"
+        ln -s "$name" "$1/kv-demo${name#rumormill}"
+    done
+}
+
 # Lays out the files as they stand below /usr/local.
 lay_out() { # ARCH PROGRAM FOLDER
     local doc=$3/share/doc/rumormill
@@ -68,6 +81,7 @@ lay_out() { # ARCH PROGRAM FOLDER
     install -D --mode 644 --target-directory "$doc/deploy" "$here"/{alerts.yaml,grafana.json}
     "$here/licenses.py" "$(target_of "$1")" ${given:+--all-features} >"$doc/copyright"
     cp -r "$work/completions/." "$3/share/"
+    install_man_pages "$3/share/man/man1"
 }
 
 is_static() { ! ldd "$1" 2>/dev/null | grep -q ' => '; }

@@ -82,6 +82,13 @@ for name in kv-demo rumormill; do
     shows "^Usage: $name " 1 "$name" --help
     . "/usr/share/bash-completion/completions/$name"
     complete -p "$name"
+    # Every command has a man page, except those of the experiment, which the help lists last.
+    shows '^\.SH COMMANDS' 1 zcat "/usr/share/man/man1/$name.1.gz"
+    commands=$("$name" --help | sed -n '/^Measure:/q; s/^  \([a-z][a-z-]*\) .*/\1/p')
+    [ "$commands" ]
+    for command in $commands; do
+        shows "^rumormill $command\b" 1 sh -c "zcat /usr/share/man/man1/$name-$command.1.gz | grep -A 2 '^.SH SYNOPSIS'"
+    done
 done
 for pid in $(jobs -p); do
     kill "$pid"

@@ -366,6 +366,17 @@ def access(m):
 
 
 @walk
+def configuration(m):
+    page = "docs/how-to/configuration.md"
+    Path("cluster.toml").write_text(re.search(r"```toml\n(.*?)```", (ROOT / page).read_text(), re.S)[1])
+    shows = {"kv-demo node": "listen", "kv-demo cell": "the server runs"}
+    m.type("how-to/configuration.md#write-one-file-for-all-machines", shows=shows)
+    m.run("kv-demo members", r"node1 .* alive .*server1 .* alive")
+    printed = read_sample(page, "--name server1 --check").replace("/etc/kv-demo", os.getcwd())
+    m.type("how-to/configuration.md#check-the-settings-before-you-start", shows={"--check": re.escape(printed)})
+
+
+@walk
 def serf(m):
     m.type("how-to/interop.md#with-serf", shows={"agent": "agent running", "serf members": r"ours +\S+ +alive"})
 

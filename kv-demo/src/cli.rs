@@ -15,11 +15,14 @@ mod lock;
 mod node;
 mod node_addr;
 mod operate;
+#[cfg(all(test, feature = "lab"))]
+mod reference;
 mod server;
 mod services;
 mod tls;
 mod top;
 pub(crate) mod values;
+mod variables;
 mod wan;
 mod watch;
 
@@ -40,7 +43,6 @@ pub(crate) use cell::CellArgs;
 pub(crate) use chat::ChatArgs;
 use completion::CompletionArgs;
 use environment::ReadError;
-pub(crate) use environment::unknown_variables;
 pub(crate) use import::ImportArgs;
 use kv::KvArgs;
 pub(crate) use leader::LeaderArgs;
@@ -51,13 +53,13 @@ pub(crate) use operate::{ForgetArgs, JoinArgs, KeysArgs, LeaveArgs};
 pub(crate) use services::{RunArgs, ServiceArgs, ServicesArgs};
 pub(crate) use top::TopArgs;
 use values::{Listed, unlisted};
+pub(crate) use variables::variable_warnings;
 pub(crate) use watch::WatchArgs;
 
 /// Default address of a node's HTTP API.
 const HTTP_DEFAULT: &str = "127.0.0.1:30500";
 
-/// Cluster membership by gossip, a key-value store, service discovery, locks and leader election, for clients
-/// of Consul and Redis; with experiments that measure gossip.
+/// Gossip membership, key-value stores, service discovery and locks.
 #[derive(Debug, Parser)]
 #[command(version, max_term_width = 100)]
 pub(crate) struct Cli {
@@ -70,19 +72,19 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a node of the store.
+    /// Run a node: gossip, a key-value store and service discovery.
     #[command(long_about = help::NODE)]
     Node(Box<NodeArgs>),
     /// Read, write, list and watch keys at a node or a cell.
     #[command(long_about = help::KV)]
     Kv(KvArgs),
-    /// List the members that a running node knows.
+    /// List the members of the cluster and their states.
     #[command(long_about = help::MEMBERS)]
     Members(MembersArgs),
-    /// Show the leader, for how long it has led, and whether a majority agreed.
+    /// Show the leader among the nodes, and whether a majority agreed.
     #[command(long_about = help::LEADER)]
     Leader(LeaderArgs),
-    /// Print membership changes seen by a running node, and run a command for them.
+    /// Print membership changes, and run a command for each change.
     #[command(long_about = help::WATCH)]
     Watch(WatchArgs),
     /// Estimate the round-trip time between two members.
@@ -90,7 +92,7 @@ pub(crate) enum Command {
     /// No probe is sent: nodes and Serf's agents share network coordinates, derived from their
     /// regular probes. `serf rtt` asks an agent for the same estimate.
     Rtt(RttArgs),
-    /// Watch a running node: members, keys, and how fast writes reach all members.
+    /// Show a live view of a node's members, keys and write latency.
     ///
     /// Redrawn every second; q or Ctrl-C quits. Into a pipe or a file it prints once. A browser shows the
     /// same at the node's HTTP address.
@@ -106,28 +108,28 @@ pub(crate) enum Command {
     /// one member answered. Addresses that do not answer are not retried; use `kv-demo node --join` for that.
     /// Sends the request to the node on this host unless --http is given.
     Join(JoinArgs),
-    /// Make a running node forget a member that has failed or left for good.
+    /// Make a node forget a member that has failed or left for good.
     ///
     /// The member's name can be reused at once, and the node no longer tries to reach the member. Each node
     /// has its own list.
     Forget(ForgetArgs),
-    /// Make a running node leave the cluster and stop, and wait for both.
+    /// Make a node leave the cluster, and wait until it has stopped.
     ///
     /// The other members see it leave, not fail. Ctrl-C at the node does the same.
     Leave(LeaveArgs),
-    /// List and change the encryption keys of a running node.
+    /// List and change the encryption keys of a running member.
     #[command(long_about = help::KEYS)]
     Keys(KeysArgs),
-    /// Run a server of a cell (a Raft cluster for locks and a small store), or operate a cell.
+    /// Run or operate a cell: a Raft cluster for locks and a small store.
     #[command(long_about = help::CELL)]
     Cell(Box<CellArgs>),
     /// Run a command while holding a lock of a cell.
     #[command(long_about = help::LOCK)]
     Lock(LockArgs),
-    /// Import all keys of a running Redis, Valkey or KeyDB, and follow its changes until clients switch over.
+    /// Import a running Redis, Valkey or KeyDB, and follow its changes.
     #[command(long_about = help::IMPORT)]
     Import(ImportArgs),
-    /// List the services of the cluster, or the instances of one service.
+    /// List the cluster's services, or the instances of one service.
     #[command(long_about = help::SERVICES)]
     Services(ServicesArgs),
     /// Register or deregister a service at a running node.
@@ -136,15 +138,14 @@ pub(crate) enum Command {
     /// Run a command and register it as a service while it runs.
     #[command(long_about = help::RUN)]
     Run(Box<RunArgs>),
-    /// Chat with the members of a group: each line of standard input goes to all, in a choice of orders.
+    /// Send lines of text to the members of a group, in a chosen order.
     #[command(long_about = help::CHAT)]
     Chat(Box<ChatArgs>),
-    /// Create a named token with rules, for `--access-file` of nodes and cells.
+    /// Create a named token with access rules.
     #[command(long_about = help::TOKEN)]
     Token(TokenArgs),
-    /// Generate a key of 32 bytes in base64, for `kv-demo node --encrypt-key-file`.
-    ///
-    /// Serf and Consul accept it, too. Keep it secret: (umask 077; kv-demo keygen > keys)
+    /// Generate a key for gossip encryption.
+    #[command(long_about = help::KEYGEN)]
     Keygen,
     /// Print a script with which a shell completes commands and flags.
     #[command(long_about = help::COMPLETION)]
@@ -218,7 +219,7 @@ impl Cli {
         });
         let read = |shown: fn(OsString) -> OsString| {
             let arguments = std::env::args_os().map(shown).collect();
-            environment::read(arguments, |name| std::env::var_os(name).map(shown))
+            environment::read(arguments, |name| program::variable(name).map(shown))
         };
         let error = match read(|text| text) {
             Ok(cli) => return Ok(cli),

@@ -20,7 +20,7 @@ use kv_demo::node;
 use kv_demo::signals;
 use kv_demo::terminal::{escape, tell};
 
-use cli::{Cli, Command, DoctorArgs, MembersArgs, RttArgs, SetupError};
+use cli::{Cli, Command, DoctorArgs, MembersArgs, RttArgs, SetupError, variable_warnings};
 
 /// Each write allocates and frees memory, for which mimalloc is faster than glibc, and much faster than musl.
 #[global_allocator]
@@ -79,7 +79,7 @@ fn read_command() -> Result<Command, Box<dyn Error>> {
     let Cli { command, client } = Cli::read()?;
     let handled = match &command {
         Command::Node(args) if !args.check => signals::defer_until_handled(),
-        Command::Cell(args) if args.is_server() => signals::defer_until_handled(),
+        Command::Cell(args) if args.is_server() && !args.check => signals::defer_until_handled(),
         Command::Lock(args) if !args.is_helper() => signals::exit_until_handled(),
         Command::Chat(_) | Command::Import(_) | Command::Top(_) => signals::exit_until_handled(),
         _ => {
@@ -128,7 +128,7 @@ fn is_broken_pipe(error: &(dyn Error + 'static)) -> bool {
 }
 
 fn run_node(args: cli::NodeArgs) -> Outcome {
-    let (is_check, storage, given) = (args.check, args.storage(), args.given.clone());
+    let (is_check, storage, given) = (args.check, args.storage(), args.given_as_table());
     #[cfg(feature = "lab")]
     let trace = args.trace.clone();
     let (mut extra, access) = (args.extra_settings(), args.access());
@@ -138,9 +138,7 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     extra.cell_tls = cell_tls.open(&http_tls)?;
     if is_check {
         let has_access_file = access.check()?.has_rules();
-        let text = cli::check_node(&setup, &storage, &given, has_access_file)?;
-        unknown_variables().iter().for_each(|warning| tell(format!("kv-demo: {warning}")));
-        return Ok(io::stdout().lock().write_all(text.as_bytes())?);
+        return print_check(&cli::check_node(&setup, &storage, &given, has_access_file)?);
     }
     #[cfg(feature = "lab")]
     let observer = trace.observer(setup.settings.mode)?;
@@ -153,16 +151,17 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     Ok(ended?)
 }
 
+/// Prints the result of `--check`.
+fn print_check(text: &str) -> Outcome {
+    variable_warnings().iter().for_each(|warning| tell(format!("kv-demo: {warning}")));
+    Ok(io::stdout().lock().write_all(text.as_bytes())?)
+}
+
 /// Starts the log of a server.
 fn start_log(options: &ServerOptions) {
     log::init(options.log, LogLevel::Info, options.log_format);
     log::stop_with_reader();
-    unknown_variables().iter().for_each(|warning| tracing::warn!("{}", escape(warning)));
-}
-
-fn unknown_variables() -> Vec<String> {
-    let names = std::env::vars_os().map(|(name, _)| name.to_string_lossy().into_owned());
-    cli::unknown_variables(&names.collect::<Vec<_>>())
+    variable_warnings().iter().for_each(|warning| tracing::warn!("{}", escape(warning)));
 }
 
 fn run_cell(args: &cli::CellArgs) -> Outcome {
@@ -172,6 +171,9 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
     let Some((setup, mut extra)) = args.setup()? else {
         return args.operate(&mut Renaming(io::stdout().lock()));
     };
+    if args.check {
+        return print_check(&args.check_server(&setup)?);
+    }
     start_log(&extra.server);
     disable_huge_pages();
     extra.http_tls = args.tls().open()?;

@@ -37,26 +37,31 @@ const HTTP_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST)
 pub(crate) struct CellArgs {
     #[command(subcommand)]
     command: Option<CellCommand>,
-    /// Read the server from a file: NAME.toml with the names of flags as keys, or ChubbyGo's server_config.json
+    /// Configuration file in TOML, whose keys are the names of the flags. A server also reads ChubbyGo's
+    /// server_config.json
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// Name of this server in the cluster [default: its advertised address]
+    /// Name of this member, which must be unique in the cluster. The name also selects the member's own table in the
+    /// file of --config [default: the advertised address]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Found a new cell with this number of servers, all started with the same number: 3 or 5. Without it, or
-    /// if there is a cell already, the server joins that cell
+    /// Validate the settings, print them as a configuration file, and exit
+    #[arg(long)]
+    pub(crate) check: bool,
+    /// Number of servers that found a new cell, usually 3 or 5. Start all of them with the same number. Without this
+    /// flag, or if the cluster already has a cell, the server joins the existing cell
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u8).range(1..=9))]
     expect: Option<u8>,
-    /// Directory for all data of the server
+    /// Directory for the member's data. A server requires a data directory
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// When writes are synced to disk, relative to their acknowledgement [default: always]
+    /// When a write is synced to disk [default: always]
     #[arg(long, value_parser = fsync())]
     fsync: Option<Fsync>,
     #[command(flatten)]
-    server: ServerArgs,
-    /// Address to listen on for other servers of the cell, TCP [default: the port of --bind + 1000, or any free port
-    /// if that is taken]
+    pub(super) server: ServerArgs,
+    /// Address to listen on for Raft traffic from the other servers, TCP [default: the port of --bind + 1000, or any
+    /// free port if that is taken]
     #[arg(long, value_name = "IP:PORT", value_parser = values::http_bind)]
     peers: Option<SocketAddr>,
     /// Address of the HTTP API [default: 127.0.0.1:8500]
@@ -72,8 +77,8 @@ pub(crate) struct CellArgs {
     /// of a Sentinel [default: none]
     #[arg(long, value_name = "IP:PORT", requires = "resp")]
     resp_sentinel: Option<SocketAddr>,
-    /// Defaults for the timing of gossip
-    #[arg(long, default_value = "lan")]
+    /// Set of defaults for the timing and the limits of gossip
+    #[arg(long, visible_alias = "preset", default_value = "lan")]
     profile: Preset,
     #[command(flatten)]
     wan: WanArgs,
@@ -241,7 +246,7 @@ pub(super) fn client(addrs: &[SeedAddr]) -> Client {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CellFlagsError {
     #[error(
-        "name a folder for the server with --data-dir; `kv-demo cell --help` shows how to begin"
+        "a server needs a directory for its data: set --data-dir, or data_dir in the file; `kv-demo cell -h` shows an example"
     )]
     NoFolder,
     #[error(transparent)]
@@ -259,6 +264,39 @@ impl CellArgs {
         extra.server = self.server.options.clone();
         (extra.session_ttl_min, extra.resp_sentinel) = (self.session_ttl_min, self.resp_sentinel);
         extra
+    }
+
+    /// Returns the file's gossip settings that have no flag. The remaining overrides are for experiments with nodes.
+    fn overrides(&self) -> Overrides {
+        let Overrides { packet_size_max, probe_interval_ms, push_pull_interval_ms, .. } =
+            self.server.file.as_ref().map(|file| file.overrides).unwrap_or_default();
+        Overrides {
+            packet_size_max,
+            probe_interval_ms,
+            push_pull_interval_ms,
+            ..Overrides::default()
+        }
+    }
+
+    /// Validates the settings as far as that is possible without starting the server, and formats them as a file.
+    pub(crate) fn check_server(&self, setup: &CellSetup) -> Result<String, Box<dyn Error>> {
+        setup.settings.params()?;
+        setup.http_token.read_token().map_err(|error| format!("--http-token-file: {error}"))?;
+        setup.resp_password.read().map_err(|error| format!("--resp-password-file: {error}"))?;
+        self.tls().open()?;
+        self.access().check()?;
+        let hints =
+            setup.hints.iter().map(|hint| format!("# {}\n", kv_demo::terminal::escape(hint)));
+        let mut text = hints.collect::<String>() + &self.server.given_as_table();
+        let tuning = self.overrides();
+        for (key, value) in [
+            ("packet_size_max", tuning.packet_size_max),
+            ("probe_interval_ms", tuning.probe_interval_ms),
+            ("push_pull_interval_ms", tuning.push_pull_interval_ms),
+        ] {
+            text.extend(value.map(|value| format!("{key} = {value}\n")));
+        }
+        Ok(text)
     }
 
     /// Returns the flags for named tokens and the audit log.
@@ -302,16 +340,18 @@ impl CellArgs {
             return Ok(None);
         }
         self.server.check_token()?;
-        let file = self.config.as_deref().filter(|path| !config::is_toml(path));
+        let file = self.config.as_deref().filter(|_| self.server.file.is_none());
         let file = file.map(chubbygo::server).transpose()?;
         let file = file.as_ref();
         let data_dir = self.data_dir.clone().or_else(|| file.map(|file| file.data_dir.clone()));
         let data_dir = data_dir.ok_or(CellFlagsError::NoFolder)?;
-        let (wire, key_file, hints) = self.wire.clone().grant()?;
+        let (wire, key_file, mut hints) = self.wire.clone().grant()?;
+        hints.extend(self.server.file.iter().flat_map(|file| file.warnings.clone()));
         let settings = Settings {
             tags: self.server.tags(),
+            own: self.server.own.clone(),
             wire,
-            ..Settings::new(self.profile, Mode::Matching, Overrides::default())
+            ..Settings::new(self.profile, Mode::Matching, self.overrides())
         };
         let setup = CellSetup {
             name: self.name.clone(),
@@ -334,7 +374,7 @@ impl CellArgs {
             },
             datacenter: self.wan.datacenter.clone(),
             wan: self.wan.setup(),
-            resolver: Resolver::new(None),
+            resolver: Resolver::new(self.server.dns_server),
             settings,
             hints,
             data_dir,

@@ -4,30 +4,39 @@
 //! Both are converted to flags here, so that one parser checks all three. Clap does not read the variables: it
 //! would accept empty ones, which templates and service managers leave where no value is intended, and would
 //! name the flag instead of the variable in errors.
+//!
+//! This module spells all variables with `KV_DEMO_`. [`program::variable`] also finds them with `RUMORMILL_`.
 
 use std::error::Error as _;
 use std::ffi::{OsStr, OsString};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error, FromArgMatches as _, ValueHint};
-use kv_demo::config::names::nearest;
+use kv_demo::config::program::{self, VARIABLE_PREFIX};
 use kv_demo::config::text_file::{expand_home, unquoted};
 use kv_demo::config::{
-    self, ConfigError, FileFlag, HTTP_TOKEN, NodeFile, Place, Problem, RESP_PASSWORD, read_switch,
+    self, ConfigError, FileFlag, MemberFile, MemberKind, MemberQuery, Place, Problem, read_switch,
 };
 
-use super::client::{self, ADDR, ClientSettings};
-use super::{Cli, help, import};
+use super::client::{ADDR, ClientSettings};
+use super::help::{self, brief, groups};
+use super::{Cli, Command as CliCommand};
 
-/// Beginning of the names of all variables.
-const PREFIX: &str = "KV_DEMO_";
 /// Commands that run a server.
-const SERVERS: [&str; 2] = ["node", "cell"];
+pub(super) const SERVERS: [&str; 2] = ["node", "cell"];
 /// Flags that select the file and its section, so that they cannot stand in it.
-const SELECTORS: [&str; 2] = ["config", "name"];
+pub(super) const SELECTORS: [&str; 2] = ["config", "name"];
+/// Keys of `[defaults]` that one kind of member skips unless another setting is on: the kind, the key, and the other
+/// setting. For example, `expect = 3` is meant for the servers, unless the nodes hold an election.
+const MEANT_FOR_OTHERS: [(MemberKind, &str, &str); 4] = [
+    (MemberKind::Node, "expect", "election"),
+    (MemberKind::Node, "maxmemory", "cache"),
+    (MemberKind::Node, "maxmemory-policy", "cache"),
+    (MemberKind::Server, "resp-password-file", "resp"),
+];
 
 /// Reason why a command cannot run.
 #[derive(Debug, thiserror::Error)]
@@ -59,6 +68,9 @@ pub(crate) fn read(
         Err(error) if error.kind() == ErrorKind::MissingRequiredArgument => {
             (parser.clone().ignore_errors(true).try_get_matches_from(&arguments)?, Some(error))
         }
+        Err(error) if brief::is_requested(&error, &arguments) => {
+            return Err(brief::replace(error, &arguments).into());
+        }
         Err(error) if error.kind() == ErrorKind::DisplayHelp => {
             return Err(documented()
                 .try_get_matches_from(&arguments)
@@ -81,25 +93,35 @@ pub(crate) fn read(
         let cli = missing.map_or_else(|| Cli::from_arg_matches(&given), Err)?;
         return Ok(Cli { client: ClientSettings::read(&parser, &given, &variable), ..cli });
     };
-    let (flags, file) = missing_flags(server, given, variable)?;
+    let select = |long: &str| {
+        let flag = given.get_raw(long).filter(|_| is_on_command_line(given, long));
+        let flag = flag.and_then(|mut values| values.next()).map(OsStr::to_owned);
+        flag.or_else(|| variable(&variable_name(long)))
+    };
+    let file = load_file(&parser, server, select)?;
+    let flags = missing_flags(server, given, variable, file.as_ref().map_or(&[], |it| &it.keys))?;
     // The flags go right after the subcommand, because a `--` may follow later.
     arguments.splice(2..2, flags);
     let all = parser.clone().try_get_matches_from(&arguments)?;
     let mut cli = Cli::from_arg_matches(&all)?;
-    if let (super::Command::Node(node), Some((_, all))) = (&mut cli.command, all.subcommand()) {
-        (node.file, node.given) = (file, as_keys(server, all));
-    }
+    let args = match &mut cli.command {
+        CliCommand::Node(node) => &mut node.server,
+        CliCommand::Cell(cell) => &mut cell.server,
+        _ => return Ok(cli),
+    };
+    args.file = file;
+    args.given = all.subcommand().map(|(_, all)| as_keys(server, all)).unwrap_or_default();
     Ok(cli)
 }
 
 /// Flags of a server that are settings, each with its long name.
-fn settings(server: &Command) -> impl Iterator<Item = (&Arg, &str)> {
+pub(super) fn settings(server: &Command) -> impl Iterator<Item = (&Arg, &str)> {
     let flags = server.get_arguments().filter_map(|flag| Some((flag, flag.get_long()?)));
     flags.filter(|(flag, long)| !flag.is_hide_set() && !["check", "help"].contains(long))
 }
 
-fn variable_name(long: &str) -> String {
-    format!("{PREFIX}{}", long.replace('-', "_").to_uppercase())
+pub(super) fn variable_name(long: &str) -> String {
+    format!("{VARIABLE_PREFIX}{}", long.replace('-', "_").to_uppercase())
 }
 
 /// Changes the flags of the commands that run a server, and `--http` of those that ask one.
@@ -126,16 +148,20 @@ fn parser(addr: Option<&'static str>) -> Command {
     in_any_case(change_flags(help::command(), |flag| flag.env(Resettable::Reset), &with_addr))
 }
 
-/// The command line for `--help`, which names the variables without their values.
-fn documented() -> Command {
-    let named = |flag: Arg| match flag.get_long() {
-        None | Some("check") => flag,
-        Some(long) => {
-            let name: &str = variable_name(long).leak();
-            flag.env(name).hide_env_values(true)
-        }
+/// The command line for `--help`, which groups the flags of servers and names the variables without their values.
+pub(super) fn documented() -> Command {
+    let with_variable = |flag: Arg, name: &str| {
+        let name: &str = program::variable_name(name).into_owned().leak();
+        flag.env(name).hide_env_values(true)
     };
-    change_flags(help::command(), named, &|flag| flag.env(ADDR).hide_env_values(true))
+    let named = |flag: Arg| match flag.get_long().map(variable_name) {
+        Some(name) if flag.get_long() != Some("check") => with_variable(flag, &name),
+        _ => flag,
+    };
+    let all = change_flags(help::command(), named, &|flag| with_variable(flag, ADDR));
+    all.mut_subcommands(|command| {
+        if SERVERS.contains(&command.get_name()) { groups::group_flags(command) } else { command }
+    })
 }
 
 /// Accepts choices in any letter case, such as `Always` for `always`.
@@ -147,29 +173,44 @@ fn in_any_case(command: Command) -> Command {
     command.mut_args(lenient).mut_subcommands(in_any_case)
 }
 
-/// Converts variables and keys of the file to the flags that the command line lacks. Also returns what the
-/// file of a node says in keys of its own.
+/// Reads the settings of a server from the file that `--config` names.
+fn load_file(
+    all: &Command,
+    server: &Command,
+    select: impl Fn(&str) -> Option<OsString>,
+) -> Result<Option<MemberFile>, ConfigError> {
+    let Some(path) = select("config") else { return Ok(None) };
+    let (kind, other) = match server.get_name() {
+        "node" => (MemberKind::Node, "cell"),
+        _ => (MemberKind::Server, "node"),
+    };
+    let [flags, other_flags] = [Some(server), all.find_subcommand(other)].map(|command| {
+        let longs = command.into_iter().flat_map(settings).map(|(_, long)| long);
+        longs.filter(|long| !SELECTORS.contains(long)).collect::<Vec<_>>()
+    });
+    let name = select("name").map(|name| name.to_string_lossy().into_owned());
+    let query = MemberQuery::new(kind, name.as_deref(), &flags, &other_flags);
+    let Some(mut file) = config::load_member(path.as_ref(), &query)? else { return Ok(None) };
+    for (_, key, needed) in MEANT_FOR_OTHERS.into_iter().filter(|(reader, ..)| *reader == kind) {
+        let is_on = |text: &str| !text.is_empty() && read_switch(text) != Some(false);
+        let in_file = file.keys.iter().find(|key| key.flag == needed);
+        let value = select(needed).map(|value| value.to_string_lossy().into_owned());
+        let value = value.or_else(|| in_file?.values.first().cloned());
+        if file.shared_flags.iter().any(|flag| flag == key) && !value.as_deref().is_some_and(is_on)
+        {
+            file.keys.retain(|other| other.flag != key);
+        }
+    }
+    Ok(Some(file))
+}
+
+/// Converts variables and keys of the file to the flags that the command line lacks.
 fn missing_flags(
     server: &Command,
     given: &ArgMatches,
     variable: impl Fn(&str) -> Option<OsString>,
-) -> Result<(Vec<OsString>, Option<NodeFile>), ReadError> {
-    let select = |long: &str| {
-        let flag = given.get_raw(long).and_then(|mut values| values.next());
-        flag.map(OsStr::to_owned).or_else(|| variable(&variable_name(long)))
-    };
-    let longs = settings(server).map(|(_, long)| long).filter(|long| !SELECTORS.contains(long));
-    let longs: Vec<&str> = longs.collect();
-    let (file, keys) = match (select("config").map(PathBuf::from), select("name")) {
-        (Some(path), Some(name)) if server.get_name() == "node" => {
-            let (file, keys) = config::load_with_flags(&path, &name.to_string_lossy(), &longs)?;
-            (Some(file), keys)
-        }
-        (Some(path), name) if server.get_name() == "cell" && config::is_toml(&path) => {
-            (None, config::load_flags(&path, name.as_deref().and_then(OsStr::to_str), &longs)?)
-        }
-        _ => (None, Vec::new()),
-    };
+    keys: &[FileFlag],
+) -> Result<Vec<OsString>, ReadError> {
     let mut flags = Vec::new();
     for (flag, long) in settings(server).filter(|(flag, _)| !is_given(given, flag)) {
         let name = variable_name(long);
@@ -180,11 +221,15 @@ fn missing_flags(
             flags.extend(key_to_flags(server, flag, key)?);
         }
     }
-    Ok((flags, file))
+    Ok(flags)
 }
 
 fn is_given(given: &ArgMatches, flag: &Arg) -> bool {
-    given.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine)
+    is_on_command_line(given, flag.get_id().as_str())
+}
+
+fn is_on_command_line(given: &ArgMatches, id: &str) -> bool {
+    given.value_source(id) == Some(ValueSource::CommandLine)
 }
 
 fn is_path(flag: &Arg) -> bool {
@@ -255,14 +300,16 @@ fn as_keys(server: &Command, all: &ArgMatches) -> Vec<FileFlag> {
             path.as_deref().map_or(value, Path::as_os_str).to_string_lossy().into_owned()
         };
         let values = all.get_raw(id)?.map(text).collect();
-        let is_key = is_given(all, flag) && !SELECTORS.contains(&long) && !config::has_own_key(id);
+        // A node prints some settings itself, with their defaults.
+        let is_printed = server.get_name() == "node" && config::has_own_key(id);
+        let is_key = is_given(all, flag) && !SELECTORS.contains(&long) && !is_printed;
         is_key.then(|| FileFlag { flag: long.to_owned(), values, place: Place::default() })
     };
     settings(server).filter_map(key).collect()
 }
 
 fn blame_variable(mut error: Error, name: &str) -> Error {
-    let name = format!("{name} in the environment");
+    let name = format!("{} in the environment", program::variable_name(name));
     error.insert(ContextKind::InvalidArg, ContextValue::String(name));
     error
 }
@@ -274,33 +321,6 @@ fn trimmed(value: OsString) -> OsString {
         Some(text) => unquoted(text).into(),
         None => value,
     }
-}
-
-/// Returns a warning for each variable in `names` that begins as ours do, and that no command reads.
-pub(crate) fn unknown_variables(names: &[String]) -> Vec<String> {
-    let all = help::command();
-    let servers = SERVERS.iter().filter_map(|name| all.find_subcommand(name));
-    let mut known: Vec<_> = servers.flat_map(settings).map(|(_, it)| variable_name(it)).collect();
-    known.extend([ADDR, HTTP_TOKEN, RESP_PASSWORD, import::PASSWORD].map(str::to_owned));
-    known.extend(client::FLAGS.map(|flag| flag.variable.to_owned()));
-    // Kubernetes sets NAME_SERVICE_HOST, NAME_PORT and others for each service, such as kv-demo.
-    let services = || names.iter().filter_map(|name| name.strip_suffix("SERVICE_HOST"));
-    let is_of_service = |name: &str| {
-        let mut rests = services().filter_map(|service| name.strip_prefix(service));
-        rests.any(|rest| rest.starts_with("PORT") || rest.starts_with("SERVICE_"))
-    };
-    let warn = |name: &String| {
-        let plain = name.to_uppercase().replace('-', "_");
-        let rest = plain.strip_prefix(PREFIX)?;
-        let near = nearest(rest, known.iter().map(|name| &name[PREFIX.len()..]));
-        let fix = near.map_or_else(
-            || "`kv-demo node --help` names the variables".to_owned(),
-            |near| format!("did you mean {PREFIX}{near}?"),
-        );
-        Some(format!("the variable {name} is unknown and ignored: {fix}"))
-    };
-    let unknown = names.iter().filter(|name| !known.contains(name) && !is_of_service(name));
-    unknown.filter_map(warn).collect()
 }
 
 #[cfg(test)]

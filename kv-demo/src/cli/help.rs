@@ -1,5 +1,8 @@
 //! Texts of `--help`: the list of commands in groups, and long descriptions. Paragraphs may be wrapped at any
-//! width; examples have short lines.
+//! width; examples have short lines. [`brief`] shows the first example of a description in `-h`.
+
+pub(super) mod brief;
+pub(super) mod groups;
 
 use std::fmt::Write as _;
 
@@ -11,9 +14,9 @@ use kv_demo::table;
 use super::{Cli, client};
 
 /// Headings of `--help` with their commands. A test checks that each command is listed.
-const GROUPS: [(&str, &[&str]); 4] = [
+pub(super) const GROUPS: [(&str, &[&str]); 4] = [
     ("Run", &["node", "cell", "run", "lock", "chat"]),
-    ("Ask", &["kv", "members", "services", "leader", "rtt", "watch", "top", "doctor"]),
+    ("Query", &["kv", "members", "services", "leader", "rtt", "watch", "top", "doctor"]),
     (
         "Operate",
         &["service", "join", "leave", "forget", "keys", "keygen", "token", "import", "completion"],
@@ -24,12 +27,12 @@ const GROUPS: [(&str, &[&str]); 4] = [
 /// Returns the command line with its help, under the name by which the program was started.
 pub(super) fn command() -> Command {
     let all = renamed(client::add_flags(Cli::command()).name(program::name()));
-    let header = *all.get_styles().get_header();
     let template = format!(
-        "{{about}}\n\n{{usage-heading}} {{usage}}\n{}\n{header}Options:{header:#}\n{{options}}\n\n\
-         `{} COMMAND --help` explains a command, with examples.\n",
+        "{{about}}\n\n{{usage-heading}} {{usage}}\n{}\n\
+         `{name} COMMAND -h` shows the common flags, and --help shows all of them.\n\
+         `{name} node -h` shows how to start a cluster. --version prints the version.\n",
         list_commands(&all, table::width()),
-        program::name()
+        name = program::name()
     );
     all.help_template(template)
 }
@@ -79,16 +82,17 @@ Read, write, list and watch keys at a node or a cell.
   kv-demo kv put config/color green
   kv-demo kv get config/color
   kv-demo kv list config/
-  kv-demo kv watch config/color --http 127.0.0.1:8500
+  kv-demo kv get config/db --store cell
 
-Nodes and cells have separate stores, and --http chooses between them. That of the nodes is eventually consistent: \
-the last write wins. That of a cell is linearizable.";
+Nodes and cells have separate stores. The nodes' store is eventually consistent: the last write wins. The cell's store \
+is linearizable. Without --store, the command uses the store of the server that answers at --http. If a key is missing \
+in that store but exists in another, the command says so on standard error.";
 
 /// `kv-demo token`.
 pub(super) const TOKEN: &str = "\
 Create a named token with rules, for `--access-file` of nodes and cells.
 
-The command asks no server. It prints an entry with the token's hash, which you append to the access file:
+The command contacts no server. It prints an entry with the token's hash, which you append to the access file:
 
   kv-demo token create billing --write-keys billing/ \\
     --token-file billing.token >> access.toml
@@ -102,17 +106,27 @@ not grant is denied. To revoke a token, delete its entry.";
 pub(super) const COMPLETION: &str = "\
 Print a script with which a shell completes commands and flags.
 
-Put its line into the file that the shell reads at its start:
+Add the line for your shell to the shell's startup file:
 
   source <(kv-demo completion bash)   # ~/.bashrc
   source <(kv-demo completion zsh)    # ~/.zshrc, after compinit
   kv-demo completion fish | source    # ~/.config/fish/config.fish";
 
+/// `kv-demo keygen`.
+pub(super) const KEYGEN: &str = "\
+Generate a key for gossip encryption.
+
+The key has 32 random bytes and is printed in base64. Serf and Consul accept it, too. Write the key to a file that \
+only you can read, and give the same file to every node and server:
+
+  (umask 077; kv-demo keygen > keys)
+  kv-demo node --encrypt-key-file keys";
+
 /// `kv-demo node`.
 pub(super) const NODE: &str = "\
-Run a node of the store.
+Run a node: gossip, a key-value store and service discovery.
 
-Three terminals make a cluster:
+These commands start a cluster of three nodes on one machine. Run each in a terminal of its own:
 
   kv-demo node --bind 127.0.0.1:30001 --http 127.0.0.1:30501
   kv-demo node --bind 127.0.0.1:30002 \\
@@ -120,22 +134,23 @@ Three terminals make a cluster:
   kv-demo node --bind 127.0.0.1:30003 \\
     --http 127.0.0.1:30503 --join 127.0.0.1:30001
 
-A fourth terminal uses the store. A value needs a moment to reach the other nodes:
+Use the store from a fourth terminal. A value needs a moment to reach the other nodes:
 
   curl 'http://127.0.0.1:30501/add?key=color&val=green'
   sleep 1; curl 'http://127.0.0.1:30503/get?key=color'
   kv-demo members --watch --http 127.0.0.1:30501
 
-Each flag is also a variable and a key of the file: --data-dir is KV_DEMO_DATA_DIR and data_dir. Flags override \
-variables, and variables override the file.
+Each flag is also a variable and a key of the configuration file. For example, --data-dir is KV_DEMO_DATA_DIR and \
+data_dir. Flags override variables, and variables override the file. `kv-demo node -h` shows a file that serves all \
+nodes and servers.
 
-SIGINT (Ctrl-C) and SIGTERM make the node leave the cluster and stop; a second signal stops it at once. In scripts, \
-send SIGTERM: background jobs ignore SIGINT. The node also leaves when nobody reads its log any more, as in `2>&1 | \
-head`. --log debug logs more, --log warn less.";
+SIGINT (Ctrl-C) and SIGTERM make the node leave the cluster and stop. A second signal stops the node at once. In \
+scripts, send SIGTERM, because background jobs ignore SIGINT. The node also leaves when the reader of its log closes \
+the pipe, as in `2>&1 | head`.";
 
 /// `kv-demo members`.
 pub(super) const MEMBERS: &str = "\
-List the members that a running node knows.
+List the members of the cluster and their states.
 
 A member is alive, suspect (it has some seconds to refute the suspicion), dead or left. Some columns appear only if a \
 member has an unusual value.
@@ -157,10 +172,10 @@ a time, and its epoch is a fencing token. This needs nodes started with --electi
 
 /// `kv-demo cell`.
 pub(super) const CELL: &str = "\
-Run a server of a cell (a Raft cluster for locks and a small store), or operate a cell.
+Run or operate a cell: a Raft cluster for locks and a small store.
 
 A cell stores sessions, locks and small values on several servers, and works as long as a majority of them runs. \
-Three terminals make one:
+These commands start a cell on one machine. Run each in a terminal of its own:
 
   kv-demo cell --name a --expect 3 --data-dir a \\
     --bind 127.0.0.1:7201 --http 127.0.0.1:8501 --join 127.0.0.1:7201
@@ -169,20 +184,23 @@ Three terminals make one:
   kv-demo cell --name c --expect 3 --data-dir c \\
     --bind 127.0.0.1:7203 --http 127.0.0.1:8503 --join 127.0.0.1:7201
 
-A fourth terminal uses it, and so can clients of Consul's HTTP API:
+Use the cell from a fourth terminal, with these commands or with any client of Consul's HTTP API:
 
   kv-demo cell status --http 127.0.0.1:8501
   kv-demo lock --http 127.0.0.1:8501 jobs/backup -- sleep 10
   curl -X PUT -d green http://127.0.0.1:8502/v1/kv/color
 
 Servers of several datacentres, each with a cell of its own, find each other if they are started with --datacenter, \
---wan-bind and --wan-join. Each of them then forwards requests to the right cell:
+--wan-bind and --wan-join. Each server then forwards requests to the right cell:
 
   kv-demo cell status --http 127.0.0.1:8501 --datacenter dc2
   curl 'http://127.0.0.1:8501/v1/kv/color?dc=dc2'
 
-Ctrl-C and SIGTERM transfer the leadership and stop the server, which remains a member of the cell; a second signal \
-stops it at once.";
+Each flag is also a variable and a key of the configuration file. `kv-demo node -h` shows a file that serves all nodes \
+and servers.
+
+Ctrl-C and SIGTERM transfer the leadership and stop the server, which remains a member of the cell. A second signal \
+stops the server at once.";
 
 /// `kv-demo lock`.
 pub(super) const LOCK: &str = "\
@@ -216,7 +234,7 @@ some milliseconds. Clients whose writes are refused meanwhile (NOREPLICAS) lose 
 address as soon as the import says so.
 
 Until then nothing changes at the old server, and Ctrl-C stops the import at any time. Clients must not write to the \
-new server before.
+new server until the import has finished.
 
 Functions and users are not imported. The exit code is 0 if every key was compared after its last write and is \
 present, else 1. Only what was listed before the copy began is excepted: keys that --partial skips, and expiries of \
@@ -256,7 +274,8 @@ registered again.";
 pub(super) const CHAT: &str = "\
 Chat with the members of a group: each line of standard input goes to all, in a choice of orders.
 
-Three terminals make a group, whose members find each other by gossip. The first prints the command for the others:
+The members of a group find each other by gossip. Run each command in a terminal of its own. The first member prints \
+the address that the others join:
 
   kv-demo chat --group lobby --name ann
   kv-demo chat --group lobby --name bob --join 127.0.0.1:PORT
@@ -304,8 +323,9 @@ kills it.";
 pub(super) const KEYS: &str = "\
 List and change the encryption keys of a running node, or of a cell's server.
 
-A cluster changes its key without interruption in three steps, each on every node and server before the next begins. First all \
-members can decrypt with the new key, then all encrypt with it, and then the old key is removed:
+A cluster rotates its key without interruption in three steps. Finish each step on every node and server before you \
+begin the next step. First install the new key, so that all members can decrypt with it. Then make all members encrypt \
+with the new key. Finally remove the old key:
 
   (umask 077; kv-demo keygen > new.key)
   kv-demo keys install new.key

@@ -5,8 +5,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kv_demo::config::{
-    self, FileFlag, HTTP_PORT, HTTP_TOKEN, Mode, NodeFile, NodeOptions, Overrides, Preset,
-    RESP_PASSWORD,
+    self, HTTP_PORT, HTTP_TOKEN, Mode, NodeFile, Overrides, Preset, RESP_PASSWORD,
 };
 use kv_demo::disk::Fsync;
 use kv_demo::node::{self, Algorithm, Candidacy, ExtraSettings, NodeError, NodeSetup, Storage};
@@ -17,8 +16,10 @@ use kv_demo::settings::{
     self, IneffectiveSetting, NEIGHBOR, Settings, Source, core_mode, default_compression,
     default_mode,
 };
-use kv_demo::terminal::{escape, escape_json};
+use kv_demo::tag::Tag;
+use kv_demo::terminal::escape;
 use kv_demo::wire::{WireError, WireOptions};
+use rumormill_coord::serve::Datacenter;
 
 use super::access::AccessArgs;
 use super::dns::DnsArgs;
@@ -30,11 +31,13 @@ use super::values::{self, Listed, unlisted};
 /// Default address of the HTTP API.
 const HTTP_BIND_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), HTTP_PORT);
 
-// Headings in `--help`.
-const STORE: &str = "Store";
-const ELECTION: &str = "Leader election";
-const REDIS: &str = "Clients of Redis";
-const EXPERIMENT: &str = "Experiments with gossip";
+/// Warning for a node whose table has `bind` but no `http`. Such files often start many nodes on one machine, and
+/// those nodes could not share the default port.
+const NO_HTTP: &str = "this node has no HTTP API, so commands cannot reach it: add http = \"127.0.0.1:30500\" to its table";
+/// Tag in which a node announces its datacentre.
+const DATACENTER_TAG: &str = "dc";
+/// Heading of the last group in `--help`.
+pub(super) const EXPERIMENT: &str = "Experiments with gossip";
 
 #[derive(Debug, Args)]
 #[command(
@@ -42,61 +45,62 @@ const EXPERIMENT: &str = "Experiments with gossip";
     mut_arg("maxmemory_policy", |flag| flag.requires("cache"))
 )]
 pub(crate) struct NodeArgs {
-    /// Read the node from a file: TOML with the names of flags as keys, or the original's INI
+    /// Configuration file in TOML, whose keys are the names of the flags. A node also reads the INI files of the
+    /// original program
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// With --config: name of the node in the file. Without: name of this node in the cluster [default: its
-    /// advertised address]
+    /// Name of this member, which must be unique in the cluster. The name also selects the member's own table in the
+    /// file of --config [default: the advertised address]
     #[arg(long, value_name = "NAME")]
     name: Option<String>,
-    /// Print the resulting configuration as a file, and exit
+    /// Validate the settings, print them as a configuration file, and exit
     #[arg(long)]
     pub(crate) check: bool,
     #[command(flatten)]
-    server: ServerArgs,
+    pub(super) server: ServerArgs,
     /// Address of the HTTP API [default: 127.0.0.1:30500]
     #[arg(long, value_name = "IP:PORT", value_parser = values::http_bind)]
     http: Option<SocketAddr>,
-    /// DNS server for the names to join, both hosts and services. Without it, the system's resolver looks up
-    /// hosts, and the servers in /etc/resolv.conf look up services
-    #[arg(long, value_name = "IP:PORT", value_parser = values::dns_addr)]
-    dns_server: Option<SocketAddr>,
-    /// Defaults for intervals, fan-out and limits [default: lan]
+    /// Set of defaults for the timing and the limits of gossip [default: lan]
     #[arg(long, visible_alias = "preset")]
     profile: Option<Preset>,
+    /// Datacentre of this member: letters, digits, `-` and `_`. A node announces its datacentre in the tag dc, so
+    /// `--tag dc=NAME` has the same effect [default: dc1]
+    #[arg(long, value_name = "NAME")]
+    datacenter: Option<Datacenter>,
     #[command(flatten)]
-    own: NodeOptions,
-    #[command(flatten, next_help_heading = "Label, encryption and compression")]
     wire: WireOptions,
-    /// Directory in which the store is persisted. Without it, the store is lost when the node stops. Not for
-    /// the thesis modes
-    #[arg(long, value_name = "DIR", help_heading = STORE)]
+    /// Directory for the member's data. Without it, a node keeps its store in memory only. The thesis modes do not
+    /// support a data directory
+    #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
-    /// With --data-dir: when writes are synced to disk, relative to their acknowledgement [default: everysec]
-    #[arg(long, value_enum, help_heading = STORE)]
+    /// With --data-dir: when a write is synced to disk [default: everysec]
+    #[arg(long, value_enum)]
     fsync: Option<Fsync>,
-    /// Take part in a leader election, with all nodes that name the same algorithm. Not for the thesis modes
-    #[arg(long, value_name = "ALGORITHM", value_parser = super::leader::algorithm(), help_heading = ELECTION)]
+    /// Take part in a leader election among all nodes that use the same algorithm. The thesis modes do not support
+    /// elections
+    #[arg(long, value_name = "ALGORITHM", value_parser = super::leader::algorithm())]
     election: Option<Algorithm>,
-    /// With --election: maximum number of nodes that take part. Half of them or fewer cannot elect a leader.
+    /// With --election: maximum number of nodes that take part. Electing a leader needs more than half of this number.
     /// With votes and zookeeper, this prevents a split brain during a network partition
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..), help_heading = ELECTION)]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
     expect: Option<u16>,
-    #[command(flatten, next_help_heading = REDIS)]
+    #[command(flatten)]
     redis: RedisArgs,
-    /// With --resp: use the store as a cache, so that SET NX, WATCH, FLUSHDB and scripts may decide by this
-    /// node's data alone
-    #[arg(long, requires = "resp", help_heading = REDIS)]
+    /// With --resp: use the store as a cache. The node then accepts SET NX, WATCH, FLUSHDB and scripts, and decides
+    /// them from its own copy of the data, without agreement with other nodes
+    #[arg(long, requires = "resp")]
     cache: bool,
-    #[command(flatten, next_help_heading = "Services and DNS")]
+    #[command(flatten)]
     dns: DnsArgs,
     #[command(flatten)]
     offer: OfferArgs,
-    /// How broadcasts spread [default: matching, or classic with a setting that has no effect in matching]
+    /// Algorithm by which broadcasts spread. If you give a setting that has no effect in mode matching, the default is
+    /// classic instead [default: matching]
     #[arg(long, help_heading = EXPERIMENT)]
     mode: Option<Mode>,
-    /// Links of modes thesis-matching and matching, by advertised addresses, separated by commas; may
-    /// be repeated
+    /// Advertised addresses of the members to link with, separated by commas. The flag may be repeated. For the modes
+    /// thesis-matching and matching
     #[arg(long, value_name = "IP:PORT,...", value_parser = values::neighbors, help_heading = EXPERIMENT)]
     neighbor: Vec<Listed<SocketAddr>>,
     #[command(flatten, next_help_heading = EXPERIMENT)]
@@ -104,12 +108,6 @@ pub(crate) struct NodeArgs {
     #[cfg(feature = "lab")]
     #[command(flatten)]
     pub(crate) trace: crate::lab::TraceArgs,
-    /// Section of `--config` that `--name` selects.
-    #[arg(skip)]
-    pub(super) file: Option<NodeFile>,
-    /// Given flags that [`node::check`] does not print.
-    #[arg(skip)]
-    pub(crate) given: Vec<FileFlag>,
 }
 
 /// Error for flags and files that do not describe a node: one line that names the fix.
@@ -119,6 +117,8 @@ pub(crate) enum SetupError {
     Wire(#[from] WireError),
     #[error("{} may describe many nodes: choose one with --name", path.display())]
     MissingName { path: PathBuf },
+    #[error("--datacenter {datacenter} contradicts the tag dc={tag}: remove the tag")]
+    TwoDatacenters { datacenter: String, tag: String },
     #[error(transparent)]
     Flag(#[from] IneffectiveSetting),
     #[error("{}: {error}", path.display())]
@@ -168,24 +168,18 @@ impl NodeArgs {
     ///
     /// [`SetupError`] for an invalid file or key, or a setting without effect in the node's mode.
     pub(crate) fn setup(self) -> Result<NodeSetup, SetupError> {
-        let (file, name) = match (self.file.clone(), &self.config) {
-            (Some(file), _) => {
-                // `--name` selects the section in the file, which contains the node's name in the cluster.
-                let name = file.wire_name.clone();
-                (file, Some(name))
-            }
-            (None, Some(path)) => return Err(SetupError::MissingName { path: path.clone() }),
-            (None, None) => {
-                let usual = NodeFile::new("", config::everywhere(&self.server.seeds()));
-                (NodeFile { http: Some(HTTP_BIND_DEFAULT), ..usual }, self.name.clone())
-            }
-        };
+        let (file, name) = self.node_file()?;
         let overrides = self.overrides.over(file.overrides);
         let preset = self.profile.or(overrides.preset).unwrap_or(Preset::Lan);
         let mode = self.mode.or(overrides.mode).unwrap_or_else(|| default_mode(preset, overrides));
         let mut wire = self.wire.clone().over(file.wire);
         wire.compression.get_or_insert(default_compression(preset, mode));
-        let (wire, key_file, hints) = wire.grant()?;
+        let (wire, key_file, mut hints) = wire.grant()?;
+        hints.extend(self.server.file.iter().flat_map(|file| file.warnings.clone()));
+        let http = self.http.or(file.http);
+        if http.is_none() {
+            hints.push(NO_HTTP.to_owned());
+        }
         let bind = self.server.bind.unwrap_or(file.bind);
         // A file without `advertise` advertises its own `bind`, which a flag may replace by another address.
         let is_replaced = file.advertise == Some(file.bind) && !bind.ip().is_unspecified();
@@ -199,8 +193,8 @@ impl NodeArgs {
             mode,
             overrides: Overrides { mode: None, preset: None, ..overrides },
             neighbors: first_given(neighbors, file.neighbors),
-            tags: first_given(self.server.tags(), file.tags),
-            own: self.own.clone().over(file.own),
+            tags: self.with_datacenter(first_given(self.server.tags(), file.tags))?,
+            own: self.server.own.clone().over(file.own),
             wire,
         };
         self.check_settings(&settings, file.overrides)?;
@@ -218,18 +212,55 @@ impl NodeArgs {
         }
         let election = self.candidacy()?;
         Ok(NodeSetup {
-            trace_name: self.config.map(|_| file.name),
+            trace_name: self.config.and(name.as_ref()).map(|_| file.name),
             name,
             bind,
             advertise: self.server.advertise.or(advertise),
-            http: self.http.or(file.http),
+            http,
             seeds: first_given(self.server.seeds(), file.seeds),
-            resolver: Resolver::new(self.dns_server.or(file.dns_server)),
+            resolver: Resolver::new(self.server.dns_server.or(file.dns_server)),
             settings,
             key_file,
             hints,
             election,
         })
+    }
+
+    /// Returns the node as the configuration file describes it, and the node's name in the cluster.
+    fn node_file(&self) -> Result<(NodeFile, Option<String>), SetupError> {
+        let file = self.server.file.as_ref();
+        if let (None, Some(path)) = (file, &self.config) {
+            return Err(SetupError::MissingName { path: path.clone() });
+        }
+        if let Some(node) = file.and_then(|file| file.node.clone()) {
+            // `--name` selects the section in the file, which contains the node's name in the cluster.
+            let name = node.wire_name.clone();
+            return Ok((node, Some(name)));
+        }
+        let bind = config::everywhere(&self.server.seeds());
+        let usual = NodeFile::new(self.name.as_deref().unwrap_or_default(), bind);
+        let overrides = file.map(|file| file.overrides).unwrap_or_default();
+        Ok((NodeFile { http: Some(HTTP_BIND_DEFAULT), overrides, ..usual }, self.name.clone()))
+    }
+
+    /// Adds the tag that stands for `--datacenter`.
+    fn with_datacenter(&self, mut tags: Vec<Tag>) -> Result<Vec<Tag>, SetupError> {
+        let Some(datacenter) = self.datacenter.as_ref().map(ToString::to_string) else {
+            return Ok(tags);
+        };
+        match tags.iter().rfind(|tag| tag.key == DATACENTER_TAG) {
+            None => tags.push(Tag { key: DATACENTER_TAG.to_owned(), value: datacenter }),
+            Some(tag) if tag.value.eq_ignore_ascii_case(&datacenter) => {}
+            Some(tag) => {
+                return Err(SetupError::TwoDatacenters { datacenter, tag: tag.value.clone() });
+            }
+        }
+        Ok(tags)
+    }
+
+    /// Formats the given flags that [`node::check`] does not print, as the table `[defaults]`.
+    pub(crate) fn given_as_table(&self) -> String {
+        self.server.given_as_table()
     }
 
     /// Settings of the leader election, if the node takes part in one.
@@ -289,7 +320,7 @@ impl NodeArgs {
     fn check_settings(&self, settings: &Settings, file: Overrides) -> Result<(), SetupError> {
         let (modes, all) = ([settings.mode], settings.overrides);
         let links = self.neighbor.first().map(|_| NEIGHBOR);
-        let given = self.overrides.limited().chain(self.own.limited()).chain(links);
+        let given = self.overrides.limited().chain(self.server.own.limited()).chain(links);
         settings::check(given, Source::Flags, &modes, all)?;
         match &self.config {
             // If a flag selects another mode, the file is not checked: its settings are for its own mode.
@@ -302,7 +333,7 @@ impl NodeArgs {
     }
 }
 
-/// Formats the node's configuration as a file. `given` are the flags that `setup` does not hold.
+/// Formats the node's configuration as a file. `given` is the result of [`NodeArgs::given_as_table`].
 ///
 /// # Errors
 ///
@@ -310,7 +341,7 @@ impl NodeArgs {
 pub(crate) fn check_node(
     setup: &NodeSetup,
     storage: &Storage,
-    given: &[FileFlag],
+    given: &str,
     has_access_file: bool,
 ) -> Result<String, NodeError> {
     // With an access file, the Redis port needs no password at any address, just as on loopback.
@@ -339,16 +370,14 @@ pub(crate) fn check_node(
     if let Some(token) = secret_source(&storage.http_token, HTTP_TOKEN) {
         comment(format!("HTTP requests from other hosts need the token in {token}."));
     }
-    let keys: String = given.iter().map(|key| format!("{key}\n")).collect();
-    let defaults = format!("[defaults]\n{}", escape_json(&keys));
-    Ok(text + &node::check(setup)?.replacen("[defaults]\n", &defaults, 1))
+    Ok(text + &node::check(setup)?.replacen("[defaults]\n", given, 1))
 }
 
 /// Name of the file or variable that contains a secret. The secret itself is not shown.
 fn secret_source(secret: &Secret, variable: &str) -> Option<String> {
     match secret {
         Secret::None => None,
-        Secret::Text(_) => Some(variable.to_owned()),
+        Secret::Text(_) => Some(config::program::variable_name(variable).into_owned()),
         Secret::File(path) => Some(path.display().to_string()),
     }
 }
@@ -374,7 +403,7 @@ pub(crate) mod tests {
 
     fn check(line: &str) -> Result<String, NodeError> {
         let args = args(line);
-        let (storage, given) = (args.storage(), args.given.clone());
+        let (storage, given) = (args.storage(), args.given_as_table());
         check_node(&args.setup().unwrap(), &storage, &given, false)
     }
 
@@ -479,14 +508,12 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn the_file_in_the_docs_is_read() {
-        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/how-to/configuration.md");
-        let docs = std::fs::read_to_string(docs).unwrap();
-        let (_, file) = docs.split_once("\n```toml\n").unwrap();
-        let path = std::env::temp_dir().join(format!("kv-demo-docs-{}", std::process::id()));
-        std::fs::write(&path, file.split_once("\n```\n").unwrap().0).unwrap();
-        let node = args(&format!("kv-demo node --name alpha --config {}", path.display()));
-        std::fs::remove_file(&path).unwrap();
-        assert!(node.file.unwrap().own.zone.is_some());
+    fn the_datacentre_is_the_tag_dc() {
+        let tags = |flags: &str| setup(&format!("kv-demo node {flags}")).settings.tags;
+        for flags in ["--datacenter Berlin", "--datacenter berlin --tag dc=berlin"] {
+            assert_eq!(tags(flags), tags("--tag dc=berlin"));
+        }
+        let both = args("kv-demo node --datacenter berlin --tag dc=paris").setup();
+        assert!(matches!(both, Err(SetupError::TwoDatacenters { .. })));
     }
 }

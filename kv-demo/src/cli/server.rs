@@ -6,10 +6,11 @@ use std::path::PathBuf;
 
 use clap::Args;
 use kv_demo::config::server_options::ServerOptions;
-use kv_demo::config::{HTTP_TOKEN, RESP_PASSWORD, Seed};
+use kv_demo::config::{FileFlag, HTTP_TOKEN, MemberFile, NodeOptions, RESP_PASSWORD, Seed};
 use kv_demo::resp::{Memory, Policy, TlsFiles};
 use kv_demo::secret::{Secret, in_environment};
 use kv_demo::tag::Tag;
+use kv_demo::terminal::escape_json;
 
 use super::access::AccessArgs;
 use super::tls::HttpTlsArgs;
@@ -17,36 +18,57 @@ use super::values::{self, Listed, unlisted};
 
 #[derive(Debug, Args)]
 pub(super) struct ServerArgs {
-    /// Address to listen on for gossip, UDP and TCP [default: 0.0.0.0:7946, or [::]:7946 if this host or a
-    /// member to join has only IPv6]
+    /// Address to listen on for gossip, UDP and TCP. If this host or a member to join has only IPv6, the default is
+    /// [::]:7946 instead [default: 0.0.0.0:7946]
     #[arg(long, value_name = "IP:PORT", value_parser = values::gossip_addr)]
     pub(super) bind: Option<SocketAddr>,
-    /// Gossip address announced to other members, if different from --bind; port 0 stands for the bound port
+    /// Gossip address that other members use to reach this member. Set it behind NAT, or to choose among several
+    /// interfaces. Port 0 stands for the port of --bind [default: the address of --bind, or else an address of this
+    /// host]
     #[arg(long, value_name = "IP:PORT", value_parser = values::public_addr)]
     pub(super) advertise: Option<SocketAddr>,
-    /// Members to join, separated by commas; may be repeated. HOST is an address or a name. Without PORT, the
-    /// port of --bind is tried, then 7946. A name that starts with an underscore, or follows `srv:`, is a
-    /// service, whose SRV records contain hosts and ports. All addresses of a name are tried. Members that do
-    /// not answer are retried without limit, and names are resolved again each time
+    /// Gossip addresses of members to join, separated by commas. The flag may be repeated. HOST is an IP address or a
+    /// host name. Without PORT, the port of --bind is tried first, then 7946. A name that starts with an underscore or
+    /// with `srv:` is looked up as an SRV record. Addresses that do not answer are retried without limit, and names are
+    /// resolved again each time
     #[arg(long, value_name = "[NAME/]HOST[:PORT]|_SERVICE,...", value_parser = values::seeds)]
     join: Vec<Listed<Seed>>,
-    /// Tags that this member announces, such as role=web,port=8080; may be repeated. Serf's agents see them,
-    /// too
+    /// Tags that this member announces, such as role=web,port=8080. The flag may be repeated. All members see the tags,
+    /// including Serf's agents
     #[arg(long, value_name = "NAME=VALUE,...", value_parser = values::tags)]
     tag: Vec<Listed<Tag>>,
+    /// DNS server that resolves the names in --join. Without this flag, the system's resolver looks up hosts, and the
+    /// servers in /etc/resolv.conf look up SRV records
+    #[arg(long, value_name = "IP:PORT", value_parser = values::dns_addr)]
+    pub(super) dns_server: Option<SocketAddr>,
+    #[command(flatten)]
+    pub(super) own: NodeOptions,
     #[command(flatten)]
     pub(super) options: ServerOptions,
-    /// File whose first line is the bearer token of the HTTP API. A cell requires it from all clients. A node requires it
-    /// from other hosts and proxies, and lets them operate it. The variable KV_DEMO_HTTP_TOKEN may hold the token instead
+    /// File whose first line is the bearer token of the HTTP API. A cell's server requires the token from all clients.
+    /// A node requires the token from other hosts and from proxies, and then lets them operate the node. The variable
+    /// KV_DEMO_HTTP_TOKEN may hold the token instead
     #[arg(long, value_name = "FILE")]
     http_token_file: Option<PathBuf>,
     #[command(flatten)]
     pub(super) access: AccessArgs,
     #[command(flatten)]
     pub(super) tls: HttpTlsArgs,
+    /// This member's settings in the file of `--config`, if [`load_member`](kv_demo::config::load_member) found any.
+    #[arg(skip)]
+    pub(super) file: Option<MemberFile>,
+    /// The flags that `--check` prints as keys, from all sources.
+    #[arg(skip)]
+    pub(super) given: Vec<FileFlag>,
 }
 
 impl ServerArgs {
+    /// Formats the given flags as the table `[defaults]`.
+    pub(super) fn given_as_table(&self) -> String {
+        let keys: String = self.given.iter().map(|key| format!("{key}\n")).collect();
+        format!("[defaults]\n{}", escape_json(&keys))
+    }
+
     pub(super) fn seeds(&self) -> Vec<Seed> {
         unlisted(&self.join)
     }
@@ -76,7 +98,7 @@ pub(crate) struct MissingToken;
 
 #[derive(Debug, Args)]
 pub(super) struct RedisArgs {
-    /// Serve clients of Redis on this address, such as 127.0.0.1:6379
+    /// Address on which to serve Redis clients, such as 127.0.0.1:6379
     #[arg(long, value_name = "IP:PORT", value_parser = values::resp_addr)]
     pub(super) resp: Option<SocketAddr>,
     /// With --resp: file whose first line is the password. The variable KV_DEMO_RESP_PASSWORD may hold the
@@ -90,12 +112,12 @@ pub(super) struct RedisArgs {
     /// With --resp-tls-cert: file with the private key
     #[arg(long, value_name = "FILE", requires_all = ["resp", "resp_tls_cert"])]
     resp_tls_key: Option<PathBuf>,
-    /// Maximum memory for the data of Redis' clients, such as 512mb; at a node with --cache. Give all members the
-    /// same; in a cell the leader's setting applies
+    /// Maximum memory for the data of Redis clients, such as 512mb. A node accepts this flag only with --cache. Use the
+    /// same value on all members. In a cell, the leader's value applies
     #[arg(long, value_name = "SIZE", value_parser = values::size, default_value = "1gb")]
     maxmemory: usize,
-    /// Policy by which keys are evicted everywhere when that memory is full: noeviction, allkeys-lru, allkeys-lfu,
-    /// allkeys-random, volatile-lru, volatile-lfu, volatile-random or volatile-ttl
+    /// Eviction policy that applies when --maxmemory is reached: noeviction, allkeys-lru, allkeys-lfu, allkeys-random,
+    /// volatile-lru, volatile-lfu, volatile-random or volatile-ttl. An evicted key is removed from all members
     #[arg(long, value_name = "POLICY", default_value = "noeviction")]
     maxmemory_policy: Policy,
 }

@@ -41,7 +41,9 @@ pub(crate) enum LabCommand {
     ///
     /// Nodes are numbered from 1 and laid out in contiguous blocks, one block per host.
     Topology(TopologyArgs),
-    /// Show what gossip gains by matching the physical network, by forwarding at once, and by pruning.
+    /// Compare classic gossip with gossip that matches the network.
+    ///
+    /// The comparison shows what gossip gains by matching the physical network, by forwarding at once, and by pruning.
     ///
     /// Datagrams follow the shortest path through a network whose links have delays. The rows of the table
     /// cross whom a node sends to (random members, a random overlay, its physical neighbours) with when it
@@ -55,7 +57,7 @@ pub(crate) enum LabCommand {
     /// Exit codes: 0 all runs ended, even if some nodes were not reached, which the table shows; 1 a run
     /// failed; 2 bad arguments; 130 interrupted.
     Compare(Box<CompareArgs>),
-    /// Measure how a key spreads through clusters of processes on one or several hosts.
+    /// Measure how a key spreads through clusters on one or more hosts.
     ///
     /// Each run starts one process per node (or, with --runtime sim, one state machine in virtual time),
     /// waits until all nodes know each other, writes a key at the first one, and collects the traces. The
@@ -76,13 +78,14 @@ pub(crate) enum LabCommand {
     /// report.html. This page is a single file that works offline: it replays a run of each mode, simulates
     /// the same network with faults that you choose, and contains the tables.
     Report(ReportArgs),
-    /// Open an interactive simulation in your browser: a cluster of real members, with faults that you cause.
+    /// Open an interactive simulation of a cluster in your browser.
     ///
+    /// The cluster runs the real protocol, with faults that you cause.
     /// A message spreads by two algorithms side by side. Click a member or a link to break it, change the
     /// network, and share the address, which reproduces what you see; `sim run LINK` repeats it on a
     /// terminal. The page is a single file that works offline.
     Play(PlayArgs),
-    /// Start and stop the nodes of an experiment on this host, for its coordinator.
+    /// Start and stop an experiment's nodes on this host.
     ///
     /// `kv-demo experiment --hosts` starts this through SSH or the command given as --launcher, and
     /// communicates over standard input and output. An agent listens on no port and runs only this program.

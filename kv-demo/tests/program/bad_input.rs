@@ -49,6 +49,7 @@ fn a_name_with_terminal_escapes() {
         ("names.toml", "[nodes.\"\\u001b[31mN\u{202e}\"]\nbind = \"1\"\n"),
     ] {
         let refused = node_of(&dir.file(file, text), "X");
+        let refused = refused.trim_end_matches(", or add the table [nodes.X], which may be empty");
         assert!(refused.ends_with(r"choose \u{1b}[31mN\u{202e}"), "{refused}");
     }
     let steering = "\u{1b}]0;title\u{7}";
@@ -81,7 +82,8 @@ fn a_file_that_is_too_large() {
 
 #[test]
 fn a_file_without_the_name_of_a_node() {
-    let text = misuse(binary().args(["node", "--config", "two.toml"]));
+    let dir = Dir::new("without-name");
+    let text = misuse(binary().args(["node", "--config"]).arg(dir.file("two.toml", GOOD)));
     assert!(text.contains("two.toml") && text.contains("--name"), "{text}");
 }
 

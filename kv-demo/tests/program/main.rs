@@ -9,6 +9,7 @@ mod chat;
 mod commands;
 mod common;
 mod comparisons;
+mod configuration;
 mod disk_full;
 mod edges;
 mod exchange;

@@ -11,7 +11,7 @@
 //! | [`resolve`] | lookup of host and service names |
 //! | [`tag`], [`member_role`] | member tags, and the role of a member according to its tags |
 //! | [`port_diagnosis`] | recognises the server behind a port that turned out to be the wrong kind |
-//! | [`program`] | the name by which the program calls itself |
+//! | [`program`] | the name by which the program calls itself, and its environment variables |
 //! | [`signals`], `parts` | termination signals, and helper processes that survive a killed parent |
 //! | [`names`], [`table`], [`terminal`] | readable names, tables, and escaping of untrusted text on a
 //! terminal |

@@ -63,7 +63,7 @@ pub enum SecretError {
 /// or empty.
 #[must_use]
 pub fn in_environment(variable: &str) -> Option<Zeroizing<String>> {
-    let text = Zeroizing::new(std::env::var(variable).ok()?);
+    let text = Zeroizing::new(crate::program::variable(variable)?.into_string().ok()?);
     let text = text_file::unquoted(&text);
     (!text.is_empty()).then(|| Zeroizing::new(text.to_owned()))
 }

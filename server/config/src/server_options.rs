@@ -9,20 +9,21 @@ use crate::switch;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Args)]
 #[non_exhaustive]
 pub struct ServerOptions {
-    /// Least severe messages that are logged: debug adds the causes of suspicions, elections and repairs, trace each
-    /// datagram [default: the filter in RUST_LOG, else info]
+    /// Minimum severity of the messages that are logged. The level debug adds the causes of suspicions, elections and
+    /// repairs. The level trace adds every datagram [default: the filter in RUST_LOG, else info]
     #[arg(long, value_name = "LEVEL")]
     pub log: Option<LogLevel>,
     /// Format of the log and of the audit log: text, or json with one object per line [default: text]
     #[arg(long, value_name = "FORMAT")]
     pub log_format: Option<LogFormat>,
-    /// Whether broadcasts of other memberlist programs, such as Alertmanager or Serf, are forwarded. Off, this member
-    /// uses up their retransmissions, so that the other members may miss them. On, a datagram that such a program sends
-    /// to this member alone reaches all members too, unless it is Serf's. Give all members the same [default: on]
+    /// Whether to forward the broadcasts of other memberlist programs, such as Alertmanager or Serf. If this is off,
+    /// other members may miss a broadcast, because the sender counts on this member to pass it on. If this is on, a
+    /// datagram that was meant for this member alone also reaches all members, unless Serf sent it. Use the same
+    /// value on all members [default: on]
     #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
     pub forward_foreign: Option<bool>,
-    /// Require the HTTP token from clients on this machine, too. Use it wherever a proxy or a service mesh passes
-    /// connections on from loopback. A cell that has a token always requires it
+    /// Require the HTTP token from clients on this machine, too. Set this flag if a proxy or a service mesh connects
+    /// over loopback on behalf of other hosts. A cell's server that has a token always requires the token
     #[arg(long)]
     pub require_token: bool,
 }

@@ -16,34 +16,35 @@ option_group! {
     /// Settings for label, encryption and compression, from a command line or from a file for all of its
     /// nodes.
     pub struct WireOptions {
-        /// Name of the cluster, at most 255 bytes, not secret. Every datagram and stream carries the label,
-        /// and members with a different label are refused, so that two clusters never merge by mistake.
-        /// memberlist 0.2 and Serf do not support labels
+        /// Name of the cluster, at most 255 bytes. Members with a different label are rejected, so that two clusters
+        /// never merge by mistake. Every datagram and stream carries the label in clear. memberlist 0.2 and Serf do
+        /// not support labels
         #[arg(long, value_name = "NAME")]
         pub label: Option<String>,
-        /// Whether messages without the label are refused. To name a running cluster, restart its members
-        /// one by one, three times: with the label and both of these flags off, then with
-        /// --label-outgoing on, then with both on [default: on]
+        /// Whether messages without the label are rejected. To add a label to a running cluster, do three rolling
+        /// restarts: first with the label and with --label-incoming and --label-outgoing off, then with
+        /// --label-outgoing on, and then with both on [default: on]
         #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
         pub label_incoming: Option<bool>,
         /// Whether outgoing messages carry the label [default: on]
         #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
         pub label_outgoing: Option<bool>,
-        /// Encrypt all gossip with the keys in this file: one per line in base64, as `kv-demo keygen`, `serf
-        /// keygen` and `consul keygen` print them. The first key, the primary, encrypts; all keys decrypt;
-        /// `#` starts a comment. `kv-demo keys` changes the keys of the running node together with this file
+        /// Encrypt all gossip with the keys in this file. The file has one key per line in base64, as `kv-demo
+        /// keygen`, `serf keygen` and `consul keygen` print them, and `#` starts a comment. The first key encrypts,
+        /// and all keys decrypt. `kv-demo keys` changes the keys of a running member and rewrites this file
         #[arg(long, value_name = "FILE")]
         pub encrypt_key_file: Option<PathBuf>,
-        /// Whether unencrypted messages are refused. To encrypt a running cluster, restart its members one by
-        /// one, three times: with the keys and both --verify flags off, then with --verify-outgoing on, then
-        /// with both on [default: on]
+        /// Whether unencrypted messages are rejected. To encrypt a running cluster, do three rolling restarts: first
+        /// with the keys and with --verify-incoming and --verify-outgoing off, then with --verify-outgoing on, and
+        /// then with both on [default: on]
         #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
         pub verify_incoming: Option<bool>,
         /// Whether outgoing messages are encrypted if there are keys [default: on]
         #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
         pub verify_outgoing: Option<bool>,
-        /// Whether outgoing messages are compressed if that makes them shorter. Incoming messages may always
-        /// be compressed [default: off; on in the thesis modes with their preset, as in the original]
+        /// Whether outgoing messages are compressed if that makes them shorter. Compressed incoming messages are
+        /// always accepted. The thesis modes with the profile thesis compress by default, as the original program
+        /// does [default: off]
         #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = switch())]
         pub compression: Option<bool>,
     }
@@ -132,7 +133,8 @@ impl WireOptions {
 /// encryption.
 fn lent_keys() -> Option<PathBuf> {
     let keys = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join("keys");
-    (keys.exists() && std::env::var_os("KV_DEMO_ENCRYPT_KEY_FILE").is_none()).then_some(keys)
+    (keys.exists() && crate::program::variable("KV_DEMO_ENCRYPT_KEY_FILE").is_none())
+        .then_some(keys)
 }
 
 impl Default for WireSettings {

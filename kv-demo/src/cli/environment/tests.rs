@@ -1,5 +1,7 @@
 //! Flags, variables and keys of files say the same.
 
+use std::path::PathBuf;
+
 use super::super::Command as Subcommand;
 use super::*;
 
@@ -173,6 +175,41 @@ fn a_flag_wins_over_a_variable_and_that_over_the_node_and_the_defaults() {
 }
 
 #[test]
+fn the_file_in_the_docs_serves_nodes_and_servers() {
+    let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/how-to/configuration.md");
+    let docs = std::fs::read_to_string(docs).unwrap();
+    let blocks = docs.split("\n```toml\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
+    let folder = Folder::new("docs");
+    folder.file("token", "0123456789abcdef0123456789abcdef\n");
+    let path = folder.file("cluster.toml", &blocks.collect::<String>());
+    for (command, name) in [("node", "node1"), ("node", "node2"), ("cell", "server1")] {
+        outcome(&["kv-demo", command, "--config", &path, "--name", name], &[]).unwrap();
+    }
+}
+
+#[test]
+fn shared_keys_that_are_meant_for_the_servers_do_not_stop_a_node() {
+    let folder = Folder::new("shared");
+    let keys = "expect = 3\nmaxmemory = '2mb'\ndata_dir = 'a'\npacket_size_max = 1200\n";
+    let path = folder.file("a.toml", &format!("[defaults]\n{keys}wan_bind = '::1'\ndns = '::1'"));
+    let node = setup(&format!("kv-demo node --config {path}"), &[]).unwrap();
+    assert_eq!((node.http.unwrap().port(), node.hints.len()), (30_500, 0));
+    let voter = setup(&format!("kv-demo node --config {path} --election votes"), &[]).unwrap();
+    assert_eq!(voter.election.unwrap().expected, 3);
+    let Ok(Subcommand::Cell(cell)) = read_words(&["kv-demo", "cell", "--config", &path], &[])
+    else {
+        panic!("a server")
+    };
+    let (cell, _) = cell.setup().unwrap().unwrap();
+    assert_eq!((cell.expect, cell.memory.max), (3, 2 << 20));
+    assert_eq!(cell.settings.overrides.packet_size_max, Some(1_200));
+    // In a table for nodes only, the same key is a mistake.
+    let path = folder.file("a.toml", "[defaults.nodes]\nexpect = 3");
+    let refused = setup(&format!("kv-demo node --config {path}"), &[]).unwrap_err();
+    assert!(refused.contains("--election"), "{refused}");
+}
+
+#[test]
 fn a_wrong_key_is_named_with_its_line_and_the_fix() {
     let folder = Folder::new("wrong-key");
     for (line, fix) in [
@@ -225,20 +262,6 @@ fn all_commands_that_ask_a_server_take_its_address_from_a_variable() {
     }
     let http = setup("kv-demo node", &[(ADDR, "127.0.0.1:7")]).unwrap().http;
     assert_eq!(http.unwrap().port(), 30_500);
-}
-
-#[test]
-fn unknown_variables_are_named_with_the_nearest_known_one() {
-    let warnings =
-        |names: &str| unknown_variables(&names.split(' ').map(str::to_owned).collect::<Vec<_>>());
-    for (name, meant) in [("JION", "JOIN"), ("DATADIR", "DATA_DIR"), ("tags", "TAG")] {
-        let found = warnings(&format!("HOME KV_DEMO_{name} KV_DEMO_WAN_JOIN KV_DEMO_HTTP_TOKEN"));
-        let fix = format!("did you mean KV_DEMO_{meant}?");
-        assert_eq!(found, [format!("the variable KV_DEMO_{name} is unknown and ignored: {fix}")]);
-    }
-    assert_eq!(warnings("KV_DEMO_PORT").len(), 1);
-    let kubernetes = "KV_DEMO_PORT KV_DEMO_SERVICE_HOST KV_DEMO_SERVICE_PORT KV_DEMO_PORT_7946_TCP";
-    assert_eq!(warnings(kubernetes), [""; 0]);
 }
 
 #[test]

@@ -182,9 +182,8 @@ impl KeyFile {
 
     fn parse(&self, text: &str) -> Result<Keyring, KeyFileError> {
         let wrong = |(line, reason)| KeyFileError::Text { path: self.path.clone(), line, reason };
-        // A truncated key may be valid as a shorter one. Nodes end each line that they write, so a file
-        // without a final line end was truncated.
-        if text.starts_with(HEADER) && !text.ends_with('\n') {
+        // A truncated key may be valid as a shorter key, so a file that a node wrote must be complete.
+        if text.starts_with(HEADER) && may_be_truncated(text) {
             return Err(wrong((Some(text.lines().count()), KeyTextError::CutOff)));
         }
         parse(text).map_err(wrong)
@@ -209,6 +208,14 @@ impl KeyFile {
         }
         written.map_err(not_written)
     }
+}
+
+/// Returns whether the last line of a file may have lost its end.
+///
+/// Tools that copy a file often drop only the final newline. Base64 has `=` only at the end of a key, so a key that
+/// ends with `=` is complete. Keys of 16 and 32 bytes end that way, but keys of 24 bytes do not.
+fn may_be_truncated(text: &str) -> bool {
+    !text.ends_with(['\n', '='])
 }
 
 fn unreadable(path: &Path, reason: io::Error) -> KeyFileError {
@@ -282,7 +289,7 @@ fn warnings(path: &Path, metadata: &fs::Metadata, text: &str) -> Vec<String> {
     }
     #[cfg(not(unix))]
     let _ = metadata;
-    if !text.ends_with('\n') && Form::of(text) == Form::Lines {
+    if may_be_truncated(text) && Form::of(text) == Form::Lines {
         let path = path.display();
         warnings.push(format!("{path}: it ends within a line: was it cut off, with its last key?"));
     }
@@ -460,8 +467,10 @@ pub(super) mod tests {
                 Err(error) => assert_eq!(error.to_string().lines().count(), 1, "{error}"),
             }
         }
-        assert_eq!(whole_keys, [0, 1, 1, 1]);
-        fs::write(&path, to_text(&key(1)).as_bytes()).unwrap();
+        // Each key is complete both with and without the newline after it.
+        assert_eq!(whole_keys, [0, 2, 2, 2]);
+        // These 32 characters are also a valid key of 24 bytes.
+        fs::write(&path, &to_text(&key(1))[..32]).unwrap();
         let warnings = KeyFile::open(&path).unwrap().2;
         assert!(warnings.iter().any(|warning| warning.contains("cut off")), "{warnings:?}");
     }

@@ -24,6 +24,7 @@ impl FileFlag {
     pub(super) fn named<'a>(key: &str, flags: &[&'a str]) -> Option<&'a str> {
         let flag = match key {
             "tags" => "tag".to_owned(),
+            "preset" => "profile".to_owned(),
             "neighbors" => "neighbor".to_owned(),
             key => key.replace('_', "-"),
         };

@@ -1,4 +1,4 @@
-//! Parser for configuration files in TOML.
+//! Tables and values of configuration files in TOML. The module `member` decides which tables apply to a member.
 
 use core::net::SocketAddr;
 use core::ops::Range;
@@ -10,19 +10,15 @@ use toml::de::{DeTable, DeValue};
 
 use crate::names::nearest;
 use crate::tag::Tag;
-use crate::wire::WireOptions;
 
 use super::lenient::{Lenient, StringList};
 use super::nesting::too_deep;
 use super::{
-    ConfigError, DNS_PORT, FileFlag, Mode, NodeFile, NodeOptions, Overrides, Place, Preset,
-    Problem, SEED_PORT, advertise_of, own_port, read_addr, read_http_bind,
+    ConfigError, FileFlag, NodeFile, Place, Problem, SEED_PORT, advertise_of, own_port, read_addr,
+    read_http_bind,
 };
 
-/// Keys of a node whose values depend on each other or have their own syntax.
-const NODE_KEYS: [&str; 6] = ["bind", "advertise", "http", "join", "neighbors", "tags"];
-
-fn read_file(text: &str) -> Result<Table<'_>, ConfigError> {
+pub(super) fn read_file(text: &str) -> Result<Table<'_>, ConfigError> {
     if let Some(place) = too_deep(text) {
         let reason = "too many brackets lie within each other here".to_owned();
         return Err(Problem::MalformedToml { reason }.at(text, place..place));
@@ -35,46 +31,8 @@ fn read_file(text: &str) -> Result<Table<'_>, ConfigError> {
         }
     })?;
     let file = Table { text, span: file.span(), entries: file.into_inner() };
-    file.check_keys(&["defaults", "nodes"], &[])?;
+    file.check_keys(&["defaults", "nodes", "servers"], &[])?;
     Ok(file)
-}
-
-pub(super) fn parse(
-    text: &str,
-    name: &str,
-    flags: &[&str],
-) -> Result<(NodeFile, Vec<FileFlag>), ConfigError> {
-    let mut file = read_file(text)?;
-    let mut defaults = file.table("defaults")?.unwrap_or_default();
-    let own = [Overrides::KEYS, &["profile", "dns_server"], WireOptions::KEYS].concat();
-    let common = defaults.take_flags(&own, flags)?;
-    // Checked by hand, because these errors list the valid names.
-    defaults.one("mode", |word| Ok(word.parse::<Mode>()?))?;
-    for key in ["preset", "profile"] {
-        defaults.one(key, |word| Ok(word.parse::<Preset>()?))?;
-    }
-    let (overrides, wire) = (defaults.settings()?, defaults.settings()?);
-    let dns_server = defaults.one("dns_server", address("dns_server", DNS_PORT))?;
-    let mut node = section(&mut file, name)?;
-    let keys = flags_over(&mut node, &node_keys(), flags, common)?;
-    Ok((NodeFile { overrides, wire, dns_server, ..read_node(name, &node)? }, keys))
-}
-
-pub(super) fn parse_flags(
-    text: &str,
-    name: Option<&str>,
-    flags: &[&str],
-) -> Result<Vec<FileFlag>, ConfigError> {
-    let mut file = read_file(text)?;
-    let common = file.table("defaults")?.unwrap_or_default().take_flags(&[], flags)?;
-    match name {
-        _ if !file.entries.contains_key("nodes") => Ok(common),
-        Some(name) => flags_over(&mut section(&mut file, name)?, &[], flags, common),
-        None => {
-            let reason = "it describes several servers: choose one with --name".to_owned();
-            Err(Problem::MalformedToml { reason }.nowhere())
-        }
-    }
 }
 
 pub(super) fn parse_all(text: &str) -> Result<Vec<NodeFile>, ConfigError> {
@@ -92,35 +50,7 @@ pub(super) fn parse_all(text: &str) -> Result<Vec<NodeFile>, ConfigError> {
     names.iter().map(|name| node(name.get_ref())).collect()
 }
 
-fn node_keys() -> Vec<&'static str> {
-    [&NODE_KEYS[..], NodeOptions::KEYS].concat()
-}
-
-/// Removes and returns the table of a node.
-fn section<'a>(file: &mut Table<'a>, name: &str) -> Result<Table<'a>, ConfigError> {
-    let mut nodes = file.table("nodes")?.unwrap_or_default();
-    nodes.table(name)?.ok_or_else(|| {
-        let mut names: Vec<_> = nodes.entries.keys().collect();
-        names.sort_unstable_by_key(|name| name.span().start);
-        Problem::no_such_node(name, names.iter().map(|name| name.get_ref().as_ref()))
-    })
-}
-
-/// Takes the flags out of a node's table, and adds the `common` ones for which that has no key.
-fn flags_over(
-    node: &mut Table<'_>,
-    own: &[&str],
-    flags: &[&str],
-    mut common: Vec<FileFlag>,
-) -> Result<Vec<FileFlag>, ConfigError> {
-    for key in node.entries.keys() {
-        common.retain(|it| FileFlag::named(key.get_ref(), flags) != Some(&it.flag));
-    }
-    common.extend(node.take_flags(own, flags)?);
-    Ok(common)
-}
-
-fn read_node(name: &str, node: &Table<'_>) -> Result<NodeFile, ConfigError> {
+pub(super) fn read_node(name: &str, node: &Table<'_>) -> Result<NodeFile, ConfigError> {
     let seed =
         |given: &str| given.parse().map_err(|_| Problem::BadJoin { given: given.to_owned() });
     let seeds = node.all("join", seed)?;
@@ -180,7 +110,10 @@ fn malformed(text: &str, error: &toml::de::Error) -> ConfigError {
 }
 
 /// Returns a parser for addresses whose default port is `port`.
-fn address(key: &'static str, port: u16) -> impl Fn(&str) -> Result<SocketAddr, Problem> {
+pub(super) fn address(
+    key: &'static str,
+    port: u16,
+) -> impl Fn(&str) -> Result<SocketAddr, Problem> {
     move |given| read_addr(given, port).map_err(|_| bad_address(key, given))
 }
 
@@ -190,16 +123,16 @@ fn bad_address(key: &'static str, given: &str) -> Problem {
 
 /// A TOML table.
 #[derive(Default)]
-struct Table<'a> {
+pub(super) struct Table<'a> {
     /// Text of the whole file, for line numbers.
-    text: &'a str,
+    pub(super) text: &'a str,
     span: Range<usize>,
-    entries: DeTable<'a>,
+    pub(super) entries: DeTable<'a>,
 }
 
 impl<'a> Table<'a> {
     /// Removes and returns the subtable `key`.
-    fn table(&mut self, key: &str) -> Result<Option<Self>, ConfigError> {
+    pub(super) fn table(&mut self, key: &str) -> Result<Option<Self>, ConfigError> {
         let Some(value) = self.entries.remove(key) else { return Ok(None) };
         let (text, span) = (self.text, value.span());
         match value.into_inner() {
@@ -225,14 +158,18 @@ impl<'a> Table<'a> {
             None => "use the name of a flag, as --help shows them".to_owned(),
         };
         // A key above all tables is rather in the wrong place than misspelt.
-        let is_misplaced = own.contains(&"nodes") && !self.entries[key].get_ref().is_table();
+        let is_misplaced = own.contains(&"defaults") && !self.entries[key].get_ref().is_table();
         let fix = if is_misplaced { "put it below [defaults] or [nodes.NAME]" } else { &fix };
         let reason = format!("unknown key `{}`: {fix}", key.get_ref());
         Err(Problem::MalformedToml { reason }.at(self.text, key.span()))
     }
 
     /// Checks the keys, and removes and returns all but the `own` ones.
-    fn take_flags(&mut self, own: &[&str], flags: &[&str]) -> Result<Vec<FileFlag>, ConfigError> {
+    pub(super) fn take_flags(
+        &mut self,
+        own: &[&str],
+        flags: &[&str],
+    ) -> Result<Vec<FileFlag>, ConfigError> {
         self.check_keys(own, flags)?;
         let mut taken: Vec<FileFlag> = Vec::new();
         for key in self.entries.keys().cloned().collect::<Vec<_>>() {
@@ -263,7 +200,7 @@ impl<'a> Table<'a> {
     }
 
     /// Reads a group of settings from the table.
-    fn settings<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
+    pub(super) fn settings<T: DeserializeOwned>(&self) -> Result<T, ConfigError> {
         let table = Spanned::new(self.span.clone(), self.entries.clone());
         T::deserialize(table.into_deserializer()).map_err(|error| malformed(self.text, &error))
     }
@@ -275,7 +212,7 @@ impl<'a> Table<'a> {
     }
 
     /// Parses the string value of a key.
-    fn one<T>(
+    pub(super) fn one<T>(
         &self,
         key: &str,
         read: impl Fn(&str) -> Result<T, Problem>,
@@ -313,8 +250,9 @@ impl<'a> Table<'a> {
 mod tests {
     use std::path::PathBuf;
 
-    use super::super::{Format, Mode, Preset, parse as parse_config};
+    use super::super::{Format, Mode, Overrides, Preset, parse as parse_config};
     use super::*;
+    use crate::wire::WireOptions;
 
     const COMPLETE: &str = r#"
 [defaults]

@@ -35,9 +35,10 @@
 //! tags = { role = "web", port = "8080" }
 //! ```
 //!
-//! Any other key stands for the flag of its name, in either table: see [`FileFlag`].
+//! Any other key stands for the flag of its name, in either table: see [`FileFlag`]. A TOML file can also describe
+//! the servers of a cell, and can leave out the tables of single members: see [`load_member`].
 //!
-//! Only `bind` is required. In both formats, seeds that are the node itself are dropped, and so are repeated
+//! [`load`] and [`parse`] require a table with `bind` for the node. In both formats, seeds that are the node itself are dropped, and so are repeated
 //! neighbours. Mistakes in another node's section do not matter, as long as the file is valid INI or TOML.
 
 mod address;
@@ -50,6 +51,7 @@ mod from_toml;
 mod http_ip;
 mod ini;
 mod lenient;
+mod member;
 mod nesting;
 mod overrides;
 mod seed;
@@ -77,6 +79,7 @@ pub use error::{ConfigError, Place, Problem};
 pub use flag::FileFlag;
 pub use http_ip::http_ip;
 pub(crate) use lenient::read_setting;
+pub use member::{MemberFile, MemberKind, MemberQuery, load_member};
 pub use overrides::Overrides;
 pub use seed::LAN_OPEN;
 pub use seed::{BadAddr, BadSeed, SEED_PORT, Seed, SeedAddr, SeedPlace};
@@ -133,8 +136,8 @@ pub struct NodeFile {
 option_group! {
     /// Settings of a single node, from a command line or a file.
     pub struct NodeOptions {
-        /// The zone of this node, such as a rack or a data centre: in mode matching it links with members of its own
-        /// zone first. Without it, round trips tell who is near
+        /// Zone of this member, such as a rack. Members prefer gossip links within their zone, which reduces the
+        /// traffic between zones. Without zones, members find their near peers by round-trip time. For mode matching
         #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
         pub zone: Option<String>,
     }
@@ -172,7 +175,7 @@ pub enum Format {
 
 impl Format {
     /// Detects the format by the extension of `path` (`.ini` or `.toml`, in any case), otherwise by the text:
-    /// only TOML files have a table `[nodes.…]` or `[defaults]`.
+    /// only TOML files have a table `[nodes.…]`, `[servers.…]` or `[defaults]`.
     #[must_use]
     pub fn of(path: &Path, text: &str) -> Self {
         if is_toml(path) {
@@ -180,7 +183,9 @@ impl Format {
         }
         let is_ours = |line: &str| {
             let line = line.trim_start();
-            ["[nodes", "[defaults]"].iter().any(|start| line.starts_with(start))
+            ["[nodes", "[servers.", "[defaults]", "[defaults."]
+                .iter()
+                .any(|start| line.starts_with(start))
         };
         if !has_extension(path, "ini") && text.lines().any(is_ours) {
             Self::Toml
@@ -228,14 +233,19 @@ pub fn load_with_flags(
 ) -> Result<(NodeFile, Vec<FileFlag>), ConfigError> {
     let read = read_text(path).and_then(|text| match Format::of(path, &text) {
         Format::Ini => Ok((from_ini::parse(&text, name)?, Vec::new())),
-        Format::Toml => from_toml::parse(&text, name, flags),
+        Format::Toml => member::parse_node(&text, name, flags),
     });
-    let (mut node, keys) = read.map_err(|error| error.in_file(path))?;
+    let (node, keys) = read.map_err(|error| error.in_file(path))?;
+    Ok((located(node, path), in_file(keys, path)))
+}
+
+/// Completes a node that was read from the file at `path`.
+fn located(mut node: NodeFile, path: &Path) -> NodeFile {
     // Relative paths in a file are relative to the file's folder, not to the working directory.
     if let (Some(keys), Some(folder)) = (&mut node.wire.encrypt_key_file, path.parent()) {
         *keys = folder.join(text_file::expand_home(keys));
     }
-    Ok((tidy(node), in_file(keys, path)))
+    tidy(node)
 }
 
 /// Reads a TOML file in which each key stands for one of `flags`. Without a `name`, only `[defaults]` counts.
@@ -248,8 +258,9 @@ pub fn load_flags(
     name: Option<&str>,
     flags: &[&str],
 ) -> Result<Vec<FileFlag>, ConfigError> {
-    let keys = read_text(path).and_then(|text| from_toml::parse_flags(&text, name, flags));
-    Ok(in_file(keys.map_err(|error| error.in_file(path))?, path))
+    let query = MemberQuery::new(MemberKind::Server, name, flags, &[]);
+    let file = read_text(path).and_then(|text| member::parse_toml(&text, &query, false));
+    Ok(in_file(file.map_err(|error| error.in_file(path))?.keys, path))
 }
 
 fn read_text(path: &Path) -> Result<String, ConfigError> {
@@ -276,7 +287,7 @@ pub fn parse(text: &str, format: Format, name: &str) -> Result<NodeFile, ConfigE
     let text = text.strip_prefix('\u{feff}').unwrap_or(text);
     let node = match format {
         Format::Ini => from_ini::parse(text, name),
-        Format::Toml => from_toml::parse(text, name, &[]).map(|(node, _)| node),
+        Format::Toml => member::parse_node(text, name, &[]).map(|(node, _)| node),
     }?;
     Ok(tidy(node))
 }
@@ -336,8 +347,8 @@ mod tests {
         let error = load(Path::new("/nonexistent/ring.toml"), "Node1").unwrap_err();
         assert_eq!(
             error.to_string(),
-            "/nonexistent/ring.toml: no such file: name an existing one, \
-             or write one with `kv-demo topology`"
+            "/nonexistent/ring.toml: no such file: name an existing one; \
+             `kv-demo node -h` shows an example"
         );
     }
 
@@ -372,12 +383,12 @@ mod tests {
 
     #[test]
     fn the_docs_name_each_key_that_is_no_flag() {
-        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/how-to/configuration.md");
+        let docs = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/configuration.md");
         let docs = std::fs::read_to_string(docs).unwrap();
         let flags = <Overrides as clap::Args>::augment_args(clap::Command::new("node"));
         let is_flag = |key: &str| flags.get_arguments().any(|flag| flag.get_id() == key);
         for key in Overrides::KEYS.iter().filter(|key| !is_flag(key)) {
-            assert!(docs.contains(key), "docs/how-to/configuration.md lacks `{key}`");
+            assert!(docs.contains(key), "add `{key}` to kv-demo/src/cli/reference/settings.rs");
         }
     }
 

@@ -20,18 +20,19 @@ option_group! {
         #[arg(skip)]
         #[serde(alias = "profile")]
         pub preset: Option<Preset>,
-        /// Time between gossip ticks, such as 200ms or 0.5s
+        /// Time between gossip ticks, such as 200ms or 0.5s [default: as in the profile]
         #[arg(long = "interval", value_name = "TIME", value_parser = millis)]
         pub gossip_interval_ms: Option<u32>,
-        /// Members or links that a tick sends to
+        /// Number of members or links to which each tick sends [default: as in the profile]
         #[arg(long, value_name = "N", value_parser = fanout)]
         pub fanout: Option<u32>,
-        /// Each node sends a rumour this many times log10 of the cluster's size. Not in mode matching,
-        /// whose trees repeat nothing, unless with --prune off
+        /// Retransmission factor. Each node sends a broadcast FACTOR times log10 of the cluster's size. In mode
+        /// matching this flag needs --prune off, because a pruned tree sends each broadcast once [default: as in the
+        /// profile]
         #[arg(long = "retransmit", value_name = "FACTOR", value_parser = retransmit)]
         pub retransmit_mult: Option<u32>,
-        /// Whether rumours also ride on probes and their answers. Off and with --phase random, a bus
-        /// shows the chain's own time. Not in mode matching unless with --prune off
+        /// Whether probes and their acknowledgements also carry broadcasts. Turn this off, with --phase random, to
+        /// measure the delay of the ticks alone. In mode matching this flag needs --prune off
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub piggyback: Option<bool>,
         /// Maximum size of an outgoing datagram, in bytes.
@@ -43,33 +44,32 @@ option_group! {
         /// Time between push/pull exchanges, in milliseconds; 0 turns them off.
         #[arg(skip)]
         pub push_pull_interval_ms: Option<u32>,
-        /// When ticks begin: one interval after the start, as memberlist's do, or at random [default: as in
-        /// the profile]
+        /// When a node's first gossip tick happens [default: as in the profile]
         #[arg(long)]
         pub phase: Option<Phase>,
-        /// Modes thesis-classic, thesis-matching and classic: whether a copy of what is known is dropped,
-        /// or queued again as the original's baseline does [default: off for thesis-classic, on for the
-        /// others]
+        /// Whether a duplicate of a known broadcast is dropped. If this is off, the duplicate is queued again, as in
+        /// the original program. Not for mode matching [default: off for thesis-classic, on for the others]
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub dedup: Option<bool>,
-        /// Modes classic and matching: whether rumours are forwarded the moment they arrive; off,
-        /// ticks send them, and nothing is pruned unless --prune says so [default: off for classic,
-        /// on for matching]
+        /// Whether a broadcast is forwarded as soon as it arrives. If this is off, the next tick forwards the
+        /// broadcast, and links are pruned only with --prune on. For the modes classic and matching [default: off for
+        /// classic, on for matching]
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub immediate: Option<bool>,
-        /// Mode matching: whether links that bring duplicates carry ids only from then on, so that a
-        /// tree remains
+        /// Whether links that deliver duplicates are pruned, so that a tree remains. A pruned link carries only the
+        /// ids of broadcasts. For mode matching
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub prune: Option<bool>,
-        /// Mode matching: whether nodes tell each other what they have, and ask for what they lack
+        /// Whether nodes announce the ids of their broadcasts, and request the broadcasts that they have missed. For
+        /// mode matching
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub repair: Option<bool>,
-        /// Mode matching: whether links computed from the members keep the cluster connected when
-        /// others die
+        /// Whether nodes keep backup links, which are computed from the member list. These links keep the cluster
+        /// connected when other links fail. For mode matching
         #[arg(long, value_name = "on|off", value_parser = switch())]
         pub floor: Option<bool>,
-        /// Modes thesis-matching and matching: where their links come from [default: auto in mode matching
-        /// if none are listed, else static]
+        /// Whether links are listed or found automatically. For the modes thesis-matching and matching [default: auto
+        /// in mode matching if no links are listed, else static]
         #[arg(long = "overlay", value_name = "OVERLAY", value_parser = links())]
         pub find_links: Option<bool>,
     }
