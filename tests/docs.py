@@ -369,7 +369,7 @@ def access(m):
 def configuration(m):
     page = "docs/how-to/configuration.md"
     Path("cluster.toml").write_text(re.search(r"```toml\n(.*?)```", (ROOT / page).read_text(), re.S)[1])
-    shows = {"kv-demo node": "listen", "kv-demo cell": "the server runs"}
+    shows = {"kv-demo node": "HTTP on", "kv-demo cell": "the server runs"}
     m.type("how-to/configuration.md#write-one-file-for-all-machines", shows=shows)
     m.run("kv-demo members", r"node1 .* alive .*server1 .* alive")
     printed = read_sample(page, "--name server1 --check").replace("/etc/kv-demo", os.getcwd())
