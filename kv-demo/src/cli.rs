@@ -2,6 +2,7 @@
 
 mod access;
 mod cell;
+mod cell_route;
 mod chat;
 mod client;
 mod completion;
@@ -47,6 +48,7 @@ pub(crate) use leader::LeaderArgs;
 pub(crate) use lock::LockArgs;
 pub(crate) use node::{NodeArgs, SetupError, check_node};
 use node_addr::NodeAddrArgs;
+pub(crate) use node_addr::{choose_member, quick_client};
 pub(crate) use operate::{ForgetArgs, JoinArgs, KeysArgs, LeaveArgs};
 pub(crate) use services::{RunArgs, ServiceArgs, ServicesArgs};
 pub(crate) use top::TopArgs;
@@ -187,9 +189,9 @@ pub(crate) struct RttArgs {
     /// Names of the members, as shown by `kv-demo members`. The second defaults to the node itself
     #[arg(value_name = "NAME", required = true, num_args = 1..=2)]
     names: Vec<String>,
-    /// Address of the node's HTTP API
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
-    pub(crate) http: SeedAddr,
+    /// HTTP address of a node or of a cell's server. Of several addresses, the first that answers is used
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
+    pub(crate) http: Vec<SeedAddr>,
     /// Output format
     #[arg(long, default_value = "table")]
     pub(crate) format: MembersFormat,

@@ -221,17 +221,18 @@ fn exit_as(status: ExitStatus) -> ExitCode {
 
 fn print_members(args: &MembersArgs) -> Outcome {
     let mut out = io::stdout().lock();
+    let addr = cli::choose_member(args.node.addrs());
     if args.watch {
-        let client = NodeClient::new(args.node.addr());
+        let client = NodeClient::new(addr);
         members::watch_tagged(&client, args.tags(), args.format, &mut out)?;
     } else {
-        members::print_tagged(&args.node.client(), &args.tags(), args.format, &mut out)?;
+        members::print_tagged(&cli::quick_client(addr), &args.tags(), args.format, &mut out)?;
     }
     Ok(())
 }
 
 fn print_rtt(args: &RttArgs) -> Outcome {
-    let client = NodeClient::new(args.http.clone());
+    let client = NodeClient::new(cli::choose_member(&args.http));
     Ok(members::print_rtt(&client, args.ends(), args.format, &mut io::stdout().lock())?)
 }
 

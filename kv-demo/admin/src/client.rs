@@ -15,9 +15,10 @@ use thiserror::Error;
 use ureq::http::header::AUTHORIZATION;
 use ureq::http::{HeaderValue, Request, Response, StatusCode};
 use ureq::middleware::MiddlewareNext;
-use ureq::{Body, SendBody, Timeout};
+use ureq::{Body, ResponseExt as _, SendBody, Timeout};
 
-use crate::connection::{self, root_url};
+use crate::connection::{self, http_flag, root_url};
+use crate::routing;
 
 /// Timeout for connecting, and for answers that need no waiting.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -193,6 +194,12 @@ impl NodeClient {
         self.get("status")
     }
 
+    /// Returns the response of `/status` as JSON in one line, including fields that this version does not know.
+    #[doc(hidden)]
+    pub fn status_json(&self) -> Result<String, RequestError> {
+        Ok(self.get::<Value>("status")?.to_string())
+    }
+
     /// Returns the changes after number `after`. Waits some seconds for a change, and returns none if there
     /// is none.
     ///
@@ -296,6 +303,11 @@ impl NodeClient {
             None => self.agent.delete(url).call(),
         };
         self.read(answer).map(drop)
+    }
+
+    /// Returns the status of a `GET` request, or `None` if the server does not answer.
+    pub(crate) fn status_of(&self, path: &str) -> Option<StatusCode> {
+        self.agent.get(self.url(path)).call().ok().map(|answer| answer.status())
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
@@ -403,11 +415,11 @@ impl NodeClient {
         match reason.strip_suffix('\n') {
             Some(reason) if !reason.is_empty() && !reason.contains('\n') => {
                 let refused = RequestError::Refused { reason: reason.to_owned() };
-                Err(if status == StatusCode::NOT_FOUND {
-                    self.or_wrong_port(refused)
-                } else {
-                    refused
-                })
+                if status != StatusCode::NOT_FOUND || !port_diagnosis::is_cell(&self.addr) {
+                    return Err(refused);
+                }
+                let why = routing::explain_not_found(&self.addr, answer.get_uri().path(), reason);
+                Err(why.map_or(refused, RequestError::WrongPort))
             }
             _ => Err(self.unexpected(status.to_string())),
         }
@@ -432,6 +444,13 @@ impl NodeClient {
     }
 
     fn unreachable(&self, error: &ureq::Error) -> RequestError {
-        RequestError::Unreachable { door: self.addr.clone(), reason: error.to_string() }
+        let reason = match port_diagnosis::other_default(&self.addr) {
+            Some(other) => format!(
+                "{error}; another server of this machine answers with {}",
+                http_flag(&other)
+            ),
+            None => error.to_string(),
+        };
+        RequestError::Unreachable { door: self.addr.clone(), reason }
     }
 }

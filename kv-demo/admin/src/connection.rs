@@ -50,6 +50,12 @@ pub(crate) fn root_url(addr: &SeedAddr) -> String {
     format!("{}://{addr}/", if tls().is_some() { "https" } else { "http" })
 }
 
+/// Returns the flag with which another command reaches a server, for messages.
+#[must_use]
+pub fn http_flag(addr: &SeedAddr) -> String {
+    format!("--http {}{addr}", if tls().is_some() { "https://" } else { "" })
+}
+
 /// Creates a client for the servers of a cell.
 ///
 /// # Panics

@@ -1,13 +1,18 @@
 //! `kv-demo kv`: the same operations on the store of a node and on that of a cell.
 
+mod elsewhere;
+pub mod json;
+
 use std::io;
 use std::time::Duration;
 
+use clap::ValueEnum;
 use percent_encoding::percent_decode_str;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::BlockingClient;
 use thiserror::Error;
 
+pub use self::elsewhere::{OtherStore, find_elsewhere};
 use crate::client::{NodeClient, RequestError, encode_path};
 
 /// Number of keys that a node lists in one response.
@@ -29,6 +34,36 @@ pub enum KvError {
     Output(#[from] io::Error),
 }
 
+/// One of the two key-value stores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum StoreKind {
+    /// The eventually consistent store of the nodes
+    #[value(alias = "nodes")]
+    Node,
+    /// The linearizable store of the cell, which Consul's clients use
+    Cell,
+}
+
+impl StoreKind {
+    /// Returns the value of `--store` that selects this store.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Node => "node",
+            Self::Cell => "cell",
+        }
+    }
+
+    /// Returns the name of the store in a sentence.
+    #[must_use]
+    pub const fn title(self) -> &'static str {
+        match self {
+            Self::Node => "the nodes' store",
+            Self::Cell => "the cell's store",
+        }
+    }
+}
+
 /// Client for a key-value store. All methods fail with [`KvError`].
 #[derive(Debug)]
 pub enum Store {
@@ -39,6 +74,15 @@ pub enum Store {
 }
 
 impl Store {
+    /// Returns which store this client uses.
+    #[must_use]
+    pub const fn kind(&self) -> StoreKind {
+        match self {
+            Self::Node(_) => StoreKind::Node,
+            Self::Cell(_) => StoreKind::Cell,
+        }
+    }
+
     /// Returns the value of a key.
     pub fn get(&self, key: &str) -> Result<Option<Vec<u8>>, KvError> {
         match self {

@@ -5,6 +5,7 @@
 //! | `client` | none: the HTTP client of all others |
 //! | [`members`] | `members`, `rtt` |
 //! | [`kv`] | `kv`, also at a cell |
+//! | [`routing`] | none: explains why a command cannot work at an address |
 //! | [`leader`] | `leader` |
 //! | [`operate`] | `join`, `forget`, `leave`, `keys` |
 //! | [`services`] | `service`, `services` |
@@ -20,6 +21,7 @@ pub mod kv;
 pub mod leader;
 pub mod members;
 pub mod operate;
+pub mod routing;
 pub mod services;
 pub mod top;
 pub mod watch;

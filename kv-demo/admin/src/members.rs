@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use clap::ValueEnum;
-use kv_config::answers::{BasisView, Change, MemberView, MembersView, RttView};
+use kv_config::answers::{BasisView, Change, LeaderView, MemberView, MembersView, RttView};
 use kv_config::table::{Column, Sheet, width};
 use kv_config::tag::{Tag, format_tags, has_tags};
 use kv_config::terminal::{escape, escape_json, notify_if_slow};
@@ -19,9 +19,15 @@ use crate::watch::Watch;
 pub enum MembersFormat {
     /// Text for people.
     #[default]
+    #[value(alias = "text")]
     Table,
     /// JSON for programs: one object, or one per change.
     Json,
+}
+
+/// Prints JSON in one line.
+pub(crate) fn print_json(value: &serde_json::Value, out: &mut impl Write) -> io::Result<()> {
+    writeln!(out, "{}", escape_json(&value.to_string()))
 }
 
 /// Prints the members once.
@@ -61,6 +67,9 @@ fn print_view(
     out: &mut impl Write,
 ) -> io::Result<()> {
     let suspects = view.members.iter().filter(|member| member.state == "suspect").count();
+    if format == MembersFormat::Table && elected_leader(&view).is_none() {
+        view.leader = None;
+    }
     view.members.retain(|member| has_tags(&member.tags, tags));
     match format {
         MembersFormat::Json => {
@@ -141,6 +150,14 @@ const COLUMNS: [Column; 8] = [
     Column::new("incarnation", 2),
 ];
 
+/// Returns the leader to show. A node reports the highest name as a hint even if nobody has started an election, and
+/// that member would be mistaken for Raft's leader.
+pub(crate) fn elected_leader(view: &MembersView) -> Option<&LeaderView> {
+    let takes_part =
+        view.members.iter().any(|it| it.name == view.node && it.tags.contains_key("election"));
+    view.leader.as_ref().filter(|leader| takes_part || leader.epoch().is_some())
+}
+
 fn cells(member: &MemberView, view: &MembersView) -> Vec<String> {
     let own = if member.name == view.node { " (asked)" } else { "" };
     let lead = view.leader.as_ref().filter(|it| it.leader.as_ref() == Some(&member.name));
@@ -210,7 +227,7 @@ pub(crate) fn format_duration(ms: u64) -> String {
 mod tests {
     use super::*;
     use kv_config::SeedAddr;
-    use kv_config::answers::{ChangeKind, LeaderView};
+    use kv_config::answers::ChangeKind;
 
     fn member(name: &str, state: &str, rumormill: bool) -> MemberView {
         MemberView {

@@ -9,15 +9,17 @@ use kv_config::answers::{JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, KeysView, Memb
 use kv_config::keys::{self, KeyFile, KeyFileError};
 use kv_config::member_role::CELL;
 use kv_config::port_diagnosis::CELL_JOINED;
-use kv_config::terminal::escape;
+use kv_config::terminal::{escape, escape_json};
 use kv_config::text_file;
 use kv_config::{BadSeed, Seed, SeedAddr};
 use rumormill::Keyring;
 use rumormill_mio::Clock;
+use serde_json::json;
 use thiserror::Error;
 use zeroize::Zeroizing;
 
 use crate::client::{NodeClient, RequestError};
+use crate::members::{MembersFormat, print_json};
 
 /// Time for the request itself, added to the time that the node may take.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
@@ -90,6 +92,18 @@ pub fn join(
     wait: Duration,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
+    join_as(addr, seeds, wait, MembersFormat::Table, out)
+}
+
+/// Like [`join`], with a choice of the output format.
+#[doc(hidden)]
+pub fn join_as(
+    addr: &SeedAddr,
+    seeds: &[String],
+    wait: Duration,
+    format: MembersFormat,
+    out: &mut impl Write,
+) -> Result<(), OperateError> {
     if wait > Duration::from_millis(JOIN_WAIT_MAX_MS) {
         return Err(OperateError::TooPatient);
     }
@@ -114,7 +128,16 @@ pub fn join(
     let has = |member: &MemberView, addr| {
         member.tags.contains_key(CELL) && member.addr.parse() == Ok(addr)
     };
-    print_join(&view, |addr| members.iter().any(|member| has(member, addr)), out)?;
+    match format {
+        MembersFormat::Json => writeln!(
+            out,
+            "{}",
+            escape_json(&serde_json::to_string(&view).map_err(io::Error::from)?)
+        )?,
+        MembersFormat::Table => {
+            print_join(&view, |addr| members.iter().any(|member| has(member, addr)), out)?
+        }
+    }
     if view.joined == 0 { Err(OperateError::NobodyJoined) } else { Ok(()) }
 }
 
@@ -161,7 +184,21 @@ fn print_join(
 ///
 /// [`OperateError`]; also if there is no such member, or if it is alive.
 pub fn forget(addr: &SeedAddr, name: &str, out: &mut impl Write) -> Result<(), OperateError> {
+    forget_as(addr, name, MembersFormat::Table, out)
+}
+
+/// Like [`forget`], with a choice of the output format.
+#[doc(hidden)]
+pub fn forget_as(
+    addr: &SeedAddr,
+    name: &str,
+    format: MembersFormat,
+    out: &mut impl Write,
+) -> Result<(), OperateError> {
     NodeClient::new(addr.clone()).post_for_text("forget", &[("name", name)])?;
+    if format == MembersFormat::Json {
+        return Ok(print_json(&json!({"forgotten": name}), out)?);
+    }
     Ok(writeln!(out, "{} is forgotten", escape(name))?)
 }
 
@@ -171,6 +208,17 @@ pub fn forget(addr: &SeedAddr, name: &str, out: &mut impl Write) -> Result<(), O
 ///
 /// [`OperateError`].
 pub fn leave(addr: &SeedAddr, wait: Duration, out: &mut impl Write) -> Result<(), OperateError> {
+    leave_as(addr, wait, MembersFormat::Table, out)
+}
+
+/// Like [`leave`], with a choice of the output format.
+#[doc(hidden)]
+pub fn leave_as(
+    addr: &SeedAddr,
+    wait: Duration,
+    format: MembersFormat,
+    out: &mut impl Write,
+) -> Result<(), OperateError> {
     let clock = Clock::start();
     let node = NodeClient::with_timeout(addr.clone(), wait).members()?.node;
     let told = match NodeClient::with_timeout(addr.clone(), wait).post_for_text("leave", &[]) {
@@ -186,9 +234,11 @@ pub fn leave(addr: &SeedAddr, wait: Duration, out: &mut impl Write) -> Result<()
         std::thread::sleep(CHECK_INTERVAL);
     }
     // The text after the colon says whether other members have all of the node's writes.
-    let writes =
-        told.trim_end().split_once(": ").map(|(_, writes)| format!("; {}", escape(writes)));
-    let writes = writes.unwrap_or_default();
+    let writes = told.trim_end().split_once(": ").map(|(_, writes)| writes);
+    if format == MembersFormat::Json {
+        return Ok(print_json(&json!({"left": node, "writes": writes}), out)?);
+    }
+    let writes = writes.map(|writes| format!("; {}", escape(writes))).unwrap_or_default();
     Ok(writeln!(out, "{} has left its cluster and ended{writes}", escape(&node))?)
 }
 
@@ -198,8 +248,17 @@ pub fn leave(addr: &SeedAddr, wait: Duration, out: &mut impl Write) -> Result<()
 ///
 /// [`OperateError`].
 pub fn list_keys(addr: &SeedAddr, out: &mut impl Write) -> Result<(), OperateError> {
-    let view = NodeClient::new(addr.clone()).keys()?;
-    Ok(print_keys(&view, out)?)
+    list_keys_as(addr, MembersFormat::Table, out)
+}
+
+/// Like [`list_keys`], with a choice of the output format.
+#[doc(hidden)]
+pub fn list_keys_as(
+    addr: &SeedAddr,
+    format: MembersFormat,
+    out: &mut impl Write,
+) -> Result<(), OperateError> {
+    Ok(print_keys("", &NodeClient::new(addr.clone()).keys()?, format, out)?)
 }
 
 /// Installs the keys from a file, or from standard input for `-`.
@@ -212,11 +271,22 @@ pub fn install_keys(
     file: &Path,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
+    install_keys_as(addr, file, MembersFormat::Table, out)
+}
+
+/// Like [`install_keys`], with a choice of the output format.
+#[doc(hidden)]
+pub fn install_keys_as(
+    addr: &SeedAddr,
+    file: &Path,
+    format: MembersFormat,
+    out: &mut impl Write,
+) -> Result<(), OperateError> {
     let ring = if file.as_os_str() == "-" { read_input()? } else { KeyFile::open(file)?.1 };
     for key in ring.keys() {
         let text = keys::to_text(key);
         let view = NodeClient::new(addr.clone()).change_keys("install", &[], text.as_bytes())?;
-        print_change("installed", &view, out)?;
+        print_keys("installed", &view, format, out)?;
     }
     Ok(())
 }
@@ -242,7 +312,7 @@ pub fn use_key(
     fingerprint: &str,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
-    change_key(addr, KeyStep::Use, fingerprint, false, out)
+    change_key(addr, KeyStep::Use, fingerprint, false, MembersFormat::Table, out)
 }
 
 /// Removes a key from the node's keyring.
@@ -255,7 +325,7 @@ pub fn remove_key(
     fingerprint: &str,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
-    change_key(addr, KeyStep::Remove, fingerprint, false, out)
+    change_key(addr, KeyStep::Remove, fingerprint, false, MembersFormat::Table, out)
 }
 
 /// A step of a key rotation that can cut off other members.
@@ -279,6 +349,7 @@ pub fn change_key(
     step: KeyStep,
     fingerprint: &str,
     is_forced: bool,
+    format: MembersFormat,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
     let (path, what) = match step {
@@ -288,17 +359,22 @@ pub fn change_key(
     let mut query = vec![("key", fingerprint)];
     query.extend(is_forced.then_some(("force", "true")));
     let view = NodeClient::new(addr.clone()).change_keys(path, &query, b"")?;
-    Ok(print_change(what, &view, out)?)
+    Ok(print_keys(what, &view, format, out)?)
 }
 
-fn print_change(what: &str, view: &KeysView, out: &mut impl Write) -> io::Result<()> {
+/// Prints the keyring. `what` describes the change, if the request has changed a key.
+fn print_keys(
+    what: &str,
+    view: &KeysView,
+    format: MembersFormat,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    if format == MembersFormat::Json {
+        return writeln!(out, "{}", escape_json(&serde_json::to_string(view)?));
+    }
     if let Some(key) = &view.changed {
         writeln!(out, "{key} {what}; the node's keys are now")?;
     }
-    print_keys(view, out)
-}
-
-fn print_keys(view: &KeysView, out: &mut impl Write) -> io::Result<()> {
     for (index, key) in view.keys.iter().enumerate() {
         let role = if index == 0 { "primary: encrypts and decrypts" } else { "decrypts" };
         writeln!(out, "  {key}  {role}")?;

@@ -13,7 +13,7 @@ use rumormill_basics::duration;
 use serde_json::{Value, json};
 
 use crate::client::{NodeClient, RequestError, encode_path};
-use crate::members::MembersFormat;
+use crate::members::{MembersFormat, print_json};
 
 // Names in released versions.
 #[doc(hidden)]
@@ -115,6 +115,20 @@ pub fn register(client: &NodeClient, service: &ServiceDefinition) -> Result<(), 
 /// [`RequestError`]
 pub fn deregister(client: &NodeClient, id: &str) -> Result<(), RequestError> {
     client.put(&format!("v1/agent/service/deregister/{}", encode_path(id)), &Value::Null)
+}
+
+/// Prints the result of a change as JSON, such as `{"registered":"web"}`. As text, a change prints nothing.
+#[doc(hidden)]
+pub fn print_change(
+    change: &str,
+    id: &str,
+    format: MembersFormat,
+    out: &mut impl Write,
+) -> io::Result<()> {
+    match format {
+        MembersFormat::Json => print_json(&json!({change: id}), out),
+        MembersFormat::Table => Ok(()),
+    }
 }
 
 // ── Services that last as long as this process ──────────────────────────────────────────────────────

@@ -75,7 +75,7 @@ fn headline(view: &StatusView) -> String {
         let _ = write!(text, ", {keys} keys in {} KiB", bytes.div_ceil(1024));
     }
     let _ = writeln!(text, "; health {} (0 is good)", cluster.health);
-    if let Some(found) = &cluster.leader
+    if let Some(found) = crate::members::elected_leader(cluster)
         && let Some(leader) = &found.leader
     {
         let leads = if found.epoch().is_some() { "leads" } else { "may lead" };

@@ -39,14 +39,26 @@ pub(crate) struct Members {
 }
 
 impl Members {
-    /// Asks a server.
+    /// Asks a server or a node. `is_in_cell` returns whether the cell has a server with an id.
     ///
     /// # Errors
     ///
     /// [`ClientError`]
-    pub(crate) fn fetch(client: &Client) -> Result<Self, ClientError> {
-        let own: AgentSelf = parse(&client.get_path("agent/self")?)?;
-        Ok(Self { own: own.member, all: parse(&client.get_path("agent/members")?)? })
+    pub(crate) fn fetch(
+        client: &Client,
+        is_in_cell: impl Fn(&str) -> bool,
+    ) -> Result<Self, ClientError> {
+        let AgentSelf { member: mut own } = parse(&client.get_path("agent/self")?)?;
+        let all: Vec<Member> = parse(&client.get_path("agent/members")?)?;
+        // A node describes itself, so one of the cell's servers has to stand for the cell.
+        if !own.tags.contains_key(ID) {
+            let is_server = |it: &&Member| {
+                it.tags.contains_key(SERVED_CELL)
+                    && it.tags.get(ID).is_some_and(|id| is_in_cell(id))
+            };
+            own = all.iter().find(is_server).cloned().unwrap_or(own);
+        }
+        Ok(Self { own, all })
     }
 
     /// The damage that the live server with this id announces. It stands in for the health that servers of

@@ -5,11 +5,11 @@ mod status;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use kv_config::terminal::{escape, tell};
+use kv_config::terminal::{escape, escape_json, tell};
 use rumormill_coord::cell::Health;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
-use serde_json::Value;
+use serde_json::{Value, json};
 use thiserror::Error;
 
 pub use self::status::{status, write_status};
@@ -60,6 +60,31 @@ pub enum OperateError {
     /// The output cannot be written.
     #[error("the output cannot be written: {0}")]
     Output(#[from] io::Error),
+}
+
+/// Output format of a command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Text for people.
+    Text,
+    /// One JSON object in one line.
+    Json,
+}
+
+impl Format {
+    /// Prints the result of a change to the server `name`: `{field: name}` as JSON, or the name and `words` as text.
+    fn print_change(
+        self,
+        name: &str,
+        field: &str,
+        words: &str,
+        out: &mut dyn Write,
+    ) -> io::Result<()> {
+        match self {
+            Self::Text => writeln!(out, "{} {words}", escape(name)),
+            Self::Json => writeln!(out, "{}", escape_json(&json!({field: name}).to_string())),
+        }
+    }
 }
 
 /// A server as listed by the cell.
@@ -227,17 +252,25 @@ fn wait(client: &Client, condition: impl Fn(&[Server]) -> bool) -> Result<(), Op
 /// # Errors
 ///
 /// [`OperateError`]
-pub fn remove(client: &Client, name: &str, out: &mut impl Write) -> Result<(), OperateError> {
+pub fn remove(
+    client: &Client,
+    name: &str,
+    format: Format,
+    out: &mut dyn Write,
+) -> Result<(), OperateError> {
     let all = servers_with_leader(client)?;
     let VoterCounts { healthy, quorum, .. } = count_voters(&all);
     let server = choose(all, name, |server| !server.is_alive)?;
     // The leadership is transferred first, unless the cell would then lack a majority anyway.
     if server.leads && healthy + usize::from(server.health != Health::Healthy) > quorum {
-        transfer(client, None, out)?;
+        match format {
+            Format::Text => transfer(client, None, format, out)?,
+            Format::Json => transfer(client, None, format, &mut io::sink())?,
+        }
     }
     client.ask_path("DELETE", &format!("operator/raft/peer?id={}", server.id), "")?;
     wait(client, |servers| servers.iter().all(|other| other.id != server.id))?;
-    Ok(writeln!(out, "{} is removed", escape(&server.name))?)
+    Ok(format.print_change(&server.name, "removed", "is removed", out)?)
 }
 
 /// Makes a server a voter without waiting until it has caught up.
@@ -245,12 +278,17 @@ pub fn remove(client: &Client, name: &str, out: &mut impl Write) -> Result<(), O
 /// # Errors
 ///
 /// [`OperateError`]
-pub fn add(client: &Client, name: &str, out: &mut impl Write) -> Result<(), OperateError> {
+pub fn add(
+    client: &Client,
+    name: &str,
+    format: Format,
+    out: &mut dyn Write,
+) -> Result<(), OperateError> {
     let is_candidate = |server: &Server| server.is_alive && !server.votes;
     let server = choose(servers_with_leader(client)?, name, is_candidate)?;
     client.ask_path("PUT", &format!("operator/raft/voter?id={}", server.id), "")?;
     wait(client, |servers| servers.iter().any(|other| other.id == server.id && other.votes))?;
-    Ok(writeln!(out, "{} votes", escape(&server.name))?)
+    Ok(format.print_change(&server.name, "voter", "votes", out)?)
 }
 
 /// Transfers the leadership to the named server, or to the one with the most complete log.
@@ -261,7 +299,8 @@ pub fn add(client: &Client, name: &str, out: &mut impl Write) -> Result<(), Oper
 pub fn transfer(
     client: &Client,
     name: Option<&str>,
-    out: &mut impl Write,
+    format: Format,
+    out: &mut dyn Write,
 ) -> Result<(), OperateError> {
     let can_lead = |server: &Server| server.is_alive && server.votes;
     let all = servers_with_leader(client)?;
@@ -281,7 +320,7 @@ pub fn transfer(
         return Err(OperateError::Silent(to.name));
     }
     let name = leader.map(|leader| leader.name).unwrap_or_default();
-    Ok(writeln!(out, "{} leads", escape(&name))?)
+    Ok(format.print_change(&name, "leader", "leads", out)?)
 }
 
 #[cfg(test)]

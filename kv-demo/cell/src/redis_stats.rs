@@ -7,6 +7,7 @@ use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 /// Maximum length of a displayed command, in characters.
 const COMMAND_MAX: usize = 60;
@@ -40,13 +41,27 @@ struct SlowCommand {
 }
 
 impl RedisStatistics {
-    /// Queries a server. Returns empty statistics if the server's version does not support Redis.
+    /// Queries a server. Returns empty statistics if the server's version does not support Redis, or if a node does not
+    /// forward the request.
     pub(crate) fn fetch(client: &Client, is_stale: bool) -> Result<Self, ClientError> {
         match client.get_path(if is_stale { "redis?stale" } else { "redis" }) {
             Ok(text) => parse(&text),
             Err(ClientError::Refused { status: 404, .. }) => Ok(Self::default()),
+            Err(ClientError::Refused { status: 403, why })
+                if why.starts_with("a node forwards") =>
+            {
+                Ok(Self::default())
+            }
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns the size of the data as JSON, or null if no server has reported it.
+    pub(crate) fn summary(&self) -> Value {
+        if self.node.is_empty() {
+            return Value::Null;
+        }
+        json!({"keys": self.keys, "bytes": self.bytes, "max_bytes": self.max_bytes, "policy": self.policy})
     }
 
     /// Formats the statistics. Empty if no client has used Redis.

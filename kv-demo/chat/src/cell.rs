@@ -10,7 +10,7 @@ use std::thread::{Builder, JoinHandle};
 use std::time::Duration;
 
 use kv_config::signals;
-use kv_config::terminal::escape;
+use kv_config::terminal::{escape, escape_json};
 use rumormill_lock::blocking::Client;
 use rumormill_lock::{ClientError, Entry, Tree};
 
@@ -30,12 +30,12 @@ const BLOCKS_KEPT: u64 = 3;
 const LINES_KEPT: usize = 1_000;
 
 /// Sends the lines of standard input to a group through a cell, and prints the lines of all writers. Returns when the
-/// input has ended.
+/// input has ended. With `is_json`, each line is printed as a JSON object.
 ///
 /// # Errors
 ///
 /// [`ChatError`]
-pub fn run(client: &Client, group: &str, name: &str) -> Result<(), ChatError> {
+pub fn run(client: &Client, group: &str, name: &str, is_json: bool) -> Result<(), ChatError> {
     let system = |source| ChatError::System { what: "draw a number", source };
     let _turn = prompt::TerminalGuard;
     let on_signal = || {
@@ -48,7 +48,8 @@ pub fn run(client: &Client, group: &str, name: &str) -> Result<(), ChatError> {
     let prefix = format!("chat/{group}/");
     let own = format!("{writer:016x}");
     let mut input = Some(send(client.clone(), format!("{prefix}{own}/"), name.replace('\n', " "))?);
-    let (mut printed, mut index, mut sent) = (PrintedLines::default(), None, None);
+    let (mut printed, mut index, mut sent) =
+        (PrintedLines { is_json, ..PrintedLines::default() }, None, None);
     while sent.is_none_or(|sent| printed.numbers.get(&own).copied().unwrap_or(0) < sent) {
         let tree = match client.tree(&prefix, index, WAIT) {
             Err(ClientError::Unanswered(why)) => {
@@ -123,6 +124,7 @@ struct PrintedLines {
     last: u64,
     /// Number of lines printed per writer.
     numbers: BTreeMap<String, u64>,
+    is_json: bool,
 }
 
 impl PrintedLines {
@@ -146,7 +148,12 @@ impl PrintedLines {
             self.last = entry.created;
             let text = String::from_utf8_lossy(&entry.value);
             let (name, text) = text.split_once('\n').unwrap_or(("", &text));
-            lines.push(format!("{}: {}", escape(name), escape(text)));
+            lines.push(if self.is_json {
+                escape_json(&serde_json::json!({"name": name, "text": text}).to_string())
+                    .into_owned()
+            } else {
+                format!("{}: {}", escape(name), escape(text))
+            });
         }
         let old = if is_first { lines.len().saturating_sub(LINES_MAX) } else { 0 };
         lines.split_off(old)

@@ -8,7 +8,6 @@ use std::path::{Path, PathBuf};
 use clap::{ArgGroup, Args, Subcommand};
 use kv_demo::config::server_options::LogFormat;
 use kv_demo::config::text_file::{self, expand_home};
-use kv_demo::terminal::tell;
 use rumormill_host::access::{
     Access, AccessFile, AuditFormat, AuditLog, NewToken, Prefixes, Rules,
 };
@@ -131,12 +130,22 @@ impl TokenArgs {
                     path.display()
                 )
             })?,
-            None => tell(format!(
+            None => writeln!(
+                io::stderr(),
                 "The token of {} is shown only this once: {}",
-                args.name, token.secret
-            )),
+                args.name,
+                token.secret
+            )
+            .map_err(|error| format!("the token cannot be shown ({error}): use --token-file"))?,
         }
-        Ok(io::stdout().lock().write_all(token.entry.as_bytes())?)
+        // Other commands treat a closed pipe as success. Here the lost entry cannot be printed again, so the error is
+        // turned into text, which hides its kind from that rule.
+        let mut out = io::stdout().lock();
+        out.write_all(token.entry.as_bytes()).and_then(|()| out.flush()).map_err(|error| {
+            let saved = args.token_file.map(|path| format!("delete {}, and ", path.display()));
+            let saved = saved.unwrap_or_default();
+            format!("the entry for the access file is lost ({error}), so no server will accept the token: {saved}create the token again").into()
+        })
     }
 }
 

@@ -15,14 +15,13 @@ use kv_demo::config::{self, Mode, Overrides, Preset, SeedAddr};
 use kv_demo::keys::KeyFile;
 use kv_demo::resolve::Resolver;
 use kv_demo::settings::Settings;
-use kv_demo::stranger;
-use kv_demo::table;
 use kv_demo::wire::{WireError, WireOptions};
 use rumormill_coord::disk::Fsync;
 use rumormill_coord::serve::Datacenter;
 use rumormill_lock::blocking::Client;
 
 use super::access::AccessArgs;
+use super::cell_route;
 use super::server::{RedisArgs, ServerArgs};
 use super::tls::HttpTlsArgs;
 use super::values;
@@ -160,7 +159,7 @@ enum CellCommand {
 /// Addresses of a running cell.
 #[derive(Debug, Args)]
 pub(super) struct CellAddrArgs {
-    /// HTTP addresses of the servers, separated by commas: one that answers is enough
+    /// HTTP addresses of the cell's servers or of nodes, separated by commas: one that answers is enough
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = http_addr, default_values_t = [SeedAddr::from(HTTP_DEFAULT)])]
     http: Vec<SeedAddr>,
     /// Read the addresses from ChubbyGo's client_config.json
@@ -205,17 +204,9 @@ impl CellAddrArgs {
         self.config.as_ref().map_or(&self.http, |file| &file.0)
     }
 
-    /// Explains why the commands fail, if servers of another kind answer at all of these addresses.
+    /// Explains why the commands fail, if none of these addresses leads to a cell.
     pub(super) fn wrong_port(&self) -> Option<String> {
-        Self::wrong_port_of(self.http())
-    }
-
-    fn wrong_port_of(addrs: &[SeedAddr]) -> Option<String> {
-        let mut told = None;
-        for addr in addrs {
-            told = Some(stranger::diagnose_cell_port(addr)?);
-        }
-        told
+        cell_route::check(self.http())
     }
 
     /// Creates a client for the cell.
@@ -279,15 +270,14 @@ impl CellArgs {
     /// Explains why a command fails, if servers of another kind answer at the given addresses.
     pub(crate) fn wrong_port(&self) -> Option<String> {
         match self.command.as_ref()? {
-            CellCommand::Status { addrs, .. } if !addrs.is_empty() => {
-                CellAddrArgs::wrong_port_of(addrs)
-            }
+            CellCommand::Status { addrs, .. } if !addrs.is_empty() => cell_route::check(addrs),
             CellCommand::Status { cell, .. }
             | CellCommand::Add { cell, .. }
             | CellCommand::Remove { cell, .. }
-            | CellCommand::Transfer { cell, .. }
-            | CellCommand::Backup { cell, .. }
-            | CellCommand::Restore { cell, .. } => cell.wrong_port(),
+            | CellCommand::Transfer { cell, .. } => cell.wrong_port(),
+            CellCommand::Backup { cell, .. } | CellCommand::Restore { cell, .. } => {
+                cell_route::check_for_backup(cell.http())
+            }
             CellCommand::Recover { .. } => None,
         }
     }
@@ -353,16 +343,22 @@ impl CellArgs {
     ///
     /// [`OperateError`](operate::OperateError), [`BackupError`](backup::BackupError) and [`RecoverError`](recover::RecoverError)
     pub(crate) fn operate(&self, out: &mut impl Write) -> Result<(), Box<dyn Error>> {
+        let format =
+            if super::client::is_json() { operate::Format::Json } else { operate::Format::Text };
         match &self.command {
             None => return Ok(()),
             Some(CellCommand::Status { addrs, cell }) => {
                 let addrs = if addrs.is_empty() { cell.http() } else { addrs };
-                operate::status(&cell.client_of(addrs), table::width(), out)?;
+                operate::status(&cell.client_of(addrs), format, out)?;
             }
-            Some(CellCommand::Add { name, cell }) => operate::add(&cell.client(), name, out)?,
-            Some(CellCommand::Remove { name, cell }) => operate::remove(&cell.client(), name, out)?,
+            Some(CellCommand::Add { name, cell }) => {
+                operate::add(&cell.client(), name, format, out)?
+            }
+            Some(CellCommand::Remove { name, cell }) => {
+                operate::remove(&cell.client(), name, format, out)?
+            }
             Some(CellCommand::Transfer { name, cell }) => {
-                operate::transfer(&cell.client(), name.as_deref(), out)?;
+                operate::transfer(&cell.client(), name.as_deref(), format, out)?;
             }
             Some(CellCommand::Backup { file, stale, cell }) => {
                 backup::backup(&cell.client(), file, *stale, out)?;

@@ -31,9 +31,9 @@ pub(crate) struct ChatArgs {
     /// Order in which lines are delivered; the same for all members of a group
     #[arg(long, value_parser = orders(), default_value = Order::Causal.name())]
     order: Order,
-    /// Store the lines and their order in a cell, through these HTTP addresses of its servers. Members with
+    /// Store the lines and their order in a cell, through these HTTP addresses of its servers or of nodes. Members with
     /// the same cell and group chat with each other, and may join and leave at any time. No gossip is used
-    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = super::cell::http_addr, conflicts_with_all = ["order", "join", "bind", "expect", "stay", "timeout", "delay", "drop", "profile", "label", "encrypt_key_file", "forward_foreign"])]
+    #[arg(long, visible_alias = "http", value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = super::cell::http_addr, conflicts_with_all = ["order", "join", "bind", "expect", "stay", "timeout", "delay", "drop", "profile", "label", "encrypt_key_file", "forward_foreign"])]
     cell: Vec<SeedAddr>,
     /// Members to join, in the forms that `kv-demo node --join` takes. One is enough
     #[arg(long, value_name = "[NAME/]HOST[:PORT]|_SERVICE,...", value_parser = values::seeds)]
@@ -124,7 +124,8 @@ impl ChatArgs {
         if !self.cell.is_empty() {
             let name =
                 self.name.clone().unwrap_or_else(|| format!("process {}", std::process::id()));
-            return Ok(kv_chat::cell::run(&super::cell::client(&self.cell), &self.group, &name)?);
+            let client = super::cell::client(&self.cell);
+            return Ok(kv_chat::cell::run(&client, &self.group, &name, super::client::is_json())?);
         }
         let wishes = WireOptions {
             label: self.label.clone(),
@@ -172,7 +173,7 @@ impl ChatArgs {
 }
 
 /// Quotes a value for a shell.
-fn quoted(value: &str) -> String {
+pub(super) fn quoted(value: &str) -> String {
     let is_plain = |c: char| c.is_alphanumeric() || "-_.:/@%+,".contains(c);
     if value.chars().all(is_plain) {
         value.to_owned()

@@ -1,4 +1,4 @@
-//! The flags and variables with which every command reaches a server: TLS and the token.
+//! The flags and variables with which every command reaches a server: TLS and the token. Also `--format`.
 //!
 //! Consul's variables are a fallback, but a shell often has them for a real Consul. Say that `CONSUL_HTTP_ADDR` is
 //! `consul:8500`, and a job runs `kv-demo lock` against the cell on this machine. The job must not move its lock to
@@ -8,11 +8,14 @@
 use std::error::Error;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
+use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use kv_admin::connection;
 use kv_demo::config::text_file::expand_home;
 use kv_demo::config::{HTTP_TOKEN, SeedAddr, read_switch};
+use kv_demo::members::MembersFormat;
 use kv_demo::secret::Secret;
 use rumormill_lock::Tls;
 
@@ -67,7 +70,48 @@ pub(super) const FLAGS: [ClientFlag; 5] =
 pub(super) const ADDR: &str = "KV_DEMO_ADDR";
 const CONSUL_ADDR: &str = "CONSUL_HTTP_ADDR";
 
-/// Adds [`FLAGS`] to every command that asks a server.
+/// The choices that every client command offers. A process runs one command, so they hold for the whole process.
+#[derive(Clone, Copy, Debug, Default)]
+struct Choices {
+    format: MembersFormat,
+    /// Whether neither a flag nor a variable gives the address.
+    has_default_addr: bool,
+}
+
+static CHOICES: OnceLock<Choices> = OnceLock::new();
+
+/// Returns the value of `--format`.
+pub(super) fn format() -> MembersFormat {
+    CHOICES.get().map(|choices| choices.format).unwrap_or_default()
+}
+
+pub(super) fn is_json() -> bool {
+    format() == MembersFormat::Json
+}
+
+/// Returns whether the user has left the address to its default.
+pub(super) fn has_default_addr() -> bool {
+    CHOICES.get().is_some_and(|choices| choices.has_default_addr)
+}
+
+/// Adds `--format` to a client command, unless the command defines that flag itself.
+fn add_format(command: Command, is_global: bool) -> Command {
+    if command.get_arguments().any(|flag| flag.get_id() == "format") {
+        return command;
+    }
+    let flag = Arg::new("format").long("format").value_name("FORMAT").global(is_global);
+    let flag = flag.value_parser(value_parser!(MembersFormat)).default_value("table");
+    let flag = match command.get_name() {
+        "lock" | "run" => {
+            flag.help("Accepted as by all commands. The output of COMMAND is never changed")
+        }
+        "chat" => flag.help("With --cell: output format").requires("cell"),
+        _ => flag.help("Output format"),
+    };
+    command.arg(flag)
+}
+
+/// Adds [`FLAGS`] and `--format` to every command that asks a server.
 pub(super) fn add_flags(command: Command) -> Command {
     let command = command.mut_subcommands(add_flags);
     let addr_flag = match command.get_name() {
@@ -78,14 +122,16 @@ pub(super) fn add_flags(command: Command) -> Command {
     };
     let addr = command.get_arguments().find(|flag| flag.get_long() == Some(addr_flag));
     let Some(is_global) = addr.map(Arg::is_global_set) else { return command };
-    command.args(FLAGS.map(|ClientFlag { long, variable, consul_variable, help }| {
-        let flag = Arg::new(long).long(long).global(is_global).help_heading("TLS and token");
-        let flag = flag.help(format!("{help} [env: {variable}, {consul_variable}]"));
-        match long == SERVER_NAME.long {
-            true => flag.value_name("NAME").value_parser(value_parser!(OsString)),
-            false => flag.value_name("FILE").value_parser(value_parser!(PathBuf)),
-        }
-    }))
+    add_format(command, is_global).args(FLAGS.map(
+        |ClientFlag { long, variable, consul_variable, help }| {
+            let flag = Arg::new(long).long(long).global(is_global).help_heading("TLS and token");
+            let flag = flag.help(format!("{help} [env: {variable}, {consul_variable}]"));
+            match long == SERVER_NAME.long {
+                true => flag.value_name("NAME").value_parser(value_parser!(OsString)),
+                false => flag.value_name("FILE").value_parser(value_parser!(PathBuf)),
+            }
+        },
+    ))
 }
 
 /// Returns the address in Consul's variables and whether it asks for TLS.
@@ -116,6 +162,7 @@ impl Setting {
 /// The TLS settings and the token of a client command, as its flags and variables give them.
 #[derive(Debug, Default)]
 pub(crate) struct ClientSettings {
+    choices: Choices,
     uses_tls: bool,
     /// Whether one address begins with `http://` and another with `https://`.
     has_mixed_schemes: bool,
@@ -148,9 +195,17 @@ impl ClientSettings {
         }
         // Each of the arguments before `http` replaces that flag.
         let ids = ["addr", "addrs", "config", "cell", "http"];
-        let addrs = ids.into_iter().filter(|_| is_client).find_map(|id| raw_values(given, id))?;
+        let (id, addrs) = ids
+            .into_iter()
+            .filter(|_| is_client)
+            .find_map(|id| Some((id, raw_values(given, id)?)))?;
         let addrs: Vec<_> = addrs.iter().map(|addr| addr.to_string_lossy().into_owned()).collect();
-        Some(Self::for_addrs(&addrs, given, variable))
+        let choices = Choices {
+            format: given.try_get_one("format").ok().flatten().copied().unwrap_or_default(),
+            has_default_addr: given.value_source(id) == Some(ValueSource::DefaultValue)
+                && variable(ADDR).is_none(),
+        };
+        Some(Self { choices, ..Self::for_addrs(&addrs, given, variable) })
     }
 
     fn for_addrs(addrs: &[String], given: &ArgMatches, variable: Variables<'_>) -> Self {
@@ -176,6 +231,7 @@ impl ClientSettings {
         let consul_token =
             consul_token.or_else(|| from_variable("CONSUL_HTTP_TOKEN").map(from_text));
         Self {
+            choices: Choices::default(),
             uses_tls,
             has_mixed_schemes: has_scheme(Scheme::Https) && has_scheme(Scheme::Http),
             is_helper: raw_values(given, "part").is_some(),
@@ -193,6 +249,7 @@ impl ClientSettings {
     ///
     /// One line that names the flag or variable, and the fix.
     pub(crate) fn apply(&self) -> Result<(), String> {
+        CHOICES.get_or_init(|| self.choices);
         if self.has_mixed_schemes {
             return Err(
                 "the addresses mix http:// and https://: name only the servers of one kind"

@@ -2,11 +2,13 @@
 
 use std::error::Error;
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _, Read as _, Write as _};
+use std::io::{self, IsTerminal as _, Read as _, StdoutLock, Write as _};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use kv_admin::kv::Store;
+use kv_admin::connection::http_flag;
+use kv_admin::kv::{OtherStore, Store, StoreKind, find_elsewhere, json};
+use kv_admin::routing::needs_node;
 use kv_demo::config::SeedAddr;
 use kv_demo::config::names::readable;
 use kv_demo::members::NodeClient;
@@ -14,13 +16,20 @@ use kv_demo::store::VALUE_LEN_MAX;
 use kv_demo::stranger;
 use kv_demo::terminal::{escape, tell};
 
-use super::{HTTP_DEFAULT, cell, values};
+use super::chat::quoted;
+use super::client::{has_default_addr, is_json};
+use super::node_addr::choose_node;
+use super::{HTTP_DEFAULT, cell, cell_route, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct KvArgs {
-    /// HTTP address of a node, or those of a cell's servers, separated by commas
+    /// HTTP addresses of nodes or of a cell's servers, separated by commas
     #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = values::http_addr, default_value = HTTP_DEFAULT, global = true)]
     http: Vec<SeedAddr>,
+    /// Store to use. A node forwards requests for the cell's store [default: the store of the server that answers at
+    /// --http]
+    #[arg(long, global = true)]
+    store: Option<StoreKind>,
     #[command(subcommand)]
     command: KvCommand,
 }
@@ -63,49 +72,208 @@ enum KvCommand {
 
 impl KvArgs {
     pub(crate) fn run(&self) -> Result<(), Box<dyn Error>> {
-        let (store, mut out) = (self.store()?, io::stdout().lock());
-        let mut print_line = |bytes: &[u8]| writeln!(out, "{}", escape(&readable(bytes)));
+        let (store, out) = (self.open_store()?, &mut io::stdout().lock());
+        let kind = store.kind();
         match &self.command {
             KvCommand::Get { key } => {
-                let missing =
-                    || format!("there is no key `{key}`: `kv-demo kv list` shows the keys");
-                let value = store.get(key)?.ok_or_else(missing)?;
-                if io::stdout().is_terminal() {
-                    let lines =
-                        value.strip_suffix(b"\n").unwrap_or(&value).split(|it| *it == b'\n');
-                    lines.into_iter().try_for_each(print_line)?;
-                } else {
-                    out.write_all(&value)?;
+                let value = store.get(key)?.ok_or_else(|| self.explain_missing(kind, key))?;
+                print_value(kind, key, &value, out)?;
+            }
+            KvCommand::Put { key, value } => {
+                let input = (value == "-").then(read_input).transpose()?;
+                store.put(key, input.as_deref().unwrap_or(value.as_encoded_bytes()))?;
+                if is_json() {
+                    json::print_change(kind, "stored", key, out)?;
                 }
             }
-            KvCommand::Put { key, value } if value == "-" => store.put(key, &read_input()?)?,
-            KvCommand::Put { key, value } => store.put(key, value.as_encoded_bytes())?,
-            KvCommand::Delete { key, recurse: false } => store.delete(key.as_bytes())?,
-            KvCommand::Delete { key, recurse: true } => store.delete_prefix(key)?,
+            KvCommand::Delete { key, recurse } => {
+                if *recurse {
+                    store.delete_prefix(key)?
+                } else {
+                    store.delete(key.as_bytes())?
+                }
+                let (change, verb) = if *recurse {
+                    ("deleted_prefix", "delete --recurse")
+                } else {
+                    ("deleted", "delete")
+                };
+                for other in self.describe_others(kind, verb, key, *recurse) {
+                    tell(format!(
+                        "kv-demo: this command deletes only in {}, and {other}",
+                        kind.title()
+                    ));
+                }
+                if is_json() {
+                    json::print_change(kind, change, key, out)?;
+                }
+            }
             KvCommand::List { prefix } => {
-                store.list(prefix.as_deref().unwrap_or_default(), |key| Ok(print_line(key)?))?;
+                self.list(&store, prefix.as_deref().unwrap_or_default(), out)?
             }
             KvCommand::Watch { key } => store.watch(key, |value| {
+                if is_json() {
+                    return json::print_value(kind, key, value, out);
+                }
                 if value.is_none() {
                     tell(format!("kv-demo: there is no key `{key}` now"));
                 }
-                print_line(value.unwrap_or_default())
+                print_line(value.unwrap_or_default(), out)
             })?,
         }
         Ok(out.flush()?)
     }
 
-    /// Finds out whether a node or a cell answers.
-    fn store(&self) -> Result<Store, String> {
-        const NO_CELL: &str = "no server of a cell answers at these addresses";
-        match self.http.as_slice() {
-            addrs if addrs.iter().any(stranger::is_cell) => Ok(Store::Cell(cell::client(addrs))),
-            [addr] => Ok(Store::Node(NodeClient::new(addr.clone()))),
-            addrs => Err(addrs.iter().find_map(stranger::diagnose_cell_port).map_or_else(
-                || format!("{NO_CELL}: start one, or name one node"),
-                |why| format!("{NO_CELL}; {why}"),
-            )),
+    fn list(
+        &self,
+        store: &Store,
+        prefix: &str,
+        out: &mut StdoutLock<'_>,
+    ) -> Result<(), Box<dyn Error>> {
+        let (kind, mut keys, mut is_empty) = (store.kind(), Vec::new(), true);
+        store.list(prefix, |key| {
+            is_empty = false;
+            if is_json() {
+                keys.push(readable(key));
+                return Ok(());
+            }
+            Ok(print_line(key, out)?)
+        })?;
+        if is_empty {
+            for other in self.describe_others(kind, "list", prefix, true) {
+                tell(format!("kv-demo: {} has no such keys, but {other}", kind.title()));
+            }
         }
+        if is_json() {
+            json::print_keys(kind, &keys, out)?;
+        }
+        Ok(())
+    }
+
+    /// Opens the store that `--store` selects, or else the store of the server that answers.
+    fn open_store(&self) -> Result<Store, String> {
+        let addrs = self.http.as_slice();
+        let server = addrs.iter().find(|addr| stranger::is_cell(addr));
+        let node_store = || Store::Node(NodeClient::new(choose_node(addrs)));
+        match (self.store, server) {
+            (None | Some(StoreKind::Cell), Some(_)) => Ok(Store::Cell(cell::client(addrs))),
+            (Some(StoreKind::Cell), None) => {
+                // On a machine that has only a cell's server, this error names the address of that server.
+                if let [addr] = addrs
+                    && addr.port != 8_500
+                    && let Some(server) = stranger::other_default(addr)
+                {
+                    return Err(format!(
+                        "no node answers at {addr}, but a server of a cell does at {server}: add {}",
+                        http_flag(&server)
+                    ));
+                }
+                cell_route::check(addrs).map_or_else(|| Ok(Store::Cell(cell::client(addrs))), Err)
+            }
+            (Some(StoreKind::Node), Some(server)) if !addrs.iter().any(stranger::is_node) => {
+                Err(needs_node(server, "only nodes have the nodes' store"))
+            }
+            (Some(StoreKind::Node), _) => Ok(node_store()),
+            // A silent address may be a cell's server. Its failure must not move the user's keys to the nodes' store.
+            (None, None) if addrs.len() == 1 || addrs.iter().all(stranger::is_node) => {
+                Ok(node_store())
+            }
+            (None, None) => {
+                const NO_CELL: &str = "no server of a cell answers at these addresses";
+                let is_node = addrs.iter().any(stranger::is_node);
+                Err(match addrs.iter().find_map(stranger::diagnose_cell_port) {
+                    _ if is_node => format!(
+                        "{NO_CELL}, but a node does: choose with --store node or --store cell"
+                    ),
+                    Some(why) => format!("{NO_CELL}; {why}"),
+                    None => format!("{NO_CELL}: start one, or name one node"),
+                })
+            }
+        }
+    }
+
+    /// Returns the error for a key that is missing in the store `used`.
+    fn explain_missing(&self, used: StoreKind, key: &str) -> String {
+        let (others, title) = (self.describe_others(used, "get", key, false), used.title());
+        if !others.is_empty() {
+            return format!("there is no key `{key}` in {title}, but {}", others.join("; "));
+        }
+        let flag = self.store.map(|store| format!(" --store {}", store.name())).unwrap_or_default();
+        let has_no_node = used == StoreKind::Cell && !self.http.iter().any(stranger::is_node);
+        let unsearched = if has_no_node {
+            ". The nodes' store was not searched, because --http names no node"
+        } else {
+            ""
+        };
+        format!(
+            "there is no key `{key}`: `kv-demo kv list{flag}` shows the keys of {title}{unsearched}"
+        )
+    }
+
+    /// Returns a clause for each other store that has the key, with the command that applies `verb` there.
+    fn describe_others(
+        &self,
+        used: StoreKind,
+        verb: &str,
+        key: &str,
+        is_prefix: bool,
+    ) -> Vec<String> {
+        let node = self.http.iter().find(|addr| stranger::is_node(addr));
+        let Some(addr) = node.or_else(|| self.http.iter().find(|addr| stranger::is_cell(addr)))
+        else {
+            return Vec::new();
+        };
+        let found = if is_prefix { "keys with this prefix" } else { "this key" };
+        let http = if has_default_addr() { String::new() } else { format!(" {}", http_flag(addr)) };
+        // After `--`, a key that begins with a dash is not mistaken for a flag.
+        let argument = if key.is_empty() {
+            String::new()
+        } else {
+            format!("{} {}", if key.starts_with('-') { " --" } else { "" }, quoted(key))
+        };
+        let describe = |other| match other {
+            OtherStore::Keys(store) => {
+                format!(
+                    "{} has {found}: `kv-demo kv {verb} --store {}{http}{argument}`",
+                    store.title(),
+                    store.name()
+                )
+            }
+            OtherStore::Redis(addr) => {
+                let port =
+                    addr.map(|it| format!(" -h {} -p {}", it.host, it.port)).unwrap_or_default();
+                // GET fails for a key that is not a string, so the message suggests TYPE.
+                let verb = if verb == "get" { "type" } else { "del" };
+                format!(
+                    "the cell's Redis data has {found}: `redis-cli{port} {verb} {}`",
+                    quoted(key)
+                )
+            }
+        };
+        find_elsewhere(addr, node.is_some(), used, key, is_prefix)
+            .into_iter()
+            .map(describe)
+            .collect()
+    }
+}
+
+fn print_line(bytes: &[u8], out: &mut StdoutLock<'_>) -> io::Result<()> {
+    writeln!(out, "{}", escape(&readable(bytes)))
+}
+
+/// Prints the result of `kv get`. Only a terminal gets escaped text, and a pipe or a file gets the exact bytes.
+fn print_value(
+    store: StoreKind,
+    key: &str,
+    value: &[u8],
+    out: &mut StdoutLock<'_>,
+) -> io::Result<()> {
+    if is_json() {
+        json::print_value(store, key, Some(value), out)
+    } else if out.is_terminal() {
+        let mut lines = value.strip_suffix(b"\n").unwrap_or(value).split(|it| *it == b'\n');
+        lines.try_for_each(|line| print_line(line, out))
+    } else {
+        out.write_all(value)
     }
 }
 

@@ -8,7 +8,7 @@ use kv_demo::leader;
 use kv_demo::members::{MembersFormat, NodeClient, RequestError};
 use kv_demo::node::{Algorithm, LeaderQuery};
 
-use super::node_addr::NodeAddrArgs;
+use super::node_addr::{NodeAddrArgs, choose_node, quick_client};
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaderArgs {
@@ -62,10 +62,11 @@ impl LeaderArgs {
         let key = self.key.clone().map(Into::into);
         let question = LeaderQuery { algorithm: self.algorithm.clone(), key };
         let mut out = io::stdout().lock();
+        let addr = choose_node(self.node.addrs());
         if self.watch {
-            leader::watch(&NodeClient::new(self.node.addr()), &question, self.format, &mut out)
+            leader::watch(&NodeClient::new(addr), &question, self.format, &mut out)
         } else {
-            leader::print(&self.node.client(), &question, self.format, &mut out)
+            leader::print(&quick_client(addr), &question, self.format, &mut out)
         }
     }
 }

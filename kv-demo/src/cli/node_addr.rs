@@ -1,34 +1,74 @@
-//! Address of the running node to which a command sends its request.
+//! The address to which a command sends its request, and the choice among several addresses.
 
 use std::time::Duration;
 
 use clap::Args;
 use kv_demo::config::SeedAddr;
 use kv_demo::members::NodeClient;
+use kv_demo::stranger;
+use kv_demo::terminal::tell;
 
-use super::{HTTP_DEFAULT, values};
+use super::{HTTP_DEFAULT, client, values};
 
 /// Timeout for an answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Address of a running node.
+/// Address of a running node, or of a cell's server.
 #[derive(Debug, Args)]
 pub(crate) struct NodeAddrArgs {
-    /// Address of the node's HTTP API [default: 127.0.0.1:30500]
+    /// Same as --http
     #[arg(value_name = "HOST:PORT", value_parser = values::http_addr)]
     addr: Option<SeedAddr>,
-    /// Address of the node's HTTP API, as a flag like in the other commands
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT, conflicts_with = "addr")]
-    http: SeedAddr,
+    /// HTTP address of a node or of a cell's server. Of several addresses, the first that answers is used
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = values::http_addr, default_value = HTTP_DEFAULT, conflicts_with = "addr")]
+    http: Vec<SeedAddr>,
 }
 
 impl NodeAddrArgs {
     /// Creates a client for requests that a node answers at once, unless it hangs.
     pub(crate) fn client(&self) -> NodeClient {
-        NodeClient::with_timeout(self.addr(), TIMEOUT)
+        quick_client(self.addr())
     }
 
+    /// Returns the first address that answers.
     pub(crate) fn addr(&self) -> SeedAddr {
-        self.addr.as_ref().unwrap_or(&self.http).clone()
+        choose(self.addrs(), stranger::is_listening)
     }
+
+    /// Returns the addresses as the user gave them.
+    pub(crate) fn addrs(&self) -> &[SeedAddr] {
+        self.addr.as_ref().map_or(&self.http, core::slice::from_ref)
+    }
+}
+
+/// Creates a client for requests that a node answers at once, unless it hangs.
+pub(crate) fn quick_client(addr: SeedAddr) -> NodeClient {
+    NodeClient::with_timeout(addr, TIMEOUT)
+}
+
+/// Returns the first suitable address, or else the first address, so that the request's own error explains the failure.
+/// A single address is not probed. The parser guarantees at least one address.
+fn choose(addrs: &[SeedAddr], is_suitable: fn(&SeedAddr) -> bool) -> SeedAddr {
+    addrs.iter().find(|addr| addrs.len() == 1 || is_suitable(addr)).unwrap_or(&addrs[0]).clone()
+}
+
+/// Chooses the address for a request that only a node answers.
+pub(super) fn choose_node(addrs: &[SeedAddr]) -> SeedAddr {
+    choose(addrs, stranger::is_node)
+}
+
+/// Chooses the address for a command that only shows members, which nodes and servers both know.
+///
+/// If the user gave no address and no node runs on this machine, the command uses a local server of a cell. No other
+/// command may switch like this: a write would end up in another store whenever the node is restarting.
+pub(crate) fn choose_member(addrs: &[SeedAddr]) -> SeedAddr {
+    let addr = choose(addrs, stranger::is_listening);
+    let Some(server) = client::has_default_addr().then(|| stranger::other_default(&addr)).flatten()
+    else {
+        return addr;
+    };
+    tell(format!(
+        "kv-demo: no node answers at {addr}, so this is the view of the cell's server at {server}"
+    ));
+    server
 }

@@ -8,12 +8,13 @@ use clap::{Args, Subcommand};
 use kv_demo::config::SeedAddr;
 use kv_demo::operate::{self, OperateError};
 
+use super::client::format;
 use super::{HTTP_DEFAULT, values};
 
 #[derive(Debug, Args)]
 pub(crate) struct JoinArgs {
     /// Address of the node's HTTP API
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::one_http_addr, default_value = HTTP_DEFAULT)]
     http: SeedAddr,
     /// Timeout for each address, at most 60s
     #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "10s")]
@@ -25,14 +26,20 @@ pub(crate) struct JoinArgs {
 
 impl JoinArgs {
     pub(crate) fn run(&self) -> Result<(), OperateError> {
-        operate::join(&self.http, &self.seeds, millis(self.timeout), &mut io::stdout().lock())
+        operate::join_as(
+            &self.http,
+            &self.seeds,
+            millis(self.timeout),
+            format(),
+            &mut io::stdout().lock(),
+        )
     }
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct ForgetArgs {
     /// Address of the node's HTTP API
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::one_http_addr, default_value = HTTP_DEFAULT)]
     http: SeedAddr,
     /// Name of the member, as shown by `kv-demo members`
     #[arg(value_name = "NAME")]
@@ -41,14 +48,14 @@ pub(crate) struct ForgetArgs {
 
 impl ForgetArgs {
     pub(crate) fn run(&self) -> Result<(), OperateError> {
-        operate::forget(&self.http, &self.name, &mut io::stdout().lock())
+        operate::forget_as(&self.http, &self.name, format(), &mut io::stdout().lock())
     }
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaveArgs {
     /// Address of the node's HTTP API
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::one_http_addr, default_value = HTTP_DEFAULT)]
     http: SeedAddr,
     /// Maximum time to wait until the node has left and stopped
     #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "30s")]
@@ -57,14 +64,14 @@ pub(crate) struct LeaveArgs {
 
 impl LeaveArgs {
     pub(crate) fn run(&self) -> Result<(), OperateError> {
-        operate::leave(&self.http, millis(self.timeout), &mut io::stdout().lock())
+        operate::leave_as(&self.http, millis(self.timeout), format(), &mut io::stdout().lock())
     }
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct KeysArgs {
     /// Address of the HTTP API of a node, or of a cell's server
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT, global = true)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::one_http_addr, default_value = HTTP_DEFAULT, global = true)]
     http: SeedAddr,
     #[command(subcommand)]
     command: KeysCommand,
@@ -103,14 +110,19 @@ impl KeysArgs {
     pub(crate) fn run(&self) -> Result<(), OperateError> {
         let (addr, out) = (&self.http, &mut io::stdout().lock());
         match &self.command {
-            KeysCommand::List => operate::list_keys(addr, out),
-            KeysCommand::Install { file } => operate::install_keys(addr, file, out),
+            KeysCommand::List => operate::list_keys_as(addr, format(), out),
+            KeysCommand::Install { file } => operate::install_keys_as(addr, file, format(), out),
             KeysCommand::Use { fingerprint, force } => {
-                operate::change_key(addr, operate::KeyStep::Use, fingerprint, *force, out)
+                operate::change_key(addr, operate::KeyStep::Use, fingerprint, *force, format(), out)
             }
-            KeysCommand::Remove { fingerprint, force } => {
-                operate::change_key(addr, operate::KeyStep::Remove, fingerprint, *force, out)
-            }
+            KeysCommand::Remove { fingerprint, force } => operate::change_key(
+                addr,
+                operate::KeyStep::Remove,
+                fingerprint,
+                *force,
+                format(),
+                out,
+            ),
         }
     }
 }

@@ -14,14 +14,13 @@ use kv_demo::services::ask::{self, HealthCheck, ServiceDefinition};
 use kv_demo::tag::Tag;
 
 use super::HTTP_DEFAULT;
+use super::client::format;
+use super::node_addr::{choose_node, quick_client};
 use super::tls::CellTlsArgs;
 use super::values::{self, Scheme};
 #[cfg(target_os = "linux")]
 use crate::run::Part;
 use crate::run::{Run, RunError};
-
-/// Timeout for an answer.
-const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Flags of a node about its services.
 #[derive(Clone, Debug, Args)]
@@ -83,7 +82,7 @@ struct DefinitionArgs {
     #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "10s")]
     interval: u32,
     /// Address of the node's HTTP API
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
+    #[arg(long, value_name = "HOST:PORT", value_parser = values::one_http_addr, default_value = HTTP_DEFAULT)]
     http: SeedAddr,
 }
 
@@ -102,7 +101,7 @@ impl DefinitionArgs {
     }
 
     fn client(&self) -> NodeClient {
-        NodeClient::with_timeout(self.http.clone(), TIMEOUT)
+        quick_client(self.http.clone())
     }
 }
 
@@ -122,19 +121,24 @@ enum ServiceCommand {
         #[arg(value_name = "ID")]
         id: String,
         /// Address of the node's HTTP API
-        #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
+        #[arg(long, value_name = "HOST:PORT", value_parser = values::one_http_addr, default_value = HTTP_DEFAULT)]
         http: SeedAddr,
     },
 }
 
 impl ServiceArgs {
     pub(crate) fn run(&self) -> Result<(), RequestError> {
-        match &self.command {
-            ServiceCommand::Add(args) => ask::register(&args.client(), &args.definition()),
-            ServiceCommand::Remove { id, http } => {
-                ask::deregister(&NodeClient::with_timeout(http.clone(), TIMEOUT), id)
+        let (change, id) = match &self.command {
+            ServiceCommand::Add(args) => {
+                ask::register(&args.client(), &args.definition())?;
+                ("registered", args.id.as_ref().unwrap_or(&args.name))
             }
-        }
+            ServiceCommand::Remove { id, http } => {
+                ask::deregister(&quick_client(http.clone()), id)?;
+                ("deregistered", id)
+            }
+        };
+        Ok(ask::print_change(change, id, format(), &mut io::stdout().lock())?)
     }
 }
 
@@ -143,9 +147,9 @@ pub(crate) struct ServicesArgs {
     /// List the instances of this service
     #[arg(value_name = "NAME")]
     name: Option<String>,
-    /// Address of the node's HTTP API
-    #[arg(long, value_name = "HOST:PORT", value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
-    http: SeedAddr,
+    /// HTTP address of a node. Of several addresses, the first at which a node answers is used
+    #[arg(long, value_name = "HOST:PORT,...", value_delimiter = ',', value_parser = values::http_addr, default_value = HTTP_DEFAULT)]
+    http: Vec<SeedAddr>,
     /// Output format
     #[arg(long, default_value = "table")]
     format: MembersFormat,
@@ -153,7 +157,7 @@ pub(crate) struct ServicesArgs {
 
 impl ServicesArgs {
     pub(crate) fn run(&self) -> Result<(), RequestError> {
-        let client = NodeClient::with_timeout(self.http.clone(), TIMEOUT);
+        let client = quick_client(choose_node(&self.http));
         ask::print(&client, self.name.as_deref(), self.format, &mut io::stdout().lock())
     }
 }

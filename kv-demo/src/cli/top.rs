@@ -5,14 +5,15 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use clap::Args;
-use kv_cell::operate;
+use kv_cell::operate::{self, Format};
 use kv_demo::config::program::rename;
 use kv_demo::members::NodeClient;
-use kv_demo::terminal::escape;
+use kv_demo::terminal::{escape, escape_json};
 use kv_demo::{stranger, table, top};
 
 use super::cell::client;
-use super::node_addr::NodeAddrArgs;
+use super::client::is_json;
+use super::node_addr::{NodeAddrArgs, choose_member};
 use crate::screen::Screen;
 
 /// Interval between updates.
@@ -28,22 +29,28 @@ pub(crate) struct TopArgs {
 
 impl TopArgs {
     pub(crate) fn run(&self) -> Result<(), Box<dyn Error>> {
-        let addr = self.node.addr();
+        let addr = choose_member(self.node.addrs());
         if stranger::is_cell(&addr) {
             // Any other output would damage the screen.
             let client = client(core::slice::from_ref(&addr)).on_silence(|_| {});
+            if is_json() {
+                return Ok(operate::write_status(&client, Format::Json, &mut io::stdout().lock())?);
+            }
             let look = || {
                 // The client itself would retry for long before reporting that no server answers.
                 if !stranger::is_cell(&addr) {
                     return Err(format!("no server of the cell answers at {addr}").into());
                 }
                 let mut text = Vec::new();
-                operate::write_status(&client, table::width(), &mut text)?;
+                operate::write_status(&client, Format::Text, &mut text)?;
                 Ok(String::from_utf8_lossy(&text).into_owned())
             };
             return follow(look, |text: &String, _, _| text.clone());
         }
         let client = NodeClient::with_timeout(addr, TIMEOUT);
+        if is_json() {
+            return Ok(writeln!(io::stdout(), "{}", escape_json(&client.status_json()?))?);
+        }
         follow(|| Ok(client.status()?), top::render)
     }
 }

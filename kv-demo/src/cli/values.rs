@@ -134,6 +134,18 @@ pub(crate) fn http_addr(text: &str) -> Result<SeedAddr, String> {
     config::read_http_addr(Scheme::split(text).1).map_err(|fix| fix.to_string())
 }
 
+/// Parses the HTTP address for a command that changes one particular member. A list is rejected, because the command
+/// would change whichever member answers first.
+pub(crate) fn one_http_addr(text: &str) -> Result<SeedAddr, String> {
+    match text.split_once(',') {
+        Some((first, _)) => Err(format!(
+            "this command operates one member: name it alone, such as --http {}",
+            first.trim()
+        )),
+        None => http_addr(text),
+    }
+}
+
 /// Parses the HTTP address of a server, with its scheme.
 pub(crate) fn http_url(text: &str) -> Result<(Option<Scheme>, SeedAddr), String> {
     Ok((Scheme::split(text).0, http_addr(text)?))

@@ -9,7 +9,7 @@ use kv_demo::members::{MembersFormat, NodeClient, RequestError};
 use kv_demo::tag::Tag;
 use kv_demo::watch::{Handler, TIME_LIMIT, Watch};
 
-use super::node_addr::NodeAddrArgs;
+use super::node_addr::{NodeAddrArgs, choose_member};
 use super::values::{self, Listed, unlisted};
 
 #[derive(Debug, Args)]
@@ -35,6 +35,6 @@ impl WatchArgs {
         let limit = self.timeout.map_or(TIME_LIMIT, |ms| Duration::from_millis(ms.into()));
         let handler = self.exec.map(|command| Handler::new(command, limit)).transpose()?;
         let watch = Watch { tags: unlisted(&self.tag), format: self.format, handler };
-        watch.run(&NodeClient::new(self.node.addr()), &mut io::stdout().lock())
+        watch.run(&NodeClient::new(choose_member(self.node.addrs())), &mut io::stdout().lock())
     }
 }

@@ -50,11 +50,11 @@ fn commands_at_a_wrong_port_name_the_protocol_that_answers() {
     assert!(said.contains("may be a gossip port") && said.contains("such as 30500"), "{said}");
     for words in [&["cell", "status"][..], &["cell", "transfer"]] {
         let said = ask(words, node.http.to_string());
-        assert!(said.contains("a node of the gossip store") && said.contains("8500"), "{said}");
+        assert!(said.contains("it knows no cell") && said.contains("8500"), "{said}");
     }
     let http = node.http.to_string();
     let said = refusal(binary().args(["lock", "--http", &http, "key", "--", "true"]));
-    assert!(said.contains("a node of the gossip store"), "{said}");
+    assert!(said.contains("it knows no cell"), "{said}");
 }
 
 /// In a network namespace of its own.

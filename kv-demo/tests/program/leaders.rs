@@ -105,7 +105,7 @@ fn every_node_names_the_highest_member_and_the_owner_of_a_key() {
         .collect();
     assert_eq!(owners.len(), 3, "{owners:?}");
     let line = output(&a, &["members"]);
-    assert!(line.contains("c (may lead)"), "{line}");
+    assert!(!line.contains("lead"), "nobody has started an election: {line}");
     // A blocking query for another leader returns at the change.
     let waiting = "/leader?known=c&wait_ms=30000&algorithm=HIGHEST";
     let news = std::thread::scope(|scope| {

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
 mod access;
+mod any_address;
 mod bad_input;
 mod cells;
 mod chat;

@@ -59,6 +59,28 @@ fn a_node_exits_when_the_reader_of_its_log_does() {
 }
 
 #[test]
+fn a_token_whose_entry_or_secret_is_lost_is_a_failure() {
+    for is_entry_lost in [true, false] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = binary();
+        command.args(["token", "create", "ann", "--metrics"]);
+        if is_entry_lost {
+            command.stdout(writer)
+        } else {
+            command.stderr(writer)
+        };
+        let output = command.output().unwrap();
+        assert_eq!(output.status.code(), Some(1), "{output:?}");
+        assert!(output.stdout.is_empty(), "{output:?}");
+        assert_eq!(
+            String::from_utf8_lossy(&output.stderr).contains("create the token again"),
+            is_entry_lost
+        );
+    }
+}
+
+#[test]
 fn a_refusal_that_nobody_reads_keeps_its_exit_code() {
     for (arguments, code) in [
         (&["experiment", "--churn", "5%/min"][..], 2),

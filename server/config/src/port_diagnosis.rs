@@ -123,6 +123,37 @@ pub fn is_cell(addr: &SeedAddr) -> bool {
     identify(addr) == Some(ServerKind::Cell)
 }
 
+/// Returns whether a node answers at the address.
+#[doc(hidden)]
+#[must_use]
+pub fn is_node(addr: &SeedAddr) -> bool {
+    identify(addr) == Some(ServerKind::Node)
+}
+
+/// Returns whether any server accepts connections at the address.
+#[doc(hidden)]
+#[must_use]
+pub fn is_listening(addr: &SeedAddr) -> bool {
+    connect(addr).is_some()
+}
+
+/// Finds the server that runs on this machine in place of the expected one. If `addr` is the default address of a node
+/// and nothing listens there, returns the default address of a cell's server, provided that such a server answers. The
+/// same holds the other way round.
+#[doc(hidden)]
+#[must_use]
+pub fn other_default(addr: &SeedAddr) -> Option<SeedAddr> {
+    // The exact text is required, because a real Consul on port 8500 must not pass for a cell.
+    let (port, text) = match (addr.host.as_str(), addr.port) {
+        ("127.0.0.1", 30_500) => (8_500, "\r\nthe server runs\n"),
+        ("127.0.0.1", 8_500) => (30_500, "\r\nthe node runs\n"),
+        _ => return None,
+    };
+    let other = SeedAddr { host: addr.host.clone(), port };
+    let answers = || http_get(&other, "/healthz").is_ok_and(|it| it.ends_with(text.as_bytes()));
+    (!is_listening(addr) && answers()).then_some(other)
+}
+
 /// Explains why a command for cells failed, if a server of another kind answers at the address.
 #[must_use]
 pub fn diagnose_cell_port(addr: &SeedAddr) -> Option<String> {

@@ -2,13 +2,15 @@
 
 use std::io::Write;
 
-use kv_config::table::{Column, Sheet};
-use kv_config::terminal::escape;
+use kv_config::table::{Column, Sheet, width};
+use kv_config::terminal::{escape, escape_json};
 use rumormill_coord::cell::Health;
 use rumormill_lock::blocking::Client;
+use serde_json::json;
 
 use super::{
-    CHECK_INTERVAL, OperateError, Server, ServerList, VoterCounts, count_voters, query_servers,
+    CHECK_INTERVAL, Format, OperateError, Server, ServerList, VoterCounts, count_voters,
+    query_servers,
 };
 use crate::members::Members;
 use crate::redis_stats::RedisStatistics;
@@ -23,7 +25,7 @@ const SETTLING_CHECKS: usize = 10;
 ///
 /// [`OperateError::Unhealthy`] unless the cell has a leader and all its servers are healthy, so that a script which
 /// restarts servers can stop. Any other [`OperateError`] if the status cannot be read.
-pub fn status(client: &Client, width: usize, out: &mut impl Write) -> Result<(), OperateError> {
+pub fn status(client: &Client, format: Format, out: &mut dyn Write) -> Result<(), OperateError> {
     let is_settling =
         |server: &Server| matches!(server.health, Health::CatchingUp | Health::NoLeader);
     let mut list = query_servers(client)?;
@@ -34,7 +36,7 @@ pub fn status(client: &Client, width: usize, out: &mut impl Write) -> Result<(),
         std::thread::sleep(CHECK_INTERVAL);
         list = query_servers(client)?;
     }
-    let is_healthy = write_servers(client, list, width, out)?;
+    let is_healthy = write_servers(client, list, format, out)?;
     is_healthy.then_some(()).ok_or(OperateError::Unhealthy)
 }
 
@@ -45,24 +47,24 @@ pub fn status(client: &Client, width: usize, out: &mut impl Write) -> Result<(),
 /// [`OperateError`]
 pub fn write_status(
     client: &Client,
-    width: usize,
-    out: &mut impl Write,
+    format: Format,
+    out: &mut dyn Write,
 ) -> Result<(), OperateError> {
-    write_servers(client, query_servers(client)?, width, out).map(drop)
+    write_servers(client, query_servers(client)?, format, out).map(drop)
 }
 
 /// Prints the status, and returns whether the cell is healthy.
 fn write_servers(
     client: &Client,
     list: ServerList,
-    width: usize,
-    out: &mut impl Write,
+    format: Format,
+    out: &mut dyn Write,
 ) -> Result<bool, OperateError> {
     let (mut servers, has_leader) = match list {
         ServerList::Agreed(servers) => (servers, true),
         ServerList::Leaderless(servers) => (servers, false),
     };
-    let members = Members::fetch(client)?;
+    let members = Members::fetch(client, |id| servers.iter().any(|server| server.id == id))?;
     for server in servers.iter_mut().filter(|server| server.health == Health::Healthy) {
         server.health = members.damage(&server.id).unwrap_or(Health::Healthy);
     }
@@ -72,6 +74,28 @@ fn write_servers(
         (_, _, true) => "votes",
         _ => "learns",
     };
+    let advice = describe_quorum(&servers, has_leader);
+    let split_brain = members.warning();
+    let are_healthy = servers.iter().all(|server| server.health == Health::Healthy);
+    let is_healthy = has_leader && are_healthy && split_brain.is_empty();
+    let fetch_redis = || RedisStatistics::fetch(client, !has_leader || !are_healthy);
+    if format == Format::Json {
+        let VoterCounts { all, healthy, quorum, .. } = count_voters(&servers);
+        let describe = |it: &Server| json!({"name": it.name, "id": it.id, "address": it.address, "role": role(it), "health": it.health.name()});
+        let lines = advice.lines().chain(split_brain.lines()).filter(|line| !line.is_empty());
+        let status = json!({
+            "healthy": is_healthy,
+            "leader": servers.iter().find(|it| it.leads).map(|it| &it.name),
+            "voters": all,
+            "quorum": quorum,
+            "failure_tolerance": if has_leader { healthy.saturating_sub(quorum) } else { 0 },
+            "servers": servers.iter().map(describe).collect::<Vec<_>>(),
+            "messages": lines.collect::<Vec<_>>(),
+            "redis": fetch_redis()?.summary(),
+        });
+        writeln!(out, "{}", escape_json(&status.to_string()))?;
+        return Ok(is_healthy);
+    }
     let row = |server: &Server| {
         vec![
             escape(&server.name).into_owned(),
@@ -82,12 +106,9 @@ fn write_servers(
     };
     let columns = ["server", "role", "address", "id"].map(Column::words);
     let table = Sheet::new(&columns, servers.iter().map(row).collect());
-    write!(out, "{}", table.to_text(width))?;
-    let split_brain = members.warning();
-    write!(out, "{}{split_brain}", describe_quorum(&servers, has_leader))?;
-    let are_healthy = servers.iter().all(|server| server.health == Health::Healthy);
-    write!(out, "{}", RedisStatistics::fetch(client, !has_leader || !are_healthy)?.lines())?;
-    Ok(has_leader && are_healthy && split_brain.is_empty())
+    write!(out, "{}{advice}{split_brain}", table.to_text(width()))?;
+    write!(out, "{}", fetch_redis()?.lines())?;
+    Ok(is_healthy)
 }
 
 /// Describes the failure tolerance, or why there is no leader, and names the fix.

@@ -95,6 +95,7 @@ const EXPECTATIONS: &[Expectation] = &[
     allow("* /v1/locks/**", "", ANY_TOKEN).with_status(500),
     allow("* /v1/operator/**", "raft/configuration", ANY_TOKEN).with_status(500),
     allow("* /v1/snapshot/**", "", ANY_TOKEN).with_status(500),
+    allow("* /v1/redis/**", "", ANY_TOKEN).with_status(500),
     allow("* /v1/status/**", "leader", ANY_TOKEN),
     allow("GET /v1/health/service/*", "a-web", READERS),
     allow("GET /v1/health/checks/*", "a-web", READERS),

@@ -36,6 +36,7 @@ mod params;
 mod permissions;
 mod probes;
 mod redis_data;
+mod redis_keys;
 mod redis_queues;
 mod redis_stats;
 mod request;

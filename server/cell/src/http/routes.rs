@@ -102,6 +102,7 @@ static ROUTES: &[Route] = &[
     route!("PUT /v1/operator/raft/transfer-leader", OPERATE, operator::transfer_leadership),
     route!("GET /v1/redis", STATUS_OR_READS_ALL, redis_stats::handle),
     route!("GET /v1/redis/queues", READS_SOME, redis_queues::handle),
+    route!("GET /v1/redis/keys/*", Rule::ReadsKey, super::redis_keys::handle),
     route!("GET /v1/redis/data", READS_ALL, redis_data::export),
     route!("PUT /v1/redis/data", WRITES_ALL, redis_data::import),
     route!("GET /metrics", METRICS, metrics::handle),

@@ -56,6 +56,8 @@ const EXPECTATIONS: &[(&str, &str, u16)] = &[
     ("PUT /v1/operator/raft/transfer-leader?id=f", "operate", 409),
     ("GET /v1/redis", MONITORS, 200),
     ("GET /v1/redis/queues", KEY_TOKENS, 200),
+    ("GET /v1/redis/keys/a/key", "reader writer", 200),
+    ("GET /v1/redis/keys/a", "", 200),
     ("GET /v1/redis/data", "", 200),
     ("PUT /v1/redis/data", "", 400),
     ("GET /metrics", "metrics", 200),

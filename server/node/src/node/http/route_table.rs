@@ -101,6 +101,7 @@ static CONSUL_ROUTES: &[Route] = &[
     cell("/v1/operator/**"),
     cell("/v1/status/**"),
     cell("/v1/snapshot/**"),
+    cell("/v1/redis/**"),
     read("/v1/health/service/*", Rule::ReadService),
     read("/v1/health/checks/*", Rule::ReadService),
     read("/v1/health/connect/*", Rule::ReadService),

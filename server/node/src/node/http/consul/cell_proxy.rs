@@ -36,7 +36,8 @@ use crate::node::http::state::{HttpState, read_node};
 use rumormill_host::http_error::HttpError;
 
 /// First path segments of requests that a cell answers.
-const CELL_PATHS: [&str; 7] = ["kv", "session", "txn", "locks", "operator", "status", "snapshot"];
+const CELL_PATHS: [&str; 8] =
+    ["kv", "session", "txn", "locks", "operator", "status", "snapshot", "redis"];
 /// Timeout for connecting to a server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without an answer before a server gets a health check. Longer than the delay for a wrong token: the check sends

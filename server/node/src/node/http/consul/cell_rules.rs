@@ -10,10 +10,11 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use rumormill_host::forward::RULES_REQUIRED;
-use rumormill_host::guard::client_addr;
+use rumormill_host::guard::{client_addr, is_local};
 use rumormill_host::http_error::HttpError;
 
 use super::cell_proxy;
+use crate::node::http::guard::Trusted;
 use crate::node::http::state::HttpState;
 use crate::permit::Permit;
 
@@ -29,6 +30,15 @@ pub(super) async fn forward(
     mut head: Parts,
     body: Body,
 ) -> Result<Response, HttpError> {
+    // A cell on loopback may protect its Redis data with a password alone. A node that is open to other hosts must not
+    // let them bypass that password.
+    let is_known = head.extensions.get::<Trusted>().is_some() || is_local(&head);
+    if !is_known && head.uri.path().starts_with("/v1/redis") {
+        permit.record_refusal(None);
+        let why = "a node forwards requests for the cell's Redis data only from its own host, or with a token that the \
+                   node knows: run the command on the node's host, or give --http the address of a cell's server";
+        return Err(HttpError::new(StatusCode::FORBIDDEN, why));
+    }
     let is_restricted = permit.caller.rules().is_some();
     if is_restricted {
         head.headers.insert(header::HOST, HeaderValue::from_static(RULES_REQUIRED));

@@ -1,0 +1,95 @@
+//! Explanations for a command that cannot work at its address. Each explanation names the address or command to use.
+//!
+//! Most commands work at any address, because a node forwards requests to its cell, and a cell's server knows the
+//! members. The exceptions are a cell's server that is asked for something that only nodes have, a node without a cell,
+//! and servers of earlier versions.
+
+use std::time::Duration;
+
+use kv_config::{SeedAddr, port_diagnosis};
+
+use crate::client::{NodeClient, RequestError};
+use crate::connection::http_flag;
+
+/// Timeout of a request that only improves a message.
+pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Explains that a command needs a node, although a cell's server answers at `addr`.
+#[must_use]
+pub fn needs_node(addr: &SeedAddr, why: &str) -> String {
+    // Nodes do not announce their HTTP address, so the default on the server's machine is the best guess.
+    let node = http_flag(&SeedAddr { host: addr.host.clone(), port: 30_500 });
+    format!(
+        "a server of a cell answers at {addr}, and {why}: give the address of a node, such as {node}"
+    )
+}
+
+/// Explains the status 404 of a cell's server for `path`. Returns `None` if the server's own `reason` is the
+/// explanation, because the server has the route.
+pub(crate) fn explain_not_found(addr: &SeedAddr, path: &str, reason: &str) -> Option<String> {
+    let http = http_flag(addr);
+    let (why, alternative) = match path.split('/').nth(1).unwrap_or_default() {
+        "rtt" if !reason.contains("is not a route") => return None,
+        "members" | "events" | "rtt" | "status" => (
+            "before version 0.1.4 a server does not report members",
+            format!("`kv-demo cell status {http}` lists the servers"),
+        ),
+        "leader" => (
+            "only nodes take part in this election",
+            format!("`kv-demo cell status {http}` shows Raft's leader"),
+        ),
+        "leave" | "forget" => (
+            "this command operates a node",
+            format!("`kv-demo cell remove NAME {http}` removes a server for good"),
+        ),
+        "join" => (
+            "this command operates a node",
+            "a server joins the members that `kv-demo cell --join` names".to_owned(),
+        ),
+        "kv" | "add" => return Some(needs_node(addr, "only nodes have the nodes' store")),
+        _ => return Some(needs_node(addr, "only nodes have services")),
+    };
+    Some(format!("{}; {alternative}", needs_node(addr, why)))
+}
+
+/// Explains why the node at `addr` cannot forward a command to a cell. Returns `None` if the node may be able to, so
+/// that the command's own retries handle a cell that is restarting.
+#[must_use]
+pub fn explain_missing_cell(addr: &SeedAddr) -> Option<String> {
+    let node = NodeClient::with_timeout(addr.clone(), LOOKUP_TIMEOUT);
+    // Any token may ask for the peers. A node that reaches no cell answers with an empty text, and gives no reason.
+    if node.text("v1/status/peers").ok()?.trim() != "\"\"" {
+        return None;
+    }
+    let Err(RequestError::Refused { reason }) = node.text("v1/locks?stale") else { return None };
+    reason.starts_with("the cluster has no cell").then(|| {
+        let server = SeedAddr { host: addr.host.clone(), port: 8_500 };
+        format!(
+            "a node answers at {addr}, but it knows no cell: give the address of a cell's server, such as {}, or start \
+             the cell with --join and the gossip address of a node",
+            http_flag(&server)
+        )
+    })
+}
+
+/// Explains why a backup or a restore must not go through `addr`. A node of 0.1.3 does not forward requests for Redis'
+/// data, and its status 404 would look like a cell without such data.
+#[must_use]
+pub fn explain_missing_redis(addr: &SeedAddr) -> Option<String> {
+    if !port_diagnosis::is_node(addr) {
+        return None;
+    }
+    // No cell has this route, so the request needs no permission. Only the origin of the error matters.
+    let node = NodeClient::with_timeout(addr.clone(), LOOKUP_TIMEOUT);
+    let Err(RequestError::Refused { reason }) = node.text("v1/redis/forwarded?stale") else {
+        return None;
+    };
+    reason.starts_with("this node does not answer that").then(|| {
+        let server = SeedAddr { host: addr.host.clone(), port: 8_500 };
+        format!(
+            "the node at {addr} is older than 0.1.4, and does not forward the cell's Redis data: give the address of a \
+             cell's server, such as {}",
+            http_flag(&server)
+        )
+    })
+}

@@ -1,0 +1,35 @@
+//! Checks that the addresses of a command lead to a cell, either directly or through a node.
+
+use kv_admin::connection::http_flag;
+use kv_admin::routing::{explain_missing_cell, explain_missing_redis};
+use kv_demo::config::SeedAddr;
+use kv_demo::stranger;
+use kv_demo::terminal::tell;
+
+/// Explains why a command fails, if none of the addresses can lead to a cell. A silent address may be a server that is
+/// restarting, so the command keeps trying it.
+pub(super) fn check(addrs: &[SeedAddr]) -> Option<String> {
+    // The command does not switch to the node by itself. The node may belong to another cell, which has other locks.
+    if let [addr] = addrs
+        && addr.port == 8_500
+        && let Some(node) = stranger::other_default(addr)
+    {
+        tell(format!(
+            "kv-demo: nothing listens at {addr}, but a node answers at {node}: to use the cell of that node, add {} or \
+             set KV_DEMO_ADDR",
+            http_flag(&node)
+        ));
+    }
+    let mut last = None;
+    for addr in addrs {
+        let why = stranger::diagnose_cell_port(addr)?;
+        last = Some(if stranger::is_node(addr) { explain_missing_cell(addr)? } else { why });
+    }
+    last
+}
+
+/// Like [`check`], for commands that also transfer the cell's Redis data. Any of the addresses may get the request, so
+/// all of them must be able to serve it.
+pub(super) fn check_for_backup(addrs: &[SeedAddr]) -> Option<String> {
+    check(addrs).or_else(|| addrs.iter().find_map(explain_missing_redis))
+}
