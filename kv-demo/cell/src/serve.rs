@@ -1,6 +1,7 @@
 //! `kv-demo cell`: runs a server until a signal stops it.
 
 mod encryption_keys;
+mod membership;
 mod redis_port;
 
 use std::io;
@@ -35,6 +36,7 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use self::encryption_keys::EncryptionKeys;
+use self::membership::Membership;
 use self::redis_port::BoundRedisPort;
 
 /// Interval between DNS lookups of seeds, until they have led to other members.
@@ -267,6 +269,7 @@ async fn serve(
     let tags = redis.as_ref().map(BoundRedisPort::tag).into_iter().chain(rotates_keys).collect();
     let http = listener.local_addr().map_err(bind_error)?;
     let mut server = start_server(setup, extra, http, tags).await?;
+    let membership = Membership::start(server.cluster());
     let wan = match &setup.wan {
         Some(wan) => Some(join_wan(setup, wan, &server).await?),
         None => None,
@@ -276,6 +279,7 @@ async fn serve(
     let mut extra_options = http::ExtraHttpOptions::default();
     extra_options.session_ttl_min = extra.session_ttl_min;
     extra_options.access = extra.access.clone();
+    extra_options.members = Some(membership);
     extra_options.tls = extra.http_tls.clone();
     let keys = EncryptionKeys::new(server.cluster(), pool.as_ref(), key_store);
     keys.add_routes(&mut extra_options);

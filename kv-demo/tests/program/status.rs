@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use kv_demo::members::NodeClient;
-use kv_demo::node::StatusView;
+use kv_demo::node::{ChangeKind, StatusView};
 
 use crate::common::{Cell, Dir, Node, binary, wait_for};
 
@@ -159,4 +159,36 @@ fn a_cell_with_a_token_has_browsers_ask_their_reader_for_it() {
     // `me:s3cret`
     assert_eq!(ask("Basic bWU6czNjcmV0").status(), 200);
     assert_eq!(ask("Basic bWU6czNjcmU=").status(), 401);
+}
+
+#[test]
+fn a_server_of_a_cell_reports_its_members_as_a_node_does() {
+    let dir = Dir::new("cell-members");
+    let n = Node::start(&dir, "n", &["--tag", "role=web"]);
+    let cell = Cell::start_with(&dir, &["--join", &n.join()]);
+    let client = NodeClient::new(cell.http);
+    let view = wait_for("the server lists the node", || {
+        client.members().ok().filter(|view| view.live == 2)
+    });
+    let node = view.members.iter().find(|member| member.name == "n").unwrap();
+    assert_eq!((&*node.tags["role"], &view.leader), ("web", &None));
+    let status = client.status().unwrap();
+    assert_eq!((status.cluster.members.len(), status.store), (2, None));
+
+    let rtt = wait_for("the server has probed the node", || client.rtt(None, "n").ok());
+    assert_eq!((&*rtt.from, &*rtt.to), (&*view.node, "n"));
+    let unknown = client.rtt(None, "b").unwrap_err().to_string();
+    assert!(unknown.contains("no member is called b"), "{unknown}");
+    let mut metrics = ureq::get(format!("http://{}/metrics", cell.http)).call().unwrap();
+    let metrics = metrics.body_mut().read_to_string().unwrap();
+    assert!(metrics.contains("\nrumormill_undecryptable_total 0\n"), "{metrics}");
+
+    n.signal("TERM");
+    let mut after = view.last_change;
+    let left = wait_for("the server reports the leave", || {
+        let changes = client.changes(after).unwrap();
+        after = changes.last().map_or(after, |change| change.number);
+        changes.into_iter().find(|change| change.what == ChangeKind::Left)
+    });
+    assert_eq!((&*left.member, &*left.tags["role"]), ("n", "web"));
 }

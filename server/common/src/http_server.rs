@@ -5,6 +5,7 @@
 
 mod handshake;
 pub mod key_routes;
+pub mod member_routes;
 
 use core::convert::Infallible;
 use core::pin::{Pin, pin};

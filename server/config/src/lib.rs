@@ -7,6 +7,7 @@
 //! | [`settings`], [`wire`] | a node's parameters, built from a preset, a mode and overrides |
 //! | [`server_options`] | flags that nodes and cells share |
 //! | [`answers`] | response bodies of a node's HTTP API |
+//! | [`membership`] | the member list, its changes and round trips, as nodes and cells report them |
 //! | [`keys`], [`secret`] | key files, tokens, passwords |
 //! | [`resolve`] | lookup of host and service names |
 //! | [`tag`], [`member_role`] | member tags, and the role of a member according to its tags |
@@ -21,6 +22,7 @@ pub mod answers;
 pub mod fnv;
 pub mod keys;
 pub mod member_role;
+pub mod membership;
 pub mod names;
 mod node_file;
 #[cfg(target_os = "linux")]

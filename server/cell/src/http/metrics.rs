@@ -1,4 +1,4 @@
-//! `/metrics`: the state of Raft, the health of the servers, and the size of the data, for Prometheus.
+//! `/metrics`: the state of Raft, the health of the servers, the size of the data, and gossip, for Prometheus.
 
 use core::sync::atomic::Ordering;
 
@@ -32,6 +32,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     add_usage(&mut metrics, state.usage());
     let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
     metrics.add("packets_shed_total", help, api.cluster.datagrams_shed());
+    metrics.0.push_str(&api.cluster.call(|node, _| node.figures()));
     api.access.add_metrics(&mut metrics);
     redis_stats::add_metrics(&mut metrics, api).await?;
     let (help, version) = ("The program's version, as a label.", env!("CARGO_PKG_VERSION"));

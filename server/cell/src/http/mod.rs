@@ -6,6 +6,7 @@
 // | `keys`, `sessions`, `txn`, `agent`, `operator`, `autopilot`, `locks` | handlers of the routes under `/v1` |
 // | `redis_data`, `redis_stats`, `redis_queues` | routes about Redis' data: backups, statistics, lists |
 // | `page`, `probes`, `metrics` | the status page; `/healthz` and `/readyz`; `/metrics` |
+// | `members` | `/members`, `/events`, `/rtt` and `/status`, as at a node |
 // | `dispatch`, `routes` | the way of a request to its handler; the table of routes with their rules |
 // | `guard` | authentication |
 // | `permissions`, `session_access` | permission checks for keys; access rules for sessions and tickets |
@@ -29,6 +30,7 @@ mod kv_pair;
 mod list_ages;
 mod lock_queue;
 mod locks;
+mod members;
 mod metrics;
 mod operator;
 mod page;
@@ -73,6 +75,8 @@ pub use self::guard::InvalidToken as Unspeakable;
 pub use self::guard::{AccessToken, InvalidToken};
 use self::index_ages::IndexAges;
 use self::list_ages::ListAges;
+#[doc(hidden)]
+pub use self::members::MemberSource;
 use self::request::ApiState;
 pub use self::response::FENCING_TOKEN;
 #[doc(hidden)]
@@ -117,6 +121,8 @@ pub struct ExtraHttpOptions {
     pub access: Access,
     /// TLS of the port for clients. If present, only TLS is accepted.
     pub tls: Option<HttpTls>,
+    /// Source of the answers about members. Without a source the server does not have those routes.
+    pub members: Option<Arc<dyn MemberSource>>,
 }
 
 impl Default for ExtraHttpOptions {
@@ -126,6 +132,7 @@ impl Default for ExtraHttpOptions {
             local_routes: None,
             access: Access::default(),
             tls: None,
+            members: None,
         }
     }
 }
@@ -279,6 +286,7 @@ pub fn serve_with(
         index_ages,
         list_ages,
         stats,
+        members: extra.members,
         write_metrics: Arc::clone(&server.write_metrics),
     });
     drop(entered);

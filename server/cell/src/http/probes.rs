@@ -22,7 +22,7 @@ pub(super) async fn readiness(request: ApiRequest<'_>) -> Result<Response, HttpE
 }
 
 /// A ready server counts towards the quorum, so that a rolling restart may stop the next server.
-fn check_readiness(cell: &Cell) -> Result<&'static str, String> {
+pub(super) fn check_readiness(cell: &Cell) -> Result<&'static str, String> {
     match cell.health().problem() {
         Some(problem) => Err(format!("the server {problem}")),
         None if !cell.is_voter() => {

@@ -19,6 +19,7 @@ use super::datacenter_proxy::DatacenterProxy;
 use super::guard::AccessToken;
 use super::index_ages::IndexAges;
 use super::list_ages::ListAges;
+use super::members::MemberSource;
 use super::params::{self, READ_PARAMS};
 use super::permissions::Permissions;
 use crate::cell::request::Freshness;
@@ -43,6 +44,7 @@ pub(super) struct ApiState {
     pub(super) index_ages: IndexAges,
     pub(super) list_ages: ListAges,
     pub(super) stats: Arc<CommandStats>,
+    pub(super) members: Option<Arc<dyn MemberSource>>,
     pub(super) write_metrics: Arc<WriteMetrics>,
 }
 

@@ -13,8 +13,8 @@ use rumormill_host::http_error::HttpError;
 use super::permissions::Permissions;
 use super::request::{ApiRequest, not_a_route};
 use super::{
-    agent, autopilot, keys, locks, metrics, operator, page, probes, redis_data, redis_queues,
-    redis_stats, sessions, txn,
+    agent, autopilot, keys, locks, members, metrics, operator, page, probes, redis_data,
+    redis_queues, redis_stats, sessions, txn,
 };
 
 /// The permission without which a request does not reach its handler.
@@ -104,6 +104,10 @@ static ROUTES: &[Route] = &[
     route!("GET /v1/redis/queues", READS_SOME, redis_queues::handle),
     route!("GET /v1/redis/data", READS_ALL, redis_data::export),
     route!("PUT /v1/redis/data", WRITES_ALL, redis_data::import),
+    route!("GET /members", STATUS, members::list),
+    route!("GET /events", STATUS, members::events),
+    route!("GET /rtt", STATUS, members::round_trip),
+    route!("GET /status", STATUS, members::status),
     route!("GET /metrics", METRICS, metrics::handle),
     route!("GET /healthz", Rule::Open, probes::health),
     route!("GET /readyz", Rule::Open, probes::readiness),

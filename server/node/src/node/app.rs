@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kv_config::answers::{Change, ChangeKind, HostFault, JoinOutcome};
+use kv_config::membership::{ChangeLog, subject};
 use kv_config::names;
 use kv_config::port_diagnosis::{CELL_JOINED, is_cell_at, why_not_joined};
 use kv_config::resolve::Addresses;
@@ -15,7 +16,6 @@ use rumormill_host::throttle::Throttle;
 use rumormill_mio::{Ctl, NodeKey};
 use tokio::sync::oneshot;
 
-use super::changes::{ChangeLog, subject};
 use super::command::Command;
 use super::directory::Directory;
 use super::election::Elector;

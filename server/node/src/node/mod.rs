@@ -2,7 +2,6 @@
 
 mod app;
 mod app_slot;
-mod changes;
 mod check;
 mod command;
 mod directory;
@@ -16,7 +15,6 @@ mod metrics;
 mod name_conflicts;
 mod observer;
 mod persistence;
-mod rtt;
 mod seeds;
 mod setup;
 mod snapshot;
@@ -24,7 +22,6 @@ mod startup;
 mod status;
 mod store_service;
 mod thesis_sync;
-mod view;
 mod wall;
 mod watchers;
 mod write;
@@ -55,12 +52,12 @@ use persistence::Persistence;
 use startup::Startup;
 use store_service::StoreService;
 
-pub use changes::CHANGES_MAX;
 pub use check::check;
 pub use dns::{DnsConfig, DnsError, Domain};
 pub use election::Candidacy;
 #[doc(hidden)]
 pub use http::http_routes;
+pub use kv_config::membership::CHANGES_MAX;
 pub use observer::{Arrival, Observer};
 pub use rumormill_group::election::Algorithm;
 pub use setup::{ExtraSettings, NodeError, NodeSetup, Storage};

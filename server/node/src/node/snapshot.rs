@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use kv_config::answers::{LeaderQuery, LeaderView, MembersView, StatusView};
+use kv_config::membership::{CONFLICT_SHOWN_MS, ChangeLog, members_view};
 use kv_config::names;
 use kv_store::exchange::CLOCK_TOLERANCE_MS;
 use rumormill::{Instant, Node, Reach};
 use rumormill_mio::RuntimeStats;
 
-use super::changes::ChangeLog;
 use super::directory::cells::CellChoice;
 use super::election::Elector;
 use super::leader::{self, LeaderError};
@@ -17,7 +17,6 @@ use super::name_conflicts::NameConflicts;
 use super::startup::Startup;
 use super::status::status_view;
 use super::store_service::StoreService;
-use super::view::{CONFLICT_SHOWN_MS, members_view};
 use super::wall::wall;
 use crate::resp::Clients;
 

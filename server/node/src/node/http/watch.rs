@@ -9,15 +9,15 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use kv_catalog::Catalog;
-use kv_config::answers::{
-    Change, KnownLeader, LeaderQuery, LeaderView, MembersView, NameView, RttView, StatusView,
-};
+use kv_config::answers::{Change, KnownLeader, LeaderQuery, LeaderView, NameView, StatusView};
+use kv_config::membership::{StatusBody, round_trip};
 use kv_config::terminal::escape;
 use kv_store::Element;
 use rumormill_group::election::Algorithm;
 use rumormill_host::access::{Caller, Need, Scope};
+use rumormill_host::consul::json;
+use rumormill_host::http_server::member_routes::{parse_events_query, parse_rtt_query};
 use rumormill_mio::Handle;
-use serde::Serialize;
 
 use super::guard::may_read;
 use super::query::QueryParams;
@@ -25,7 +25,6 @@ use super::state::{HttpState, read_node, send_command};
 use crate::node::command::Command;
 use crate::node::leader::LeaderError;
 use crate::node::metrics;
-use crate::node::rtt::round_trip;
 use crate::node::snapshot::NodeSnapshot;
 use crate::permit::{Permit, fold_service_name};
 use crate::services::{first_service_names, service_names, services_named};
@@ -56,8 +55,8 @@ pub(super) fn routes() -> Router<HttpState> {
         .route("/status", get(status))
 }
 
-async fn members(State(handle): State<Handle<Command>>) -> Result<Json<MembersView>, HttpError> {
-    read_node(&handle, |snapshot| Json(snapshot.members())).await
+async fn members(State(handle): State<Handle<Command>>) -> Result<Response, HttpError> {
+    Ok(json(&read_node(&handle, |snapshot| snapshot.members()).await?))
 }
 
 async fn services(
@@ -82,14 +81,11 @@ fn readable_services(catalog: &Catalog, permit: &Permit) -> Vec<NameView> {
 async fn rtt(
     State(handle): State<Handle<Command>>,
     RawQuery(query): RawQuery,
-) -> Result<Json<RttView>, HttpError> {
-    let params = QueryParams::read(query.as_deref(), &["from", "to"])?;
-    let missing =
-        || HttpError(StatusCode::BAD_REQUEST, "the member is missing: add ?to=NAME".to_owned());
-    let (from, to) = (params.text("from")?, params.text("to")?.ok_or_else(missing)?);
+) -> Result<Response, HttpError> {
+    let (from, to) = parse_rtt_query(query.as_deref())?;
     let result =
         read_node(&handle, move |snapshot| round_trip(snapshot.node, from.as_deref(), &to)).await?;
-    result.map(Json).map_err(|error| HttpError(StatusCode::NOT_FOUND, error.to_string()))
+    Ok(json(&result.map_err(|error| HttpError(StatusCode::NOT_FOUND, error.to_string()))?))
 }
 
 async fn leader(
@@ -133,17 +129,17 @@ impl From<LeaderError> for HttpError {
 async fn events(
     State(handle): State<Handle<Command>>,
     RawQuery(query): RawQuery,
-) -> Result<Json<Vec<Change>>, HttpError> {
-    let params = QueryParams::read(query.as_deref(), &["after", "wait_ms"])?;
-    let (after, wait) = (params.number("after")?, super::query::wait_time(&params)?);
+) -> Result<Response, HttpError> {
+    let (after, wait) = parse_events_query(query.as_deref())?;
     let changes =
         send_command(&handle, |reply| Command::Changes { after, waits: !wait.is_zero(), reply });
     if wait.is_zero() {
-        return Ok(Json(changes.await?));
+        return Ok(json(&changes.await?));
     }
     // A timeout means that there was no change.
     let changes = tokio::time::timeout(wait, changes).await;
-    Ok(Json(changes.unwrap_or_else(|_| Ok(Vec::new()))?))
+    let changes: Vec<Change> = changes.unwrap_or_else(|_| Ok(Vec::new()))?;
+    Ok(json(&changes))
 }
 
 /// Liveness probe: succeeds as long as the event loop runs.
@@ -180,22 +176,11 @@ async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, Ht
     Ok(metrics)
 }
 
-/// Response body of `/status`. [`StatusView`] is public and exhaustive, so new fields stand beside it.
-#[derive(Serialize)]
-struct StatusBody {
-    version: &'static str,
-    /// Set if the client's token does not cover all keys, so that the lists of keys may be incomplete.
-    #[serde(skip_serializing_if = "core::ops::Not::not")]
-    hides_keys: bool,
-    #[serde(flatten)]
-    view: StatusView,
-}
-
 async fn status(
     State(state): State<HttpState>,
     Extension(permit): Extension<Permit>,
     head: Parts,
-) -> Result<Json<StatusBody>, HttpError> {
+) -> Result<Response, HttpError> {
     let caller = permit.caller.clone();
     let mut view =
         read_node(&state.handle, move |snapshot| readable_status(snapshot, &caller)).await?;
@@ -208,7 +193,7 @@ async fn status(
     (view.services, view.services_left_out) = first_service_names(services);
     view.file_errors = state.agent.file_errors();
     let hides_keys = !permit.caller.may(Need::Read(Scope::Keys, b""));
-    Ok(Json(StatusBody { version: VERSION, hides_keys, view }))
+    Ok(json(&StatusBody::new(view, hides_keys)))
 }
 
 /// Returns the status without the keys that `caller` may not read.

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use kv_config::answers::{MemberView, MembersView};
-use kv_config::names;
-use kv_config::tag::tags_of;
 use rumormill::{Instant, Member, Node};
 
 use super::changes::ChangeLog;
-use super::wall::wall;
+use super::now_ms;
+use crate::answers::{MemberView, MembersView};
+use crate::names;
+use crate::tag::tags_of;
 
 /// Time for which a dead or departed member is shown. The node may keep the tombstone for longer, so that stale gossip
 /// does not resurrect the member.
@@ -16,10 +16,11 @@ const GONE_SHOWN: Duration = Duration::from_secs(600);
 
 /// Time for which a name conflict is shown. A lasting conflict is reported again at each push/pull: every 30 s, or 60 s
 /// with the WAN preset.
-pub(super) const CONFLICT_SHOWN_MS: u64 = 75_000;
+pub const CONFLICT_SHOWN_MS: u64 = 75_000;
 
 /// Builds the member list, sorted by name.
-pub(super) fn members_view(node: &Node, now: Instant, changes: &ChangeLog) -> MembersView {
+#[must_use]
+pub fn members_view(node: &Node, now: Instant, changes: &ChangeLog) -> MembersView {
     let is_shown = |member: &Member<'_>| {
         member.state.is_live() || now.saturating_since(member.since) <= GONE_SHOWN
     };
@@ -32,7 +33,7 @@ pub(super) fn members_view(node: &Node, now: Instant, changes: &ChangeLog) -> Me
         health: node.health(),
         seeds_waiting: node.seeds_waiting(),
         last_change: changes.last(),
-        conflicts: changes.conflicts(wall().ms(), CONFLICT_SHOWN_MS),
+        conflicts: changes.conflicts(now_ms(), CONFLICT_SHOWN_MS),
         leader: None,
         members,
     }

@@ -3,19 +3,20 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 
-use kv_config::answers::{Change, ChangeKind};
-use kv_config::names::text;
-use kv_config::port_diagnosis::why_not_joined;
-use kv_config::tag::{Tags, tags_of};
 use rumormill::wire::tags::Advert;
 use rumormill::{Fact, Member, NodeName, Reach};
+
+use crate::answers::{Change, ChangeKind};
+use crate::names::text;
+use crate::port_diagnosis::why_not_joined;
+use crate::tag::{Tags, tags_of};
 
 /// Maximum number of changes kept; older changes are dropped.
 pub const CHANGES_MAX: usize = 1_024;
 
 /// The latest changes.
 #[derive(Debug, Default)]
-pub(crate) struct ChangeLog {
+pub struct ChangeLog {
     changes: VecDeque<Change>,
     last: u64,
 }
@@ -23,7 +24,7 @@ pub(crate) struct ChangeLog {
 impl ChangeLog {
     /// Records an event if it concerns membership, and returns the new entry. `member` is the event's [`subject`], if
     /// the node still knows that member.
-    pub(crate) fn record(
+    pub fn record(
         &mut self,
         at_ms: u64,
         fact: &Fact,
@@ -60,13 +61,15 @@ impl ChangeLog {
     }
 
     /// Returns the changes with numbers above `after`, oldest first.
-    pub(crate) fn since(&self, after: u64) -> Vec<Change> {
+    #[must_use]
+    pub fn since(&self, after: u64) -> Vec<Change> {
         self.changes.iter().filter(|change| change.number > after).cloned().collect()
     }
 
     /// Returns the latest report on each name conflict of the last `within_ms`, with its age: no event marks the end of
     /// a conflict.
-    pub(crate) fn conflicts(&self, now_ms: u64, within_ms: u64) -> BTreeMap<String, String> {
+    #[must_use]
+    pub fn conflicts(&self, now_ms: u64, within_ms: u64) -> BTreeMap<String, String> {
         let conflicts = self.changes.iter().filter(|change| change.what == ChangeKind::Conflict);
         let recent = conflicts.filter_map(|change| {
             let ago_ms = now_ms.saturating_sub(change.at_ms);
@@ -77,13 +80,15 @@ impl ChangeLog {
     }
 
     /// Returns the number of the last change.
-    pub(crate) const fn last(&self) -> u64 {
+    #[must_use]
+    pub const fn last(&self) -> u64 {
         self.last
     }
 }
 
 /// Returns the member that an event is about.
-pub(crate) const fn subject(fact: &Fact) -> Option<&NodeName> {
+#[must_use]
+pub const fn subject(fact: &Fact) -> Option<&NodeName> {
     match fact {
         Fact::Joined { name, .. }
         | Fact::Updated { name, .. }

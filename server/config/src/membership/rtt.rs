@@ -2,14 +2,15 @@
 
 use std::time::Duration;
 
-use kv_config::answers::RttView;
-use kv_config::names;
 use rumormill::{Member, Node};
 use thiserror::Error;
 
+use crate::answers::RttView;
+use crate::names;
+
 /// Failure to estimate a round-trip time. Each message is one line that names the fix.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub(crate) enum RttError {
+pub enum RttError {
     /// No member has this name.
     #[error("no member is called {0}: see kv-demo members")]
     UnknownMember(String),
@@ -26,7 +27,7 @@ pub(crate) enum RttError {
 /// # Errors
 ///
 /// [`RttError`].
-pub(crate) fn round_trip(node: &Node, from: Option<&str>, to: &str) -> Result<RttView, RttError> {
+pub fn round_trip(node: &Node, from: Option<&str>, to: &str) -> Result<RttView, RttError> {
     let find = |name: &str| {
         let found = node.members().find(|member| names::is_called(member.name, name));
         found.ok_or_else(|| RttError::UnknownMember(name.to_owned()))

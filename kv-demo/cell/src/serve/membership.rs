@@ -1,0 +1,78 @@
+//! What a server of a cell knows about the gossip cluster, for `kv-demo members`, `watch`, `rtt`, `top` and `doctor`.
+
+use std::pin::Pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv_config::answers::StatusView;
+use kv_config::membership::{
+    ChangeLog, StatusBody, gossip_status, members_view, now_ms, round_trip, subject,
+};
+use rumormill_coord::http::MemberSource;
+use rumormill_host::consul::to_json;
+use rumormill_host::http_error::HttpError;
+use rumormill_tokio::{Cluster, Events};
+use tokio::sync::watch;
+
+/// A server's gossip member, and the log of the membership changes that the member has seen.
+#[derive(Debug)]
+pub(super) struct Membership {
+    cluster: Cluster,
+    /// Code that needs both locks takes the cluster's lock first, which rules out a deadlock.
+    changes: watch::Sender<ChangeLog>,
+}
+
+impl Membership {
+    /// Starts a task that records the changes as long as the server runs.
+    pub(super) fn start(cluster: &Cluster) -> Arc<Self> {
+        let changes = watch::Sender::new(ChangeLog::default());
+        let membership = Arc::new(Self { cluster: cluster.clone(), changes });
+        tokio::spawn(Arc::clone(&membership).record_changes(cluster.events()));
+        membership
+    }
+
+    async fn record_changes(self: Arc<Self>, mut events: Events) {
+        while let Some(event) = events.next().await {
+            let fact = &event.fact;
+            self.cluster.call(|node, _| {
+                let member = subject(fact).and_then(|name| node.member(name.as_bytes()));
+                self.changes.send_if_modified(|log| {
+                    log.record(now_ms(), fact, node.local().name, member.as_ref()).is_some()
+                });
+            });
+        }
+    }
+}
+
+impl MemberSource for Membership {
+    fn members(&self) -> Result<Bytes, HttpError> {
+        to_json(&self.cluster.call(|node, now| members_view(node, now, &self.changes.borrow())))
+    }
+
+    fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError> {
+        let view = self.cluster.call(|node, now| gossip_status(node, now, &self.changes.borrow()));
+        to_json(&StatusBody::new(StatusView { unready, ..view }, false))
+    }
+
+    fn round_trip(&self, from: Option<&str>, to: &str) -> Result<Bytes, HttpError> {
+        let view = self.cluster.call(|node, _| round_trip(node, from, to));
+        to_json(&view.map_err(|error| HttpError::with_code(404, error.to_string()))?)
+    }
+
+    fn last_change(&self) -> u64 {
+        self.changes.borrow().last()
+    }
+
+    fn changes(&self, after: u64) -> Result<Bytes, HttpError> {
+        let changes = self.changes.borrow().since(after);
+        to_json(&changes)
+    }
+
+    fn wait_for_change(&self, after: u64) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+        let mut changes = self.changes.subscribe();
+        Box::pin(async move {
+            // An error means that the server stops.
+            let _ = changes.wait_for(|log| log.last() > after).await;
+        })
+    }
+}

@@ -1,0 +1,73 @@
+//! `/members`, `/events`, `/rtt` and `/status`: what this server knows about the gossip cluster, in the JSON of a node.
+//!
+//! The types of that JSON belong to the program, on which this library cannot depend. The program therefore supplies
+//! the bodies through [`MemberSource`]. A server without a source does not have these routes.
+
+use core::fmt::Debug;
+use core::pin::Pin;
+
+use axum::response::Response;
+use bytes::Bytes;
+use rumormill_host::consul::json_text;
+use rumormill_host::http_error::HttpError;
+use rumormill_host::http_server::member_routes::{parse_events_query, parse_rtt_query};
+use tokio::time::timeout;
+
+use super::probes::check_readiness;
+use super::request::{ApiRequest, not_a_route};
+use crate::cell::request::Freshness;
+
+/// The bodies of the routes about members, encoded as JSON.
+#[doc(hidden)]
+pub trait MemberSource: Debug + Send + Sync {
+    /// Returns the body of `/members`.
+    fn members(&self) -> Result<Bytes, HttpError>;
+
+    /// Returns the body of `/status`. `unready` is the reason why the server is not ready.
+    fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError>;
+
+    /// Returns the body of `/rtt`. `from` defaults to this server.
+    fn round_trip(&self, from: Option<&str>, to: &str) -> Result<Bytes, HttpError>;
+
+    /// Returns the number of the last membership change.
+    fn last_change(&self) -> u64;
+
+    /// Returns the body of `/events`: the changes with numbers above `after`.
+    fn changes(&self, after: u64) -> Result<Bytes, HttpError>;
+
+    /// Waits until there is a change with a number above `after`.
+    fn wait_for_change(&self, after: u64) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+}
+
+fn source<'a>(request: &ApiRequest<'a>) -> Result<&'a dyn MemberSource, HttpError> {
+    request.api.members.as_deref().ok_or_else(|| not_a_route(request.head))
+}
+
+/// Handles `/members`.
+pub(super) async fn list(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    source(&request)?.members().map(json_text)
+}
+
+/// Handles `/status`.
+pub(super) async fn status(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let source = source(&request)?;
+    let readiness = request.api.handle.read(Freshness::Local, None, check_readiness).await?;
+    source.status(readiness.err()).map(json_text)
+}
+
+/// Handles `/rtt`.
+pub(super) async fn round_trip(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let (from, to) = parse_rtt_query(request.head.uri.query())?;
+    source(&request)?.round_trip(from.as_deref(), &to).map(json_text)
+}
+
+/// Handles `/events`.
+pub(super) async fn events(request: ApiRequest<'_>) -> Result<Response, HttpError> {
+    let source = source(&request)?;
+    let (after, wait) = parse_events_query(request.head.uri.query())?;
+    // Numbers restart with the server, so a larger number from an earlier run would hide the next changes.
+    let after = after.min(source.last_change());
+    // A timeout means that there was no change, and the list is then empty.
+    let _ = timeout(wait, source.wait_for_change(after)).await;
+    source.changes(after).map(json_text)
+}

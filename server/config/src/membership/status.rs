@@ -1,0 +1,74 @@
+//! The part of the answer to `/status` that comes from gossip.
+
+use rumormill::{Instant, Node};
+use serde::Serialize;
+
+use super::{ChangeLog, members_view, now_ms};
+use crate::answers::{MemberView, MembersView, StatusView};
+use crate::names;
+
+/// Maximum number of members in each list.
+pub const MEMBERS_SHOWN: usize = 250;
+/// Maximum number of name conflicts shown.
+const CONFLICTS_SHOWN: usize = 10;
+
+/// Response body of `/status`. [`StatusView`] is public and exhaustive, so new fields stand beside it.
+#[derive(Debug, Serialize)]
+pub struct StatusBody {
+    /// Version of the program, which all packages of the workspace share.
+    version: &'static str,
+    #[serde(skip_serializing_if = "core::ops::Not::not")]
+    hides_keys: bool,
+    #[serde(flatten)]
+    view: StatusView,
+}
+
+impl StatusBody {
+    /// Creates a body. `hides_keys` says that the client's token does not cover all keys, so that the lists of keys may
+    /// be incomplete.
+    #[must_use]
+    pub const fn new(view: StatusView, hides_keys: bool) -> Self {
+        Self { version: env!("CARGO_PKG_VERSION"), hides_keys, view }
+    }
+}
+
+/// Builds a status with the members and the links, but without a store and without services.
+#[must_use]
+pub fn gossip_status(node: &Node, now: Instant, changes: &ChangeLog) -> StatusView {
+    let mut cluster = members_view(node, now, changes);
+    while cluster.conflicts.len() > CONFLICTS_SHOWN {
+        cluster.conflicts.pop_last();
+    }
+    let links: Vec<_> = node.links().collect();
+    let linked = node.members().filter(|member| links.contains(&member.addr));
+    let links: Vec<String> = linked.map(|member| names::text(member.name)).collect();
+    let members_left_out = truncate_members(&mut cluster, &links);
+    StatusView {
+        now_ms: now_ms(),
+        unready: None,
+        cluster,
+        members_left_out,
+        links,
+        behind: Vec::new(),
+        store: None,
+        services: Vec::new(),
+        services_left_out: 0,
+        file_errors: Vec::new(),
+    }
+}
+
+/// Truncates the member list, preferring this node, its links and members that are not alive. Returns the number
+/// omitted.
+fn truncate_members(cluster: &mut MembersView, links: &[String]) -> usize {
+    let left_out = cluster.members.len().saturating_sub(MEMBERS_SHOWN);
+    if left_out > 0 {
+        let own = &cluster.node;
+        let is_plain = |member: &MemberView| {
+            member.name != *own && member.state == "alive" && !links.contains(&member.name)
+        };
+        cluster.members.sort_by_cached_key(|member| (member.name != *own, is_plain(member)));
+        cluster.members.truncate(MEMBERS_SHOWN);
+        cluster.members.sort_by(|a, b| a.name.cmp(&b.name));
+    }
+    left_out
+}
