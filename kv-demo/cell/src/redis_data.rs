@@ -51,7 +51,8 @@ pub(crate) fn fetch(client: &Client, is_stale: bool) -> Result<Option<String>, C
     let mode = if is_stale { "stale" } else { "consistent" };
     match client.get_path(&format!("{PATH}?{mode}")) {
         Ok(text) => Ok(Some(text)),
-        Err(ClientError::Refused { status: 404, .. }) => Ok(None),
+        // A node of 0.1.3 answers 404 as well, although its cell may have data.
+        Err(ClientError::Refused { status: 404, why }) if !why.starts_with("this node") => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -3,10 +3,10 @@
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
 mod access;
-mod any_address;
 mod bad_input;
 mod cells;
 mod chat;
+mod client_commands;
 mod commands;
 mod common;
 mod comparisons;

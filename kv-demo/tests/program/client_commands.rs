@@ -22,7 +22,7 @@ enum Outcome {
     Diagnoses,
     /// The command fails, and its error has the address of a node.
     NamesNode,
-    /// The command reaches the right server, which rejects the arguments with these words.
+    /// The command fails with these words, which show that it has reached the server.
     Rejects(&'static str),
 }
 
@@ -50,11 +50,12 @@ const EXPECTATIONS: &[(&str, &str, Outcome, Outcome)] = &[
     ("lock", "job -- echo {\"ran\":1}", Prints("ran"), Prints("ran")),
     ("chat", "--group g", Prints("text"), Prints("text")),
     ("cell status", "", Prints("servers"), Prints("servers")),
-    ("cell add", "a", Prints("voter"), Prints("voter")),
+    ("cell add", "a", Rejects("only a learner"), Rejects("only a learner")),
     ("cell transfer", "a", Prints("leader"), Prints("leader")),
     ("cell remove", "nobody", Rejects("has no server"), Rejects("has no server")),
     ("cell backup", "backup.json", Prints("keys"), Prints("keys")),
     ("cell restore", "backup.json --overwrite", Prints("keys"), Prints("keys")),
+    ("backup", "backup.redb", Prints("bytes"), Rejects("such as 30500")),
     ("keys list", "", Prints("keys"), Prints("keys")),
     ("keys install", "spare.key", Prints("changed"), Prints("changed")),
     ("keys use", "PRIMARY", Prints("keys"), Prints("keys")),
@@ -89,7 +90,12 @@ impl Cluster {
         );
         Client::served(redis);
         let seed = format!("127.0.0.1:{}", cell.http.port() - 1);
-        let node = Node::start(&dir, "n", &["--encrypt-key-file", &for_node, "--join", &seed]);
+        let data = dir.path().join("n").display().to_string();
+        let node = Node::start(
+            &dir,
+            "n",
+            &["--encrypt-key-file", &for_node, "--join", &seed, "--data-dir", &data],
+        );
         wait_for("the node reaches the cell", || (node.get("/v1/kv/none").0 == 404).then_some(()));
         Self { node, cell, redis, dir }
     }
@@ -269,7 +275,6 @@ fn every_client_command_works_at_both_kinds_of_address_or_names_the_right_one() 
     find_client_commands("", &mut commands);
     let expected: BTreeSet<_> = EXPECTATIONS.iter().map(|(name, ..)| (*name).to_owned()).collect();
     let unmatched: Vec<_> = commands.symmetric_difference(&expected).collect();
-    assert!(unmatched.is_empty(), "each client command needs an expectation: {unmatched:?}");
 
     let (cluster, mut guests, mut failures) = (Cluster::start(), Vec::new(), Vec::new());
     for &(name, arguments, at_node, at_cell) in EXPECTATIONS {
@@ -287,6 +292,9 @@ fn every_client_command_works_at_both_kinds_of_address_or_names_the_right_one() 
                 }
             }
         }
+    }
+    if !unmatched.is_empty() {
+        failures.push(format!("each client command needs an expectation: {unmatched:?}"));
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
 }
