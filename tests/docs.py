@@ -405,6 +405,12 @@ def operating(m):
 
     m.start("kv-demo node")
     m.type("how-to/store.md#read-and-write-keys", shows={"kv get": "green", "kv list": "config/color", "kv watch": "green"})
+    m.type("how-to/store.md#use-the-output-in-a-script", shows={"kv get": '"value":"green"', "kv delete": '"deleted"'})
+    m.run("kv-demo cell --name s1 --expect 1 --data-dir s1 --bind 127.0.0.1:7948 --join 127.0.0.1:7946 &")
+    m.run("until curl -sf -X PUT http://127.0.0.1:30500/v1/kv/ready; do sleep 0.2; done")
+    m.type("how-to/store.md#choose-a-store", shows={"kv get": "postgres"})
+    m.type("how-to/store.md#choose-an-address", shows={"members": "s1", "cell status": "leads"})
+    m.run("unset KV_DEMO_ADDR")
     m.stop()
 
     server, *clients = section("reference/node-http.md#http")
