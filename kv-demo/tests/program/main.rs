@@ -6,6 +6,7 @@ mod access;
 mod bad_input;
 mod cells;
 mod chat;
+mod client_commands;
 mod commands;
 mod common;
 mod comparisons;
