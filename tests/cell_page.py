@@ -1,4 +1,4 @@
-"""The page that a server of a cell shows, in a browser. status.py calls this."""
+"""The status page with a cell, at one of its servers and at a node. status.py calls this."""
 
 import re
 import socket
@@ -31,11 +31,21 @@ def check_queues(page, ports):
         client.close()
 
 
+def check_both_stores(page):
+    """At a node, a search shows the value of a key in each store, and who holds the key's lock."""
+    page.search(HOSTILE_KEY)
+    page.until("the node's value is shown", lambda: page.rows("#node-keys") == [[f"{HOSTILE_KEY}\nat the node", ""]])
+    ((pair, holder),) = page.until("the cell's value is shown", lambda: page.rows("#cell-keys"))
+    assert pair == f"{HOSTILE_KEY}\n{HOSTILE_VALUE}" and holder.startswith("locked\nby kv-demo lock, process"), (pair, holder)
+    assert page.count("#owned") == 0 and page.count("img") == 0
+    page.search("")
+
+
 def check(program, open_page, sizes):
     """`open_page` shows an address in the browser when the element is there."""
     with tempfile.TemporaryDirectory() as folder:
-        ports = free_ports(9)
-        gossip, http_ports, redis = ports[:3], ports[3:6], ports[6:]
+        ports = free_ports(11)
+        gossip, http_ports, redis = ports[:3], ports[3:6], ports[6:9]
         running = []
 
         def start(*words):
@@ -51,9 +61,9 @@ def check(program, open_page, sizes):
                       "--bind", f"127.0.0.1:{port}", "--http", f"127.0.0.1:{http_port}", "--resp", f"127.0.0.1:{resp}")
                 if name == "a":
                     wait_until(lambda: request("127.0.0.1", http_port, "GET", "/readyz").status, "the server listens", 20, 0.1)
-                    page = open_page(f"http://127.0.0.1:{http_port}/", "#warnings li")
-                    assert "does not belong to a cell yet" in page.one("#warnings").text
-                    assert not page.one("#facts").is_displayed(), "there is no quorum to describe"
+                    page = open_page(f"http://127.0.0.1:{http_port}/", "#banner")
+                    page.banner("Degraded", "does not belong to a cell yet")
+                    assert not page.one("#cell-tile").is_displayed(), "there is no quorum to describe"
             lock(HOSTILE_KEY)
             page.until("the lock is held", lambda: [row for row in page.rows("#locks") if "kv-demo lock, process" in row[1]])
             lock(HOSTILE_KEY, "--read")
@@ -64,17 +74,27 @@ def check(program, open_page, sizes):
             page.until("key and value are text", lambda: page.rows("#locks")[0][0] == f"{HOSTILE_KEY}\n{HOSTILE_VALUE}")
             assert page.count("#owned") == 0 and page.count("img") == 0
             check_queues(page, redis)
-            page.until("one can fail", lambda: page.one("#spare").text == "1 server may fail")
-            assert page.one("#quorum").text == "Quorum 2 of 3"
-            assert page.one("#leader").text in ("a", "b", "c")
+            page.banner("Healthy", "The cell is working")
+            page.until("one can fail", lambda: "can lose 1 server" in page.one("#effect").text)
+            assert page.one("#quorum").text == "the quorum is 2 of 3 voters"
+            assert page.one("body").text.count("leader") == page.one("#servers").text.count("Raft leader") == 1
+            assert page.first("#members") == ["a", "b", "c"] and "coord" not in page.one("#members").text
             for size, name in sizes:
                 page.look(f"cell-{name}", size)
                 page.look(f"cell-{name}-dark", size, dark=True)
             running[2].kill()
-            page.until("a dead server is told", lambda: "c does not answer." in page.one("#warnings").text)
-            page.until("none can fail", lambda: page.one("#spare").text == "no server may fail")
+            page.banner("Degraded", "The cell's server c does not answer")
+            assert "cannot lose a server" in page.one("#effect").text
+            start("node", "--name", "n", "--join", f"127.0.0.1:{gossip[0]}",
+                  "--bind", f"127.0.0.1:{ports[9]}", "--http", f"127.0.0.1:{ports[10]}")
+            wait_until(lambda: request("127.0.0.1", ports[10], "PUT", f"/kv/{key}", "at the node").ok, "the node serves", 20, 0.1)
+            page = open_page(f"http://127.0.0.1:{ports[10]}/", "#servers tr")
+            check_both_stores(page)
+            running[1].kill()
+            page.banner("Outage", "The cell has lost its quorum: b and c do not answer")
+            page.look("quorum", sizes[0][0])
             running[0].kill()
-            page.until("the page says that its server is gone", lambda: page.one("#gone").is_displayed())
+            page.banner("Outage", "The cell does not answer")
         finally:
             for process in reversed(running):
                 process.kill()

@@ -46,7 +46,7 @@ ELSEWHERE = [
     ("docs/benchmarks.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
     ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim mutants", ".ci/run"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
-    ("docs/how-to/nodes.md#two-machines", r"^kv-demo (node|topology)|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
+    ("docs/how-to/nodes.md#two-machines", r"^kv-demo node|^curl", "tests/two_hosts.sh"),
     ("docs/how-to/migrating.md", r"^kv-demo import", "tests/redis/import.py"),
 ]
 

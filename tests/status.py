@@ -19,17 +19,18 @@ import time
 import urllib.parse
 
 from selenium.webdriver.common.by import By
+from selenium.webdriver.common.keys import Keys
 from selenium.webdriver.support.ui import WebDriverWait
 
 import cell_page
-from harness import Node, expect, scratch_folder
+from harness import AccessFile, Node, expect, scratch_folder
 from page import TIMEOUT_S, start_browser
 
 # Both would leave their mark if they were taken for markup, and the name would turn around what follows.
 HOSTILE_NAME = "<img src=x onerror=document.title='owned'>\u202e"
 SHOWN_NAME = HOSTILE_NAME.replace("\u202e", "\\u{202e}")
 HOSTILE_KEY = "<b id=owned>key</b>"
-NARROW, WIDE = (360, 780), (1280, 900)
+NARROW, WIDE = (390, 780), (1280, 900)
 
 
 def start_node(program, name, *flags):
@@ -66,6 +67,21 @@ class Page:
     def one(self, selector):
         return self.browser.find_element(By.CSS_SELECTOR, selector)
 
+    def banner(self, state, cause):
+        """Waits until the banner has this state, and a headline that contains `cause`."""
+        read = "return ['state', 'cause'].map(id => document.getElementById(id).textContent)"
+
+        def is_shown():
+            shown_state, shown_cause = self.browser.execute_script(read)
+            return shown_state == state and cause in shown_cause
+
+        self.until(f"the banner says {state}: {cause}", is_shown)
+
+    def search(self, text):
+        """Replaces the text in the search box, and waits until the search has started."""
+        self.one("#search").send_keys(Keys.CONTROL, "a", Keys.NULL, Keys.DELETE, text)
+        self.until(f"the page searches for {text}", lambda: self.browser.execute_script("return query") == text)
+
     def rows(self, table):
         """The texts of a table's cells, all at one moment."""
         read = "return [...document.querySelector(arguments[0]).rows].map(r => [...r.cells].map(c => c.innerText))"
@@ -85,7 +101,7 @@ class Page:
         self.browser.execute_cdp_cmd("Emulation.setEmulatedMedia", {"features": [scheme]})
         screen = {"width": width, "height": height, "deviceScaleFactor": 2, "mobile": width < 500}
         self.browser.execute_cdp_cmd("Emulation.setDeviceMetricsOverride", screen)
-        time.sleep(1.6)
+        self.browser.execute_async_script("requestAnimationFrame(arguments[0])")
         needed = self.browser.execute_script("return document.documentElement.scrollWidth")
         assert needed <= width, f"{name}: {needed} pixels wide in a window of {width}"
         if self.folder:
@@ -99,19 +115,25 @@ def check_members_and_network(page):
     page.until("all members are in the table", lambda: len(page.rows("#members")) == 3)
     assert page.first("#members")[0] == "a", "the node itself comes first"
     assert SHOWN_NAME in page.first("#members"), page.rows("#members")
-    assert any(row[0] == "b\nrole=web" for row in page.rows("#members")), page.rows("#members")
-    page.until("the leader is named", lambda: page.one("#leader").text == "b" and page.one("#leads").text == "Leader, without a quorum")
+    assert any(row[0].startswith("b\n") and row[0].endswith(" role=web") for row in page.rows("#members")), page.rows("#members")
+    page.banner("Healthy", "Everything is working")
+    assert "leader" not in page.one("body").text.lower(), "nobody has asked for an election"
+    page.one("#gossip summary").click()
     page.until("a dot for each", lambda: page.count("#net circle") == 3)
     page.until("live links to both others", lambda: page.count("#net g[display=inline] line") == 2)
 
 
 def check_pair(program, browser, folder):
-    """Two members, of which one reports a damaged disk as a cell's server does. No name covers their link."""
-    a = start_node(program, "a-node-with-a-long-name")
-    b = start_node(program, "server", "--join", a.gossip_address, "--tag", "coord-damage=full-disk")
+    """Two members in an election, of which one reports a full disk as a cell's server does. No name covers their link."""
+    a = start_node(program, "a-node-with-a-long-name", "--election", "bully")
+    b = start_node(program, "server", "--join", a.gossip_address, "--tag", "coord-damage=full-disk", "--election", "bully")
     try:
         page = Page(browser, f"http://{a.http_address}/", folder)
-        page.until("the damage is named", lambda: "server server is full" in page.one("#warnings").text)
+        page.banner("Degraded", "server has a full disk")
+        page.until("the leader is named", lambda: "server is the leader" in page.one("#election").text)
+        assert "coord" not in page.one("body").text and "election=" not in page.one("body").text, "internal tags are hidden"
+        page.one("#gossip summary").click()
+        page.until("a dot for each", lambda: page.count("#net circle") == 2)
         boxes = "return [...document.querySelectorAll(arguments[0])].map(it => it.getBoundingClientRect().toJSON())"
         for size, name in [(NARROW, "narrow"), (WIDE, "wide")]:
             page.look(f"pair-{name}", size)
@@ -125,34 +147,91 @@ def check_pair(program, browser, folder):
 
 def check_writes(page, a, b):
     add(a, "color", "green")
-    page.until("the key appears", lambda: "color\ngreen" in [row[0] for row in page.rows("#latest")])
+    page.until("the key appears", lambda: "color\ngreen" in [row[0] for row in page.rows("#node-keys")])
     timed = page.until("it is timed", lambda: [row for row in page.rows("#writes") if "ms" in row[-1] or " s" in row[-1]])
     assert timed[0][0] == "color", timed
     add(b, HOSTILE_KEY, "x")
-    page.until("a key of another node appears", lambda: HOSTILE_KEY in page.first("#latest"))
+    page.until("a key of another node appears", lambda: HOSTILE_KEY in page.first("#node-keys"))
     assert page.count("#owned") == 0 and page.count("img") == 0, "names and keys are text"
-    assert page.browser.title.startswith("a: "), page.browser.title
+    assert page.browser.title.endswith(": a"), page.browser.title
+
+
+def check_search(page, a):
+    """A search finds keys by their prefix and members by their tags."""
+    add(a, "app/a b+c", "one\ntwo")
+    page.search("app/")
+    page.until("the prefix has one key", lambda: [row[0] for row in page.rows("#node-keys")] == ["app/a b+c\none\ntwo"])
+    assert not page.one("#members-card").is_displayed() and not page.one("#cell-keys-card").is_displayed()
+    page.search("role=web")
+    page.until("one member has the tag", lambda: page.first("#members") == ["b"])
+    page.until("no key matches", lambda: "No readable key begins with" in page.one("#node-keys-note").text)
+    page.search("")
+
+
+def check_services(page, a, b):
+    """The banner names the node of a failing check, and the page shows the instance and the output as text."""
+    def update(node, status):
+        body = json.dumps({"Status": status, "Output": HOSTILE_KEY})
+        expect(node.put(f"/v1/agent/check/update/service:web-{node.name}", body).ok, "the check is not updated")
+
+    for node in (a, b):
+        service = {"Name": "web", "ID": f"web-{node.name}", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}
+        expect(node.put("/v1/agent/service/register", json.dumps(service)).ok, "the service is not registered")
+    update(b, "critical")
+    page.banner("Degraded", "Service web is failing on b")
+    ((state, instance, output),) = page.rows("#failing")
+    assert (state, instance.split("\n")[0], output) == ("critical", "web-b on b", HOSTILE_KEY), page.rows("#failing")
+    page.look("check", NARROW)
+    page.one("#services a").click()
+    page.until("a click lists the instances", lambda: page.first("#services") == ["web", "web-b on b", "web-a on a"])
+    page.search("")
+    update(a, "critical")
+    page.banner("Outage", "Service web has no healthy instance")
+    for node in (a, b):
+        update(node, "passing")
+    page.banner("Healthy", "Everything is working")
+
+
+def check_rights(program, browser, folder):
+    """A token that may only read some keys gets those keys, and the page does not claim that all is well."""
+    access = AccessFile(program, scratch_folder())
+    token = access.create("reader", "--read-keys", "app/")
+    node = start_node(program, "guarded", *access.flags, "--require-token")
+    browser.execute_cdp_cmd("Network.enable", {})
+    browser.execute_cdp_cmd("Network.setExtraHTTPHeaders", {"headers": {"Authorization": f"Bearer {token}"}})
+    try:
+        page = Page(browser, f"http://{node.http_address}/", folder, "#also li")
+        page.banner("Partly unknown", "cannot see everything")
+        assert 'The members are not visible. Permission denied: the token "reader"' in page.one("#also").text
+        page.look("rights", WIDE)
+        page.search("secret")
+        page.until("the denial is shown", lambda: "Permission denied" in page.one("#node-keys-note").text)
+        page.search("app/")
+        page.until("the token's prefix is read", lambda: "No readable key begins" in page.one("#node-keys-note").text)
+    finally:
+        browser.execute_cdp_cmd("Network.setExtraHTTPHeaders", {"headers": {}})
+        node.kill()
 
 
 def check_hang(page, a, c):
     """A write that is not everywhere is not said to be."""
     c.send_signal(signal.SIGSTOP)
     add(a, "late", "x")
-    page.until("somebody lacks the last write", lambda: page.one("#took").text == "1 of 2")
-    assert page.one("#until").text.startswith("others have the last write")
+    page.until("somebody lacks the last write", lambda: page.rows("#writes")[0][::2] == ["late", "1 of 2 so far"])
 
 
 def check_deaths(page, a, b, c):
     c.kill()
-    page.until("a death is seen", lambda: any("dead" in row[2] for row in page.rows("#members")))
+    page.banner("Degraded", "is dead")
+    assert page.rows("#failing")[0][0] == "dead" and page.first("#members")[0] == SHOWN_NAME
     page.until("and its link goes", lambda: page.count("#net .down") == 1)
     b.send_signal(signal.SIGTERM)
     page.until("a member that left looks different", lambda: page.count("#net .left") == page.count("#net .down") == 1)
-    assert page.count("#members .bad") == 1 and "misses answers" not in page.one("#warnings").text
+    assert page.count("#members .bad") == 1 and "is slow" not in page.one("#banner").text
     page.look("left", NARROW)
     a.kill()
-    page.until("the page says that its node is gone", lambda: page.one("#gone").is_displayed())
-    assert "color" in page.first("#latest"), "what was known stays"
+    page.banner("No connection", "a, which serves this page, does not answer")
+    assert "color" in page.first("#node-keys"), "what was known stays"
 
 
 def check_manners(page):
@@ -167,25 +246,26 @@ def check_manners(page):
 
 
 def check_crowd(browser, folder, html, headers, status):
-    """200 members, of whom a real answer is a pattern."""
+    """500 members, made from a real answer. `/status` has half of them, so the page must request `/members`."""
     status = json.loads(status)
     like = status["cluster"]["members"][0]
-    names = [f"192.0.2.{number}:7946" for number in range(1, 201)]
     states = {7: "suspect", 8: "dead"}
-    status["cluster"].update(node=names[0], live=1150, members=[
-        {**like, "name": name, "addr": name, "state": states.get(index, "alive"), "rtt_us": 300 + 17 * index}
-        for index, name in enumerate(names)
-    ])
-    status.update(members_left_out=950, behind=names[20:40])
+    members = [
+        {**like, "name": f"n{index}", "state": states.get(index, "alive"), "rtt_us": 300 + 17 * index}
+        for index in range(500)
+    ]
+    cluster = {**status["cluster"], "node": "n0", "live": 499, "members": members}
+    status.update(cluster={**cluster, "members": members[:250]}, members_left_out=250, behind=["n20"])
+    bodies = {"/status": status, "/members": cluster, "/v1/status/peers": "", "/v1/agent/self": {"Config": {}}}
 
     class Handler(http.server.BaseHTTPRequestHandler):
         def do_GET(self):
-            is_status = self.path == "/status"
+            is_page = self.path == "/"
             self.send_response(200)
-            self.send_header("content-type", "application/json" if is_status else "text/html; charset=utf-8")
+            self.send_header("content-type", "text/html; charset=utf-8" if is_page else "application/json")
             self.send_header("content-security-policy", headers["content-security-policy"])
             self.end_headers()
-            self.wfile.write((json.dumps(status) if is_status else html).encode())
+            self.wfile.write((html if is_page else json.dumps(bodies.get(self.path, []))).encode())
 
         def log_message(self, *_):
             pass
@@ -193,13 +273,15 @@ def check_crowd(browser, folder, html, headers, status):
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     page = Page(browser, f"http://127.0.0.1:{server.server_port}/", folder)
-    page.until("a dot for each", lambda: page.count("#net circle") == 200)
-    assert "and 1,125 more members" in page.one("#more").text
-    assert (page.one("#live").text, page.one("#doubt").text) == ("1,149", "members live, and 1 suspect")
+    page.banner("Degraded", "Member n8 is dead")
+    assert page.one("#members-tile").text.split("\n")[1:] == ["498 of 500", "alive; 1 dead, 1 suspect"]
+    assert page.first("#members")[:3] == ["n8", "n7", "n0"] and page.one("#members-note").text == "Showing 10 of 500."
     page.look("crowd-narrow", NARROW)
     page.look("crowd-wide", WIDE)
-    page.one("#all").click()
-    assert len(page.rows("#members")) == 200 and page.one("#more").text == "and 950 more members"
+    page.one("#members-more").click()
+    assert len(page.rows("#members")) == 110
+    page.search("n499")
+    assert page.first("#members") == ["n499"]
     server.shutdown()
 
 
@@ -233,10 +315,12 @@ def main(program, folder=None):
         page = Page(browser, f"http://{a.http_address}/", folder)
         check_members_and_network(page)
         check_writes(page, a, b)
+        check_search(page, a)
+        check_services(page, a, b)
         for size, name in [(NARROW, "narrow"), (WIDE, "wide")]:
             page.look(name, size)
             page.look(f"{name}-dark", size, dark=True)
-        print("members, network and writes: ok", flush=True)
+        print("members, network, writes, search and services: ok", flush=True)
         check_top(program, a)
         print("top: ok", flush=True)
         html, headers = ask(a, "/", "text/html")
@@ -250,6 +334,8 @@ def main(program, folder=None):
         print("a crowd: ok", flush=True)
         check_pair(program, browser, folder)
         print("a pair: ok", flush=True)
+        check_rights(program, browser, folder)
+        print("a token with few rights: ok", flush=True)
         sizes = [(NARROW, "narrow"), (WIDE, "wide")]
         cell_page.check(program, lambda url, sign: Page(browser, url, folder, sign), sizes)
         print("a cell: ok", flush=True)

@@ -182,6 +182,7 @@ fn a_server_of_a_cell_reports_its_members_as_a_node_does() {
     let mut metrics = ureq::get(format!("http://{}/metrics", cell.http)).call().unwrap();
     let metrics = metrics.body_mut().read_to_string().unwrap();
     assert!(metrics.contains("\nrumormill_undecryptable_total 0\n"), "{metrics}");
+    assert!(!metrics.contains("rumormill_members{"), "the alerts would take the server for a node");
 
     n.signal("TERM");
     let mut after = view.last_change;

@@ -8,7 +8,7 @@
 //! | [`guard`] | passwords, tokens, and protection from foreign web pages |
 //! | [`socket`] | options of TCP sockets: backlog, keepalive, timeouts; lingering close |
 //! | [`client_memory`] | limit of the memory for all clients |
-//! | [`page`], [`metrics`] | HTML pages; metrics for Prometheus |
+//! | [`page`], [`metrics`] | the status page; metrics for Prometheus |
 //! | [`query`] | query parameters |
 //! | [`http_error`] | error responses |
 //! | [`consul`] | responses and headers of Consul's API |

@@ -32,12 +32,20 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     add_usage(&mut metrics, state.usage());
     let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
     metrics.add("packets_shed_total", help, api.cluster.datagrams_shed());
-    metrics.0.push_str(&api.cluster.call(|node, _| node.figures()));
+    add_gossip(&mut metrics, &api.cluster.call(|node, _| node.figures()));
     api.access.add_metrics(&mut metrics);
     redis_stats::add_metrics(&mut metrics, api).await?;
     let (help, version) = ("The program's version, as a label.", env!("CARGO_PKG_VERSION"));
     metrics.add_labelled("build_info", help, "version", [(version, 1)]);
     Ok(metrics.into_response())
+}
+
+/// Adds the metrics of gossip, except the number of members and the health score. The alerts for nodes select their
+/// targets by these two, and would report a failed server a second time, as a node. `/members` has both values.
+fn add_gossip(metrics: &mut Metrics, gossip: &str) {
+    let is_for_nodes = |word: &str| matches!(word, "rumormill_members" | "rumormill_health_score");
+    let lines = gossip.split_inclusive('\n');
+    metrics.0.extend(lines.filter(|line| !line.split([' ', '{']).any(is_for_nodes)));
 }
 
 fn add_health(metrics: &mut Metrics, cell: &Cell) {

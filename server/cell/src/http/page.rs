@@ -12,7 +12,7 @@ use rumormill_host::page::{self, Page};
 use super::guard::AccessDenied;
 use super::request::{ApiRequest, not_a_route};
 
-static PAGE: LazyLock<Page> = LazyLock::new(|| Page::new(include_str!("page.html")));
+static PAGE: LazyLock<Page> = LazyLock::new(Page::of_cell);
 
 /// Returns whether a browser requests the page.
 pub(super) fn is_requested(head: &Parts) -> bool {

@@ -1,5 +1,19 @@
-//! HTML pages for browsers, with a shared style sheet and script. The script refreshes pages and inserts untrusted text
-//! safely.
+//! The status page, which nodes and the servers of a cell show to browsers at `/`.
+//!
+//! The page holds no data. Its script reads the same routes as other clients, so the access rules apply as usual.
+//!
+//! | file | content |
+//! |---|---|
+//! | `page.html`, `page.css` | structure and style |
+//! | `text.js` | formatting, and the only code that inserts text |
+//! | `data.js` | requests and their failures |
+//! | `health.js` | the state and its cause, for the banner |
+//! | `cards.js` | failures, members, services, the cell, locks and Redis |
+//! | `keys.js` | lookup of keys in both stores |
+//! | `network.js` | a node's links and recent writes |
+//! | `main.js` | the search box and the refresh loops |
+
+mod compact;
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::{Html, IntoResponse as _, Response};
@@ -7,8 +21,7 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use sha2::{Digest as _, Sha256};
 
-const STYLE: &str = include_str!("shared.css");
-const SCRIPT: &str = include_str!("shared.js");
+use self::compact::include_compact;
 
 /// Header for responses that depend on `Accept`: the same path serves pages to browsers and text to programs.
 pub const VARY_ACCEPT: [(HeaderName, HeaderValue); 1] =
@@ -22,22 +35,38 @@ pub struct Page {
 }
 
 impl Page {
-    /// Creates a page. `own` is HTML with a `style` and a `script` element, to which the shared parts are added.
-    ///
-    /// # Panics
-    ///
-    /// Never: a hash in base64 is a valid header.
+    /// Creates the page of a node.
     #[must_use]
-    pub fn new(own: &str) -> Self {
-        let text = own.replacen("<style>\n", &format!("<style>\n{STYLE}"), 1);
-        let text = text.replacen("<script>\n", &format!("<script>\n{SCRIPT}"), 1);
+    pub fn of_node() -> Self {
+        Self::new("node")
+    }
+
+    /// Creates the page of a server of a cell.
+    #[must_use]
+    pub fn of_cell() -> Self {
+        Self::new("cell")
+    }
+
+    fn new(role: &str) -> Self {
+        let style = include_compact!("page.css");
+        let script = include_compact!(
+            "text.js",
+            "data.js",
+            "health.js",
+            "cards.js",
+            "keys.js",
+            "network.js",
+            "main.js"
+        );
+        let text = include_str!("page.html").replacen("{role}", role, 1);
+        let text = text.replacen("{style}", &style, 1).replacen("{script}", &script, 1);
         // The page can run its own script, but none that a name or a key may inject, and can connect only to the same
         // server.
         let policy = format!(
             "default-src 'none'; script-src {}; style-src {}; connect-src 'self'; img-src data:; base-uri 'none'; \
              form-action 'none'; frame-ancestors 'none'",
-            hash_of(&text, "script"),
-            hash_of(&text, "style"),
+            hash_of(&script),
+            hash_of(&style),
         );
         let policy = HeaderValue::try_from(policy).expect("the words above and base64 are ASCII");
         Self { text, policy }
@@ -58,9 +87,7 @@ impl Page {
 }
 
 /// Hash of an element's content, as used in the policy.
-fn hash_of(page: &str, tag: &str) -> String {
-    let text = page.split_once(&format!("<{tag}>")).map_or("", |(_, after)| after);
-    let text = text.split_once(&format!("</{tag}>")).map_or("", |(text, _)| text);
+fn hash_of(text: &str) -> String {
     format!("'sha256-{}'", BASE64_STANDARD.encode(Sha256::digest(text)))
 }
 
@@ -78,9 +105,10 @@ mod tests {
     #[test]
     fn names_of_others_are_never_markup() {
         // The script creates elements by name and sets their text. It must not use any other way.
+        let page = Page::of_node();
         for way in ["innerHTML", "outerHTML", "insertAdjacent", "document.write", "srcdoc", "eval("]
         {
-            assert!(!SCRIPT.contains(way), "{way}");
+            assert!(!page.text.contains(way), "{way}");
         }
     }
 }

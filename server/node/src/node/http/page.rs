@@ -1,4 +1,4 @@
-//! The route `/`: a status page for browsers, fed by `/status`, and a list of routes for other clients.
+//! The route `/`: the status page for browsers, and a list of routes for other clients.
 
 use std::sync::LazyLock;
 
@@ -11,7 +11,7 @@ use rumormill_host::page::{self, Page};
 use super::state::HttpState;
 use super::{consul, kv, operate, watch};
 
-static PAGE: LazyLock<Page> = LazyLock::new(|| Page::new(include_str!("../page.html")));
+static PAGE: LazyLock<Page> = LazyLock::new(Page::of_node);
 
 pub(super) fn routes() -> Router<HttpState> {
     Router::new().route("/", get(home))

@@ -1,0 +1,120 @@
+// Fetches the data, through the same routes that other clients use. The server's own data and the cell's data have
+// separate loops, because a node may need seconds to find out that its cell does not answer.
+
+const IS_NODE = document.body.dataset.role === "node";
+const REFRESH_MS = 1000;
+const TIMEOUT_MS = 6000;
+// Minimum time between two requests for the whole member list, which is large when /status omits members.
+const MEMBERS_REFRESH_MS = 5000;
+// Time after which the whole member list is requested again although no member has changed.
+const MEMBERS_MAX_AGE_MS = 60000;
+
+// The latest response of each route by name. After a failure, `data` keeps the earlier response.
+const data = {};
+// The failure of each route whose latest request has failed.
+const errors = {};
+// The text in the search box.
+let query = "";
+let answeredAt = null;
+// Whether the page has seen any sign of a cell. A cell that disappears is then reported instead of being forgotten.
+let hasCell = !IS_NODE;
+
+// Returns the body of a response. An error has the HTTP status in `status`, unless no response has arrived.
+async function request(path) {
+  let response, text;
+  try {
+    response = await fetch(path, { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" });
+    text = await response.text();
+  } catch {
+    throw new Error("No response has arrived.");
+  }
+  if (!response.ok) throw Object.assign(new Error(clip(text.trim(), 400)), { status: response.status });
+  return text;
+}
+
+const requestJson = async (path) => JSON.parse(await request(path));
+const isDenied = (error) => error?.status === 401 || error?.status === 403;
+const isAbsent = (error) => error?.status === 404;
+// Returns the response of a route, unless the latest request has failed.
+const current = (name) => (errors[name] ? undefined : data[name]);
+
+// Updates `data[name]`. A denied request is not repeated until the page is reloaded, because each denial is a line in
+// the audit log and may count as a guess of the token.
+async function load(name, path, fetcher = requestJson) {
+  if (isDenied(errors[name]) || isAbsent(errors[name])) return;
+  try {
+    data[name] = await fetcher(path);
+    delete errors[name];
+  } catch (error) {
+    // If this server has stopped answering, the failure says nothing about the data or the cell behind the route.
+    if (!error.status && name !== "status" && name !== "probe") {
+      await load("probe", "healthz", request);
+      if (errors.probe) return;
+    }
+    errors[name] = error;
+  }
+}
+
+let allMembers = { members: [], change: null, at: -Infinity };
+
+// Returns the status with all members. The response has at most 250, and those that are not alive come first.
+async function requestStatus(path) {
+  const status = await requestJson(path);
+  const { cluster } = status;
+  if (status.members_left_out > 0) {
+    const maxAge = allMembers.change === cluster.last_change ? MEMBERS_MAX_AGE_MS : MEMBERS_REFRESH_MS;
+    if (performance.now() - allMembers.at > maxAge) {
+      const { members, last_change: change } = await requestJson("members");
+      allMembers = { members, change, at: performance.now() };
+    }
+    const known = new Set(cluster.members.map(({ name }) => name));
+    const rest = allMembers.members.filter(({ name }) => !known.has(name));
+    const elapsed = performance.now() - allMembers.at;
+    cluster.members.push(...rest.map((member) => ({ ...member, since_ms: member.since_ms + elapsed })));
+  }
+  cluster.members.sort((a, b) => ORDER.compare(a.name, b.name));
+  return status;
+}
+
+const members = () => current("status")?.cluster.members ?? [];
+const ownName = () => data.status?.cluster.node ?? data.self?.Config.NodeName ?? location.host;
+const isServer = ({ tags }) => "coord-port" in tags;
+const searchedService = () => current("services")?.find(({ name }) => name.toLowerCase() === query.toLowerCase());
+
+async function requestChecks(path) {
+  return [...(await requestJson(`${path}/critical`)), ...(await requestJson(`${path}/warning`))];
+}
+
+async function loadOwn() {
+  await load("status", "status", requestStatus);
+  // Without the status, the liveness probe shows whether the server still answers. The probe needs no token.
+  if (errors.status?.status) await load("probe", "healthz", request);
+  else errors.probe = errors.status;
+  if (errors.probe) return;
+  answeredAt = new Date();
+  if (!IS_NODE || !data.self) await load("self", "v1/agent/self");
+  if (!IS_NODE) return;
+  await Promise.all([load("services", "services"), load("checks", "v1/health/state", requestChecks)]);
+  const service = searchedService();
+  if (service) await load("instances", `services?${new URLSearchParams({ name: service.name })}`);
+  hasCell ||= members().some((member) => isServer(member) && member.state !== "left");
+}
+
+// All reads are stale, so that a server without a quorum still shows its state.
+async function loadCell() {
+  if (errors.probe) return;
+  if (!hasCell) {
+    // A cell that is given by --cell need not be in the gossip cluster. A node without a cell responds with "".
+    await load("peers", "v1/status/peers");
+    hasCell ||= Array.isArray(data.peers) || (isDenied(errors.peers) && !errors.self);
+    if (!hasCell) return;
+  }
+  await load("raft", "v1/operator/raft/configuration?stale");
+  if (errors.raft && !isDenied(errors.raft)) {
+    for (const name of ["locks", "redis", "queues"]) if (!isDenied(errors[name])) errors[name] = errors.raft;
+    return;
+  }
+  await load("locks", "v1/locks?stale");
+  await load("redis", "v1/redis?stale");
+  await load("queues", "v1/redis/queues?stale");
+}

@@ -1,0 +1,69 @@
+// Starts the page: the banner, the search box, and the loops that refresh the data.
+
+// Pause in typing after which a search starts.
+const SEARCH_DELAY_MS = 250;
+
+function render() {
+  if (!answeredAt && !errors.probe) return;
+  const { tone, state, cause, effect, also } = diagnose();
+  $("banner").className = tone;
+  for (const [id, text] of Object.entries({ state, cause, effect, name: brief(ownName()) })) setText($(id), text);
+  fillList($("also"), also);
+  document.title = escaped(`${state}: ${ownName()}`);
+  const datacenter = data.self?.Config.Datacenter;
+  setText(
+    $("about"),
+    joined([
+      IS_NODE ? "Rumormill node" : "Server of a Rumormill cell",
+      datacenter && `datacentre ${datacenter}`,
+      data.status?.version,
+    ]),
+  );
+  document.body.classList.toggle("stale", !!errors.probe);
+  document.querySelector("main").hidden = !answeredAt;
+  // The cards keep the last state that the server has reported.
+  if (errors.probe) return;
+  document.body.classList.toggle("searching", query !== "");
+  for (const show of [showFailing, showMembers, showServices, showCell, showLocks, showRedis, showKeys, showGossip])
+    show();
+}
+
+// The search is part of the address, so that an operator can send a colleague a link to a key or a lock.
+function readSearch() {
+  query = new URLSearchParams(location.hash.slice(1)).get("q") ?? "";
+  if ($("search").value !== query) $("search").value = query;
+  for (const id of Object.keys(limits)) delete limits[id];
+  render();
+}
+
+async function refresh(loadData) {
+  try {
+    // A hidden page fetches nothing.
+    if (!document.hidden) await loadData().then(render);
+  } finally {
+    setTimeout(refresh, REFRESH_MS, loadData);
+  }
+}
+
+let typing;
+$("search").addEventListener("input", () => {
+  clearTimeout(typing);
+  typing = setTimeout(() => location.replace(searchLink($("search").value)), SEARCH_DELAY_MS);
+});
+addEventListener("hashchange", () => {
+  readSearch();
+  scrollTo(0, 0);
+});
+for (const button of document.querySelectorAll("button")) {
+  const id = button.id.slice(0, -"-more".length);
+  button.addEventListener("click", () => {
+    if (button.id.endsWith("-read")) lookUp(id);
+    else limits[id] = (limits[id] ?? ROWS_AT_FIRST) + ROWS_PER_CLICK;
+    render();
+  });
+}
+$("gossip").addEventListener("toggle", render);
+addEventListener("resize", render);
+readSearch();
+refresh(loadOwn);
+refresh(loadCell);
