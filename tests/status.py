@@ -236,7 +236,9 @@ def check_deaths(page, a, b, c):
 
 def check_manners(page):
     """It asks its own node only, and the console is silent."""
-    complaints = [entry for entry in page.browser.get_log("browser") if "ERR_" not in entry["message"]]
+    # Chromium's own start page logs, too.
+    entries = [entry for entry in page.browser.get_log("browser") if not entry["message"].startswith("chrome://")]
+    complaints = [entry for entry in entries if "ERR_" not in entry["message"]]
     assert complaints == [], complaints
     for entry in page.browser.get_log("performance"):
         message = json.loads(entry["message"])["message"]

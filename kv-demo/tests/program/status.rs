@@ -177,7 +177,10 @@ fn a_server_of_a_cell_reports_its_members_as_a_node_does() {
 
     let rtt = wait_for("the server has probed the node", || client.rtt(None, "n").ok());
     assert_eq!((&*rtt.from, &*rtt.to), (&*view.node, "n"));
-    let unknown = client.rtt(None, "b").unwrap_err().to_string();
+    let unknown = ureq::get(format!("http://{}/rtt?to=b", cell.http));
+    let mut unknown = unknown.config().http_status_as_error(false).build().call().unwrap();
+    assert_eq!(unknown.status(), 404);
+    let unknown = unknown.body_mut().read_to_string().unwrap();
     assert!(unknown.contains("no member is called b"), "{unknown}");
     let mut metrics = ureq::get(format!("http://{}/metrics", cell.http)).call().unwrap();
     let metrics = metrics.body_mut().read_to_string().unwrap();

@@ -3,41 +3,16 @@
 //! The types of that JSON belong to the program, on which this library cannot depend. The program therefore supplies
 //! the bodies through [`MemberSource`]. A server without a source does not have these routes.
 
-use core::fmt::Debug;
-use core::pin::Pin;
-
 use axum::response::Response;
-use bytes::Bytes;
 use rumormill_host::consul::json_text;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::http_server::member_routes::{parse_events_query, parse_rtt_query};
 use tokio::time::timeout;
 
+use super::member_source::MemberSource;
 use super::probes::check_readiness;
 use super::request::{ApiRequest, not_a_route};
 use crate::cell::request::Freshness;
-
-/// The bodies of the routes about members, encoded as JSON.
-#[doc(hidden)]
-pub trait MemberSource: Debug + Send + Sync {
-    /// Returns the body of `/members`.
-    fn members(&self) -> Result<Bytes, HttpError>;
-
-    /// Returns the body of `/status`. `unready` is the reason why the server is not ready.
-    fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError>;
-
-    /// Returns the body of `/rtt`. `from` defaults to this server.
-    fn round_trip(&self, from: Option<&str>, to: &str) -> Result<Bytes, HttpError>;
-
-    /// Returns the number of the last membership change.
-    fn last_change(&self) -> u64;
-
-    /// Returns the body of `/events`: the changes with numbers above `after`.
-    fn changes(&self, after: u64) -> Result<Bytes, HttpError>;
-
-    /// Waits until there is a change with a number above `after`.
-    fn wait_for_change(&self, after: u64) -> Pin<Box<dyn Future<Output = ()> + Send>>;
-}
 
 fn source<'a>(request: &ApiRequest<'a>) -> Result<&'a dyn MemberSource, HttpError> {
     request.api.members.as_deref().ok_or_else(|| not_a_route(request.head))

@@ -24,7 +24,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     };
     let (mut metrics, state) = api.handle.read(Freshness::Local, None, read).await?;
     let writes = &api.write_metrics;
-    let help = "Writes of this server's clients that were refused or found no quorum.";
+    let help = "Writes sent to this server that were rejected or found no quorum.";
     metrics.add("cell_proposals_failed_total", help, writes.failed.load(Ordering::Relaxed));
     let help = "Time from the arrival of a write at this server until its result.";
     metrics.add_histogram("cell_commit_seconds", help, &writes.commits);
@@ -52,7 +52,12 @@ fn add_health(metrics: &mut Metrics, cell: &Cell) {
     let own = cell.health();
     let states = Health::ALL.into_iter().filter(|&state| state != Health::Unreachable);
     let states = states.map(|state| (state.name(), u64::from(state == own)));
-    metrics.add_labelled("cell_health", "1 for the state of this server.", "state", states);
+    metrics.add_labelled(
+        "cell_health",
+        "1 for the state that this server is in, and 0 for the other states.",
+        "state",
+        states,
+    );
     let voters = cell.voter_counts();
     metrics.add("cell_voters", "Number of servers with a vote.", voters.all as u64);
     let help = "Number of healthy voters, as this server sees them.";
@@ -86,19 +91,27 @@ fn add_raft(metrics: &mut Metrics, cell: &Cell) {
         cell.hears_leader().into(),
     );
     metrics.add("cell_is_leader", "1 while this server leads.", cell.leads().into());
-    let help = "Elected leaders that this server has learned of.";
+    let help = "New leaders that this server has seen.";
     metrics.add("cell_leader_changes_total", help, cell.leader_changes());
-    metrics.add("cell_term", "Raft's term.", cell.term());
+    metrics.add("cell_term", "Current Raft term at this server.", cell.term());
     metrics.add("cell_commit_index", "Index of the last committed entry.", cell.committed());
     metrics.add("cell_applied_index", "Index of the last applied entry.", cell.applied());
-    let help = "Writes of this server's clients that wait for their result.";
+    let help = "Writes sent to this server that wait for their result.";
     metrics.add("cell_proposals_pending", help, cell.pending_writes() as u64);
 }
 
 fn add_usage(metrics: &mut Metrics, usage: Usage) {
     for (name, help, value) in [
-        ("cell_bytes", "Size of keys, locks and sessions, without Redis' data.", usage.bytes),
-        ("cell_max_bytes", "Size at which the cell refuses further keys.", usage.max_bytes),
+        (
+            "cell_bytes",
+            "Size of keys, locks and sessions in bytes, without Redis data.",
+            usage.bytes,
+        ),
+        (
+            "cell_max_bytes",
+            "Size in bytes at which the cell rejects further keys.",
+            usage.max_bytes,
+        ),
         ("cell_sessions", "Number of sessions.", usage.sessions),
         ("cell_locks", "Number of locks that are held.", usage.held_locks),
         ("cell_lock_waiters", "Number of requests in the queues of locks.", usage.lock_waiters),

@@ -6,7 +6,7 @@
 // | `keys`, `sessions`, `txn`, `agent`, `operator`, `autopilot`, `locks` | handlers of the routes under `/v1` |
 // | `redis_data`, `redis_stats`, `redis_queues` | routes about Redis' data: backups, statistics, lists |
 // | `page`, `probes`, `metrics` | the status page; `/healthz` and `/readyz`; `/metrics` |
-// | `members` | `/members`, `/events`, `/rtt` and `/status`, as at a node |
+// | `members`, `member_source` | `/members`, `/events`, `/rtt` and `/status`, as at a node |
 // | `dispatch`, `routes` | the way of a request to its handler; the table of routes with their rules |
 // | `guard` | authentication |
 // | `permissions`, `session_access` | permission checks for keys; access rules for sessions and tickets |
@@ -30,6 +30,7 @@ mod kv_pair;
 mod list_ages;
 mod lock_queue;
 mod locks;
+mod member_source;
 mod members;
 mod metrics;
 mod operator;
@@ -76,7 +77,7 @@ pub use self::guard::{AccessToken, InvalidToken};
 use self::index_ages::IndexAges;
 use self::list_ages::ListAges;
 #[doc(hidden)]
-pub use self::members::MemberSource;
+pub use self::member_source::MemberSource;
 use self::request::ApiState;
 pub use self::response::FENCING_TOKEN;
 #[doc(hidden)]

@@ -19,7 +19,7 @@ use super::datacenter_proxy::DatacenterProxy;
 use super::guard::AccessToken;
 use super::index_ages::IndexAges;
 use super::list_ages::ListAges;
-use super::members::MemberSource;
+use super::member_source::MemberSource;
 use super::params::{self, READ_PARAMS};
 use super::permissions::Permissions;
 use crate::cell::request::Freshness;

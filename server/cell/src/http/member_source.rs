@@ -1,0 +1,29 @@
+//! The interface through which the program supplies the responses about members.
+
+use core::fmt::Debug;
+use core::pin::Pin;
+
+use bytes::Bytes;
+use rumormill_host::http_error::HttpError;
+
+/// The bodies of the routes about members, encoded as JSON.
+#[doc(hidden)]
+pub trait MemberSource: Debug + Send + Sync {
+    /// Returns the body of `/members`.
+    fn members(&self) -> Result<Bytes, HttpError>;
+
+    /// Returns the body of `/status`. `unready` is the reason why the server is not ready.
+    fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError>;
+
+    /// Returns the body of `/rtt`. `from` defaults to this server.
+    fn round_trip(&self, from: Option<&str>, to: &str) -> Result<Bytes, HttpError>;
+
+    /// Returns the number of the last membership change.
+    fn last_change(&self) -> u64;
+
+    /// Returns the body of `/events`: the changes with numbers above `after`.
+    fn changes(&self, after: u64) -> Result<Bytes, HttpError>;
+
+    /// Waits until there is a change with a number above `after`.
+    fn wait_for_change(&self, after: u64) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+}
