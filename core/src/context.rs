@@ -37,6 +37,10 @@ pub(crate) struct Context {
     pub(crate) outbox: Outbox,
     pub(crate) events: EventQueue,
     pub(crate) stats: Stats,
+    /// Arrival time of the last datagram or stream that no key decrypted.
+    pub(crate) undecryptable_at: Option<Instant>,
+    /// Arrival time of the last datagram with another label.
+    pub(crate) label_mismatch_at: Option<Instant>,
     /// Cause and content of the datagram that is being composed, or was composed last.
     pub(crate) datagram: Datagram,
     /// Number of the next question to the application.
@@ -56,6 +60,8 @@ impl Context {
             outbox: Outbox::default(),
             events: EventQueue::new(params.events_max),
             stats: Stats::default(),
+            undecryptable_at: None,
+            label_mismatch_at: None,
             datagram: Datagram::default(),
             next_ask: 0,
             params,
@@ -100,6 +106,12 @@ impl Context {
         let id = AskId(self.next_ask);
         self.next_ask += 1;
         id
+    }
+
+    /// Counts a datagram or a stream that no key decrypts, and records its arrival time.
+    pub(crate) const fn count_undecryptable(&mut self) {
+        self.stats.undecryptable += 1;
+        self.undecryptable_at = Some(self.now);
     }
 
     /// Queues an action. Returns `false` if the outbox is full and the action was dropped.

@@ -150,7 +150,9 @@ impl Direct {
             StreamInput::Connected => self.recipients.on_connected(cx, membership, streams, id),
             StreamInput::Bytes(bytes) => {
                 return self.on_bytes(cx, streams, id, bytes).inspect_err(|&error| {
-                    cx.stats.undecryptable += u64::from(matches!(error, StreamError::Sealed(_)));
+                    if matches!(error, StreamError::Sealed(_)) {
+                        cx.count_undecryptable();
+                    }
                     self.fail_stream(cx, streams, id, StreamFailure::Answer(error), Ending::Close);
                 });
             }

@@ -4,8 +4,14 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use core::fmt::Write as _;
+use core::time::Duration;
 
 use super::Node;
+use crate::time::Instant;
+
+/// Time for which a rejected packet counts as recent. A misconfigured node retries its seeds every 30 s by default, so
+/// the gauges stay at 1 for as long as that node runs.
+const RECENT: Duration = Duration::from_secs(60);
 
 impl Node {
     /// Figures in the text format of Prometheus, to be served as `text/plain; version=0.0.4`. None has a label for each
@@ -17,7 +23,9 @@ impl Node {
         for member in self.members() {
             *states.entry(member.state.to_string()).or_default() += 1;
         }
-        out.push_str("# HELP rumormill_members Members as this node sees them, itself included.\n");
+        out.push_str(
+            "# HELP rumormill_members Known members in each state, including this member.\n",
+        );
         out.push_str("# TYPE rumormill_members gauge\n");
         for (state, members) in states {
             let _ = writeln!(out, "rumormill_members{{state=\"{state}\"}} {members}");
@@ -28,25 +36,45 @@ impl Node {
             ("packets_sent", "Datagrams sent.", stats.packets_sent),
             ("bytes_received", "Bytes of datagrams received.", stats.bytes_received),
             ("bytes_sent", "Bytes of datagrams sent.", stats.bytes_sent),
-            ("messages_malformed", "Malformed messages.", stats.messages_malformed),
+            (
+                "messages_malformed",
+                "Gossip messages that could not be decoded.",
+                stats.messages_malformed,
+            ),
             (
                 "label_mismatches",
-                "Datagrams of clusters with another label.",
+                "Datagrams rejected because they have another cluster label.",
                 stats.label_mismatches,
             ),
-            ("undecryptable", "Datagrams that no key decrypts.", stats.undecryptable),
-            ("probes_failed", "Probes without an answer.", stats.probes_failed),
-            ("refutations", "Accusations of this node that it refuted.", stats.refutations),
-            ("name_conflicts", "Claims of a name that another member has.", stats.conflicts),
-            ("rumors_started", "Messages that this node started.", stats.rumors_started),
-            ("rumors_received", "Messages received for the first time.", stats.rumors_received),
-            ("rumor_duplicates", "Duplicate messages received.", stats.rumor_duplicates),
-            ("rumors_dropped", "Messages for which the queue had no room.", stats.rumors_dropped),
-            ("rumors_missed", "Messages of others that this node gave up.", stats.rumors_missed),
-            ("pieces_sent", "Pieces of messages sent on the relay route.", stats.pieces_sent),
+            ("undecryptable", "Datagrams and streams that no key decrypts.", stats.undecryptable),
+            ("probes_failed", "Probes of other members that got no ack.", stats.probes_failed),
+            ("refutations", "Suspicions about this member that it refuted.", stats.refutations),
+            (
+                "name_conflicts",
+                "Times that a node claimed the name of another member.",
+                stats.conflicts,
+            ),
+            ("rumors_started", "Broadcasts that this member started.", stats.rumors_started),
+            ("rumors_received", "Broadcasts received for the first time.", stats.rumors_received),
+            ("rumor_duplicates", "Broadcasts received more than once.", stats.rumor_duplicates),
+            (
+                "rumors_dropped",
+                "Broadcasts dropped because the send queue was full.",
+                stats.rumors_dropped,
+            ),
+            (
+                "rumors_missed",
+                "Broadcasts of other members that never arrived here.",
+                stats.rumors_missed,
+            ),
+            (
+                "pieces_sent",
+                "Datagram-sized pieces of broadcasts that this member sent or relayed.",
+                stats.pieces_sent,
+            ),
             (
                 "pieces_retransmitted",
-                "Pieces sent again for lack of an ack.",
+                "Pieces of broadcasts retransmitted because no ack arrived.",
                 stats.pieces_retransmitted,
             ),
             (
@@ -54,10 +82,10 @@ impl Node {
                 "Reliable messages that were not acknowledged.",
                 stats.messages_failed,
             ),
-            ("streams_failed", "Failed streams.", stats.streams_failed),
+            ("streams_failed", "TCP connections for gossip that failed.", stats.streams_failed),
             (
                 "differences_pulled",
-                "Exchanges of member list differences.",
+                "Exchanges that compared and repaired the member list.",
                 stats.differences_pulled,
             ),
         ];
@@ -65,20 +93,49 @@ impl Node {
             add(&mut out, &format!("{name}_total"), "counter", help, value);
         }
         self.add_relay_gauges(&mut out);
+        self.add_rejection_gauges(&mut out);
         let health = self.health().into();
-        add(&mut out, "health_score", "gauge", "0 is healthy; higher is slower.", health);
+        let help = "Lifeguard's health score. It rises from 0 when this member misses acks.";
+        add(&mut out, "health_score", "gauge", help, health);
         out
+    }
+
+    /// Adds gauges that tell a present fault from a repaired fault, which a single reading of a counter cannot do.
+    fn add_rejection_gauges(&self, out: &mut String) {
+        let is_recent = |at: Option<Instant>| {
+            u64::from(at.is_some_and(|at| self.cx.now.saturating_since(at) < RECENT))
+        };
+        let help = "1 if a datagram or stream that no key decrypts arrived in the last minute.";
+        add(out, "undecryptable_recently", "gauge", help, is_recent(self.cx.undecryptable_at));
+        let help = "1 if a datagram with another cluster label arrived in the last minute.";
+        add(out, "label_mismatches_recently", "gauge", help, is_recent(self.cx.label_mismatch_at));
     }
 
     fn add_relay_gauges(&self, out: &mut String) {
         let relay = self.broadcast.relay_figures();
         let gauges = [
             // These two names are older than the relay route, and dashboards use them.
-            ("hubs", "Regions of the cluster; a message enters each once.", relay.regions as u64),
-            ("is_hub", "Always 0, because all members relay.", 0),
-            ("relay_bytes", "Memory for messages on the relay route.", relay.bytes as u64),
-            ("relay_rate_bytes", "Bytes per second that congestion control allows.", relay.rate),
-            ("backlogged", "1 while this node's writers should wait.", self.is_backlogged().into()),
+            (
+                "hubs",
+                "Regions of the cluster. A broadcast enters each region once.",
+                relay.regions as u64,
+            ),
+            ("is_hub", "Always 0. The metric exists for older dashboards.", 0),
+            (
+                "relay_bytes",
+                "Bytes of memory for broadcasts that are being relayed.",
+                relay.bytes as u64,
+            ),
+            (
+                "relay_rate_bytes",
+                "Bytes per second that congestion control allows for broadcasts.",
+                relay.rate,
+            ),
+            (
+                "backlogged",
+                "1 while broadcasts are backlogged, so that writers must wait.",
+                self.is_backlogged().into(),
+            ),
         ];
         for (name, help, value) in gauges {
             add(out, name, "gauge", help, value);
@@ -108,5 +165,21 @@ mod tests {
         assert!(
             figures.ends_with("\n# TYPE rumormill_health_score gauge\nrumormill_health_score 0\n")
         );
+    }
+
+    #[test]
+    fn a_rejected_datagram_is_recent_for_a_minute() {
+        let addr = "127.0.0.1:1".parse().unwrap();
+        let name = NodeName::new("a").unwrap();
+        let identity =
+            Identity { name, addr, incarnation: Incarnation(1), boot_epoch: BootEpoch(1) };
+        let mut node = Node::new(Instant::ZERO, identity, Params::lan(), [7; 32]);
+        let is_recent = |node: &Node| node.figures().contains("label_mismatches_recently 1\n");
+        assert!(!is_recent(&node));
+        // A header with the label `x`, followed by a message type.
+        node.handle_packet(Instant::ZERO, addr, &[244, 1, b'x', 0]).unwrap_err();
+        assert!(is_recent(&node));
+        node.cx.advance(Instant::ZERO + super::RECENT);
+        assert!(!is_recent(&node) && node.figures().contains("label_mismatches_total 1\n"));
     }
 }

@@ -26,8 +26,12 @@ impl Node {
             Ok(()) => self.broadcast.on_datagram(&self.cx),
             Err(error) => {
                 self.cx.stats.packets_refused += 1;
-                self.cx.stats.label_mismatches += u64::from(error == PacketError::LabelMismatch);
-                self.cx.stats.undecryptable += u64::from(matches!(error, PacketError::Sealed(_)));
+                if error == PacketError::LabelMismatch {
+                    self.cx.stats.label_mismatches += 1;
+                    self.cx.label_mismatch_at = Some(self.cx.now);
+                } else if matches!(error, PacketError::Sealed(_)) {
+                    self.cx.count_undecryptable();
+                }
             }
         }
         result

@@ -255,7 +255,9 @@ impl Streams {
         error: StreamError,
     ) -> Option<FailedStream> {
         let served = self.open.get(&id).is_some_and(|stream| stream.role == Role::Serve);
-        cx.stats.undecryptable += u64::from(matches!(error, StreamError::Sealed(_)));
+        if matches!(error, StreamError::Sealed(_)) {
+            cx.count_undecryptable();
+        }
         if served {
             self.report_stranger(cx, id, error);
         }

@@ -151,7 +151,9 @@ impl Membership {
             match self.prober.round.next(&self.table, self.me.id, &mut checked) {
                 Next::Target(target) => break target,
                 Next::Wrap => self.reap(cx),
-                Next::Nobody => return,
+                // Only acks lower the health score. Without this step, the last member of a cluster would keep the score
+                // that its probes of the dead members have raised, and would look overloaded for good.
+                Next::Nobody => return self.prober.awareness.apply(-1),
             }
         };
         if self.prober.seq_of(target).is_some() {

@@ -24,13 +24,16 @@ const STREAM_FAILURES_MIN: u8 = 2;
 struct TransportFailures {
     datagrams_lost: bool,
     stream_failures: u8,
+    /// Whether the member has acknowledged a probe by datagram since the first of those stream failures. A process that
+    /// was killed refuses streams too, and only such an ack shows that its datagrams still get through.
+    has_acked_since: bool,
 }
 
 impl TransportFailures {
     const fn reach(self) -> Reach {
         if self.datagrams_lost {
             Reach::StreamsOnly
-        } else if self.stream_failures >= STREAM_FAILURES_MIN {
+        } else if self.stream_failures >= STREAM_FAILURES_MIN && self.has_acked_since {
             Reach::DatagramsOnly
         } else {
             Reach::Both
@@ -85,20 +88,25 @@ impl Reachability {
 
     /// Records that a probe was answered by a datagram in time.
     pub(super) fn on_datagram_ack(&mut self, cx: &mut Context, table: &Table, member: MemberId) {
-        self.change_and_report(cx, table, member, |failures| failures.datagrams_lost = false);
+        self.change_and_report(cx, table, member, |failures| {
+            failures.datagrams_lost = false;
+            failures.has_acked_since = failures.stream_failures > 0;
+        });
     }
 
     /// Records that a probe was answered only over a stream.
     pub(super) fn on_stream_only_ack(&mut self, cx: &mut Context, table: &Table, member: MemberId) {
         self.change_and_report(cx, table, member, |failures| {
-            *failures = TransportFailures { datagrams_lost: true, stream_failures: 0 };
+            *failures = TransportFailures { datagrams_lost: true, ..TransportFailures::default() };
         });
     }
 
     /// Records that an outgoing stream to this address was answered.
     pub(crate) fn on_stream_answered(&mut self, cx: &mut Context, table: &Table, peer: SocketAddr) {
         if let Some(member) = table.find_member_at(peer) {
-            self.change_and_report(cx, table, member, |failures| failures.stream_failures = 0);
+            self.change_and_report(cx, table, member, |failures| {
+                (failures.stream_failures, failures.has_acked_since) = (0, false);
+            });
         }
     }
 
@@ -151,7 +159,9 @@ mod tests {
             reachability.change(member, |failures| failures.stream_failures += 1)
         };
         assert_eq!(fails(&mut reachability), None);
-        assert_eq!(fails(&mut reachability), Some(Reach::DatagramsOnly));
+        assert_eq!(fails(&mut reachability), None, "the member may have been killed");
+        let acked = reachability.change(member, |failures| failures.has_acked_since = true);
+        assert_eq!(acked, Some(Reach::DatagramsOnly));
         assert_eq!(fails(&mut reachability), None, "once");
         let passed = reachability.change(member, |failures| failures.stream_failures = 0);
         assert_eq!((passed, reachability.0.len()), (Some(Reach::Both), 0));
