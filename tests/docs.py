@@ -4,7 +4,8 @@
 - A *walk* types the commands of some sections as a reader would, in a network and a folder of its own.
 - ELSEWHERE names the test that runs a command, NOT_RUN the reason why none does.
 - Every `kv-demo` command, also one inside a sentence, must have subcommands and flags that the program knows.
-- docs/how-to/troubleshooting.md must explain each alert, each metric and each verdict of `doctor`, and no other.
+- docs/how-to/troubleshooting.md must explain each alert and each verdict of `doctor`, and no other. Its metrics must exist,
+  and docs/reference/metrics.md must explain every metric.
 
 Needs user namespaces or root, iproute2, curl, dig, serf, and the program `sim` beside KV-DEMO. Without them it
 is skipped, unless RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
@@ -432,7 +433,11 @@ def troubleshooting(m):
     m.start("kv-demo cell --expect 1 --data-dir a --bind 127.0.0.1:7201 --resp 127.0.0.1:6380")
     m.type("how-to/troubleshooting.md", shows={"doctor": "no problem", "members": "seed", "status": "leads"})
     metrics = m.run("curl http://127.0.0.1:30500/metrics") + m.run("curl http://127.0.0.1:8500/metrics")
-    compare("metrics", re.findall(r"^# TYPE rumormill_(\w+)", metrics, re.M))
+    names = set(re.findall(r"^# TYPE rumormill_(\w+)", metrics, re.M))
+    explained = set(re.findall(r"^\| `(\w+)` \|.*\. \|$", (ROOT / "docs/reference/metrics.md").read_text(), re.M))
+    assert names == explained, f"docs/reference/metrics.md: missing {names - explained or None}, unknown {explained - names or None}"
+    unknown = read_keys("metrics") - names
+    assert not unknown, f"docs/how-to/troubleshooting.md has advice on unknown metrics: {unknown}"
 
 
 # The smallest sizes at which a measurement still has all its parts. Its figures are not compared.

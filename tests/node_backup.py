@@ -14,7 +14,7 @@ def list_services(node: Node) -> set[str]:
     return set(response.json()) if response.ok else set()
 
 
-def back_up_and_restore(context: Context, names: Sequence[str]) -> None:
+def back_up_and_restore(context: Context, names: Sequence[str], is_running: bool = True) -> None:
     nodes: list[Node] = []
     for name in names:
         nodes.append(context.node(name, join=nodes[:1], data_dir=context.folder / name))
@@ -26,9 +26,12 @@ def back_up_and_restore(context: Context, names: Sequence[str]) -> None:
 
     wait_until(lambda: first.put("/kv/precious", "x").ok, "the first node takes writes")
     wait_for_value("precious", 200)
-    first.stop()
-    shutil.copy(store, backup)
-    first.start()
+    if is_running:
+        wait_until(lambda: first.cli("backup", backup).ok, "the running node is backed up")
+    else:
+        first.stop()
+        shutil.copy(store, backup)
+        first.start()
     wait_until(lambda: first.request("DELETE", "/kv/precious").ok, "the key is deleted")
     expect(nodes[-1].put("/kv/later", "x").ok, "a write is refused")
     for node in nodes:
@@ -63,5 +66,10 @@ def three_nodes(context: Context) -> None:
     back_up_and_restore(context, ["a", "b", "c"])
 
 
+def stopped_node(context: Context) -> None:
+    """A copy of a stopped node's file is a backup, too."""
+    back_up_and_restore(context, ["a", "b"], is_running=False)
+
+
 if __name__ == "__main__":
-    main(one_node, three_nodes)
+    main(one_node, three_nodes, stopped_node)

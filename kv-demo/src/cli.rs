@@ -1,6 +1,7 @@
 //! The command line: arguments of all commands.
 
 mod access;
+mod backup;
 mod cell;
 mod chat;
 mod client;
@@ -36,6 +37,7 @@ use kv_demo::terminal::escape;
 use crate::lab;
 
 use access::TokenArgs;
+use backup::BackupArgs;
 pub(crate) use cell::CellArgs;
 pub(crate) use chat::ChatArgs;
 use completion::CompletionArgs;
@@ -95,11 +97,17 @@ pub(crate) enum Command {
     /// Redrawn every second; q or Ctrl-C quits. Into a pipe or a file it prints once. A browser shows the
     /// same at the node's HTTP address.
     Top(TopArgs),
-    /// Diagnose a running node: find the faults that keep it from its cluster, and their fixes.
+    /// Diagnose a node or a cell, and name the fix for each fault.
     ///
-    /// Checks ports, firewalls, label, keys, clock and packet sizes, as the node sees them. The exit code is
-    /// 0 if no problem was found, else 1.
+    /// Checks ports, firewalls, label, keys, clock, packet sizes, disks and the access file. If the cluster has
+    /// a cell, also checks its leader, quorum and servers. The exit code is 0 if no problem was found, else 1.
     Doctor(DoctorArgs),
+    /// Save a consistent copy of the nodes' store while the node runs.
+    ///
+    /// The node needs a --data-dir, and the token must allow reading all keys. To restore the copy, stop all
+    /// nodes, copy the file over store.redb at one node, and delete store.redb and store.watermark at the
+    /// others. `kv-demo cell backup` saves the store of a cell.
+    Backup(BackupArgs),
     /// Make a running node join members of a cluster now.
     ///
     /// All addresses of each name are tried once, and each result is printed. The exit code is 0 if at least
@@ -158,6 +166,9 @@ pub(crate) enum Command {
 pub(crate) struct DoctorArgs {
     #[command(flatten)]
     pub(crate) node: NodeAddrArgs,
+    /// Output format
+    #[arg(long, default_value = "table")]
+    pub(crate) format: MembersFormat,
 }
 
 #[derive(Debug, Args)]
@@ -249,7 +260,11 @@ mod tests {
 
     #[test]
     fn the_commands_and_flags_that_doctor_advises_exist() {
-        let text = include_str!("../admin/src/doctor.rs");
+        let text = concat!(
+            include_str!("../admin/src/doctor/cell.rs"),
+            include_str!("../admin/src/doctor/gossip.rs"),
+            include_str!("../admin/src/doctor/host.rs")
+        );
         let lines: Vec<_> = text.lines().filter(|line| !line.trim().starts_with("//")).collect();
         let (all, text) = (Cli::command(), lines.join("\n"));
         let words = |text: &'_ str| -> Vec<String> {
@@ -264,9 +279,10 @@ mod tests {
             }
             assert!(!command.has_subcommands(), "kv-demo {}", advice.lines().next().unwrap());
         }
-        let node = all.find_subcommand("node").unwrap();
+        let servers = ["node", "cell"].map(|name| all.find_subcommand(name).unwrap());
         for flag in words(&text).iter().filter_map(|word| word.strip_prefix("--")) {
-            assert!(node.get_arguments().any(|known| known.get_long() == Some(flag)), "--{flag}");
+            let mut flags = servers.iter().flat_map(|server| server.get_arguments());
+            assert!(flags.any(|known| known.get_long() == Some(flag)), "--{flag}");
         }
     }
 

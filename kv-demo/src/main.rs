@@ -40,6 +40,7 @@ fn main() -> ExitCode {
         Command::Rtt(args) => print_rtt(&args),
         Command::Top(args) => args.run(),
         Command::Doctor(args) => run_doctor(&args),
+        Command::Backup(args) => args.run(),
         Command::Join(args) => args.run().map_err(Into::into),
         Command::Forget(args) => args.run().map_err(Into::into),
         Command::Leave(args) => args.run().map_err(Into::into),
@@ -201,8 +202,10 @@ fn lock(args: &cli::LockArgs) -> ExitCode {
     match args.run() {
         Ok(status) => exit_as(status),
         Err(error) => {
-            tell(format!("kv-demo: {error}"));
             let is_busy = matches!(error, kv_cell::lock::LockError::Busy(_));
+            if !(is_busy && args.skips_silently()) {
+                tell(format!("kv-demo: {error}"));
+            }
             if is_busy { ExitCode::from(EXIT_BUSY) } else { ExitCode::FAILURE }
         }
     }
@@ -236,7 +239,11 @@ fn print_rtt(args: &RttArgs) -> Outcome {
 }
 
 fn run_doctor(args: &DoctorArgs) -> Outcome {
-    match doctor::run(&args.node.client(), &mut Renaming(io::stdout().lock()))? {
+    match doctor::run_with_format(
+        &args.node.client(),
+        args.format,
+        &mut Renaming(io::stdout().lock()),
+    )? {
         0 => Ok(()),
         1 => Err("1 problem found".into()),
         found => Err(format!("{found} problems found").into()),

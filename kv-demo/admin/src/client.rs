@@ -1,5 +1,7 @@
 //! HTTP client with which all commands query a running node.
 
+mod raw;
+
 use std::io;
 use std::time::Duration;
 

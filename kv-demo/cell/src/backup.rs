@@ -4,24 +4,25 @@
 //! An ephemeral key has an additional field, `ephemeral`, with the id of its session. Consul ignores this
 //! field.
 
+mod destination;
+
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal as _, Read as _, Write};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use kv_config::terminal::escape;
+use kv_config::terminal::{escape, escape_json};
 use kv_config::text_file::{self, BadText};
 use rumormill_coord::command::SessionId;
 use rumormill_coord::restore::{self, DataRestore, KeyContent, RestoreError, Restored};
-use rumormill_host::storage;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use thiserror::Error;
 
+pub use self::destination::{is_standard_stream, save_download};
 use crate::keys::{self, KeyRestorer};
 use crate::operate::is_without_leader;
 use crate::redis_data::{self, DataSnapshot};
@@ -38,7 +39,14 @@ pub enum BackupError {
     /// The cell refused the restore.
     #[error(transparent)]
     Restore(#[from] RestoreError<ClientError>),
-    /// The file cannot be read or written.
+    /// The backup cannot be written to its file.
+    #[error("{}: {}; the backup was not written", .0.display(), .1)]
+    NotWritten(PathBuf, io::Error),
+    /// Standard output has only a part of the backup. The cause is deliberately no `source`: the program treats a broken
+    /// pipe among the sources of an error as a success.
+    #[error("the backup on standard output is incomplete, so discard it: {0}")]
+    Incomplete(io::Error),
+    /// The file cannot be read.
     #[error("{}: {source}", path.display())]
     File {
         /// Path of the file.
@@ -92,7 +100,7 @@ struct Version {
     version: u64,
 }
 
-/// Writes all keys and the data of Redis' clients to a file. With `is_stale`, or if the cell has no leader,
+/// Writes all keys and the data of Redis' clients to a file, or for `-` to standard output. With `is_stale`, or if the cell has no leader,
 /// the answering server's own state is saved.
 ///
 /// # Errors
@@ -102,6 +110,7 @@ pub fn backup(
     client: &Client,
     path: &Path,
     is_stale: bool,
+    is_json: bool,
     out: &mut impl Write,
 ) -> Result<(), BackupError> {
     let is_without_leader = !is_stale && is_without_leader(client);
@@ -130,21 +139,21 @@ pub fn backup(
         }
         _ => vec![&entries_text, "\n"],
     };
-    let write = |file: &mut File| parts.iter().try_for_each(|part| file.write_all(part.as_bytes()));
-    let written = storage::replace_private_file(path, write);
-    written.map_err(|source| BackupError::File { path: path.to_owned(), source })?;
-    writeln!(
-        out,
-        "{} keys{} are in {}",
-        entries.len(),
-        describe_redis_keys(redis_keys),
-        path.display()
-    )?;
+    destination::save(path, &mut |file| {
+        parts.iter().try_for_each(|part| file.write_all(part.as_bytes()))
+    })?;
+    let keys = entries.len();
+    if is_json {
+        let file = path.to_string_lossy();
+        let summary =
+            json!({ "file": file, "keys": keys, "redis_keys": redis_keys, "stale": is_stale });
+        return Ok(destination::report(path, &escape_json(&summary.to_string()), out)?);
+    }
+    let (redis_keys, file) = (describe_redis_keys(redis_keys), destination::describe(path));
+    destination::report(path, &format!("{keys} keys{redis_keys} are in {file}"), out)?;
     if is_without_leader {
-        writeln!(
-            out,
-            "the cell has no leader: these are the keys of one server, and others may have newer ones"
-        )?;
+        let warning = "the cell has no leader: these are the keys of one server, and others may have newer ones";
+        destination::report(path, warning, out)?;
     }
     Ok(())
 }
@@ -155,13 +164,27 @@ pub(crate) fn describe_redis_keys(keys: usize) -> String {
 }
 
 fn read_text(path: &Path) -> Result<String, BackupError> {
-    text_file::read(path, BACKUP_LEN_MAX).map_err(|bad| {
+    let text =
+        if path.as_os_str() == "-" { read_input() } else { text_file::read(path, BACKUP_LEN_MAX) };
+    text.map_err(|bad| {
         let source = match bad {
             BadText::Unreadable(source) => source,
             bad => io::Error::other(bad),
         };
         BackupError::File { path: path.to_owned(), source }
     })
+}
+
+fn read_input() -> Result<String, BadText> {
+    if io::stdin().is_terminal() {
+        let advice = "standard input is a terminal: redirect it, or specify a file";
+        return Err(io::Error::other(advice).into());
+    }
+    let mut bytes = Vec::new();
+    if io::stdin().take(BACKUP_LEN_MAX + 1).read_to_end(&mut bytes)? as u64 > BACKUP_LEN_MAX {
+        return Err(BadText::TooLarge { max: BACKUP_LEN_MAX });
+    }
+    text_file::decode(bytes)
 }
 
 /// Parses a backup written by this program or by Consul.
@@ -252,6 +275,7 @@ pub fn restore(
     client: &Client,
     path: &Path,
     overwrite: bool,
+    is_json: bool,
     out: &mut impl Write,
 ) -> Result<(), BackupError> {
     let text = read_text(path)?;
@@ -277,6 +301,10 @@ pub fn restore(
         plan.undo(&mut cell)?;
     }
     let Restored { keys, held, ended, free } = restored?;
+    if is_json {
+        let summary = json!({ "keys": keys, "redis_keys": redis_keys, "held": held, "ended": ended, "free": free });
+        return Ok(writeln!(out, "{}", escape_json(&summary.to_string()))?);
+    }
     writeln!(out, "{keys} keys{} are restored", describe_redis_keys(redis_keys))?;
     for key in held {
         writeln!(out, "{} is left as it is: a session holds it", escape(&key))?;

@@ -2,7 +2,7 @@
 
 mod error;
 
-use std::io;
+use std::io::{self, IsTerminal as _};
 use std::process::{Command, ExitStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -17,6 +17,7 @@ use nix::unistd::Pid;
 use rumormill_lock::ClientError;
 use rumormill_lock::Standing;
 use rumormill_lock::blocking::{Client, Mode, Session};
+use rumormill_mio::Clock;
 
 use crate::job::{Group, Job, KILL_AFTER, POLL_INTERVAL};
 #[cfg(target_os = "linux")]
@@ -43,6 +44,8 @@ pub struct LockedCommand {
     pub mode: Mode,
     /// Maximum time to wait for the lock.
     pub timeout: Duration,
+    /// Minimum time from the acquisition of the lock to its release, whatever the command's exit status is.
+    pub hold: Duration,
     /// Time after which the lock expires if this process no longer renews it.
     pub ttl: Duration,
     /// Command with its arguments.
@@ -58,6 +61,10 @@ enum Stage {
         group: Group,
         /// Whether a signal has already asked the command to end.
         is_asked: bool,
+    },
+    /// The command has ended, and the lock is kept for its minimum time.
+    Holds {
+        is_interrupted: bool,
     },
 }
 
@@ -79,6 +86,7 @@ impl Stage {
                 }
                 *is_asked = true;
             }
+            Self::Holds { is_interrupted } => *is_interrupted = true,
         }
     }
 }
@@ -91,6 +99,15 @@ fn session_name() -> String {
     let host = std::env::var("COMPUTERNAME");
     let host = host.map(|host| format!(" on {host}")).unwrap_or_default();
     format!("kv-demo lock, process {}{host}", std::process::id())
+}
+
+/// Returns whether SIGINT has ended a process.
+fn is_ended_by_interrupt(status: ExitStatus) -> bool {
+    #[cfg(unix)]
+    let signal = std::os::unix::process::ExitStatusExt::signal(&status);
+    #[cfg(not(unix))]
+    let signal = status.code().and(None::<i32>);
+    signal == Some(EXIT_INTERRUPTED - 128)
 }
 
 fn lock(stage: &Mutex<Stage>) -> MutexGuard<'_, Stage> {
@@ -150,11 +167,18 @@ impl LockedCommand {
         let mut job = Job::start(&mut command).map_err(failed)?;
         *now = Stage::Runs { group: job.group(), is_asked: false };
         drop(now);
+        let acquired = Clock::start();
         loop {
             if let Some(status) = job.try_wait().map_err(failed)? {
                 // An interrupted script may leave child processes behind.
                 if !status.success() {
                     job.end();
+                }
+                // Dropping the job takes the terminal back, so that Ctrl-C reaches this process.
+                drop(job);
+                // While the command has the terminal, only the command receives Ctrl-C.
+                if status.code() != Some(EXIT_INTERRUPTED) && !is_ended_by_interrupt(status) {
+                    self.hold_lock(&acquired, session, &state, stage);
                 }
                 return Ok(status);
             }
@@ -172,6 +196,41 @@ impl LockedCommand {
             tell("kv-demo: the lock is lost: the command is ended");
             job.end();
             return Err(LockError::Lost(why));
+        }
+    }
+
+    /// Waits until the minimum time has passed since the lock was `acquired`. A signal ends the wait, and so does the
+    /// loss of the lock. That loss is no error, because the command has already finished under the lock.
+    fn hold_lock(
+        &self,
+        acquired: &Clock,
+        session: &Session,
+        state: &LockState,
+        stage: &Mutex<Stage>,
+    ) {
+        let remaining =
+            || self.hold.saturating_sub(Duration::from_micros(acquired.now().as_micros()));
+        let mut now = lock(stage);
+        if remaining().is_zero() || matches!(*now, Stage::Runs { is_asked: true, .. }) {
+            return;
+        }
+        *now = Stage::Holds { is_interrupted: false };
+        drop(now);
+        if io::stderr().is_terminal() {
+            let seconds = remaining().as_secs();
+            tell(format!(
+                "the command has ended: the lock is kept for {seconds} s more, or until Ctrl-C"
+            ));
+        }
+        while !remaining().is_zero()
+            && matches!(*lock(stage), Stage::Holds { is_interrupted: false })
+        {
+            if session.standing() == Standing::Expired || state.is_deleted.load(Ordering::SeqCst) {
+                return tell(
+                    "kv-demo: the lock was lost before the end of --hold, so the command may run again",
+                );
+            }
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 

@@ -13,6 +13,7 @@ use kv_cell::serve::{CellSetup, ExtraSettings};
 use kv_cell::{backup, operate, recover};
 use kv_demo::config::{self, Mode, Overrides, Preset, SeedAddr};
 use kv_demo::keys::KeyFile;
+use kv_demo::members::MembersFormat;
 use kv_demo::resolve::Resolver;
 use kv_demo::settings::Settings;
 use kv_demo::stranger;
@@ -127,21 +128,29 @@ enum CellCommand {
     },
     /// Write a consistent snapshot of all keys to a file
     Backup {
-        /// File to write, in the format of `consul kv export`
+        /// File to write, in the format of `consul kv export`; `-` for standard output
+        #[arg(value_name = "FILE|-")]
         file: PathBuf,
         /// Read from the queried server alone, without asking the leader: perhaps outdated, but complete
         #[arg(long)]
         stale: bool,
+        /// Output format
+        #[arg(long, default_value = "table")]
+        format: MembersFormat,
         #[command(flatten)]
         cell: CellAddrArgs,
     },
     /// Store all keys of a backup, or none
     Restore {
-        /// File to read
+        /// File to read; `-` for standard input
+        #[arg(value_name = "FILE|-")]
         file: PathBuf,
         /// Replace existing keys, too, except keys locked by a session
         #[arg(long)]
         overwrite: bool,
+        /// Output format
+        #[arg(long, default_value = "table")]
+        format: MembersFormat,
         #[command(flatten)]
         cell: CellAddrArgs,
     },
@@ -364,11 +373,17 @@ impl CellArgs {
             Some(CellCommand::Transfer { name, cell }) => {
                 operate::transfer(&cell.client(), name.as_deref(), out)?;
             }
-            Some(CellCommand::Backup { file, stale, cell }) => {
-                backup::backup(&cell.client(), file, *stale, out)?;
+            Some(CellCommand::Backup { file, stale, format, cell }) => {
+                backup::backup(&cell.client(), file, *stale, *format == MembersFormat::Json, out)?;
             }
-            Some(CellCommand::Restore { file, overwrite, cell }) => {
-                backup::restore(&cell.client(), file, *overwrite, out)?;
+            Some(CellCommand::Restore { file, overwrite, format, cell }) => {
+                backup::restore(
+                    &cell.client(),
+                    file,
+                    *overwrite,
+                    *format == MembersFormat::Json,
+                    out,
+                )?;
             }
             Some(CellCommand::Recover { data_dir, lost }) => {
                 recover::recover(data_dir, lost, out)?;

@@ -16,7 +16,18 @@ const GROUPS: [(&str, &[&str]); 4] = [
     ("Ask", &["kv", "members", "services", "leader", "rtt", "watch", "top", "doctor"]),
     (
         "Operate",
-        &["service", "join", "leave", "forget", "keys", "keygen", "token", "import", "completion"],
+        &[
+            "service",
+            "backup",
+            "join",
+            "leave",
+            "forget",
+            "keys",
+            "keygen",
+            "token",
+            "import",
+            "completion",
+        ],
     ),
     ("Measure", &["compare", "play", "experiment", "report", "topology", "agent"]),
 ];

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use crate::common::{Cell, Dir, binary, wait_for};
+use crate::common::{Cell, Dir, binary, signal_process, wait_for};
 
 /// A TTL that is so long that no session expires in these tests.
 const LONG: &str = "1h";
@@ -78,4 +78,36 @@ fn a_lock_ends_as_its_command_does() {
     let said = binary().args(["lock", "--http", &http, "job", "--", "no-such-command"]).output();
     let said = String::from_utf8(said.unwrap().stderr).unwrap();
     assert!(said.starts_with("kv-demo: no-such-command: "), "{said}");
+}
+
+fn hold(cell: &Cell, time: &str, script: &str) -> Command {
+    let mut command = binary();
+    let http = cell.http.to_string();
+    command.args(["lock", "--http", &http, "--hold", time, "job", "--", "sh", "-c", script]);
+    command
+}
+
+#[test]
+#[cfg(target_os = "linux")]
+fn a_held_lock_outlasts_a_failed_command_and_others_skip_silently() {
+    let dir = Dir::new("lock-hold");
+    let (cell, runs) = (Cell::start(&dir), dir.path().join("runs"));
+    let script = format!("echo run >>{}; exit 3", runs.display());
+    let mut first = hold(&cell, LONG, &script).stdin(Stdio::null()).spawn().unwrap();
+    let children = format!("/proc/{0}/task/{0}/children", first.id());
+    wait_for("the command has ended", || {
+        (runs.exists() && std::fs::read_to_string(&children).unwrap().is_empty()).then_some(())
+    });
+    let second = hold(&cell, LONG, &script).output().unwrap();
+    assert_eq!((second.status.code(), &*second.stderr), (Some(75), &b""[..]));
+    assert_eq!(std::fs::read_to_string(&runs).unwrap(), "run\n");
+
+    // A signal releases the lock early, and the exit code is still the command's.
+    signal_process(first.id(), "TERM");
+    assert_eq!(first.wait().unwrap().code(), Some(3));
+    // So does Ctrl-C while the command runs.
+    assert_eq!(hold(&cell, LONG, "kill -INT $$; exit 130").status().unwrap().code(), Some(130));
+    let clock = rumormill_mio::Clock::start();
+    assert_eq!(hold(&cell, "500ms", "true").status().unwrap().code(), Some(0));
+    assert!(clock.now().as_micros() >= 500_000);
 }

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
 mod access;
+mod backups;
 mod bad_input;
 mod cells;
 mod chat;
@@ -10,6 +11,7 @@ mod commands;
 mod common;
 mod comparisons;
 mod disk_full;
+mod doctor;
 mod edges;
 mod exchange;
 mod experiment_options;
@@ -25,6 +27,7 @@ mod leaders;
 mod lifecycle;
 #[cfg(unix)]
 mod locks;
+mod metrics_reference;
 mod nodes;
 mod operate;
 mod pages;

@@ -5,6 +5,7 @@
 //! Related changes are written in one transaction, so a crash leaves the file at a transaction boundary. A second file,
 //! `store.watermark`, records the last commit, so that lost transactions are detected.
 
+mod backup;
 mod progress;
 mod sort;
 mod writer;
@@ -24,6 +25,7 @@ use rumormill_host::storage::{self, StorageError};
 use rumormill_host::watermark::{Position, Watermark, find_loss, report_replaced};
 use thiserror::Error;
 
+pub(crate) use backup::SnapshotReply;
 use writer::{Files, FreeSpace, Job, Writer};
 
 const FILE: &str = "store.redb";
@@ -263,6 +265,11 @@ impl Disk {
         self.written += 1;
         self.writer.send(Job::Ballot { number: self.written, ballot });
         self.written
+    }
+
+    /// Requests a snapshot that contains all changes queued so far.
+    pub(crate) fn request_snapshot(&self, reply: SnapshotReply) {
+        self.writer.send(Job::Snapshot(reply));
     }
 
     /// Stores the addresses of known members, to rejoin them after a restart.

@@ -1,9 +1,17 @@
 //! Each fault is reported with its fix.
 
-use kv_config::member_role::SERVED_CELL;
-use kv_config::port_diagnosis::why_not_joined;
-use rumormill::{StreamError, StreamFailure};
+use std::collections::BTreeMap;
+use std::net::TcpListener;
 
+use kv_config::answers::{Change, ChangeKind, HostFault, MemberView, MembersView};
+use kv_config::member_role::{CELL, DAMAGE, SERVED_CELL};
+use kv_config::port_diagnosis::why_not_joined;
+use rumormill::{Reach, StreamError, StreamFailure};
+
+use super::cell::CellReport;
+use super::gossip::SAME_FAULT_MS;
+use super::host::is_port_closed;
+use super::report::parse_metrics;
 use super::*;
 
 fn change(at_ms: u64, what: ChangeKind, member: &str, cause: &str) -> Change {
@@ -34,7 +42,7 @@ fn member(name: &str, reach: Reach) -> MemberView {
     }
 }
 
-fn report(others: &[(&str, Reach)]) -> NodeReport {
+fn report(others: &[(&str, Reach)]) -> Report {
     let others = others.iter().map(|&(name, reach)| member(name, reach));
     let members: Vec<_> = [member("me", Reach::Both)].into_iter().chain(others).collect();
     let view = MembersView {
@@ -47,16 +55,7 @@ fn report(others: &[(&str, Reach)]) -> NodeReport {
         leader: None,
         members,
     };
-    NodeReport {
-        view,
-        changes: Vec::new(),
-        figures: BTreeMap::new(),
-        unready: None,
-        mtu: None,
-        file_errors: Vec::new(),
-        now_ms: 200_000,
-        is_seed_port_closed: false,
-    }
+    Report { view, now_ms: 200_000, ..Report::new(false) }
 }
 
 #[test]
@@ -71,7 +70,7 @@ fn a_node_that_is_well_has_no_findings() {
 
 #[test]
 fn each_trouble_is_named_with_its_way_out() {
-    let say = |report: &NodeReport| {
+    let say = |report: &Report| {
         let found = diagnose(report);
         assert_eq!(found.len(), 1, "{found:?}");
         format!("{}: {}", found[0].what, found[0].fix)
@@ -92,6 +91,7 @@ fn each_trouble_is_named_with_its_way_out() {
         ("label_mismatches_total", "--label"),
         ("undecryptable_total", "--encrypt-key-file"),
         ("kv_clock_off_ms", "chrony"),
+        ("access_file_failing", "--access-file"),
     ] {
         let mut report = report(&[("b", Reach::Both)]);
         report.figures.insert(figure.to_owned(), 501);
@@ -242,7 +242,7 @@ fn a_firewall_is_certain_only_if_the_loss_lasts() {
 #[test]
 fn a_survivor_is_not_called_slow() {
     let is_called_slow =
-        |report: &NodeReport| diagnose(report).iter().any(|it| it.what.contains("slow"));
+        |report: &Report| diagnose(report).iter().any(|it| it.what.contains("slow"));
     // The others have died and are forgotten, so that no answer lowers the score.
     let mut alone = report(&[]);
     alone.view.health = 5;
@@ -271,4 +271,71 @@ fn damaged_disks_of_live_servers_are_named() {
         found,
         [format!("{server} c1 is full"), format!("{server} c2 is damaged (lost-entries)")]
     );
+}
+
+#[test]
+fn an_old_counter_is_no_finding() {
+    for metric in ["undecryptable", "label_mismatches"] {
+        let mut report = report(&[("b", Reach::Both)]);
+        report.figures.insert(format!("{metric}_total"), 9);
+        assert!(diagnose(&report)[0].what.ends_with("perhaps long ago"), "as at a node of 0.1.3");
+        report.figures.insert(format!("{metric}_recently"), 1);
+        assert!(diagnose(&report)[0].what.ends_with("in the last minute"));
+        report.figures.insert(format!("{metric}_recently"), 0);
+        assert_eq!(diagnose(&report), []);
+    }
+}
+
+/// Returns the report of a server whose cell has the voters `s0`, `s1`, ... in these states.
+fn server_report(leader: Option<usize>, states: &[&str]) -> Report {
+    let server = |(index, health): (usize, &&str)| json!({ "Node": format!("s{index}"), "Voter": true, "Leader": leader == Some(index), "Health": health });
+    let servers: Vec<_> = states.iter().enumerate().map(server).collect();
+    let cell = CellReport::parse(&json!({ "Servers": servers }).to_string());
+    Report { is_server: true, cell, ..report(&[]) }
+}
+
+#[test]
+fn each_fault_of_a_cell_is_named_with_the_worst_first() {
+    let (well, dead, spent) = ("healthy", "unreachable", "no failure tolerance");
+    let cases: [(Option<usize>, &[&str], &[&str]); 11] = [
+        (Some(0), &[well], &[]),
+        (Some(0), &[well; 3], &[]),
+        (None, &[], &["has not joined"]),
+        (Some(0), &[well, well, dead], &[spent, "s2 is down"]),
+        (Some(0), &[well, well, well, well, dead], &["s4 is down"]),
+        (Some(0), &[well, well, "catching-up"], &[spent, "s2 lags"]),
+        (Some(0), &[well, well, "no-leader"], &[spent, "s2 does not hear"]),
+        (None, &["no-leader"; 3], &["has no leader"]),
+        (Some(2), &[well, well, dead], &["has no leader", "s2 is down"]),
+        (None, &["no-leader", dead, dead], &["lost its quorum", "s1 is down", "s2 is down"]),
+        (Some(0), &[well, "disk-full", "disk-stalled"], &["may fail", "s1 is full", "s2 hangs"]),
+    ];
+    for (leader, states, expected) in cases {
+        let found = diagnose(&server_report(leader, states));
+        let is_expected = found.iter().zip(expected).all(|(it, words)| it.what.contains(words));
+        assert!(is_expected && found.len() == expected.len(), "{states:?}: {found:?}");
+    }
+}
+
+#[test]
+fn a_fault_that_gossip_and_raft_both_know_is_named_once() {
+    let mut report =
+        server_report(Some(0), &["healthy", "healthy", "healthy", "disk-full", "unreachable"]);
+    report.view = self::report(&[("s3", Reach::Both), ("s4", Reach::Both)]).view;
+    report.view.members[1].tags.insert(DAMAGE.to_owned(), "full-disk".to_owned());
+    assert!(diagnose(&report)[2].fix.contains("--peers"), "gossip still reaches s4");
+    report.view.members[2].state = "dead".to_owned();
+    let found = diagnose(&report);
+    assert!(found.len() == 3 && found[2].what.ends_with("s4 is down or cut off"), "{found:?}");
+}
+
+#[test]
+fn older_servers_are_named() {
+    let mut report = report(&[("c1", Reach::Both), ("c2", Reach::Both)]);
+    for member in &mut report.view.members[1..] {
+        member.tags.insert(SERVED_CELL.to_owned(), "x".to_owned());
+    }
+    report.view.members[1].tags.insert("coord-health".to_owned(), "healthy".to_owned());
+    let found = diagnose(&report);
+    assert!(found.len() == 1 && found[0].what.ends_with("older one at c2"), "{found:?}");
 }

@@ -70,6 +70,8 @@ const EXPECTATIONS: &[Expectation] = &[
     allow("GET /kv/*", "a/k", READERS),
     allow("GET /get", "?key=a/k", READERS),
     allow("GET /kv", "?prefix=a/", READERS),
+    // A backup needs all keys, and each client has only a prefix.
+    allow("GET /backup", "", ""),
     allow("PUT /kv/*", "a/new", "writer").with_body("1"),
     allow("DELETE /kv/*", "a/new", "writer"),
     allow("GET /add", "?key=a/new&val=1", "writer"),

@@ -264,10 +264,21 @@ impl Cell {
     /// Starts the server with more flags.
     pub(crate) fn start_with(dir: &Dir, flags: &[&str]) -> Self {
         let port = free_ports(2);
-        let at = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let (gossip, http) = (at(port).to_string(), at(port + 1));
+        let [gossip, http] = [port, port + 1].map(|port| format!("127.0.0.1:{port}"));
+        Self::start_at(dir, "a", &gossip, &http, &[&["--expect", "1"], flags].concat())
+    }
+
+    /// Starts a server at these addresses, which may be one of several. Each server needs its own `dir`.
+    pub(crate) fn start_at(
+        dir: &Dir,
+        name: &str,
+        gossip: &str,
+        http: &str,
+        flags: &[&str],
+    ) -> Self {
+        let http: SocketAddr = http.parse().unwrap();
         let process = binary()
-            .args(["cell", "--name", "a", "--expect", "1", "--bind", &gossip])
+            .args(["cell", "--name", name, "--bind", gossip])
             .args(["--http", &http.to_string(), "--data-dir"])
             .arg(dir.path().join("cell"))
             .args(flags)

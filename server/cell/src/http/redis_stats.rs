@@ -108,14 +108,14 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
 pub(super) async fn add_metrics(metrics: &mut Metrics, api: &ApiState) -> Result<(), HttpError> {
     let stats = RedisStats::read(api, Freshness::Local).await?;
     metrics.add("redis_keys", "Number of Redis keys in the cell.", stats.keys as u64);
-    metrics.add("redis_bytes", "Memory used by Redis keys.", stats.bytes as u64);
+    metrics.add("redis_bytes", "Bytes of memory that Redis keys use.", stats.bytes as u64);
     metrics.add(
         &format!("redis_max_bytes{{policy=\"{}\"}}", stats.policy),
-        "Memory limit for Redis keys, with the eviction policy.",
+        "Memory limit for Redis keys in bytes. The label is the eviction policy.",
         stats.max_bytes as u64,
     );
     api.stats.client_metrics().iter().for_each(|it| metrics.add(it.name, it.help, it.value));
-    let help = "Commands that ran for more than 10 ms at this server.";
+    let help = "Redis commands that ran for more than 10 ms at this server.";
     metrics.add("redis_slow_commands_total", help, stats.slow_commands);
     Ok(())
 }

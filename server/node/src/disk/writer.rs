@@ -17,6 +17,7 @@ use redb::{Database, ReadableDatabase as _, ReadableTable as _};
 use rumormill_host::storage::{self, StorageError};
 use rumormill_host::watermark::{Position, Watermark};
 
+use super::backup::{SnapshotReply, StoreSnapshot};
 use super::progress::Progress;
 use super::sort::last_changes_by_key;
 use super::{
@@ -44,6 +45,7 @@ pub(super) enum Job {
     Write { number: u64, changes: Changes },
     Members(Vec<SocketAddr>),
     Ballot { number: u64, ballot: Bytes },
+    Snapshot(SnapshotReply),
 }
 
 /// Free space on the disk in bytes, as of the last check.
@@ -80,6 +82,8 @@ struct PendingChanges {
     known: Option<Bytes>,
     members: Option<Vec<SocketAddr>>,
     ballot: Option<Bytes>,
+    /// Requests for a snapshot, which must contain these changes.
+    snapshots: Vec<SnapshotReply>,
     /// Number of the last change.
     last: Option<u64>,
     /// Total size of the changes, in bytes.
@@ -97,6 +101,7 @@ impl PendingChanges {
                 self.known = Some(changes.known);
                 self.keys.extend(changes.keys);
             }
+            Job::Snapshot(reply) => self.snapshots.push(reply),
             Job::Members(members) => self.members = Some(members),
             Job::Ballot { number, ballot } => {
                 (self.last, self.ballot) = (Some(number), Some(ballot));
@@ -185,9 +190,10 @@ impl Writer {
                 continue;
             }
             let is_last = self.pending.is_closing;
-            let began = now();
+            let (began, snapshots) = (now(), core::mem::take(&mut self.pending.snapshots));
             match self.write() {
                 Ok(()) => {
+                    snapshots.into_iter().for_each(|reply| self.send_snapshot(reply));
                     let written = core::mem::take(&mut self.pending);
                     self.written = written.last.unwrap_or(self.written);
                     if self.failure.take().is_some() {
@@ -203,6 +209,13 @@ impl Writer {
             if is_last {
                 return;
             }
+        }
+    }
+
+    fn send_snapshot(&self, reply: SnapshotReply) {
+        if let Some(Ok(reading)) = self.database.as_ref().map(Database::begin_read) {
+            // The receiver is gone if the client has given up.
+            let _ = reply.send(StoreSnapshot { reading, path: self.path.clone() });
         }
     }
 
@@ -223,7 +236,8 @@ impl Writer {
         if let Some((_, retry_at)) = self.failure {
             return retry_at.saturating_duration_since(now());
         }
-        if len > BATCH_LEN_MAX.min(self.free_space.pending_capacity()) || ballot.is_some() {
+        let is_awaited = ballot.is_some() || !self.pending.snapshots.is_empty();
+        if len > BATCH_LEN_MAX.min(self.free_space.pending_capacity()) || is_awaited {
             return Duration::ZERO;
         }
         since.map_or(Duration::MAX, |since| self.fsync.max_delay().saturating_sub(since.elapsed()))
@@ -312,7 +326,7 @@ fn read_position(database: &Database) -> Result<Option<Position>, StorageError> 
     Ok(about.get(POSITION_KEY)?.and_then(|position| Position::from_bytes(position.value())))
 }
 
-fn to_io_error(error: StorageError) -> io::Error {
+pub(super) fn to_io_error(error: StorageError) -> io::Error {
     match error {
         StorageError::Folder(source) => source,
         StorageError::InUse => io::Error::other("another process has opened the store"),

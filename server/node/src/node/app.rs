@@ -533,6 +533,7 @@ impl KvApp {
                 ctl.act(key, |node, now| node.answer_key_change(now, ask, outcome));
             }
             Command::Saved(number, fault) => self.on_saved(number, fault),
+            Command::Snapshot(reply) => self.store_service.request_snapshot(reply),
             Command::SetService { id, service, reply } => {
                 let _ = reply.send(self.directory.set(&id, service.as_deref()));
             }

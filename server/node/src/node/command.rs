@@ -14,6 +14,7 @@ use super::leader;
 use super::snapshot::NodeSnapshot;
 use super::watchers::{self, VersionText};
 use super::write;
+use crate::disk::SnapshotReply;
 
 /// A request to the event loop. A requester that gives up drops the receiver of `reply`, which is harmless.
 pub(crate) enum Command {
@@ -94,6 +95,8 @@ pub(crate) enum Command {
     },
     /// Report of the writer thread: changes up to this number are durable, and the disk may be failing.
     Saved(u64, Option<HostFault>),
+    /// Takes a snapshot of the store on disk, for a backup.
+    Snapshot(SnapshotReply),
     /// Announces a local service, or its removal, to the other nodes.
     SetService {
         /// Id of the service.

@@ -9,7 +9,7 @@ use kv_config::answers::HostFault;
 use kv_store::Store;
 use rumormill::Instant;
 
-use crate::disk::{Disk, Fsync};
+use crate::disk::{Disk, Fsync, SnapshotReply};
 
 /// Batching interval of changes, unless a client is waiting. A key that is written repeatedly in that time is encoded
 /// once.
@@ -113,6 +113,14 @@ impl Persistence {
             let overdue_at = self.now + self.fsync.max_delay() + OVERDUE_AFTER;
             self.unsaved.push_back(QueuedChange { number: self.queued, len, overdue_at });
             self.unsaved_len += len;
+        }
+    }
+
+    /// Requests a snapshot with every write that the store has now. While the disk is failing, `reply` is dropped.
+    pub(super) fn request_snapshot(&mut self, store: &mut Store, reply: SnapshotReply) {
+        if self.fault.is_none() {
+            self.save_now(store);
+            self.disk.request_snapshot(reply);
         }
     }
 

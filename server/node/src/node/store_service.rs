@@ -27,7 +27,7 @@ use super::wall::wall;
 use super::write::WriteRejection;
 use super::write_latency::WriteLatencies;
 use crate::channels::STORE;
-use crate::disk::Saved;
+use crate::disk::{Saved, SnapshotReply};
 use crate::resp::StoreAccess;
 
 /// Maximum number of changes in a batch for the disk: encoding a larger batch would stall the event loop.
@@ -185,19 +185,31 @@ impl StoreService {
         let unacked = replica.count_overdue_writes();
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         vec![
-            ("kv_keys", "Keys with a value or elements.", count(store.keys())),
+            (
+                "kv_keys",
+                "Keys in the nodes' store. A hash or set counts as one key.",
+                count(store.keys()),
+            ),
             (
                 "kv_deleted",
                 "Tombstones that not all members have acknowledged.",
                 count(store.deleted()),
             ),
-            ("kv_bytes", "Size of the store, as counted against its limit.", count(store.bytes())),
+            (
+                "kv_bytes",
+                "Size of the nodes' store in bytes, as counted against its limit.",
+                count(store.bytes()),
+            ),
             (
                 "kv_clock_off_ms",
-                "Clock skew against the majority of members.",
+                "Milliseconds by which this clock differs from the median of all clocks.",
                 replica.clock_skew_ms(),
             ),
-            ("kv_unheard_writes", "Local writes that no member has acknowledged in time.", unacked),
+            (
+                "kv_unheard_writes",
+                "Writes at this node that no other node has acknowledged for some seconds.",
+                unacked,
+            ),
             (
                 "kv_disk_failing",
                 "1 while the disk fails and writes are rejected.",
@@ -255,6 +267,18 @@ impl StoreService {
     /// Returns the disk's fault, while the disk is failing.
     pub(crate) fn disk_fault(&self) -> Option<HostFault> {
         self.disk.as_ref().and_then(Persistence::disk_fault)
+    }
+
+    /// Returns whether the node has a data directory.
+    pub(crate) const fn has_disk(&self) -> bool {
+        self.disk.is_some()
+    }
+
+    /// Requests a snapshot of the store for a backup. Without a working disk, `reply` is dropped.
+    pub(crate) fn request_snapshot(&mut self, reply: SnapshotReply) {
+        if let Some(disk) = &mut self.disk {
+            disk.request_snapshot(self.replica.store_mut(), reply);
+        }
     }
 
     // ── Events ──────────────────────────────────────────────────────────────────────────────────

@@ -2,6 +2,7 @@
 //!
 //! | module | routes |
 //! |---|---|
+//! | `backup` | a copy of the store |
 //! | `consul` | service discovery and registration |
 //! | `kv` | reads and writes of the store |
 //! | `watch` | monitoring: members, leader, health, metrics |
@@ -11,6 +12,7 @@
 //!
 //! Every request first passes `guard`, which applies the access rule that `route_table` has for the route.
 
+mod backup;
 mod consul;
 mod guard;
 mod keys;
@@ -123,6 +125,7 @@ fn routes(state: HttpState) -> Router {
         access: state.access.clone(),
     };
     Router::new()
+        .merge(backup::routes())
         .merge(consul::routes())
         .merge(keys::routes(state.keys.clone()))
         .merge(kv::routes())

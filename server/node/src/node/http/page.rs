@@ -21,6 +21,9 @@ async fn home(headers: HeaderMap) -> Response {
     if page::accepts_html(&headers) {
         return PAGE.response();
     }
-    (page::VARY_ACCEPT, [kv::HELP, watch::HELP, consul::HELP, operate::HELP].concat())
+    (
+        page::VARY_ACCEPT,
+        [kv::HELP, super::backup::HELP, watch::HELP, consul::HELP, operate::HELP].concat(),
+    )
         .into_response()
 }

@@ -68,6 +68,7 @@ static OWN_ROUTES: &[Route] = &[
     change("PUT", "/kv/*", Rule::WriteKey),
     change("DELETE", "/kv/*", Rule::WriteKey),
     read("/kv", Rule::AnyOf(&[Need::ReadSome(Scope::Keys)])),
+    read("/backup", Rule::AnyOf(&[Need::Read(Scope::Keys, b"")])),
     read("/get", Rule::KeyField),
     change("GET", "/add", Rule::KeyField),
     change("POST", "/add", Rule::KeyField),

@@ -1,0 +1,59 @@
+//! Requests whose responses the caller interprets: status codes for `doctor`, and the download of a backup.
+
+use std::io::Read;
+
+use kv_config::port_diagnosis;
+use ureq::http::StatusCode;
+
+use super::{ANSWER_LEN_MAX, NodeClient, RequestError};
+
+impl NodeClient {
+    /// Returns the status code and the text of a response, also if the status is that of an error.
+    pub(crate) fn status_and_text(&self, path: &str) -> Result<(u16, String), RequestError> {
+        match self.agent.get(self.url(path)).call() {
+            Ok(mut response) => {
+                let text = response.body_mut().with_config().limit(ANSWER_LEN_MAX).read_to_string();
+                let text = text.map_err(|error| self.unexpected(error.to_string()))?;
+                Ok((response.status().as_u16(), text))
+            }
+            failed => self.read(failed).map(|_| Default::default()),
+        }
+    }
+
+    /// Requests a backup of the node's store. The returned reader fails if the download is cut off.
+    ///
+    /// # Errors
+    ///
+    /// [`RequestError`].
+    pub fn backup(&self) -> Result<impl Read + use<>, RequestError> {
+        let addr = &self.addr;
+        if port_diagnosis::is_cell(addr) {
+            return Err(RequestError::WrongPort(format!(
+                "a server of a cell answers at {addr}: `kv-demo cell backup FILE` saves the cell's store. For the nodes' \
+                 store, specify the HTTP port of a node, such as 30500"
+            )));
+        }
+        match self.agent.get(self.url("backup")).call() {
+            Ok(response) if response.status() == StatusCode::NOT_FOUND => {
+                let reason = "it has no /backup: upgrade it, or stop it and copy its store.redb";
+                Err(self.unexpected(reason.to_owned()))
+            }
+            // Without a length, the end of the connection would look like the end of the backup.
+            Ok(response)
+                if response.status() == StatusCode::OK
+                    && response.headers().get("content-type").is_some_and(|it| it == OCTETS)
+                    && (response.body().content_length().is_some()
+                        || response.headers().contains_key("transfer-encoding")) =>
+            {
+                Ok(response.into_body().into_reader())
+            }
+            other => {
+                self.read(other)?;
+                Err(self.unexpected("its response is not a backup".to_owned()))
+            }
+        }
+    }
+}
+
+/// Content type of a backup.
+const OCTETS: &str = "application/octet-stream";

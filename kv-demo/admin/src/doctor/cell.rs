@@ -1,0 +1,238 @@
+//! Findings about a cell, from its list of servers and from the tags that its servers gossip.
+
+use kv_config::answers::{MemberView, MembersView};
+use kv_config::member_role::{DAMAGE, SERVED_CELL, cells, name_cells};
+use serde_json::{Value, json};
+
+use super::report::Report;
+use super::{Finding, enumerate};
+
+/// Tag with the highest level of the log that a server can read.
+const LEVEL: &str = "coord-level";
+/// Tag with a server's health, which servers of 0.1.3 and earlier lack.
+const HEALTH: &str = "coord-health";
+/// Smallest number of voters that can tolerate a failure. Smaller cells have no tolerance by design.
+const TOLERANT_VOTERS_MIN: usize = 3;
+
+/// A server in the cell's list.
+#[derive(Debug)]
+struct CellServer {
+    name: String,
+    is_leader: bool,
+    is_voter: bool,
+    /// Name of the server's state, such as `healthy` or `disk-full`.
+    health: String,
+}
+
+/// The servers of a cell, as one of them sees them. The list is empty if that server has not joined a cell.
+#[derive(Debug)]
+pub(super) struct CellReport(Vec<CellServer>);
+
+impl CellReport {
+    /// Parses the response of `/v1/operator/raft/configuration`.
+    pub(super) fn parse(text: &str) -> Option<Self> {
+        let response: Value = serde_json::from_str(text).ok()?;
+        let server = |server: &Value| {
+            // Servers of 0.1.3 and earlier do not list the health, and Consul lists neither field.
+            let fallback = if server["Alive"] == false { "unreachable" } else { "healthy" };
+            CellServer {
+                name: server["Node"].as_str().unwrap_or_default().to_owned(),
+                is_leader: server["Leader"] == true,
+                is_voter: server["Voter"] == true,
+                health: server["Health"].as_str().unwrap_or(fallback).to_owned(),
+            }
+        };
+        Some(Self(response["Servers"].as_array()?.iter().map(server).collect()))
+    }
+
+    /// Returns the leader. A follower goes on naming a dead leader until the next election.
+    fn leader(&self) -> Option<&str> {
+        let leader = self.0.iter().find(|it| it.is_leader && it.health != "unreachable");
+        leader.map(|leader| &*leader.name)
+    }
+
+    fn count_voters(&self, matches: fn(&str) -> bool) -> usize {
+        self.0.iter().filter(|server| server.is_voter && matches(&server.health)).count()
+    }
+
+    fn voters(&self) -> usize {
+        self.count_voters(|_| true)
+    }
+
+    fn healthy_voters(&self) -> usize {
+        self.count_voters(|health| health == "healthy")
+    }
+
+    fn quorum(&self) -> usize {
+        self.voters() / 2 + 1
+    }
+
+    fn failure_tolerance(&self) -> usize {
+        self.healthy_voters().saturating_sub(self.quorum())
+    }
+
+    fn has_running_quorum(&self) -> bool {
+        self.count_voters(|health| health != "unreachable") >= self.quorum()
+    }
+
+    /// Returns whether the cell is in a state that every election causes for a moment.
+    pub(super) fn is_settling(&self) -> bool {
+        let is_passing =
+            |server: &CellServer| matches!(&*server.health, "no-leader" | "catching-up");
+        self.has_running_quorum() && (self.leader().is_none() || self.0.iter().any(is_passing))
+    }
+
+    pub(super) fn is_dead(&self, name: &str) -> bool {
+        self.0.iter().any(|server| server.name == name && server.health == "unreachable")
+    }
+
+    pub(super) fn summary(&self) -> String {
+        let leader =
+            self.leader().map_or_else(|| "no leader".to_owned(), |it| format!("{it} leads"));
+        let (healthy, voters, spare) =
+            (self.healthy_voters(), self.voters(), self.failure_tolerance());
+        format!("{leader}; {healthy} of {voters} voters are healthy; {spare} more can fail")
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        json!({
+            "leader": self.leader(),
+            "voters": self.voters(),
+            "healthy_voters": self.healthy_voters(),
+            "failure_tolerance": self.failure_tolerance(),
+        })
+    }
+}
+
+pub(super) fn findings(report: &Report) -> Vec<Finding> {
+    let view = &report.view;
+    let mut found: Vec<_> = split_brain_finding(view).into_iter().collect();
+    // A node forwards nothing during a split brain, which has its own finding.
+    if let Some(why) = report.cell_error.as_ref().filter(|_| found.is_empty()) {
+        let fix = "check that the cell's servers run and that this host reaches their --http ports, then run \
+                   `kv-demo doctor` at a server";
+        found.push(Finding::new(format!("the cell cannot be reached: {why}"), fix));
+    }
+    if let Some(cell) = &report.cell {
+        found.extend(quorum_finding(cell));
+        found.extend(cell.0.iter().filter_map(|server| server_finding(server, cell, view)));
+    }
+    for member in live_members(view) {
+        found.extend(member.tags.get(DAMAGE).map(|damage| disk_finding(&member.name, damage)));
+    }
+    found.extend(version_finding(view));
+    found
+}
+
+fn live_members(view: &MembersView) -> impl Iterator<Item = &MemberView> {
+    view.members.iter().filter(|member| member.state == "alive")
+}
+
+/// Reports the worst of the faults that concern the cell as a whole.
+fn quorum_finding(cell: &CellReport) -> Option<Finding> {
+    let (voters, quorum) = (cell.voters(), cell.quorum());
+    if cell.0.is_empty() {
+        let fix = "start as many servers as --expect says, all with the same --expect and with --join; the log says \
+                   what this server waits for";
+        return Some(Finding::new("this server has not joined a cell yet", fix));
+    }
+    if !cell.has_running_quorum() {
+        let what = format!(
+            "the cell has lost its quorum, so writes and locks fail: {quorum} of its {voters} voters must run and reach \
+             each other"
+        );
+        let fix = "start the other servers again with their --data-dir. If they are gone for good, `kv-demo cell status` \
+                   shows how to recover";
+        return Some(Finding::new(what, fix));
+    }
+    if cell.leader().is_none() {
+        let what = "the cell has no leader, so writes and locks fail";
+        let fix = "check that the servers reach each other's --peers ports, and whether their disks are slow";
+        return Some(Finding::new(what, fix));
+    }
+    if cell.healthy_voters() < quorum {
+        let what = format!(
+            "fewer than {quorum} of the cell's {voters} voters are healthy, so writes may fail"
+        );
+        return Some(Finding::new(what, "repair the servers that are named below"));
+    }
+    let what = "the cell has no failure tolerance: if one more voter fails, writes and locks fail";
+    let fix = "restart no healthy server before the other servers are repaired or replaced";
+    (voters >= TOLERANT_VOTERS_MIN && cell.failure_tolerance() == 0)
+        .then(|| Finding::new(what, fix))
+}
+
+/// Reports a server that is not healthy.
+fn server_finding(server: &CellServer, cell: &CellReport, view: &MembersView) -> Option<Finding> {
+    let (name, has_leader) = (&server.name, cell.leader().is_some());
+    let (what, fix) = match &*server.health {
+        "disk-full" => return Some(disk_finding(name, "full-disk")),
+        "disk-stalled" => return Some(disk_finding(name, "stalled-disk")),
+        "restoring" => return Some(disk_finding(name, "lost-entries")),
+        "unreachable" if live_members(view).any(|member| member.name == *name) => (
+            "does not answer Raft's messages, but gossip still lists it as alive",
+            "if it runs, open its --peers port to the other servers",
+        ),
+        "unreachable" if has_leader => (
+            "is down or cut off",
+            "start it again. If it is gone for good, start a new server, or run `kv-demo cell remove NAME`",
+        ),
+        "unreachable" => ("is down or cut off", "start it again, or repair the network"),
+        "no-leader" if has_leader => {
+            ("does not hear the leader", "check that the leader reaches its --peers port")
+        }
+        "catching-up" => (
+            "lags behind the leader",
+            "a server that has just started catches up by itself; otherwise check its disk and its network",
+        ),
+        _ => return None,
+    };
+    Some(Finding::new(format!("the cell's server {name} {what}"), fix))
+}
+
+/// Reports a sick disk. `damage` is the value of the server's tag.
+fn disk_finding(name: &str, damage: &str) -> Finding {
+    match damage {
+        "full-disk" => Finding::new(
+            format!("the disk of the cell's server {name} is full"),
+            "make room on it, and the server goes on by itself",
+        ),
+        "stalled-disk" => Finding::new(
+            format!("the disk of the cell's server {name} hangs or is very slow"),
+            "check that disk; the server goes on by itself when the disk responds again",
+        ),
+        damage => Finding::new(
+            format!("the disk of the cell's server {name} is damaged ({damage})"),
+            "`kv-demo cell status`, with the cell's address, shows what it waits for",
+        ),
+    }
+}
+
+/// Reports servers that announce fewer capabilities than others. Servers do not gossip their version numbers, so two
+/// releases with the same capabilities count as one.
+fn version_finding(view: &MembersView) -> Option<Finding> {
+    let servers = || live_members(view).filter(|member| member.tags.contains_key(SERVED_CELL));
+    let capabilities = |member: &MemberView| {
+        let level = member.tags.get(LEVEL).and_then(|level| level.parse::<u64>().ok());
+        (level, member.tags.contains_key(HEALTH))
+    };
+    let newest = servers().map(capabilities).max()?;
+    let older = servers().filter(|member| capabilities(member) < newest);
+    let older: Vec<&str> = older.map(|member| &*member.name).collect();
+    let what = format!(
+        "the cell's servers have mixed versions, with an older one at {}",
+        enumerate(&older)
+    );
+    (!older.is_empty()).then(|| Finding::new(what, "finish the upgrade, one server at a time"))
+}
+
+/// Reports a split brain: two cells founded by accident.
+fn split_brain_finding(view: &MembersView) -> Option<Finding> {
+    let live = view.members.iter().filter(|member| matches!(&*member.state, "alive" | "suspect"));
+    let cells = cells(live.map(|member| (&*member.name, &member.tags)));
+    let what =
+        "split brain: the cluster has several cells, and a lock held in one is free in the others";
+    let fix = "keep one: save the keys of the other with `kv-demo cell backup`, stop its servers, empty their --data-dir \
+               and start them again";
+    (cells.len() > 1).then(|| Finding::new(format!("{what}: {}", name_cells(&cells)), fix))
+}

@@ -1,0 +1,124 @@
+//! Backups of a running node, and backups of a cell through pipes.
+
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use kv_demo::disk::{Disk, DiskError, Fsync};
+use kv_demo::members::NodeClient;
+
+use crate::common::{Cell, Dir, Node, binary, refusal, wait_for};
+
+fn command(words: &str, http: SocketAddr) -> Command {
+    let mut command = binary();
+    command.args(words.split(' ')).args(["--http", &http.to_string()]);
+    command
+}
+
+/// Starts a node that syncs its writes only every half minute, so that a backup has to flush them.
+fn start_node(dir: &Dir, name: &str) -> Node {
+    let data_dir = dir.path().join(name);
+    Node::start(dir, name, &["--fsync", "no", "--data-dir", data_dir.to_str().unwrap()])
+}
+
+fn put_store(data_dir: &Path, backup: &[u8]) {
+    fs::create_dir_all(data_dir).unwrap();
+    fs::write(data_dir.join("store.redb"), backup).unwrap();
+}
+
+#[test]
+fn a_backup_of_a_running_node_has_every_acknowledged_write_and_is_useless_if_truncated() {
+    let dir = Dir::new("node-backup");
+    let node = start_node(&dir, "a");
+    let (client, value) = (NodeClient::new(node.http), "v".repeat(10_000));
+    for number in 0..100 {
+        client.add(&format!("key{number}"), &value).unwrap();
+    }
+    let output = command("backup -", node.http).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    client.add("later", "x").unwrap();
+    assert_eq!(
+        fs::read_dir(dir.path().join("a"))
+            .unwrap()
+            .flatten()
+            .filter(|it| it.path().to_string_lossy().contains(".redb"))
+            .count(),
+        1
+    );
+
+    let backup = output.stdout;
+    put_store(&dir.path().join("b"), &backup);
+    let restored = start_node(&dir, "b");
+    for key in ["key0", "key99"] {
+        restored.wait_value(key, Some(&value));
+    }
+    restored.wait_value("later", None);
+
+    for len in [100, backup.len() / 2, backup.len() - 4_096, backup.len() - 1] {
+        let data_dir = dir.path().join(format!("cut-{len}"));
+        put_store(&data_dir, &backup[..len]);
+        let opened = Disk::open(&data_dir, Fsync::No, |_, _| ()).map(drop);
+        assert!(matches!(opened, Err(DiskError::Damaged { .. })), "{len}: {opened:?}");
+    }
+}
+
+#[test]
+fn a_node_without_a_disk_names_the_flag() {
+    let dir = Dir::new("backup-in-memory");
+    let node = Node::start(&dir, "a", &[]);
+    assert!(refusal(&mut command("backup -", node.http)).contains("--data-dir"));
+}
+
+#[test]
+fn a_download_that_is_cut_off_fails_and_keeps_the_previous_backup() {
+    let dir = Dir::new("backup-cut-off");
+    let file = dir.file("backup.redb", "previous");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let http = listener.local_addr().unwrap();
+    // This stand-in for a node sends 13 of 1000 bytes.
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
+            let head =
+                "HTTP/1.1 200 OK\r\ncontent-type: application/octet-stream\r\ncontent-length: 1000";
+            let _ = write!(stream, "{head}\r\n\r\nthe node runs");
+        }
+    });
+    let error = refusal(command("backup", http).arg(&file));
+    assert!(error.contains("the backup was not written"), "{error}");
+    assert_eq!(fs::read_to_string(&file).unwrap(), "previous");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
+    assert!(refusal(&mut command("backup -", http)).contains("incomplete"));
+}
+
+#[test]
+fn a_cell_is_backed_up_and_restored_through_pipes() {
+    let dir = Dir::new("cell-pipes");
+    let cell = Cell::start(&dir);
+    let run = |words| command(words, cell.http).current_dir(dir.path()).output().unwrap();
+    wait_for("the cell takes writes", || run("kv put color green").status.success().then_some(()));
+    let backup = run("cell backup -");
+    assert_eq!(String::from_utf8_lossy(&backup.stderr), "1 keys are in standard output\n");
+    assert!(backup.status.success() && !dir.path().join("-").exists());
+    assert!(run("kv delete color").status.success());
+
+    let restore = |text: &[u8]| {
+        let input = File::open(dir.file("input", str::from_utf8(text).unwrap())).unwrap();
+        command("cell restore - --format json", cell.http).stdin(input).output().unwrap()
+    };
+    assert!(!restore(&backup.stdout[..backup.stdout.len() - 3]).status.success());
+    let summary: serde_json::Value =
+        serde_json::from_slice(&restore(&backup.stdout).stdout).unwrap();
+    assert_eq!(
+        (summary["keys"].as_u64(), run("kv get color").stdout),
+        (Some(1), b"green".to_vec())
+    );
+
+    let (reader, writer) = std::io::pipe().unwrap();
+    drop(reader);
+    let error = refusal(command("cell backup -", cell.http).stdout(Stdio::from(writer)));
+    assert!(error.contains("incomplete"), "{error}");
+    assert!(refusal(&mut command("backup -", cell.http)).contains("`kv-demo cell backup FILE`"));
+}

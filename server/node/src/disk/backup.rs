@@ -1,0 +1,75 @@
+//! Backups of a store that is in use.
+//!
+//! Copying the bytes of the file would mix pages of several commits. So the writer thread commits its pending changes and
+//! opens a read transaction, which keeps seeing that commit while later writes go on. Another thread copies the records
+//! of the transaction into a new database, a few megabytes at a time. The new file is an ordinary `store.redb`.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::PathBuf;
+
+use redb::{Database, ReadTransaction, ReadableTable as _};
+use rumormill_host::storage::{self, StorageError};
+use tokio::sync::oneshot;
+
+use super::writer::to_io_error;
+use super::{
+    ABOUT, CLOSED_ELSEWHERE, CLOSED_KEY, FORMAT, FORMAT_KEY, ITEMS, ORIGIN_STATE_KEY,
+    write_metadata,
+};
+
+/// Bytes of records in each commit of the copy. A single large sync would keep the disk from the node's own commits.
+const COMMIT_LEN: usize = 16 << 20;
+
+/// Receiver of a snapshot. The writer thread drops the sender if the disk fails.
+pub(crate) type SnapshotReply = oneshot::Sender<StoreSnapshot>;
+
+/// The store as of one commit. The store's file cannot reuse pages while the snapshot exists, so drop it soon.
+#[derive(Debug)]
+pub(crate) struct StoreSnapshot {
+    pub(super) reading: ReadTransaction,
+    /// Path of the store's file.
+    pub(super) path: PathBuf,
+}
+
+impl StoreSnapshot {
+    /// Copies the snapshot into a temporary file beside the store, and returns that file. The file has no name, so the
+    /// system frees its space even if the node is killed. The caller must not make two copies at the same time.
+    pub(crate) fn copy(self) -> io::Result<File> {
+        storage::require_space_for_copy(&self.path)?;
+        let path = self.path.with_extension("redb.copying");
+        // A crash may have left this file.
+        let _ = fs::remove_file(&path);
+        let opened = storage::open(&path).map_err(to_io_error);
+        let file = File::open(&path);
+        let _ = fs::remove_file(&path);
+        self.copy_to(&opened?).map_err(to_io_error)?;
+        file
+    }
+
+    /// Copies the records and the version vector. The copy lacks the addresses of members, so that a node which is
+    /// started from it for a trial does not join the real cluster. It also lacks the vote, which belongs to this node.
+    fn copy_to(&self, copy: &Database) -> Result<(), StorageError> {
+        let items = self.reading.open_table(ITEMS)?;
+        let mut items = items.iter()?.peekable();
+        while items.peek().is_some() {
+            let (writing, mut len) = (copy.begin_write()?, 0);
+            let mut copied = writing.open_table(ITEMS)?;
+            while len < COMMIT_LEN
+                && let Some(item) = items.next()
+            {
+                let (key, record) = item?;
+                len += key.value().len() + record.value().len();
+                copied.insert(key.value(), record.value())?;
+            }
+            drop(copied);
+            writing.commit()?;
+        }
+        if let Some(known) = self.reading.open_table(ABOUT)?.get(ORIGIN_STATE_KEY)? {
+            write_metadata(copy, ORIGIN_STATE_KEY, known.value())?;
+        }
+        write_metadata(copy, FORMAT_KEY, FORMAT)?;
+        // With this marker, a node treats the file as an older copy, and not as a store that has lost commits.
+        write_metadata(copy, CLOSED_KEY, CLOSED_ELSEWHERE)
+    }
+}

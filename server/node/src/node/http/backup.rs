@@ -1,0 +1,106 @@
+//! `GET /backup`: a consistent copy of the store, in the format of `store.redb`.
+//!
+//! The response has a `Content-Length`, so that every HTTP client notices a download that was cut off.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use axum::Router;
+use axum::body::{Body, Bytes, HttpBody};
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
+use axum::routing::get;
+use hyper::body::Frame;
+use rumormill_host::http_error::HttpError;
+use rumormill_mio::Handle;
+use tokio::sync::{Semaphore, mpsc, oneshot};
+
+use super::guard::ReadAccess;
+use super::revocable_body::until_revoked;
+use super::state::{HttpState, read_store, send_command};
+use crate::node::command::Command;
+use crate::node::store_service::StoreService;
+
+pub(super) const HELP: &str = "GET /backup            a copy of the store, for store.redb\n";
+
+/// Bytes that are read from the copy at a time.
+const CHUNK_LEN: u64 = 256 << 10;
+
+/// Allows one copy at a time, because each copy checks the free disk space before it begins.
+static COPY_PERMIT: Semaphore = Semaphore::const_new(1);
+
+pub(super) fn routes() -> Router<HttpState> {
+    Router::new().route("/backup", get(backup))
+}
+
+async fn backup(
+    State(handle): State<Handle<Command>>,
+    ReadAccess(permit): ReadAccess,
+) -> Result<Response, HttpError> {
+    let failed = |why: &dyn core::fmt::Display| {
+        let why = format!("this node cannot copy its store ({why}): back up another node");
+        HttpError(StatusCode::SERVICE_UNAVAILABLE, why)
+    };
+    // This also waits for the initial sync, since a store that is still loading would make an incomplete backup.
+    if !read_store(&handle, StoreService::has_disk).await? {
+        let why = "this node keeps its store in memory only: back up a node that has a --data-dir";
+        return Err(HttpError(StatusCode::CONFLICT, why.to_owned()));
+    }
+    let copying = COPY_PERMIT.acquire().await;
+    let snapshot = send_command(&handle, Command::Snapshot).await;
+    let snapshot =
+        snapshot.map_err(|_| failed(&"its disk is failing, or it is busy or stopping"))?;
+    let ((len_sender, len), (chunk_sender, chunks)) = (oneshot::channel(), mpsc::channel(2));
+    // A copy may take a minute, for which it must not occupy one of the few threads for blocking work.
+    let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
+        let copy = snapshot.copy().and_then(|file| Ok((file.metadata()?.len(), file)));
+        drop(copying);
+        match copy {
+            Ok((len, file)) => {
+                let _ = len_sender.send(Ok(len));
+                send_chunks(&file, &chunk_sender);
+            }
+            Err(error) => drop(len_sender.send(Err(error))),
+        }
+    });
+    thread.map_err(|error| failed(&error))?;
+    let len = len.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
+    let headers = [
+        (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
+        (header::CONTENT_LENGTH, len.to_string()),
+    ];
+    Ok((headers, until_revoked(Body::new(ChunkBody(chunks)), &permit.caller)).into_response())
+}
+
+/// Sends a file in chunks, until its end, an error, or the client's disconnection.
+fn send_chunks(file: &File, chunks: &mpsc::Sender<io::Result<Bytes>>) {
+    loop {
+        let mut chunk = Vec::new();
+        let read = file.take(CHUNK_LEN).read_to_end(&mut chunk);
+        let is_last = read.is_err();
+        if matches!(read, Ok(0))
+            || chunks.blocking_send(read.map(|_| chunk.into())).is_err()
+            || is_last
+        {
+            return;
+        }
+    }
+}
+
+/// A response body that another thread produces. The channel is short, so a slow client slows that thread down.
+struct ChunkBody(mpsc::Receiver<io::Result<Bytes>>);
+
+impl HttpBody for ChunkBody {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        self.0.poll_recv(cx).map_ok(Frame::data)
+    }
+}
