@@ -6,7 +6,8 @@
 //! | module | job |
 //! |---|---|
 //! | `report` | requests the data on which all findings rest |
-//! | `host` | findings about the machine: disk, files, clock, ports and MTU |
+//! | `servers` | parses a cell's list of servers |
+//! | `host` | findings about the machine: disk, files, clock and ports |
 //! | `gossip` | findings about members, seeds and firewalls |
 //! | `cell` | findings about a cell: leader, quorum and sick servers |
 
@@ -14,6 +15,7 @@ mod cell;
 mod gossip;
 mod host;
 mod report;
+mod servers;
 
 use std::io::{self, Write};
 
@@ -125,13 +127,14 @@ fn print_text(
 
 fn to_json(report: Option<&Report>, findings: &[Finding]) -> Value {
     let view = report.filter(|report| report.has_members()).map(|report| &report.view);
+    let is_healthy = findings.is_empty();
     let findings = findings.iter().map(|Finding { what, fix }| json!({ "what": what, "fix": fix }));
     json!({
-        "healthy": findings.len() == 0,
+        "healthy": is_healthy,
         "kind": report.map(Report::kind),
         "name": view.map(|view| &view.node),
         "live": view.map(|view| view.live),
-        "cell": report.and_then(|report| report.cell.as_ref()).map(cell::CellReport::to_json),
+        "cell": report.and_then(|report| report.cell.as_ref()).map(servers::CellReport::to_json),
         "findings": findings.collect::<Value>(),
         "notes": report.map_or(&[][..], |report| &report.notes),
     })

@@ -28,14 +28,14 @@ pub(crate) struct LockArgs {
     ///
     /// Put the same line into the crontab of each machine:
     ///
-    ///   0 * * * * kv-demo lock --hold 5m jobs/report -- ./report.sh
+    /// 0 * * * * kv-demo lock --hold 5m jobs/report -- ./report.sh
     ///
     /// The first machine runs the command, and keeps the lock until TIME has passed since it got the
     /// lock, also if the command fails. The other machines skip the command and exit with 75, without
     /// a message that cron would mail. Choose a TIME above the clock skew and below the job's period.
     /// Ctrl-C or SIGTERM releases the lock early. If this process is killed after the command has
     /// ended, the lock expires after --ttl.
-    #[arg(long, value_name = "TIME", value_parser = values::millis, conflicts_with = "read", verbatim_doc_comment)]
+    #[arg(long, value_name = "TIME", value_parser = values::millis, conflicts_with = "read")]
     hold: Option<u32>,
     /// Time after which the lock expires if this machine dies or loses its connection; at least 2s
     #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "15s")]

@@ -7,6 +7,9 @@ use ureq::http::StatusCode;
 
 use super::{ANSWER_LEN_MAX, NodeClient, RequestError};
 
+/// Content type of a backup.
+const OCTETS: &str = "application/octet-stream";
+
 impl NodeClient {
     /// Returns the status code and the text of a response, also if the status is that of an error.
     pub(crate) fn status_and_text(&self, path: &str) -> Result<(u16, String), RequestError> {
@@ -54,6 +57,3 @@ impl NodeClient {
         }
     }
 }
-
-/// Content type of a backup.
-const OCTETS: &str = "application/octet-stream";

@@ -2,9 +2,9 @@
 
 use kv_config::answers::{MemberView, MembersView};
 use kv_config::member_role::{DAMAGE, SERVED_CELL, cells, name_cells};
-use serde_json::{Value, json};
 
 use super::report::Report;
+use super::servers::{CellReport, CellServer};
 use super::{Finding, enumerate};
 
 /// Tag with the highest level of the log that a server can read.
@@ -13,96 +13,6 @@ const LEVEL: &str = "coord-level";
 const HEALTH: &str = "coord-health";
 /// Smallest number of voters that can tolerate a failure. Smaller cells have no tolerance by design.
 const TOLERANT_VOTERS_MIN: usize = 3;
-
-/// A server in the cell's list.
-#[derive(Debug)]
-struct CellServer {
-    name: String,
-    is_leader: bool,
-    is_voter: bool,
-    /// Name of the server's state, such as `healthy` or `disk-full`.
-    health: String,
-}
-
-/// The servers of a cell, as one of them sees them. The list is empty if that server has not joined a cell.
-#[derive(Debug)]
-pub(super) struct CellReport(Vec<CellServer>);
-
-impl CellReport {
-    /// Parses the response of `/v1/operator/raft/configuration`.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let response: Value = serde_json::from_str(text).ok()?;
-        let server = |server: &Value| {
-            // Servers of 0.1.3 and earlier do not list the health, and Consul lists neither field.
-            let fallback = if server["Alive"] == false { "unreachable" } else { "healthy" };
-            CellServer {
-                name: server["Node"].as_str().unwrap_or_default().to_owned(),
-                is_leader: server["Leader"] == true,
-                is_voter: server["Voter"] == true,
-                health: server["Health"].as_str().unwrap_or(fallback).to_owned(),
-            }
-        };
-        Some(Self(response["Servers"].as_array()?.iter().map(server).collect()))
-    }
-
-    /// Returns the leader. A follower goes on naming a dead leader until the next election.
-    fn leader(&self) -> Option<&str> {
-        let leader = self.0.iter().find(|it| it.is_leader && it.health != "unreachable");
-        leader.map(|leader| &*leader.name)
-    }
-
-    fn count_voters(&self, matches: fn(&str) -> bool) -> usize {
-        self.0.iter().filter(|server| server.is_voter && matches(&server.health)).count()
-    }
-
-    fn voters(&self) -> usize {
-        self.count_voters(|_| true)
-    }
-
-    fn healthy_voters(&self) -> usize {
-        self.count_voters(|health| health == "healthy")
-    }
-
-    fn quorum(&self) -> usize {
-        self.voters() / 2 + 1
-    }
-
-    fn failure_tolerance(&self) -> usize {
-        self.healthy_voters().saturating_sub(self.quorum())
-    }
-
-    fn has_running_quorum(&self) -> bool {
-        self.count_voters(|health| health != "unreachable") >= self.quorum()
-    }
-
-    /// Returns whether the cell is in a state that every election causes for a moment.
-    pub(super) fn is_settling(&self) -> bool {
-        let is_passing =
-            |server: &CellServer| matches!(&*server.health, "no-leader" | "catching-up");
-        self.has_running_quorum() && (self.leader().is_none() || self.0.iter().any(is_passing))
-    }
-
-    pub(super) fn is_dead(&self, name: &str) -> bool {
-        self.0.iter().any(|server| server.name == name && server.health == "unreachable")
-    }
-
-    pub(super) fn summary(&self) -> String {
-        let leader =
-            self.leader().map_or_else(|| "no leader".to_owned(), |it| format!("{it} leads"));
-        let (healthy, voters, spare) =
-            (self.healthy_voters(), self.voters(), self.failure_tolerance());
-        format!("{leader}; {healthy} of {voters} voters are healthy; {spare} more can fail")
-    }
-
-    pub(super) fn to_json(&self) -> Value {
-        json!({
-            "leader": self.leader(),
-            "voters": self.voters(),
-            "healthy_voters": self.healthy_voters(),
-            "failure_tolerance": self.failure_tolerance(),
-        })
-    }
-}
 
 pub(super) fn findings(report: &Report) -> Vec<Finding> {
     let view = &report.view;

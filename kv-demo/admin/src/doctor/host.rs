@@ -1,8 +1,7 @@
 //! Findings about the machine on which a node or a cell's server runs.
 
 use std::io;
-use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
-use std::time::Duration;
+use std::net::{Ipv4Addr, TcpListener, UdpSocket};
 
 use kv_config::SEED_PORT;
 use kv_config::answers::HostFault;
@@ -12,8 +11,6 @@ use super::report::Report;
 
 /// Maximum clock skew against most other members, in milliseconds.
 const CLOCK_OFF_MAX_MS: u64 = 500;
-/// Timeout for connecting to a seed.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 pub(super) fn findings(report: &Report) -> Vec<Finding> {
     let mut found = Vec::new();
@@ -46,21 +43,4 @@ pub(super) fn check_ports() -> String {
         (_, Err(error)) if error.kind() == io::ErrorKind::AddrInUse => taken("TCP"),
         _ => format!("port {SEED_PORT} is free for it, UDP and TCP"),
     }
-}
-
-/// Whether a host refuses a connection at once. Firewalls mostly drop the packets instead.
-pub(super) fn is_port_closed(addr: &str) -> bool {
-    let connect = |addr| TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT).err();
-    let error = addr.parse().ok().and_then(connect);
-    error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
-}
-
-/// Smallest MTU of the network interfaces that are up. `None` on systems without `/sys/class/net`.
-pub(super) fn mtu() -> Option<u64> {
-    let read = |path: std::path::PathBuf| std::fs::read_to_string(path).ok();
-    let networks = std::fs::read_dir("/sys/class/net").ok()?.flatten().map(|entry| entry.path());
-    let is_up = |path: &std::path::PathBuf| {
-        read(path.join("operstate")).is_some_and(|state| state.trim() == "up")
-    };
-    networks.filter(is_up).filter_map(|path| read(path.join("mtu"))?.trim().parse().ok()).min()
 }

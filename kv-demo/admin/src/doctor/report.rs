@@ -1,15 +1,15 @@
 //! The data that `doctor` requests from a node or from a cell's server.
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::io;
+use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
 use kv_config::answers::{Change, ChangeKind, MembersView};
 use kv_config::member_role::SERVED_CELL;
 use kv_config::port_diagnosis;
 
-use super::cell::CellReport;
-use super::host;
+use super::servers::CellReport;
 use crate::client::{NodeClient, RequestError};
 
 /// Path of the cell's list of servers. With `stale`, a server answers from its own view, also without a leader.
@@ -18,6 +18,8 @@ const SERVERS: &str = "v1/operator/raft/configuration?stale";
 const SETTLING_CHECKS: usize = 10;
 /// Pause between those requests.
 const SETTLING_INTERVAL: Duration = Duration::from_millis(200);
+/// Timeout for connecting to a seed.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Data collected from a node or from a cell's server.
 #[derive(Debug)]
@@ -98,37 +100,35 @@ impl Report {
         self.view = client.members()?;
         self.changes = client.past_changes()?;
         let status = client.status()?;
-        (self.now_ms, self.file_errors, self.mtu) =
-            (status.now_ms, status.file_errors, host::mtu());
+        (self.now_ms, self.file_errors, self.mtu) = (status.now_ms, status.file_errors, mtu());
         // From another host than the node's, a seed may look different.
         let is_here =
             client.addr.host == "localhost" || client.addr.socket_addr().is_some_and(is_loopback);
         let seed = self.last_failed_seed().filter(|_| is_here && self.view.live == 1);
-        self.is_seed_port_closed = seed.is_some_and(|seed| host::is_port_closed(&seed.member));
+        self.is_seed_port_closed = seed.is_some_and(|seed| is_port_closed(&seed.member));
         Ok(())
     }
 
     fn collect_cell(&mut self, client: &NodeClient) {
-        for check in 0..=SETTLING_CHECKS {
-            match client.status_and_text(SERVERS) {
-                Ok((200, text)) => self.cell = CellReport::parse(&text),
-                // The token may be meant for the nodes alone, which says nothing about the cell's health.
-                Ok((401 | 403, why)) => {
-                    return self
-                        .notes
-                        .push(format!("the cell was not examined: {}", why.trim_end()));
-                }
-                // A node of an early version does not forward the request.
-                Ok((404, _)) => return,
-                Ok((_, why)) if why.starts_with("the cluster has no cell") => return,
-                Ok((_, why)) => return self.cell_error = Some(why.trim_end().to_owned()),
-                Err(_) => return self.cell_error = Some("no response in time".to_owned()),
-            }
-            if check == SETTLING_CHECKS || !self.cell.as_ref().is_some_and(CellReport::is_settling)
-            {
-                return;
+        let mut response = client.status_and_text(SERVERS);
+        for _ in 0..SETTLING_CHECKS {
+            let Ok((200, text)) = &response else { break };
+            if !CellReport::parse(text).is_some_and(|cell| cell.is_settling()) {
+                break;
             }
             std::thread::sleep(SETTLING_INTERVAL);
+            response = client.status_and_text(SERVERS);
+        }
+        match response {
+            Ok((200, text)) => self.cell = CellReport::parse(&text),
+            // The token may be meant for the nodes alone, which says nothing about the cell's health.
+            Ok((401 | 403, why)) => {
+                self.notes.push(format!("the cell was not examined: {}", why.trim_end()));
+            }
+            // A node of an early version does not forward the request, and responds with 404.
+            Ok((status, why)) if status == 404 || why.starts_with("the cluster has no cell") => {}
+            Ok((_, why)) => self.cell_error = Some(why.trim_end().to_owned()),
+            Err(_) => self.cell_error = Some("no response in time".to_owned()),
         }
     }
 
@@ -162,4 +162,21 @@ pub(super) fn parse_metrics(text: &str) -> BTreeMap<String, u64> {
 
 pub(super) const fn is_loopback(addr: SocketAddr) -> bool {
     addr.ip().to_canonical().is_loopback()
+}
+
+/// Whether a host refuses a connection at once. Firewalls mostly drop the packets instead.
+pub(super) fn is_port_closed(addr: &str) -> bool {
+    let connect = |addr| TcpStream::connect_timeout(&addr, CONNECT_TIMEOUT).err();
+    let error = addr.parse().ok().and_then(connect);
+    error.is_some_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+/// Smallest MTU of the network interfaces that are up. `None` on systems without `/sys/class/net`.
+fn mtu() -> Option<u64> {
+    let read = |path: std::path::PathBuf| std::fs::read_to_string(path).ok();
+    let networks = std::fs::read_dir("/sys/class/net").ok()?.flatten().map(|entry| entry.path());
+    let is_up = |path: &std::path::PathBuf| {
+        read(path.join("operstate")).is_some_and(|state| state.trim() == "up")
+    };
+    networks.filter(is_up).filter_map(|path| read(path.join("mtu"))?.trim().parse().ok()).min()
 }

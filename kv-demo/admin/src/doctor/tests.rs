@@ -8,10 +8,9 @@ use kv_config::member_role::{CELL, DAMAGE, SERVED_CELL};
 use kv_config::port_diagnosis::why_not_joined;
 use rumormill::{Reach, StreamError, StreamFailure};
 
-use super::cell::CellReport;
 use super::gossip::SAME_FAULT_MS;
-use super::host::is_port_closed;
-use super::report::parse_metrics;
+use super::report::{is_port_closed, parse_metrics};
+use super::servers::CellReport;
 use super::*;
 
 fn change(at_ms: u64, what: ChangeKind, member: &str, cause: &str) -> Change {
