@@ -19,7 +19,18 @@ pub(super) const GROUPS: [(&str, &[&str]); 4] = [
     ("Query", &["kv", "members", "services", "leader", "rtt", "watch", "top", "doctor"]),
     (
         "Operate",
-        &["service", "join", "leave", "forget", "keys", "keygen", "token", "import", "completion"],
+        &[
+            "service",
+            "backup",
+            "join",
+            "leave",
+            "forget",
+            "keys",
+            "keygen",
+            "token",
+            "import",
+            "completion",
+        ],
     ),
     ("Measure", &["compare", "play", "experiment", "report", "topology", "agent"]),
 ];

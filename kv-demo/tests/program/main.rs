@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
 mod access;
+mod backups;
 mod bad_input;
 mod cells;
 mod chat;
@@ -12,6 +13,7 @@ mod common;
 mod comparisons;
 mod configuration;
 mod disk_full;
+mod doctor;
 mod edges;
 mod exchange;
 mod experiment_options;
@@ -27,6 +29,7 @@ mod leaders;
 mod lifecycle;
 #[cfg(unix)]
 mod locks;
+mod metrics_reference;
 mod nodes;
 mod operate;
 mod pages;
