@@ -1,6 +1,6 @@
 #!/usr/bin/env python3
 """Whether the files beside this one fit the program: their flags and variables are known to it, and nodes and cells
-have the figures that dashboard and alerts ask for. Needs PyYAML, promtool, systemd-analyze and network namespaces.
+have the figures that dashboard and alerts ask for. Needs PyYAML, promtool, systemd-analyze, setpriv and namespaces.
 
 usage: check.py PATH-TO-KV-DEMO FILE-WITH-WHAT-/metrics-ANSWERS
 """
@@ -60,6 +60,32 @@ def check(name, command, arguments, variables):
     print(f"{name}: its flags and variables are right")
 
 
+def check_dns_port(unit: Path) -> None:
+    """Checks that a node can bind port 53 with the privileges that systemd gives it, in a network namespace of its own."""
+    settings = dict(re.findall(r"^(\w+)=(.*)$", unit.read_text(), re.M))
+
+    def capabilities(setting: str) -> str:
+        return ",".join(["-all", *(f"+{name.removeprefix('CAP_').lower()}" for name in settings.get(setting, "").split())])
+
+    command = ["unshare", "--map-root-user", "--net", "sh", "-c", 'ip link set lo up && exec "$@"', "sh"]
+    if settings.get("PrivateUsers", "no") != "no":
+        command += ["unshare", "--map-root-user"]
+    # With `noroot`, user 0 gets no capabilities for being root, just like the unit's dynamic user.
+    command += ["setpriv", "--no-new-privs", "--securebits=+noroot", f"--bounding-set={capabilities('CapabilityBoundingSet')}"]
+    command += [f"--{flag}={capabilities('AmbientCapabilities')}" for flag in ("inh-caps", "ambient-caps")]
+    command += [str(program), "node", "--bind", "127.0.0.1:7946"]
+    environment = {**os.environ, "KV_DEMO_DNS": "127.0.0.1:53"}
+    with subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True) as node:
+        log = ""
+        for line in node.stdout or []:
+            log += line
+            if line.startswith("DNS on 127.0.0.1:53"):
+                node.kill()
+                print(f"{unit.name}: its node can serve port 53")
+                return
+    sys.exit(f"{unit.name}: its node cannot serve port 53:\n{log}")
+
+
 # ── What starts nodes and cells ──────────────────────────────────────────────────────────────────
 # The platforms fill in paths, names and addresses.
 
@@ -70,6 +96,8 @@ for file in sorted(here.glob("*.service")):
     filled = {name: value.replace("%S", work.name) for name, value in variables.items()}
     arguments = [word.replace("${CREDENTIALS_DIRECTORY}", work.name) for word in arguments]
     check(file.name, command, arguments, filled)
+    if command == "node":
+        check_dns_port(file)
     # systemd 249 leaves out a line with a specifier that it does not know, such as %d, and only logs that.
     if strange := set(re.findall(r"^[^#\n]*?(%[^S])", unit, re.M)):
         sys.exit(f"{file.name}: systemd 249 may not know {', '.join(strange)}")

@@ -352,7 +352,7 @@ def keys(m):
     start_seed(m, "--label production")
     m.type("how-to/encryption.md#name-the-cluster", replace=BESIDE_SEED)
     m.run("kv-demo members", "seed +.*alive")
-    m.type("how-to/deploying.md#deploying")
+    m.type("how-to/deploying.md#create-the-secrets")
 
 
 @walk
@@ -384,7 +384,7 @@ def chat(m):
 
 @walk
 def services(m):
-    node, *questions = section("how-to/services.md#ask-by-dns")
+    node, *questions = section("how-to/services.md#query-by-dns")
     m.type([node])
     Path("health").write_text("well")
     m.start("python3 -u -m http.server --bind 127.0.0.1 8080")

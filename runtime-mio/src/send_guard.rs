@@ -81,6 +81,26 @@ impl SendSocket for SockRef<'_> {
     }
 }
 
+/// A socket whose owner makes the system call that sends a datagram.
+struct CustomSocket<'a> {
+    socket: SockRef<'a>,
+    send: &'a dyn Fn(&[u8]) -> io::Result<usize>,
+}
+
+impl SendSocket for CustomSocket<'_> {
+    fn send(&self, bytes: &[u8], _: SocketAddr) -> io::Result<usize> {
+        (self.send)(bytes)
+    }
+
+    fn buffer_size(&self) -> io::Result<usize> {
+        self.socket.buffer_size()
+    }
+
+    fn set_buffer_size(&self, size: usize) -> io::Result<()> {
+        self.socket.set_buffer_size(size)
+    }
+}
+
 /// Decides for each datagram of one socket whether it is sent, retained or shed.
 #[derive(Debug, Default)]
 pub struct SendGuard {
@@ -111,6 +131,18 @@ impl SendGuard {
         bytes: &[u8],
     ) -> SendOutcome {
         self.send_through(&socket.into(), now, to, bytes)
+    }
+
+    /// Like [`send`](Self::send), but `send` makes the system call, for example to choose the source address.
+    pub fn send_with<'a>(
+        &mut self,
+        socket: impl Into<SockRef<'a>>,
+        now: Instant,
+        to: SocketAddr,
+        bytes: &[u8],
+        send: &'a dyn Fn(&[u8]) -> io::Result<usize>,
+    ) -> SendOutcome {
+        self.send_through(&CustomSocket { socket: socket.into(), send }, now, to, bytes)
     }
 
     pub(crate) fn send_through(

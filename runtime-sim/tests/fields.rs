@@ -31,7 +31,10 @@ fn everything_holds_and_the_table_of_the_page_is_what_the_command_prints() {
         let compared = if crate::is_whole() { expected.len() } else { 2 };
         let shown = row(page, name).map(|row| [row[1], row[4], row[5], row[6]]);
         let is_there = shown.is_some_and(|shown| shown[..compared] == expected[..compared]);
-        assert!(is_there, "docs/validation.md#field-failures needs a row for `{name}` with {expected:?}");
+        assert!(
+            is_there,
+            "docs/validation.md#field-failures needs a row for `{name}` with {expected:?}"
+        );
     }
     let command = format!("fields --seed {} --seeds {}", SEEDS.start, SEEDS.end - SEEDS.start);
     assert!(page.contains(&command), "and say `{command}`");

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use rumormill_lock::blocking::Client;
 use rumormill_lock::{ClientError, Tls};
 
-use crate::common::{Cell, Dir, Node, binary, free_ports, wait_for};
+use crate::common::{Cell, Dir, Node, TIMEOUT, binary, free_ports, wait_for};
 
 const TOKEN: &str = "s3cret";
 
@@ -284,6 +284,38 @@ fn a_host_name_needs_no_token_over_tls_but_a_client_cannot_claim_tls() {
     let mut stream = connect(plain.http);
     stream.write_all(request.as_bytes()).unwrap();
     assert_contains(&read_to_string(stream).unwrap(), "HTTP/1.1 403");
+}
+
+#[test]
+fn a_client_may_half_close_with_or_without_close_notify() {
+    use std::io::{Read as _, Write as _, read_to_string};
+
+    let pki = Pki::new("https-half-close");
+    let node = pki.node("n1", "");
+    let send = |line: &str, notifies: bool| {
+        let socket = TcpStream::connect(node.http).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let mut stream = pki.tls().connect_blocking("127.0.0.1", socket).unwrap();
+        let headers = format!("host: localhost\r\nauthorization: Bearer {TOKEN}");
+        write!(stream, "{line} HTTP/1.1\r\n{headers}\r\n\r\n").unwrap();
+        if notifies {
+            stream.conn.send_close_notify();
+        }
+        stream.flush().unwrap();
+        stream.sock.shutdown(std::net::Shutdown::Write).unwrap();
+        stream
+    };
+    let mut watches = [true, false].map(|notifies| send("GET /kv/k?wait_ms=30000", notifies));
+    // The server probes a request that waits by sending the first byte of the response.
+    for watch in &mut watches {
+        watch.read_exact(&mut [0]).unwrap();
+    }
+    for notifies in [true, false] {
+        assert_contains(&read_to_string(send("PUT /kv/k", notifies)).unwrap(), "HTTP/1.1 200");
+    }
+    for watch in watches {
+        assert!(read_to_string(watch).unwrap().starts_with("TTP/1.1 200"));
+    }
 }
 
 #[test]

@@ -19,6 +19,7 @@ mod graphs;
 #[cfg(target_os = "linux")]
 mod hosts;
 mod http_ports;
+mod http_standards;
 mod https;
 mod imports;
 mod leaders;

@@ -167,3 +167,29 @@ fn the_sentinel_port_presents_itself_as_one_and_its_clients_are_listed() {
     wait_for("it is listed", || served.say("client list").contains(blocked).then_some(()));
     assert!(served.say("client info").contains(" idle=0 flags=N db=0 "));
 }
+
+#[test]
+fn a_client_that_half_closes_gets_what_a_blocking_command_has_popped() {
+    let mut served = Served::start("half-close", &[]);
+    let addr = served.client.0.get_ref().peer_addr().unwrap();
+    let pop = || {
+        let mut client = Client::new(addr);
+        client.send("BLPOP jobs 0\r\n");
+        client.0.get_ref().shutdown(std::net::Shutdown::Write).unwrap();
+        std::io::read_to_string(client.0).unwrap()
+    };
+    // The end of input cancels the command, which may or may not have popped the element by then.
+    for _ in 0..50 {
+        assert_eq!(served.client.say("RPUSH jobs a"), ":1");
+        let expected = match &*pop() {
+            "*2\r\n$4\r\njobs\r\n$1\r\na\r\n" => ":0",
+            "*-1\r\n" => ":1",
+            other => panic!("{other:?}"),
+        };
+        assert_eq!(served.client.say("DEL jobs"), expected, "no element is lost");
+    }
+    // The client may as well have gone, so it does not wait, and no later element is popped for it.
+    assert_eq!(pop(), "*-1\r\n");
+    assert_eq!(served.client.say("RPUSH jobs a"), ":1");
+    assert_eq!(served.client.say("LLEN jobs"), ":1");
+}

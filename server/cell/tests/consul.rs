@@ -200,7 +200,7 @@ fn refusals(one: &Server) {
         ("PUT", "kv/k?wait-in-line=5s", 400, "acquire"),
         ("PUT", "kv/k?dc=dc2", 400, "dc1"),
         ("POST", "kv/k", 405, "PUT"),
-        ("POST", "session/create", 404, "PUT"),
+        ("POST", "session/create", 405, "PUT"),
         ("PUT", &format!("session/renew/{gone}"), 404, "not found"),
         ("PUT", "txn", 400, "Failed to parse body"),
         ("GET", "query", 404, "not a route"),

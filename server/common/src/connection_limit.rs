@@ -191,6 +191,16 @@ impl ConnectionSlot {
         ActiveRequest(Arc::clone(self))
     }
 
+    /// Returns whether a request waits for its response.
+    pub(crate) fn is_active(&self) -> bool {
+        self.is_active.load(Ordering::Relaxed)
+    }
+
+    /// Lets a new client evict the connection like an idle one, although its request has no response yet.
+    pub(crate) fn allow_eviction(&self) {
+        self.set_idle(true);
+    }
+
     fn set_idle(&self, is_idle: bool) {
         let mut state = self.limiter.lock();
         let now = state.tick();
@@ -204,7 +214,7 @@ impl ConnectionSlot {
     /// complete head. After that, the refusal is sent as the response instead.
     pub(crate) fn add_received(&self, len: usize) -> bool {
         self.request_len.fetch_add(len, Ordering::Relaxed);
-        self.update_memory() || self.is_active.load(Ordering::Relaxed)
+        self.update_memory() || self.is_active()
     }
 
     /// Replaces the request by a response of this length in the accounts. Returns `false` if there is no memory.

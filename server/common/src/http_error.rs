@@ -43,6 +43,20 @@ impl IntoResponse for HttpError {
     }
 }
 
+/// Returns the response 405 for a path whose routes have these `methods`, or `None` if the path has no route. `GET`
+/// implies `HEAD`.
+pub fn method_not_allowed(methods: &mut dyn Iterator<Item = &str>) -> Option<Response> {
+    let mut allowed = String::new();
+    for method in methods {
+        let separator = if allowed.is_empty() { "" } else { ", " };
+        allowed.extend([separator, method, if method == "GET" { ", HEAD" } else { "" }]);
+    }
+    let allow = HeaderValue::from_str(&allowed).ok().filter(|allow| !allow.is_empty())?;
+    let why = format!("this path needs another method: it allows {allowed}");
+    let error = HttpError::new(StatusCode::METHOD_NOT_ALLOWED, why);
+    Some(([(header::ALLOW, allow)], error).into_response())
+}
+
 impl From<QueryError> for HttpError {
     fn from(error: QueryError) -> Self {
         Self::bad_request(error.to_string())

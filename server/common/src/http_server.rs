@@ -2,10 +2,16 @@
 //! once.
 //!
 //! Connection limits and timeouts bound the resources of silent, slow or many clients.
+//!
+//! Routes receive a `HEAD` request as a `GET` request, and the server leaves out the body of the response. So `HEAD` has
+//! the access rules and the headers of `GET` on every route. A route that changes something on `GET` must check
+//! [`client_method`].
 
+mod half_close;
 mod handshake;
 pub mod key_routes;
 
+use core::any::Any;
 use core::convert::Infallible;
 use core::pin::{Pin, pin};
 use core::time::Duration;
@@ -16,6 +22,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use axum::Router;
 use axum::body::{Body, HttpBody as _};
 use axum::extract::ConnectInfo;
+use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use axum::response::IntoResponse as _;
 use axum::serve::{Listener, ListenerExt as _};
@@ -30,6 +37,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::yield_now;
 use tokio::time::timeout;
 
+use self::half_close::WatchedStream;
 use self::handshake::Security;
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
 use crate::guard::OVER_TLS;
@@ -58,9 +66,9 @@ const CERTIFICATE_REQUIRED: &str = "this server requires a client certificate: n
 type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A connection of any type.
-trait AnyStream: AsyncRead + AsyncWrite + Send + Unpin {}
+trait AnyStream: Any + AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> AnyStream for S {}
+impl<S: Any + AsyncRead + AsyncWrite + Send + Unpin> AnyStream for S {}
 
 /// A listener of any type.
 trait AnyListener: Send {
@@ -74,6 +82,16 @@ impl<L: Listener<Addr = SocketAddr>> AnyListener for L {
             (Box::new(stream) as Box<dyn AnyStream>, from)
         })
     }
+}
+
+/// Marks a `GET` request that the client has sent as `HEAD`.
+#[derive(Clone, Copy, Debug)]
+struct HeadRequest;
+
+/// Returns the method that the client has sent. It differs from the request's method only for `HEAD`.
+#[must_use]
+pub fn client_method(head: &Parts) -> Method {
+    if head.extensions.get::<HeadRequest>().is_some() { Method::HEAD } else { head.method.clone() }
 }
 
 /// Converts a bound listener for [`serve`]. Must be called in the runtime of the server.
@@ -195,6 +213,11 @@ async fn serve_requests(
         let (active, is_head) = (slot.begin_request(), request.method() == Method::HEAD);
         let (mut request, error) = MeasuredBody::of(request, slot);
         request.extensions_mut().insert(ConnectInfo(from));
+        if is_head {
+            // The HTTP library remembers the original method, and drops the body of the response.
+            *request.method_mut() = Method::GET;
+            request.extensions_mut().insert(HeadRequest);
+        }
         match security {
             Security::Plain => request.headers_mut().remove(OVER_TLS),
             _ => request.headers_mut().insert(OVER_TLS, HeaderValue::from_static("1")),
@@ -222,14 +245,24 @@ async fn serve_requests(
     let mut builder = http1::Builder::new();
     builder.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT);
     builder.max_header_size(HEAD_LEN_MAX).max_buf_size(HEAD_LEN_MAX);
-    let stream = MeasuredStream::new(stream, Arc::clone(slot));
+    // Otherwise the HTTP library would cancel a request as soon as the client's input ends.
+    builder.half_close(true);
+    let watched = WatchedStream::new(stream);
+    let stream = MeasuredStream::new(&watched, Arc::clone(slot));
     let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), response));
+    let serve = async {
+        tokio::select! {
+            // An error here means that the client has disconnected, or that its request was malformed.
+            _ = connection.as_mut() => return,
+            _ = shutdown.changed() => connection.as_mut().graceful_shutdown(),
+        }
+        let _ = connection.await;
+    };
     tokio::select! {
-        // An error here means that the client has disconnected, or that its request was malformed.
-        _ = connection.as_mut() => return,
-        _ = shutdown.changed() => connection.as_mut().graceful_shutdown(),
+        biased;
+        () = serve => {}
+        () = watched.client_gone(slot) => {}
     }
-    let _ = connection.await;
 }
 
 /// Responds to the first request with an error, and closes the connection.
@@ -246,7 +279,7 @@ async fn refuse(mut stream: Box<dyn AnyStream>, status: StatusCode, text: &'stat
     });
     let respond = async {
         let mut builder = http1::Builder::new();
-        builder.keep_alive(false);
+        builder.keep_alive(false).half_close(true);
         let _ = builder.serve_connection(TokioIo::new(&mut stream), response).await;
         // Only a few clients are refused at a time, so the connection lingers only if more input is due.
         if has_body.load(Ordering::Relaxed) {

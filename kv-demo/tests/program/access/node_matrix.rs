@@ -166,6 +166,11 @@ fn every_route_of_a_node_admits_exactly_the_expected_tokens() {
             if status != expectation.status_for(client) {
                 mistakes.push(format!("{line} by {client}: {response}"));
             }
+            if let Some(head) = line.strip_prefix("GET ").map(|path| format!("HEAD {path}"))
+                && request(node.http, token, &head, "").0 != status
+            {
+                mistakes.push(format!("{head} by {client} differs from GET"));
+            }
         }
     }
     assert!(mistakes.is_empty(), "{mistakes:#?}");

@@ -14,7 +14,7 @@ use percent_encoding::percent_decode_str;
 use rumormill_host::access::{Caller, Need};
 use rumormill_host::consul::no_path;
 use rumormill_host::guard::{client_addr, on_wrong_password};
-use rumormill_host::http_error::HttpError;
+use rumormill_host::http_error::{HttpError, method_not_allowed};
 use rumormill_host::query::QueryParams;
 use tokio::time::sleep;
 
@@ -93,7 +93,10 @@ impl ApiState {
         {
             return self.forward(&other, &client, head, body).await;
         }
-        let (route, argument) = found.ok_or_else(|| explain_unknown(&head))?;
+        let Some((route, argument)) = found else {
+            let wrong_method = method_not_allowed(&mut Route::methods_at(head.uri.path()));
+            return wrong_method.ok_or_else(|| explain_unknown(&head));
+        };
         let argument = decode_path(argument)?;
         route.rule.check(&client, &argument)?;
         let request = ApiRequest { api: self, client: &client, head: &head, argument, body };

@@ -123,6 +123,14 @@ impl Route {
         ROUTES.iter().find_map(|route| Some((route, route.match_request(method, path)?)))
     }
 
+    /// Returns the methods of the routes that have this path.
+    pub(super) fn methods_at(path: &str) -> impl Iterator<Item = &'static str> {
+        ROUTES.iter().filter_map(move |route| {
+            let (method, _) = route.pattern.split_once(' ')?;
+            route.match_request(method, path).map(|_| method)
+        })
+    }
+
     /// Returns the route's argument if a request is for this route.
     fn match_request<'a>(&self, method: &str, path: &'a str) -> Option<&'a str> {
         let own_path = self.operation().strip_prefix(method)?.strip_prefix(' ')?;
@@ -150,10 +158,6 @@ impl Route {
 pub(super) fn explain_unknown(head: &Parts) -> HttpError {
     let mut segments = head.uri.path().strip_prefix("/v1/").unwrap_or_default().split('/');
     let why = match [(); 2].map(|()| segments.next().unwrap_or_default()) {
-        ["kv", _] => {
-            let why = "a key takes GET, PUT and DELETE";
-            return HttpError::new(StatusCode::METHOD_NOT_ALLOWED, why);
-        }
         ["snapshot", _] => {
             "a cell does not serve snapshots: `kv-demo cell backup FILE` saves all keys"
         }

@@ -1,13 +1,17 @@
 //! Blocking commands, such as `BLPOP`. The connection's I/O continues meanwhile; further commands are buffered.
 
+use core::pin::pin;
+
 use bytes::Bytes;
 use rumormill_redis::data::resolve_last_ids;
 use rumormill_redis::reply::{Fault, Reply};
 use rumormill_redis::words::{number, option};
+use tokio::time::timeout;
 
 use super::client::Client;
 use super::errors::{read_error, reply_lost, write_error};
 use crate::command::{BatchStep, End};
+use crate::serve::REQUEST_TIMEOUT;
 
 impl Client<'_> {
     pub(super) async fn run_blocking(&mut self, is_read_only: bool, words: &[Bytes]) {
@@ -30,12 +34,27 @@ impl Client<'_> {
         let (handle, id) = (&self.shared.handle, self.session.client);
         self.session.is_blocked = true;
         self.record_activity();
-        let Some(result) = self.wait_for(handle.run_blocking(id, batch)).await else {
-            // The client is gone, so no element may be popped for it. If this server has stopped, the leader notices by
-            // itself.
-            let _ = handle.unblock(id, End::Timeout).await;
-            self.session.is_over = true;
-            return;
+        let mut command = pin!(handle.run_blocking(id, batch));
+        let result = if let Some(result) = self.wait_for(&mut command).await {
+            result
+        } else {
+            // A blocked session is also aborted by the mere end of its input, so this tells whether it may still read.
+            let was_aborted = self.session.is_aborted();
+            (self.session.is_blocked, self.session.is_over) = (false, true);
+            let may_read = was_aborted && !self.session.is_aborted();
+            // The client may be gone, so no later element may be popped for it. If this server has stopped, the leader
+            // notices by itself. But a client that has only half-closed must receive an element that is already popped.
+            tokio::select! {
+                biased;
+                result = &mut command, if may_read => result,
+                _ = handle.unblock(id, End::Timeout) => {
+                    if !may_read {
+                        return;
+                    }
+                    let Ok(result) = timeout(REQUEST_TIMEOUT, command).await else { return };
+                    result
+                }
+            }
         };
         (self.session.is_blocked, self.connection.in_flight_len) = (false, 0);
         match result.map_err(write_error).and_then(|reply| reply.open().ok_or_else(reply_lost)) {

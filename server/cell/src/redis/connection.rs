@@ -92,6 +92,8 @@ impl<'a> Connection<'a> {
                     session.receive(&self.buffer[..len]);
                     self.update_memory(session);
                 }
+                // Many TLS clients half-close without `close_notify`, and still expect their replies.
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => session.receive(&[]),
                 Err(_) => return false,
             },
             message = self.messages.recv(!has_output) => match message {

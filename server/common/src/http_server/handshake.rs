@@ -1,12 +1,16 @@
 //! The beginning of a connection to a port with TLS. It runs in the connection's own task and holds the connection's
 //! slot, so a slow client delays nobody and counts against the limit of connections.
 
+use core::any::Any;
+use core::pin::Pin;
+use core::task::{Context, Poll};
 use core::time::Duration;
 
 use axum::http::StatusCode;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::io::{AsyncBufReadExt as _, AsyncWrite as _, BufReader};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
 
 use super::{AnyStream, refuse};
 use crate::socket::close_lingering;
@@ -64,4 +68,17 @@ async fn accept_tls(
             None
         }
     }
+}
+
+/// Returns whether the client has reset a connection that [`accept`] has returned.
+///
+/// After the end of input, only a write reports a reset. An empty write sends nothing, but it must go to the socket
+/// itself, because TLS would not pass it on.
+pub(super) fn is_reset(stream: &mut Box<dyn AnyStream>, context: &mut Context<'_>) -> bool {
+    let any: &mut dyn Any = &mut **stream;
+    let written = match any.downcast_mut::<TlsStream<Box<dyn AnyStream>>>() {
+        Some(tls) => Pin::new(tls.get_mut().0).poll_write(context, &[]),
+        None => Pin::new(stream).poll_write(context, &[]),
+    };
+    matches!(written, Poll::Ready(Err(_)))
 }

@@ -12,7 +12,8 @@ use kv_catalog::{Check, Health, Record, Service};
 use rumormill_mio::{Handle, HandleError};
 use tokio::sync::oneshot;
 
-use super::registration::MAINTENANCE;
+use super::definition::Definition;
+use super::registration::{MAINTENANCE, Registration};
 use crate::node::Command;
 
 fn record_of(service: Service) -> Record {
@@ -36,6 +37,17 @@ pub(super) fn check_limits(service: &Service) -> Result<(), String> {
     let len = record_len(&longest);
     record_of(longest).check().map_err(|error| error.to_string())?;
     if len > RECORD_LEN_MAX { Err(RegisterError::TooLong { len }.to_string()) } else { Ok(()) }
+}
+
+/// Checks the limits of a definition with its checks, before the agent registers it.
+pub(super) fn check_definition_limits(definition: &Definition) -> Result<(), String> {
+    let (mut service, mut registration) = (definition.service(), Registration::default());
+    // The registration drops a check if a later check has the same ID.
+    registration.define_by_request(definition.clone(), false);
+    for check in registration.checks() {
+        service.checks.push(check.check(&check.probe()?, &service.name));
+    }
+    check_limits(&service)
 }
 
 /// Cuts the outputs and notes of the checks so that the record fits.

@@ -1,6 +1,7 @@
 //! Content of one file in the folder of `--services`. The folder may be the configuration of a Consul agent: what a node
 //! cannot do is left out and named, and the rest is used.
 
+use super::announce::check_definition_limits;
 use super::check_definition::{CHECK, CheckDefinition};
 use super::definition::{Definition, SERVICE};
 use super::document::{Item, ItemData};
@@ -75,7 +76,10 @@ impl DefinitionFile {
                     "two services have the ID {id:?}: give each its own `id`"
                 )));
             }
-            Ok(service) => self.services.push(service),
+            Ok(service) => {
+                check_definition_limits(&service).map_err(|reason| item.error(reason))?;
+                self.services.push(service);
+            }
             Err(DefinitionError::Invalid(reason)) => return Err(reason),
             Err(DefinitionError::Unsupported(reason)) => {
                 let name = ObjectFields::of(item, SERVICE)?.text("name")?;

@@ -10,6 +10,7 @@ use kv_catalog::record::NODE_CHECKS_ID;
 use kv_config::text_file;
 use thiserror::Error;
 
+use super::announce::check_definition_limits;
 use super::definition::Definition;
 use super::definition_file::{DefinitionFile, SeparateCheck};
 use super::document::{Format, Item, ItemData};
@@ -154,6 +155,10 @@ impl DefinitionFolder {
         let read = folder.files.keys().map(|file| Ok((file.clone(), folder.read(file)?)));
         folder.contents = read.collect::<Result<_, FileError>>()?;
         folder.merge(&BTreeSet::new());
+        // Separate checks may take a service beyond a limit that it keeps in its own file.
+        for (file, service) in folder.merged.services.values() {
+            check_definition_limits(service).map_err(|reason| FileError::new(file, reason))?;
+        }
         Ok(folder)
     }
 
@@ -400,6 +405,36 @@ mod tests {
         assert!(folder.errors()[0].contains("line 3: unknown field `prot`"));
         fs::write(&file, text.replace("8080", "9090")).unwrap();
         assert_eq!((settle(&mut folder), folder.errors().len()), (vec![Some(9090)], 0));
+    }
+
+    #[test]
+    fn a_service_beyond_a_limit_makes_its_file_invalid() {
+        use serde_json::json;
+
+        let files = TempFolder::new("limits");
+        let file = files.0.join("web.json");
+        let open_error = || DefinitionFolder::open(&files.0, false).unwrap_err().to_string();
+        let tags: Vec<_> = (0..65).map(|it| it.to_string()).collect();
+        let meta: BTreeMap<_, _> = (0..40).map(|it| (it.to_string(), "x".repeat(500))).collect();
+        let check = |it| json!({"name": format!("c{it}"), "service_id": "web", "ttl": "1m"});
+        for service in [
+            json!({"id": "new", "name": "web", "tags": tags}),
+            json!({"name": "we\nb"}),
+            json!({"name": "web", "meta": meta}),
+            json!({"name": "web", "checks": vec![json!({"ttl": "1m"}); 33]}),
+        ] {
+            files.write_web("web.json", 1);
+            let mut folder = DefinitionFolder::open(&files.0, false).unwrap();
+            assert_eq!(changes(&mut folder), [Some(1)]);
+            fs::write(&file, json!({ "service": service }).to_string()).unwrap();
+            assert_eq!(settle(&mut folder), [], "the last valid definition stays");
+            assert!(folder.errors()[0].contains("web.json: line 1: "), "{:?}", folder.errors());
+            assert!(open_error().contains("web.json: line 1: "), "{}", open_error());
+        }
+        files.write_web("web.json", 1);
+        let checks: Vec<_> = (0..33).map(check).collect();
+        fs::write(files.0.join("checks.json"), json!({ "checks": checks }).to_string()).unwrap();
+        assert!(open_error().contains("web.json: "), "{}", open_error());
     }
 
     #[test]

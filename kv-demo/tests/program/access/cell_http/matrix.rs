@@ -115,6 +115,11 @@ fn every_route_and_every_verb_admits_exactly_the_expected_tokens() {
             if got != if is_allowed { status } else { 403 } {
                 mistakes.push(format!("{token:?}: {line}: {response}"));
             }
+            if let Some(head) = line.strip_prefix("GET ").map(|path| format!("HEAD {path}"))
+                && request(cell.cell.http, token, &head, "").0 != got
+            {
+                mistakes.push(format!("{token:?}: {head} differs from GET"));
+            }
         }
     }
     let session = cell.session("writer", &[]);

@@ -4,6 +4,7 @@
 //! | module | its task |
 //! |---|---|
 //! | `server` | receives queries and sends the answers |
+//! | `udp` | the UDP socket, which answers from the address that a query was sent to |
 //! | `resolver` | finds the answers |
 //! | `forward` | forwards queries about other domains |
 //! | `near` | estimates round trips from the client's node |
@@ -14,6 +15,7 @@ mod forward;
 mod near;
 mod resolver;
 mod server;
+mod udp;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -106,6 +108,7 @@ fn bind_udp_and_tcp(addr: SocketAddr) -> io::Result<(UdpSocket, TcpListener)> {
             Ok(udp) => {
                 tcp.set_nonblocking(true)?;
                 udp.set_nonblocking(true)?;
+                udp::report_destinations(&udp)?;
                 return Ok((udp, tcp));
             }
             Err(error) if addr.port() != 0 || attempts == BIND_ATTEMPTS => return Err(error),

@@ -1,18 +1,17 @@
 //! Receives queries by UDP and TCP, and sends the answers.
 
 use std::io;
-use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use kv_catalog::dns::{Answer, Transport};
 use kv_config::resolve::exchange;
-use rumormill_mio::{Clock, RETRY_AFTER, SendGuard, SendOutcome};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
 use super::resolver::DnsResolver;
+use super::udp::DnsSocket;
 
 /// Maximum length of a query by UDP, in bytes.
 const QUERY_LEN_MAX: usize = 4_096;
@@ -39,39 +38,15 @@ pub(super) async fn serve(
     }
 }
 
-/// The UDP socket, with a guard that keeps answers for vanished clients from blocking those for all others.
-struct DnsSocket {
-    udp: UdpSocket,
-    guard: Mutex<SendGuard>,
-    clock: Clock,
-}
-
-impl DnsSocket {
-    fn new(udp: UdpSocket) -> Self {
-        Self { udp, guard: Mutex::default(), clock: Clock::start() }
-    }
-
-    /// Sends an answer. If the answer is lost, the client asks again.
-    async fn send(&self, answer: &[u8], client: SocketAddr) {
-        let try_send = || {
-            let mut guard = self.guard.lock().unwrap_or_else(PoisonError::into_inner);
-            guard.send(&self.udp, self.clock.now(), client, answer)
-        };
-        while try_send() == SendOutcome::Retained {
-            sleep(RETRY_AFTER).await;
-        }
-    }
-}
-
 async fn serve_udp(socket: Arc<DnsSocket>, resolver: &Arc<DnsResolver>) {
     let mut buf = [0; QUERY_LEN_MAX];
     loop {
-        let Ok((len, client)) = socket.udp.recv_from(&mut buf).await else {
+        let Ok((len, client)) = socket.receive(&mut buf).await else {
             sleep(ERROR_PAUSE).await;
             continue;
         };
         let message = buf.get(..len).unwrap_or_default();
-        match resolver.answer_from_catalog(message, Transport::Udp, client.ip()) {
+        match resolver.answer_from_catalog(message, Transport::Udp, client.addr.ip()) {
             Answer::Message(answer) => socket.send(&answer, client).await,
             Answer::Ignore => {}
             // Other clients must not wait for another server.

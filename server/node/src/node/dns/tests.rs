@@ -124,6 +124,50 @@ fn queries_about_other_domains_are_forwarded() {
     assert_eq!(query_udp(server, "away.service.consul"), (RCODE::NoError, 1, false));
 }
 
+/// On Linux, all of 127.0.0.0/8 is local, and the system would answer from 127.0.0.1.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_wildcard_address_answers_from_the_address_of_the_query() {
+    let other = DnsConfig { domain: "example.org".parse().unwrap(), ..config(None) };
+    let (other_server, _catalog) = start_server(&other, catalog(1));
+    let has_ipv6 = UdpSocket::bind("[::1]:0").is_ok();
+    for (wildcard, client, destination) in [
+        ("0.0.0.0:0", "127.0.0.1:0", "127.0.0.2"),
+        ("[::]:0", "127.0.0.1:0", "127.0.0.2"),
+        ("[::]:0", "[::1]:0", "::1"),
+    ] {
+        let config = DnsConfig { addr: wildcard.parse().unwrap(), ..config(Some(other_server)) };
+        if config.addr.is_ipv6() && !has_ipv6 {
+            continue;
+        }
+        let (bound, _catalogs) = start_server(&config, catalog(1));
+        let server = SocketAddr::new(destination.parse().unwrap(), bound.port());
+        let socket = UdpSocket::bind(client).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        // The answer to a forwarded query is sent by another task.
+        for name in ["web.service.consul", "web.service.example.org"] {
+            socket.send_to(&query_bytes(name), server).unwrap();
+            let mut buf = [0; 512];
+            let (len, source) = socket.recv_from(&mut buf).unwrap();
+            assert_eq!((source, summary(&buf[..len])), (server, (RCODE::NoError, 1, false)));
+        }
+    }
+}
+
+#[test]
+fn a_tcp_client_that_half_closes_gets_its_answer() {
+    let (server, _catalogs) = start_web(None, 1);
+    let mut stream = TcpStream::connect(server).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let query = query_bytes("web.service.consul");
+    let len = u16::try_from(query.len()).unwrap().to_be_bytes();
+    stream.write_all(&[&len[..], &query].concat()).unwrap();
+    stream.shutdown(std::net::Shutdown::Write).unwrap();
+    let mut answer = Vec::new();
+    stream.read_to_end(&mut answer).unwrap();
+    assert_eq!(summary(&answer[2..]), (RCODE::NoError, 1, false));
+}
+
 #[test]
 fn a_node_does_not_forward_queries_to_itself() {
     let bound = config(None).bind().unwrap().addr();

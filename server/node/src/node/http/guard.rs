@@ -21,10 +21,11 @@ use rumormill_host::guard::{
     is_local, on_wrong_password, request_secret,
 };
 use rumormill_host::http_error::HttpError;
+use rumormill_host::http_server::client_method;
 use tokio::time::timeout;
 
 use super::revocable_body::until_revoked;
-use super::route_table::{Route, Rule, find_route, path_key};
+use super::route_table::{Route, Rule, find_route, path_key, reject_unknown};
 use crate::permit::Permit;
 
 /// Time for which a forwarded change goes on after its token was revoked at this node, so that the cell can reload its
@@ -55,14 +56,11 @@ pub(super) async fn guard(
 ) -> Response {
     let (mut head, body) = request.into_parts();
     let route = find_route(&head.method, head.uri.path());
-    let Some(caller) = admission.identify(&head, route.as_ref().ok().copied()) else {
-        return admission.refuse(&head, route.ok()).await;
+    let Some(caller) = admission.identify(&head, route) else {
+        return admission.refuse(&head, route).await;
     };
-    let route = match route {
-        Ok(route) => route,
-        Err(unknown) => return unknown.into_response(),
-    };
-    let permit = Permit { caller, method: head.method.clone(), route: route.name() };
+    let Some(route) = route else { return reject_unknown(head.uri.path()) };
+    let permit = Permit { caller, method: client_method(&head), route: route.name() };
     if let Err(denied) = route.authorize(&permit, head.uri.path()) {
         return HttpError::from(denied).into_response();
     }
@@ -119,7 +117,8 @@ impl Admission {
     /// Refuses a client that has no valid token.
     async fn refuse(&self, head: &Parts, route: Option<&Route>) -> Response {
         // An unknown path stays out of the audit log, because it may contain a secret.
-        let operation = format!("{} {}", head.method, route.map_or("(unknown route)", Route::name));
+        let name = route.map_or("(unknown route)", Route::name);
+        let operation = format!("{} {name}", client_method(head));
         let key = Some(path_key(head.uri.path())).filter(|key| !key.is_empty());
         self.access.record_refusal(client_addr(head), &operation, key.as_deref());
         let has_secret = request_secret(&head.headers, true).is_some();

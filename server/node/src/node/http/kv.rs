@@ -8,7 +8,7 @@ use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{DefaultBodyLimit, FromRequest, RawQuery, Request, State};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
@@ -17,11 +17,12 @@ use kv_store::{KEY_LEN_MAX, Listing, VALUE_LEN_MAX, WriteError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
 use rumormill_host::access::{Need, Scope};
 use rumormill_mio::Handle;
+use tokio::time::Instant;
 
 use super::guard::{ReadAccess, WriteAccess};
 use super::query::QueryParams;
 use super::route_table::path_key;
-use super::state::{HttpState, read_store, send_command};
+use super::state::{HttpState, read_node, read_store, send_command};
 use crate::node::command::Command;
 use crate::node::watchers::NO_VALUE;
 use crate::node::write::WriteRejection;
@@ -49,7 +50,7 @@ pub(super) fn routes() -> Router<HttpState> {
     let key_routes = get(read).put(write).delete(remove);
     // Percent-encoding may triple the size.
     let form = DefaultBodyLimit::max(3 * (KEY_LEN_MAX + VALUE_LEN_MAX) + "key=&val=".len());
-    let cache = Extension(Arc::<Mutex<ListingCache>>::default());
+    let cache = Extension(Arc::<ListingCache>::default());
     Router::new()
         .route("/add", get(add).post(add).layer(form))
         .route("/del", get(del).post(del))
@@ -110,32 +111,50 @@ async fn remove(
 /// Sorted keys, cached between the pages of a listing.
 #[derive(Debug, Default)]
 struct ListingCache {
-    listing: Listing,
-    /// Number of page requests so far.
-    requests: u64,
+    listing: Mutex<Listing>,
+    /// Time at which the listing is dropped. `None`: no task [maintains](Self::maintain) the cache.
+    expires_at: Mutex<Option<Instant>>,
 }
 
 /// Time for which the cache is kept after the last page request.
 const LISTING_CACHE_TTL: Duration = Duration::from_secs(60);
+/// Interval at which the cache takes in new writes.
+const LISTING_REFRESH_INTERVAL: Duration = Duration::from_millis(50);
 
-fn lock(cache: &Mutex<ListingCache>) -> MutexGuard<'_, ListingCache> {
-    cache.lock().unwrap_or_else(PoisonError::into_inner)
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// Clears the cache unless another page is requested in time.
-async fn expire_cache(cache: Arc<Mutex<ListingCache>>) {
-    let requests = lock(&cache).requests;
-    tokio::time::sleep(LISTING_CACHE_TTL).await;
-    let mut cache = lock(&cache);
-    if cache.requests == requests {
-        cache.listing = Listing::default();
+impl ListingCache {
+    /// Keeps the cache for another [`LISTING_CACHE_TTL`].
+    fn renew(self: &Arc<Self>, handle: &Handle<Command>) {
+        if lock(&self.expires_at).replace(Instant::now() + LISTING_CACHE_TTL).is_none() {
+            tokio::spawn(Arc::clone(self).maintain(handle.clone()));
+        }
+    }
+
+    /// Follows the store's writes in small steps, so that no page holds up the event loop for all writes since the
+    /// previous page. Clears the cache when it expires.
+    async fn maintain(self: Arc<Self>, handle: Handle<Command>) {
+        while lock(&self.expires_at).take_if(|at| *at <= Instant::now()).is_none() {
+            let cache = Arc::clone(&self);
+            let refresh = read_node(&handle, move |snapshot| {
+                if let Some(store_service) = snapshot.loaded_store() {
+                    lock(&cache.listing).refresh(store_service.store());
+                }
+            });
+            // If the node is overloaded, the next refresh or the next page catches up.
+            let _ = refresh.await;
+            tokio::time::sleep(LISTING_REFRESH_INTERVAL).await;
+        }
+        *lock(&self.listing) = Listing::default();
     }
 }
 
 /// Lists the keys that the client may read, percent-encoded as in paths.
 async fn list(
     State(handle): State<Handle<Command>>,
-    Extension(cache): Extension<Arc<Mutex<ListingCache>>>,
+    Extension(cache): Extension<Arc<ListingCache>>,
     ReadAccess(permit): ReadAccess,
     RawQuery(query): RawQuery,
 ) -> Result<Response, HttpError> {
@@ -147,22 +166,21 @@ async fn list(
         limit => limit,
     };
     let limit = usize::try_from(limit).unwrap_or(usize::MAX);
-    let (prefixes, shared_cache) = (permit.readable_prefixes(&prefix)?, Arc::clone(&cache));
+    let prefixes = permit.readable_prefixes(&prefix)?;
+    cache.renew(&handle);
     let keys = read_store(&handle, move |store_service| {
-        let mut cache = lock(&shared_cache);
-        cache.requests += 1;
+        let mut listing = lock(&cache.listing);
         let mut keys = Vec::new();
         for prefix in &prefixes {
             let room = limit - keys.len();
             if room == 0 {
                 break;
             }
-            keys.extend(cache.listing.page(store_service.store(), prefix, &after, room));
+            keys.extend(listing.page(store_service.store(), prefix, &after, room));
         }
         keys
     });
     let keys = keys.await?;
-    tokio::spawn(expire_cache(cache));
     let is_full = keys.len() >= limit;
     let encode = |key: &Bytes| percent_encode(key, ESCAPED).to_string();
     let keys: Vec<String> = keys.iter().map(encode).collect();
@@ -249,6 +267,10 @@ async fn write_key(
     key: Bytes,
     value: Option<Bytes>,
 ) -> Result<HeaderMap, HttpError> {
+    // `/add` and `/del` write on `GET`. Link checkers and monitors rely on `HEAD` to change nothing.
+    if permit.method == Method::HEAD {
+        return Ok(HeaderMap::new());
+    }
     permit.record_change(Some(&key));
     let version = send_command(handle, |reply| Command::Write { key, value, reply }).await??;
     Ok(version_header(&version))

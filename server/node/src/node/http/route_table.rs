@@ -3,9 +3,10 @@
 
 use axum::body::Bytes;
 use axum::http::{Method, StatusCode};
+use axum::response::{IntoResponse as _, Response};
 use percent_encoding::percent_decode_str;
 use rumormill_host::access::{Denied, Need, Scope};
-use rumormill_host::http_error::HttpError;
+use rumormill_host::http_error::{HttpError, method_not_allowed};
 
 use super::v1_path;
 use crate::permit::{ALL_SERVICES, Permit, fold_service_name};
@@ -150,21 +151,33 @@ pub(super) fn path_key(path: &str) -> Bytes {
     percent_decode_str(path.strip_prefix("/kv/").unwrap_or_default()).collect()
 }
 
-/// Finds the route of a request. The error has status 404 or 405.
-pub(super) fn find_route(method: &Method, path: &str) -> Result<&'static Route, HttpError> {
-    let method = if method == Method::HEAD { "GET" } else { method.as_str() };
-    let has_method = |route: &&Route| route.method == method || route.method == "*";
-    if path.strip_prefix("/v1/").is_some_and(|rest| !rest.is_empty()) {
-        let segments = v1_path::segments(path);
-        let mut routes = CONSUL_ROUTES.iter().filter(has_method);
-        return routes.find(|route| route.has_segments(&segments)).ok_or_else(v1_path::not_found);
-    }
-    let mut routes = OWN_ROUTES.iter().filter(|route| route.has_path(path)).peekable();
-    let (status, why) = match routes.peek() {
-        Some(_) => (StatusCode::METHOD_NOT_ALLOWED, "this takes another method: see /"),
-        None => (StatusCode::NOT_FOUND, "no such request: see /"),
-    };
-    routes.find(has_method).ok_or_else(|| HttpError::new(status, why))
+/// Returns the routes that have this path, with any method.
+fn routes_at(path: &str) -> impl Iterator<Item = &'static Route> {
+    let segments = is_consul_path(path).then(|| v1_path::segments(path));
+    let table = if segments.is_some() { CONSUL_ROUTES } else { OWN_ROUTES };
+    table.iter().filter(move |route| match &segments {
+        Some(segments) => route.has_segments(segments),
+        None => route.has_path(path),
+    })
+}
+
+fn is_consul_path(path: &str) -> bool {
+    path.strip_prefix("/v1/").is_some_and(|rest| !rest.is_empty())
+}
+
+/// Finds the route of a request.
+pub(super) fn find_route(method: &Method, path: &str) -> Option<&'static Route> {
+    routes_at(path).find(|route| route.method == method.as_str() || route.method == "*")
+}
+
+/// Returns the response to a request that has no route: 405 if the path has routes with other methods, otherwise 404.
+pub(super) fn reject_unknown(path: &str) -> Response {
+    method_not_allowed(&mut routes_at(path).map(|route| route.method)).unwrap_or_else(|| {
+        if is_consul_path(path) {
+            return v1_path::not_found().into_response();
+        }
+        HttpError::new(StatusCode::NOT_FOUND, "no such request: see /").into_response()
+    })
 }
 
 impl Route {
