@@ -8,12 +8,12 @@ use std::{fs, io};
 
 use kv_catalog::record::NODE_CHECKS_ID;
 use kv_config::text_file;
-use thiserror::Error;
 
 use super::announce::check_definition_limits;
 use super::definition::Definition;
 use super::definition_file::{DefinitionFile, SeparateCheck};
 use super::document::{Format, Item, ItemData};
+use super::file_error::FileError;
 
 /// Maximum length of a file, in bytes.
 const FILE_LEN_MAX: u64 = 16 << 20;
@@ -24,20 +24,6 @@ pub(super) const SCAN_INTERVAL: Duration = Duration::from_secs(1);
 const SCANS_TO_SETTLE: u8 = 3;
 /// Extensions of files that are read.
 const EXTENSIONS: [&str; 3] = ["json", "hcl", "toml"];
-
-/// A file or folder that cannot be used; one line that names the fix.
-#[derive(Debug, Error)]
-#[error("{}: {reason}", path.display())]
-pub struct FileError {
-    path: PathBuf,
-    reason: String,
-}
-
-impl FileError {
-    pub(super) fn new(path: &Path, reason: String) -> Self {
-        Self { path: path.to_owned(), reason }
-    }
-}
 
 /// Metadata by which a changed file is recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
 
-use super::files::FileError;
+use super::file_error::FileError;
 
 const FILE: &str = "services.json";
 /// Version of the format. The lines of version 2 have only `id` and `service`.
