@@ -35,7 +35,9 @@ class Page(HTMLParser):
 
 
 def build(book):
-    result = subprocess.run(["mdbook", "build", "--dest-dir", book], cwd=ROOT, capture_output=True, text=True)
+    result = subprocess.run(
+        ["mdbook", "build", "--dest-dir", book], cwd=ROOT, capture_output=True, check=False, text=True
+    )
     # A warning usually means that a word in angle brackets was taken for HTML, and is missing from the page.
     expect(result.returncode == 0 and not re.search("WARN|ERROR", result.stderr), "mdbook complains:", result.stderr)
 
@@ -65,9 +67,17 @@ def check_links(book):
 
 def check_search(book, profile):
     for term in SEARCH_TERMS:
-        browser = ["chromium", "--headless", "--no-sandbox", f"--user-data-dir={profile}", "--virtual-time-budget=20000"]
+        browser = [
+            "chromium",
+            "--headless",
+            "--no-sandbox",
+            f"--user-data-dir={profile}",
+            "--virtual-time-budget=20000",
+        ]
         address = f"{(book / 'index.html').as_uri()}?search={quote(term)}"
-        html = subprocess.run([*browser, "--dump-dom", address], capture_output=True, text=True, timeout=120).stdout
+        html = subprocess.run(
+            [*browser, "--dump-dom", address], capture_output=True, check=False, text=True, timeout=120
+        ).stdout
         found = re.search(rf"(\d+) search results? for '{term}'", html)
         expect(found and "concepts.html?highlight" in html, f"the search does not find {term!r} in the concepts")
         print(f"the search finds {term!r} in {found[1]} sections")
