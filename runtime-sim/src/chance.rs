@@ -1,7 +1,7 @@
-//! Random number generators, all derived from the world's seed.
+//! The simulator's random number generators, all derived from one seed.
 //!
-//! Each part of the world has its own generator: the same ChaCha8 key with a different stream number. So draws in one
-//! part never shift the draws in another.
+//! Each part of a simulation has its own generator, with the same ChaCha8 key but a different stream number. Drawing
+//! more or fewer numbers in one part therefore does not change the numbers that another part gets.
 
 use core::fmt;
 use core::str::FromStr;
@@ -12,7 +12,7 @@ use chacha20::rand_core::{Rng as _, SeedableRng};
 use core::hash::Hasher as _;
 use siphasher::sip::SipHasher13;
 
-/// Purpose of a child stream.
+/// A part of a simulation that has its own random number generator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     /// Faults of links.
@@ -23,20 +23,20 @@ pub enum Part {
     Workload,
     /// Other actions of users, and their times.
     Errands,
-    /// Payloads of several pieces, and the uplinks that carry them.
+    /// Large broadcast payloads, and the bandwidth limits of their senders.
     Bulk,
     /// Faults of single datagrams and streams.
     LinkFaults,
-    /// The faults of one class, by its number: times and victims.
+    /// The times and victims of one class of faults. The field is the number of the class.
     Fault(u8),
     /// The tables of nodes that know each other from the start.
     Roster,
-    /// The seed of a process' node, by the number of the process and of its start.
+    /// The seed of a node. The fields are the index of its process and the boot number.
     Process(u32, u32),
 }
 
 impl Part {
-    /// Returns the ChaCha stream number. Those of processes start at 2^32, above all other parts.
+    /// Returns the ChaCha stream number. The streams of processes start at 2^32, above those of all other parts.
     fn stream(self) -> u64 {
         match self {
             Self::Network => 1,
@@ -95,7 +95,7 @@ impl Chance {
         Duration::from_micros(self.below(micros))
     }
 
-    /// Returns `true` with this probability. A probability of 0 draws nothing.
+    /// Returns `true` with the given probability. A probability of 0 does not advance the generator.
     pub fn happens(&mut self, ratio: Ratio) -> bool {
         ratio.0 > 0 && self.below(u64::from(Ratio::ONE.0)) < u64::from(ratio.0)
     }
@@ -134,7 +134,7 @@ impl Chance {
     }
 }
 
-/// Derives a seed from `seed` and a name, for one world among many.
+/// Derives a seed from `seed` and a name, so that each of several simulations gets its own seed.
 #[must_use]
 pub fn named_seed(seed: u64, name: &str) -> u64 {
     let mut hasher = SipHasher13::new_with_keys(seed, 0);
@@ -144,7 +144,7 @@ pub fn named_seed(seed: u64, name: &str) -> u64 {
 
 /// A probability as a ratio of integers: parts per million, at most a million.
 ///
-/// Displays as a percentage, `12.5%`. Parses from that or from a fraction, `0.125`.
+/// It is displayed as a percentage (`12.5%`), and parsed from a percentage or a decimal fraction (`0.125`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Ratio(u32);
 

@@ -1,4 +1,4 @@
-//! A process' clock, relative to the time of its world.
+//! Clocks of simulated processes, which may have an offset and a drift relative to the simulation's (world's) time.
 
 use core::time::Duration;
 
@@ -27,8 +27,9 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// A clock that shows `ahead` at time zero, and gains `drift_ppm` microseconds per second; at
-    /// most [`DRIFT_MAX`], either way.
+    /// Creates a clock that shows `ahead` at time zero and gains `drift_ppm` microseconds per second.
+    ///
+    /// A negative drift makes the clock slow. The drift is clamped to [`DRIFT_MAX`] in both directions.
     #[must_use]
     pub fn new(ahead: Duration, drift_ppm: i32) -> Self {
         Self { ahead, drift_ppm: drift_ppm.clamp(-DRIFT_MAX, DRIFT_MAX) }
@@ -40,7 +41,7 @@ impl Clock {
         *self == Self::default()
     }
 
-    /// Reading of the clock.
+    /// Returns the time that the clock shows when the world's time is `at`.
     #[must_use]
     pub fn read(&self, at: Instant) -> Instant {
         if self.is_true() {
@@ -59,7 +60,7 @@ impl Clock {
         }
         let shown = i128::from(reading.as_micros()) - self.ahead_micros();
         let speed = MILLION + i128::from(self.drift_ppm);
-        // Rounded up; the rounding in `read` costs at most one step more.
+        // Round up. Because `read` rounds down, the result may still be one microsecond too early.
         let at = instant((shown * MILLION + speed - 1).div_euclid(speed));
         if self.read(at) < reading { at + Duration::from_micros(1) } else { at }
     }

@@ -1,12 +1,12 @@
-//! A deterministic world for Rumormill nodes.
+//! A deterministic simulator for Rumormill nodes.
 //!
-//! Real nodes of the core run here, on real bytes, in virtual time: no thread, no clock, no socket. A single queue
-//! holds all future events, ordered by time and then by the order of scheduling, and all randomness derives from one
-//! seed. So the same seed and the same calls give the same run, on every platform and in every build, and a run is
-//! identified by its [`hash`](World::hash).
+//! The simulator runs real nodes, which exchange real bytes, in virtual time. It uses no threads, system clock or
+//! sockets. A single queue holds all future events, ordered by time and then by the order in which they were scheduled.
+//! All randomness derives from one seed. The same seed and the same calls therefore give the same run on every platform
+//! and in every build, and a run is identified by its [`hash`](World::hash).
 //!
-//! A [`World`] has processes, each a node with an [`App`], and a [`Network`] that delays and loses their messages. A
-//! test calls the processes, advances time, and inspects the result.
+//! A [`World`] is one simulation. It contains *processes*, each of which is a node with an [`App`], and a [`Network`]
+//! that delays and loses their messages. A test calls the processes, advances time, and inspects the result.
 //!
 //! # A first world
 //!
@@ -33,12 +33,12 @@
 //!
 //! # Replaying
 //!
-//! The package has a program, `rumormill-sim`, or `sim` for short. `sim run --seed S` draws a whole configuration,
-//! prints it, runs it, and prints the hash. The same version with the same seed prints the same hash; `--trace FILE`
-//! writes one line per step, so that `diff` finds the first difference of two versions. `sim swarm --seeds N` runs many
-//! seeds, and names the seeds to run again.
+//! The package includes the program `rumormill-sim`, or `sim` for short. `sim run --seed S` generates a random
+//! configuration from the seed, runs it, and prints the configuration and the hash. The same version prints the same
+//! hash for the same seed. `--trace FILE` writes one line per step, so that `diff` can show where two versions diverge.
+//! `sim swarm --seeds N` runs many seeds and lists those that failed.
 
-// Hidden items change with the programs of this crate:
+// Items marked `#[doc(hidden)]` serve this crate's programs and may change with them. The modules are:
 //
 // | module | contents |
 // |---|---|

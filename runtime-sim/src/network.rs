@@ -1,8 +1,8 @@
-//! Faults of links: delay, jitter, loss, duplication, reordering and corruption of datagrams; pieces, resets and black
-//! holes of streams.
+//! Settings of the simulated network, which apply to all links between processes.
 //!
-//! Streams have the delay and the jitter too, but lost pieces of a stream are sent again by the transport, and arrive
-//! in order and unchanged.
+//! Datagrams can be delayed, lost, duplicated, reordered and corrupted. Streams model TCP: they have the same delay and
+//! jitter, but their bytes arrive in order and unchanged. A stream can deliver its bytes in arbitrary pieces, be reset,
+//! or silently stop delivering (a *black hole*).
 
 use core::fmt;
 use core::time::Duration;
@@ -15,27 +15,27 @@ use crate::regions;
 pub enum Latency {
     /// The same between any two processes.
     Uniform(Duration),
-    /// Processes lie in contiguous groups, as hosts in the networks of providers do.
+    /// Processes with consecutive indexes form groups, like hosts that share a provider's network.
     Groups {
-        /// Processes of a group; the last group may be smaller.
+        /// Number of processes per group. The last group may be smaller.
         size: usize,
-        /// Within a group.
+        /// Delay within a group.
         inside: Duration,
-        /// Between any two groups.
+        /// Delay between any two groups.
         between: Duration,
     },
-    /// Processes lie in the [`regions`] of the world.
+    /// Processes are spread over geographic [`regions`].
     Regions {
         /// Number of processes.
         nodes: usize,
     },
 }
 
-/// Providers of the thesis' network: contiguous groups of nodes.
+/// Number of groups in the network of [`Latency::thesis`].
 const THESIS_GROUPS: usize = 4;
 
 impl Latency {
-    /// The thesis' network: 25 ms within each of four groups, 250 ms between them.
+    /// Four groups with 25 ms within a group and 250 ms between groups, as in the thesis that Rumormill builds on.
     #[must_use]
     pub const fn thesis(nodes: usize) -> Self {
         Self::Groups {
@@ -61,7 +61,7 @@ impl Latency {
         }
     }
 
-    /// The delay of the longest link that there may be.
+    /// The maximum delay between any two processes.
     #[must_use]
     pub fn longest(self) -> Duration {
         match self {
@@ -84,13 +84,12 @@ impl fmt::Display for Latency {
     }
 }
 
-/// Behaviour of all links for datagrams. [`Default`] does nothing: no delay, no fault.
+/// Delays and faults of the simulated network. The [`Default`] has neither.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Network {
     /// The delay of each link.
     pub latency: Latency,
-    /// Uniformly random delay on top, from 0 up to this value. A jitter above the pause between two datagrams lets
-    /// datagrams overtake one another.
+    /// Maximum additional delay, which is uniformly random. Jitter can reorder datagrams that are sent close together.
     pub jitter: Duration,
     /// Share of datagrams that are lost.
     pub loss: Ratio,
@@ -98,26 +97,27 @@ pub struct Network {
     pub duplication: Ratio,
     /// Share of datagrams that are held back by [`held_back`](Self::held_back), so that later datagrams overtake them.
     pub reordering: Ratio,
-    /// Duration of the delay.
+    /// Additional delay of the datagrams that are chosen for reordering.
     pub held_back: Duration,
-    /// Share of datagrams, of each copy, that arrive with one to three changed bytes: errors that UDP's checksum of 16
-    /// bits does not find.
+    /// Share of datagrams that arrive with one to three changed bytes. Models errors that UDP's 16-bit checksum misses.
     pub corruption: Ratio,
     /// Behaviour of streams.
     pub streams: Streams,
 }
 
-/// Default length of the pieces in which a stream is delivered. Odd, because a stream has no message boundaries.
+/// Default length of the pieces in which a stream is delivered.
+///
+/// The value is not round on purpose, because receivers must not rely on message boundaries in a stream.
 pub const PIECE_LEN: usize = 16_381;
 
-/// Behaviour of all links for streams. [`Default`] does nothing.
+/// Faults of simulated streams. The [`Default`] has none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Streams {
-    /// Maximum length of a piece: below [`PIECE_LEN`], writes arrive in pieces of random size from 1 byte on.
+    /// Maximum length of a delivered piece in bytes. If this is below [`PIECE_LEN`], pieces have random lengths.
     pub piece_max: usize,
-    /// Share of writes in the middle of which the stream breaks, at both ends.
+    /// Share of writes during which the stream is reset. Both ends see the failure.
     pub resets: Ratio,
-    /// Share of calls and of writes after which the stream silently stops carrying bytes.
+    /// Share of connection attempts and writes after which the stream silently stops delivering bytes.
     pub black_holes: Ratio,
 }
 
@@ -188,7 +188,7 @@ impl Network {
         Path { delay: self.stream_delay(from, to, rng) + held, is_held_back }
     }
 
-    /// Duration of the transfer of a stream's piece.
+    /// Returns the latency between two processes plus a random jitter.
     pub(crate) fn stream_delay(&self, from: usize, to: usize, rng: &mut Chance) -> Duration {
         self.latency.between(from, to) + rng.below_duration(self.jitter)
     }

@@ -1,4 +1,4 @@
-//! Processes of a world: their initial settings, and the application beside each node.
+//! Simulated processes. Each process consists of a real node and an application, which stands in for a user's program.
 
 use core::net::SocketAddr;
 
@@ -6,7 +6,7 @@ use rumormill::{Datagram, Event, Instant, Node, NodeName, Params};
 
 use crate::clock::Clock;
 
-/// A process of a world.
+/// The identifier of a simulated process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ProcessId(pub(crate) u32);
 
@@ -24,7 +24,7 @@ impl ProcessId {
     }
 }
 
-/// Application of a process beside its node.
+/// The application that runs in a simulated process and uses its node.
 pub trait App {
     /// Handles an event of the node.
     fn on_event(&mut self, ctl: &mut Ctl<'_>, event: Event);
@@ -39,13 +39,14 @@ pub trait App {
         let _ = ctl;
     }
 
-    /// Latest time of the next call of [`on_turn`](Self::on_turn), on the process' clock. The node has deadlines of its
-    /// own.
+    /// Returns the time, on the process' clock, by which [`on_turn`](Self::on_turn) must be called again.
+    ///
+    /// The node's own deadlines are handled separately and need not be included.
     fn wake_at(&self) -> Option<Instant> {
         None
     }
 
-    /// The process ends without a leave message: unsaved data is lost.
+    /// Called when the process crashes. An application can discard its unsaved data here.
     fn on_crash(&mut self) {}
 }
 
@@ -57,7 +58,7 @@ impl App for Silent {
     fn on_event(&mut self, _: &mut Ctl<'_>, _: Event) {}
 }
 
-/// Access of an application to its node. The node's outputs are carried out afterwards.
+/// The handle through which an application calls its node. The node's outputs are carried out after the call returns.
 #[derive(Debug)]
 pub struct Ctl<'a> {
     node: &'a mut Node,
@@ -114,8 +115,9 @@ pub struct Spawn {
 }
 
 impl Spawn {
-    /// The process `index` of a world of up to 2^24: an address in `10.0.0.0/8`, the address as its name, and a true
-    /// clock.
+    /// Returns default settings for the process with this index.
+    ///
+    /// The process gets an address in `10.0.0.0/8`, which is also its name, and a clock without offset or drift.
     ///
     /// # Panics
     ///

@@ -1,4 +1,4 @@
-//! Trace of a world: a running hash for programs, lines for people.
+//! Records the steps of a simulation, as a running hash for comparing runs and optionally as readable lines.
 
 use core::fmt::{self, Write as _};
 use core::hash::Hasher as _;
@@ -10,7 +10,7 @@ use siphasher::sip128::{Hasher128 as _, SipHasher13};
 
 use crate::process::ProcessId;
 
-/// Name of a run in 128 bits: equal for equal runs, and different for any two other runs in practice.
+/// A 128-bit fingerprint of a run. Equal runs have equal hashes, and different runs in practice do not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Hash(pub u128);
 
@@ -20,7 +20,7 @@ impl fmt::Display for Hash {
     }
 }
 
-/// A step of a process, with the other party.
+/// One thing that happened to a process, with the peer address or the stream involved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step<'a> {
     Start,
@@ -28,7 +28,7 @@ pub(crate) enum Step<'a> {
     Wake,
     /// A datagram came from this address.
     Packet(SocketAddr, &'a [u8]),
-    /// A datagram from this address found the process down.
+    /// A datagram from this address was dropped, because the process was down or its receive queue was full.
     Missed(SocketAddr, &'a [u8]),
     /// A datagram was sent.
     Send {
@@ -84,7 +84,7 @@ impl fmt::Display for Peer {
 }
 
 impl Step<'_> {
-    /// Number in the hash, and name in a trace.
+    /// Returns the number that represents this step in the hash, and its name in a readable trace.
     const fn tag(&self) -> (u8, &'static str) {
         match self {
             Self::Start => (1, "start"),
@@ -161,20 +161,36 @@ impl Default for Tracer {
 }
 
 impl Tracer {
-    /// Creates a tracer that notes nothing, with the hash of no steps: for a large world without a comparison of
-    /// hashes. Hashing all traffic takes a tenth of the run time.
+    /// Creates a tracer that records nothing, so its hash never changes.
+    ///
+    /// Use it for large simulations whose hashes are not compared. Hashing all traffic takes a tenth of the run time.
     #[must_use]
     pub fn off() -> Self {
         Self { is_off: true, ..Self::default() }
     }
 
-    /// Creates a tracer that also writes a line per step, of six columns separated by blanks: time in microseconds,
-    /// process, kind, the address or the stream of the other party or `-`, number of bytes or of the event, checksum of
-    /// the bytes.
+    /// Creates a tracer that also writes one line per step.
     ///
-    /// A sent datagram is `send`, `doubled` if it will arrive twice, `lost`, `nowhere` if no process has its address,
-    /// `cut` by its link, `waits` for the link to open, or `overflow` if too many wait; on arrival the datagram is
-    /// `packet`, or `missed` by a process that is down or does not read.
+    /// A line has six columns, separated by spaces:
+    ///
+    /// 1. The time in microseconds.
+    /// 2. The index of the process.
+    /// 3. The kind of step.
+    /// 4. The peer's address, the stream id, or `-`.
+    /// 5. The number of bytes, or the sequence number of an application event.
+    /// 6. A checksum of the bytes.
+    ///
+    /// For a datagram, the kind is one of these:
+    ///
+    /// - `send`: sent normally.
+    /// - `doubled`: sent, and will arrive twice.
+    /// - `lost`: lost at random.
+    /// - `nowhere`: no process has the destination address.
+    /// - `cut`: dropped on a cut link.
+    /// - `waits`: queued until the link opens.
+    /// - `overflow`: dropped by a full queue.
+    /// - `packet`: received.
+    /// - `missed`: arrived at a process that is down or whose receive queue is full.
     pub fn with_lines(lines: impl Write + Send + 'static) -> Self {
         Self { lines: Some(Box::new(lines)), ..Self::default() }
     }
@@ -189,7 +205,7 @@ impl Tracer {
     ///
     /// # Errors
     ///
-    /// The first error that any line met.
+    /// Returns the first error that occurred while writing a line or flushing.
     pub fn flush(&mut self) -> io::Result<()> {
         if let Some(error) = self.error.take() {
             return Err(error);

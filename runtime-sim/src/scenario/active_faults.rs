@@ -1,29 +1,31 @@
-//! Faults that last may overlap: a link stays closed until no fault holds it any more, and a process lags by the sum of
-//! its delays. So masking one kind of fault leaves the other kinds unchanged.
+//! Combines simulated faults that overlap in time.
+//!
+//! A link stays closed until the last fault that closed it has ended, and the delays of a process add up. As a result,
+//! disabling one kind of fault does not change the effect of the others.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
 
 use crate::world::{Bandwidth, Link};
 
-/// Begin or end of a fault.
+/// The start or the end of a fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Transition {
     Begins,
     Ends,
 }
 
-/// Present faults of links and processes, with the number of causes of each.
+/// The faults that currently affect each link and each process.
 #[derive(Debug, Default)]
 pub(super) struct ActiveFaults {
-    /// Number of faults that cut, and that clog, each link.
+    /// For each link, the number of faults that cut it (drop traffic) and the number that clog it (hold traffic back).
     links: BTreeMap<(usize, usize), [u32; 2]>,
     lags: BTreeMap<usize, Vec<Duration>>,
     bandwidths: BTreeMap<usize, Vec<Bandwidth>>,
 }
 
 impl ActiveFaults {
-    /// State of a link when a fault begins or ends that closes the link like this. A cut has precedence over a clog.
+    /// Records the start or end of a fault on a link, and returns the link's new state. A cut overrides a clog.
     pub(super) fn link(&mut self, ends: (usize, usize), closed: Link, turn: Transition) -> Link {
         let [cut, clogged] = self.links.entry(ends).or_default();
         let held = if closed == Link::Cut { &mut *cut } else { &mut *clogged };
@@ -38,14 +40,14 @@ impl ActiveFaults {
         }
     }
 
-    /// Lag of a process when a fault begins or ends that causes `lag`.
+    /// Records the start or end of a delay, and returns the total delay of the process.
     pub(super) fn lag(&mut self, process: usize, lag: Duration, turn: Transition) -> Duration {
         let all = self.lags.entry(process).or_default();
         change(all, lag, turn);
         all.iter().sum()
     }
 
-    /// Bandwidth of a process' link: the narrowest of all present limits.
+    /// Records the start or end of a bandwidth limit, and returns the lowest limit that still applies to the process.
     pub(super) fn bandwidth(
         &mut self,
         process: usize,

@@ -1,7 +1,7 @@
-//! Attacks by a non-member that forges messages, chosen by the seed.
+//! A simulated attacker that sends forged messages to a cluster of which it is not a member.
 //!
-//! The attacker knows the traffic and the cluster's label, but no key. In clusters that encrypt, every forged message
-//! must be refused.
+//! The attacker sees the traffic and knows the cluster's label, but has no key. A cluster that encrypts must therefore
+//! reject every forged message. Each attack is one burst of messages, called a *volley*, generated from a seed.
 
 use core::net::SocketAddr;
 
@@ -17,10 +17,10 @@ use crate::check::Checker;
 use crate::process::ProcessId;
 use crate::world::World;
 
-/// Victim of reflected pings: no datagram may ever go there.
+/// The forged reply address in a reflection attack. No node may ever send a datagram to this address.
 pub(super) const VICTIM: SocketAddr =
     SocketAddr::V4(core::net::SocketAddrV4::new(core::net::Ipv4Addr::new(192, 0, 2, 77), 53));
-/// Pings in a datagram, as many as fit.
+/// Number of forged pings per volley. They are sent in two datagrams.
 const PINGS: u32 = 40;
 /// Maximum number of fake members per volley.
 const FAKE_MEMBERS_MAX: usize = 16;
@@ -32,9 +32,9 @@ const CONNECTIONS_MAX: u64 = 200;
 const CALLS_PER_ADDR: u64 = 20;
 /// Length of the part of a long message that is sent, in bytes.
 const LONG_MESSAGE_PART: usize = 2_000;
-/// Undecipherable datagrams of a volley.
+/// Number of datagrams per volley that are encrypted with a wrong key.
 const NOISE: usize = 100;
-/// Accusations of a volley.
+/// Number of forged `Suspect` messages per volley.
 const ACCUSATIONS: usize = 200;
 /// Captured datagrams that a volley sends again.
 const REPLAYED: usize = 20;
@@ -45,7 +45,7 @@ pub(super) type Stage = World<Listener, Checker>;
 /// A volley of forged messages.
 pub(super) struct Volley<'a> {
     pub(super) world: &'a mut Stage,
-    /// Processes of the cluster under attack.
+    /// Number of processes in the cluster under attack.
     pub(super) nodes: usize,
     pub(super) label: &'a [u8],
     pub(super) rng: Chance,
@@ -56,7 +56,7 @@ impl<'a> Volley<'a> {
         Self { world, nodes, label, rng: Chance::child(seed, Part::Workload) }
     }
 
-    /// Fires the volley and returns the number of datagrams and calls.
+    /// Carries out the attack. Returns the number of forged datagrams, connections and writes.
     pub(super) fn fire(mut self, class: Class) -> u64 {
         let before = self.world.stats().forged;
         match class {
@@ -77,7 +77,7 @@ impl<'a> Volley<'a> {
         ProcessId::new(self.rng.index_below(self.nodes))
     }
 
-    /// Address of the attacker for this volley, in a network of its own.
+    /// Returns a random address for the attacker, outside the cluster's subnet.
     fn attacker_addr(&mut self) -> SocketAddr {
         let host = u8::try_from(self.rng.below(250)).unwrap_or_default();
         SocketAddr::from(([198, 51, 100, host], 9_999))
@@ -95,7 +95,7 @@ impl<'a> Volley<'a> {
         self.world.forge(from, to, &buf[..len]);
     }
 
-    /// Requests with a forged sender: the answers go to a victim who never asked.
+    /// Sends pings with a forged reply address, to trick a node into sending acks to the victim.
     fn reflect(&mut self) {
         let (to, from) = (self.random_process(), self.attacker_addr());
         let victim = NodeAddr::from(VICTIM);
@@ -166,7 +166,7 @@ impl<'a> Volley<'a> {
         }
     }
 
-    /// Sends datagrams that no key of the cluster opens.
+    /// Sends datagrams that are encrypted with a key that the cluster does not have.
     fn noise(&mut self) {
         let to = self.random_process();
         let mut ring = Keyring::new();
@@ -192,7 +192,7 @@ impl<'a> Volley<'a> {
         }
     }
 
-    /// A running member as the cluster knows it: name, address, version bytes, incarnation.
+    /// Picks a random member to attack. Returns `None` if that member is down.
     fn random_target(&mut self) -> Option<TargetMember> {
         let id = self.random_process();
         let local = self.world.node(id)?.local();
@@ -204,7 +204,7 @@ impl<'a> Volley<'a> {
         })
     }
 
-    /// Sends incarnations so high that few are left for refutations.
+    /// Forges a message with a very high incarnation, which leaves the member little or no room to refute it.
     fn incarnations(&mut self) {
         let (to, from) = (self.random_process(), self.attacker_addr());
         let Some(target) = self.random_target() else { return };
@@ -236,7 +236,7 @@ impl<'a> Volley<'a> {
         self.send(from, to, &[Message::Dead(leave), Message::Alive(taken)]);
     }
 
-    /// Accusations of one member, each of its newest incarnation, as fast as they can be sent.
+    /// Floods the cluster with `Suspect` messages about one member, with increasing incarnations to outrun refutations.
     fn suspects(&mut self) {
         let from = self.attacker_addr();
         let Some(target) = self.random_target() else { return };
@@ -278,10 +278,10 @@ impl TargetMember {
 /// Version bytes of an ordinary member.
 const VERSIONS: [u8; 6] = [1, 5, 2, 0, 0, 0];
 
-/// Head of a message of a mebibyte.
+/// The header of a user message that announces a length of 1 MiB.
 const LONG_MESSAGE_BEGINNING: &[u8] = b"\x08\x81\xaaUserMsgLen\xce\x00\x10\x00\x00";
 
-/// Head of a push/pull with very many members.
+/// The start of a push/pull header that announces 65 535 members.
 const PUSH_PULL_BEGINNING: &[u8] = &[
     MessageType::PUSH_PULL.0,
     0x83,

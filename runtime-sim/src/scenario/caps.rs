@@ -1,4 +1,6 @@
-//! Limits that are so low that they are reached: each is a kind of fault of its own.
+//! Low resource limits for simulated nodes.
+//!
+//! A random test scenario may lower a limit so far that nodes actually reach it. Each limit counts as a kind of fault.
 
 use core::fmt;
 
@@ -7,20 +9,20 @@ use rumormill::{Config, Node};
 use super::Scenario;
 use super::class::Class;
 
-/// Maximum number of fake members in a scenario, per real member.
+/// Room reserved for members that an attacker invents, as a multiple of the number that one attack can invent.
 const GHOSTS_EACH: usize = 4;
-/// Maximum number of fake members per volley.
+/// Maximum number of members that one attack invents.
 const GHOSTS_MAX: usize = 16;
-/// Maximum number of events of a turn in scenarios with few events.
+/// Width of the range from which a low limit on a node's event queue is chosen.
 const EVENTS_MAX: usize = 14;
 /// Smallest stream buffer that the configuration accepts.
 const BUFFERS_MIN: usize = 4_096;
-/// Largest length of a member in a list of all members, in bytes; a test measures the value.
+/// Maximum encoded size of one member in a push/pull, in bytes. A test verifies this value.
 const MEMBER_BYTES: usize = 160;
-/// Length of the rest of an exchange of state in bytes, broadcasts included.
+/// Size of a push/pull without its member list, in bytes. This includes the application's broadcasts.
 const EXCHANGE_BYTES: usize = 2_000;
 
-/// The limits that a seed draws low; `None` is as usual.
+/// The lowered limits of a scenario. `None` keeps the default.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Caps {
     members: Option<usize>,
@@ -34,8 +36,8 @@ impl Caps {
         let nodes = scenario.nodes;
         let are_ghosts = scenario.faults.has(Class::Ghosts) || scenario.faults.has(Class::Replay);
         let ghosts = if are_ghosts { GHOSTS_EACH * nodes.min(GHOSTS_MAX) } else { 0 };
-        // All streams together must have room for at least one exchange in any case, and so must the streams that peers
-        // open, which have seven eighths of the room.
+        // The stream buffers must hold at least one whole push/pull. Incoming streams may use only seven eighths of
+        // the buffers, hence the factor 8/7.
         let exchange = ((nodes + ghosts) * MEMBER_BYTES + EXCHANGE_BYTES) * 8 / 7 + 1;
         let drawn = |class: Class, least: usize, more: usize| {
             let mut rng = class.rng(scenario.seed);

@@ -1,4 +1,7 @@
-//! Kinds of faults: each can be masked, and each must have happened in a swarm.
+//! The kinds (*classes*) of faults that a simulated scenario can inject.
+//!
+//! Each class can be disabled (*masked*) separately, to find out which fault causes a failure. A run of many seeds (a
+//! *swarm*) also counts the faults of each class, to verify that every class really occurred.
 
 use core::fmt;
 use core::str::FromStr;
@@ -42,11 +45,11 @@ classes! {
     Corruption = "corruption",
     /// Everything from and to some processes takes longer for a while.
     Delay = "delay",
-    /// Some links carry nothing one way.
+    /// Some links drop all traffic in one direction.
     Cut = "cut",
     /// Two parts of the cluster are partitioned, in one or both directions.
     Partition = "partition",
-    /// Links stop one by one and resume one by one, and waiting messages arrive late.
+    /// Links stall one after another and later resume in a random order. The queued messages arrive late.
     Swizzle = "swizzle",
     /// A process sends slowly, and loses messages that do not fit its queue.
     Bandwidth = "bandwidth",
@@ -54,7 +57,7 @@ classes! {
     Pause = "pause",
     /// A process crashes and restarts.
     Crash = "crash",
-    /// Processes lose unsaved data when they end, and keep the rest.
+    /// A crashed process keeps the data that it has saved, and loses newer data.
     Unsynced = "unsynced",
     /// A process comes back under its name at another address.
     Move = "move",
@@ -68,33 +71,33 @@ classes! {
     Reset = "reset",
     /// Streams and connection attempts silently stop.
     BlackHole = "black-hole",
-    /// Pings whose answers go to a victim (attack 6).
+    /// An attacker sends pings with a forged reply address.
     Reflect = "reflect",
-    /// Captured datagrams come again (attack 8).
+    /// An attacker replays captured datagrams.
     Replay = "replay",
-    /// A cluster with another label joins ours (attack 9).
+    /// A cluster with another label tries to join the cluster under test.
     Crosstalk = "crosstalk",
-    /// Members that do not exist (attack 11).
+    /// An attacker announces members that do not exist.
     Ghosts = "ghosts",
-    /// Connections that stay silent or send slowly (attack 12).
+    /// An attacker opens connections that stay silent or never finish their message.
     Slowloris = "slowloris",
-    /// Datagrams that no key opens (attack 13).
+    /// An attacker sends datagrams that are encrypted with a wrong key.
     WrongKey = "wrong-key",
-    /// Statements about members with incarnations that hardly leave room to refute (attack 4).
+    /// An attacker forges messages with incarnations so high that a member can hardly refute them.
     Incarnation = "incarnation",
-    /// A leave message that the member never sent, and its name at another address (attack 5).
+    /// An attacker forges a member's leave message, then claims the member's name for another address.
     Hijack = "hijack",
-    /// Accusations of one member without end (attack 7).
+    /// An attacker floods the cluster with `Suspect` messages about one member.
     Suspects = "suspects",
-    /// Tables with room for few strangers (attack 11).
+    /// Member tables have room for at most two members beyond the real ones.
     FewMembers = "few-members",
-    /// Few streams at a time (attack 12).
+    /// Nodes allow only a few concurrent streams.
     FewStreams = "few-streams",
     /// Small event queues.
     FewEvents = "few-events",
     /// Little memory for streams.
     SmallBuffers = "small-buffers",
-    /// Datagrams come from an address at which the sender is not reached, and now and then from a new address.
+    /// The source addresses of datagrams are rewritten, as by NAT, and change occasionally.
     Sources = "sources",
     /// A process gets another address while it runs, and learns of the change later.
     Renumber = "renumber",
@@ -104,7 +107,7 @@ classes! {
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{given}` is no kind of fault; there are {}", names(Class::ALL))]
 pub struct UnknownClass {
-    /// Text that names no kind.
+    /// The text that could not be parsed.
     pub given: String,
 }
 
@@ -120,17 +123,17 @@ impl Class {
         self as usize
     }
 
-    /// Random numbers of this kind alone, so that a masked kind shifts no other.
+    /// Returns this class' own random number generator, so that masking a class does not affect the others.
     pub(super) fn rng(self, seed: u64) -> Chance {
         Chance::child(seed, Part::Fault(self as u8))
     }
 
-    /// Probability that a seed draws the kind: lower for attacks than for faults of the field.
+    /// Returns the probability that a scenario includes this class. Attacks are less likely than accidental faults.
     const fn likelihood(self) -> Ratio {
         match self {
             Self::Loss | Self::Duplication | Self::Reordering => Ratio::percent(60),
             Self::Crash => Ratio::percent(50),
-            // Only strangers can cause these faults.
+            // These limits are reached only in combination with an attack, so they are chosen more often.
             Self::FewMembers | Self::SmallBuffers => Ratio::percent(40),
             Self::FewStreams | Self::FewEvents => Ratio::percent(20),
             Self::Sources | Self::Renumber => Ratio::percent(30),
@@ -162,10 +165,10 @@ pub struct Classes(u64);
 const _: () = assert!(Class::ALL.len() <= u64::BITS as usize, "a class is a bit");
 
 impl Classes {
-    /// None.
+    /// The empty set.
     pub const NONE: Self = Self(0);
 
-    /// Classes drawn by a seed.
+    /// Chooses a random set of classes from a seed.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut drawn = Self::NONE;
@@ -221,7 +224,7 @@ impl FromIterator<Class> for Classes {
     }
 }
 
-/// Classes as the command line takes them: names with commas between them, or `none`.
+/// Formats the set as on the command line: comma-separated names, or `none`.
 impl fmt::Display for Classes {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if *self == Self::NONE {

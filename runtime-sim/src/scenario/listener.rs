@@ -1,4 +1,7 @@
-//! The application of a scenario, which collects the broadcasts from rumours and from push/pulls.
+//! The application that runs on every node of a simulated scenario.
+//!
+//! The application records the numbered test messages that it receives. It also offers them as its push/pull state, so
+//! a node that misses a broadcast can get it from a peer later. Large *bulk* payloads are left out of that state.
 
 use core::hash::Hasher as _;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,16 +20,16 @@ pub(super) const BULK_CHANNEL: Channel = Channel(8);
 /// Length of a [`message`] in bytes.
 pub(super) const MESSAGE_LEN: usize = 16;
 
-/// Turns between two times that a listener saves its broadcasts.
+/// Number of calls of `on_turn` between two saves to the simulated disk.
 const SYNC_EVERY: usize = 97;
 
-/// Data that survives the end of a process.
+/// The simulated storage of a process, which determines the data that survives a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Disk {
-    /// No memory: the process has no disk.
+    /// No disk is simulated, so a crash does not roll back the set of received messages.
     #[default]
     None,
-    /// The last saved data.
+    /// A crash rolls the set of received messages back to the last save.
     Saved,
 }
 
@@ -39,13 +42,13 @@ pub(super) struct Listener {
     disk: Disk,
     is_changed: bool,
     turns: usize,
-    /// Number of unsaved entries lost at the ends of all boots.
+    /// Number of received messages that crashes have lost because they were not saved yet.
     pub(super) lost: u64,
     /// Number of received messages that no process can have sent.
     pub(super) garbled: u64,
 }
 
-/// A broadcast: its number, and a check that it arrived unchanged.
+/// Encodes a test message: its number, followed by a checksum that reveals corruption.
 pub(super) fn message(number: u64) -> [u8; MESSAGE_LEN] {
     let mut message = [0; MESSAGE_LEN];
     let (head, tail) = message.split_at_mut(8);
@@ -67,7 +70,7 @@ fn filler(number: u64, index: usize) -> u8 {
     low.wrapping_mul(7) ^ place
 }
 
-/// Meta of a node, in the form that has room for the node's own tag.
+/// Returns node metadata derived from `seed`. It is encoded as a tag map, so that the node can add its own tag.
 pub(super) fn tags(seed: u64) -> Vec<u8> {
     let value = format!("{seed:016x}");
     let head = [0xff, 0x81, 0xa1, b'v', 0xa0 | 16];
@@ -85,8 +88,9 @@ impl Listener {
         Self { disk, ..Self::default() }
     }
 
-    /// Returns whether the node's accounts are to be checked. The check takes longer with more members, so in a large
-    /// cluster it happens every few turns.
+    /// Returns whether to check the node's invariants in this turn.
+    ///
+    /// The check takes longer with more members, so a large cluster runs it only every few turns.
     const fn is_audit_due(&self, members: usize) -> bool {
         self.turns.is_multiple_of(members.div_ceil(NODES_DRAWN_MAX))
     }
@@ -110,7 +114,7 @@ impl Listener {
         }
     }
 
-    /// Takes all messages that a peer knows, without the bytes behind their heads.
+    /// Merges a peer's push/pull state, which lists the first `MESSAGE_LEN` bytes of every message that the peer has.
     pub(super) fn receive_state(&mut self, bytes: &[u8]) {
         let (messages, rest) = bytes.as_chunks::<MESSAGE_LEN>();
         self.garbled += u64::from(!rest.is_empty());
@@ -146,7 +150,7 @@ impl App for Listener {
         if self.disk == Disk::Saved && self.turns.is_multiple_of(SYNC_EVERY) {
             self.saved.clone_from(&self.heard);
         }
-        // Builds with debug assertions check at every drain.
+        // With debug assertions, the node already checks its invariants whenever its outputs are drained.
         if !cfg!(debug_assertions) && self.is_audit_due(ctl.node().live_members()) {
             ctl.node().check_invariants();
         }

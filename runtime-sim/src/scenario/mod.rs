@@ -1,17 +1,21 @@
-//! A whole configuration drawn from a seed, and the rules that must hold in it.
+//! Randomized fault tests. A *scenario* is a cluster configuration and a schedule of faults, generated from one seed.
 //!
-//! A scenario has two phases. In the first, all faults that the seed draws happen: links lose, duplicate, reorder, cut
-//! and clog; processes crash, pause, move and have clock skew; attackers forge messages; and users broadcast. The rules
-//! of [`check`](crate::check) must hold at every step, as must each node's internal invariants, which builds with debug
-//! assertions check in small clusters. Then every link heals and every process is up. Now, within a bound, all nodes
-//! must converge on the same member list and the same broadcasts, new ones included; and a leave message must be seen
-//! as a leave.
+//! A scenario has two phases:
 //!
-//! Broadcasts are sent as rumours, and a node's received broadcasts are part of its push/pull state, as any
-//! application's should be: rumours alone occasionally miss a node, by design.
+//! 1. **Faults.** Links lose, duplicate, reorder and block messages. Processes crash, pause, change address and have
+//!    clock skew. Attackers forge messages. Meanwhile, users broadcast.
+//! 2. **Recovery.** All faults end and all processes run again. Within a time limit, the nodes must converge on the
+//!    same member list and the same broadcasts, including new ones. A member that leaves must be seen as left.
 //!
-//! Where members find their links, some also broadcast *bulk* payloads of up to hundreds of kB, often through narrow
-//! uplinks. No push/pull carries those, so each must arrive as a rumour or be reported as missed.
+//! The rules of [`check`](crate::check) must hold at every step. So must each node's internal invariants, which builds
+//! with debug assertions check in small clusters.
+//!
+//! Broadcasts are gossiped as *rumours*, which by design occasionally miss a node. The test application therefore also
+//! includes its received broadcasts in its push/pull state, as a real application should.
+//!
+//! In scenarios where members choose their own overlay links, some members also broadcast *bulk* payloads of up to
+//! hundreds of kB, often with limited bandwidth. Push/pull does not repair bulk payloads, so each must either arrive as
+//! a rumour or be reported as missed.
 //!
 //! | file | contents |
 //! |---|---|
@@ -54,27 +58,29 @@ use route::Route;
 
 /// Maximum number of nodes that a seed draws.
 pub const NODES_DRAWN_MAX: usize = 64;
-/// Maximum number of nodes. Each node holds a record of each node, and sends all records to another node every second:
-/// memory and time grow with the square.
+/// Maximum number of nodes.
+///
+/// Memory and time grow quadratically, because every node sends its whole member table to a peer once per second.
 pub const NODES_MAX: usize = 1_000;
 /// Maximum number of crashes.
 pub const CRASHES_MAX: u64 = 1_000;
 /// Maximum number of broadcasts: each push/pull of a node lists all that the node has received.
 pub const BROADCASTS_MAX: u64 = 1_000;
-/// Maximum number of user actions beside short broadcasts.
+/// Maximum number of user actions other than short broadcasts.
 const ERRANDS_MAX: u64 = 30;
-/// Groups of nodes, if there are any.
+/// Number of latency groups in scenarios that do not have uniform latency.
 const GROUPS: usize = 4;
-/// Number of contacts with a node that is cut off before the bound runs out: probes, questions and exchanges.
+/// Number of rounds of probing and push/pull that the cluster is given to converge after the faults end.
 const CONTACTS: u32 = 40;
-/// Time for which the name of a dead member stays bound to its address, where addresses change.
+/// Time after which another address may claim a dead member's name, in scenarios where addresses change.
 const RECLAIM_AFTER: Duration = Duration::from_secs(5);
-/// Time after which dead members are forgotten where no operator points nodes at the seed, and the interval of calls to
-/// missing members: the mean pause between calls of a part is a third of this time.
+/// Time after which dead members are forgotten, in scenarios without operators or with small member tables.
+///
+/// Without operators, nodes try to contact missing members every `HEAL_INTERVAL`, about a third of this time.
 const FORGOTTEN_AFTER: Duration = Duration::from_secs(10);
 const HEAL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Settings drawn by a seed, each of which may be replaced. Prints as `name = value` lines.
+/// The settings of a randomized test, generated from a seed. Each may be overridden. Prints as `name = value` lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scenario {
     /// The seed.
@@ -83,9 +89,9 @@ pub struct Scenario {
     pub nodes: usize,
     /// Mode in which rumours spread.
     pub mode: Mode,
-    /// Links of the matching modes: each node is linked with the nodes at these distances along a ring.
+    /// Overlay links in the matching modes. The nodes form a ring, and each links to the nodes at these distances.
     pub strides: Vec<usize>,
-    /// Whether rumours ride on probes.
+    /// Whether rumours are piggybacked on probes.
     pub piggyback: bool,
     /// Behaviour of links in the first phase.
     pub network: Network,
@@ -95,20 +101,20 @@ pub struct Scenario {
     pub crashes: u64,
     /// Number of broadcasts in the first phase.
     pub broadcasts: u64,
-    /// Number of other user actions in the first phase: a new meta, a long broadcast, a broadcast that replaces an
-    /// earlier one, or a message to one node.
+    /// Number of other user actions in the first phase: metadata changes, long or keyed broadcasts, direct messages.
     pub errands: u64,
     /// Kinds of faults in the first phase.
     pub faults: Classes,
-    /// Protection of datagrams and streams.
+    /// Label, encryption and compression of the traffic.
     pub guard: Guard,
-    /// Whether operators point all nodes at the seed again once links are healed. Otherwise a node that lost the rest
-    /// of the cluster must find it without help, long after the dead were forgotten. Where addresses change there are
-    /// operators: no node can find members at unknown addresses.
+    /// Whether simulated operators make every node join again after the faults end.
+    ///
+    /// Without operators, an isolated node must find the cluster by itself, long after it forgot the dead members.
+    /// Scenarios in which addresses change always have operators, because a node cannot guess a new address.
     pub operators: bool,
 }
 
-/// Protection of datagrams and streams.
+/// Label, encryption and compression of a cluster's traffic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Guard {
     /// The cluster's label.
@@ -120,14 +126,14 @@ pub struct Guard {
 }
 
 impl Scenario {
-    /// The configuration that a seed draws.
+    /// Generates the scenario for a seed.
     #[must_use]
     pub fn draw(seed: u64) -> Self {
         let mut rng = Chance::child(seed, Part::Scenario);
-        // Clusters of a few nodes are cases of their own, and large clusters take long.
+        // Favour small clusters, because they have their own edge cases and run faster.
         let size_max = *rng.pick(&[4, 16, NODES_DRAWN_MAX]);
         let nodes = 2 + rng.index_below(size_max - 1);
-        // Not `ThesisClassic`, which queues every duplicate again, so that its rumours never end.
+        // `ThesisClassic` is left out because it forwards duplicates, so its rumours never stop circulating.
         let mode = *rng.pick(&[Mode::ThesisMatching, Mode::Classic, Mode::Matching]);
         let strides = match rng.below(3) {
             0 => vec![1],
@@ -167,7 +173,7 @@ impl Scenario {
         .without(Class::ALL.iter().copied().collect::<Classes>().without(faults))
     }
 
-    /// The same configuration without some faults. All other faults happen as before.
+    /// Disables the given kinds of faults. All other faults happen as before.
     #[must_use]
     pub fn without(mut self, masked: Classes) -> Self {
         self.faults = self.faults.without(masked);
@@ -189,8 +195,7 @@ impl Scenario {
         self
     }
 
-    /// The same configuration with another number of nodes: as many groups as before, which grow or
-    /// shrink.
+    /// Changes the number of nodes. Latency groups are resized so that their number stays the same.
     #[must_use]
     pub const fn with_nodes(mut self, nodes: usize) -> Self {
         self.nodes = nodes;
@@ -200,8 +205,10 @@ impl Scenario {
         self
     }
 
-    /// Maximum time from healing to convergence: enough contacts of every node with the rest, at memberlist's pace, for
-    /// a node that all members declared dead to be heard. Moved names and forged members must first be found dead.
+    /// Returns the time within which the cluster must converge after the faults end.
+    ///
+    /// The limit allows enough probes and push/pulls for a node that everyone declared dead to be heard again. It is
+    /// longer if stale addresses or forged members are possible, because those must first be detected as dead.
     #[must_use]
     pub fn heals_within(&self) -> Duration {
         let config = self.config(0);
@@ -211,7 +218,7 @@ impl Scenario {
             self.network.held_back + self.network.jitter + 4 * self.network.latency.longest();
         let ghosts = self.faults.has(Class::Ghosts) || self.faults.has(Class::Replay);
         let burial = if ghosts || self.can_names_be_misdirected() {
-            // Members that found the table full are learned again once the fake members have been reaped.
+            // A full table rejects real members. They can be added only after the fake members have been reaped.
             let turns = if self.faults.has(Class::FewMembers) { 2 } else { 1 };
             (self.stale_address_timeout(&config) + FORGOTTEN_AFTER) * turns - FORGOTTEN_AFTER
         } else {
@@ -220,10 +227,13 @@ impl Scenario {
         (exchange + probe + round) * CONTACTS + burial
     }
 
-    /// Maximum time for which a single node may believe in an address without a member. The node probes the address
-    /// once in a round, and from the first position of one round to the last of the next are two rounds; then the
-    /// longest suspicion passes, `mult * log10(nodes) * max_mult` intervals, for no member confirms it; then the name
-    /// is bound for a while. With 45 nodes: 90 s + 48 s + 5 s.
+    /// Returns the maximum time for which a node may keep a member's stale address.
+    ///
+    /// The time is the sum of three parts, which are 90 s, 48 s and 5 s with 45 nodes:
+    ///
+    /// 1. Two probe rounds, because the member may be probed first in one round and last in the next.
+    /// 2. The longest suspicion timeout, `mult * log10(nodes) * max_mult` probe intervals, because no peer confirms.
+    /// 3. The time until another address may claim the dead member's name.
     fn stale_address_timeout(&self, config: &Config) -> Duration {
         let probe = config.probe_interval.unwrap_or_default();
         let nodes = u32::try_from(self.nodes).unwrap_or(u32::MAX);
@@ -232,14 +242,14 @@ impl Scenario {
         probe * (2 * nodes + suspicion) + bound
     }
 
-    /// Returns whether a name may come to stand for an address without its owner: the owner moved, a statement was
-    /// forged, or a byte changed.
+    /// Returns whether nodes may hold a wrong address for a member, because of a move, a forgery or corruption.
     fn can_names_be_misdirected(&self) -> bool {
         do_addresses_change(self.faults) || self.faults.has(Class::Hijack) || self.is_garbling()
     }
 
-    /// Returns whether links change bytes unnoticed by some layer: answers to probes have no checksum, as in
-    /// memberlist, and carry statements.
+    /// Returns whether corruption can go undetected.
+    ///
+    /// As in memberlist, unencrypted replies to probes have no checksum, although they carry piggybacked gossip.
     fn is_garbling(&self) -> bool {
         !self.guard.is_encrypted && self.faults.has(Class::Corruption)
     }
@@ -252,8 +262,8 @@ impl Scenario {
         config.push_pull_interval = Some(Duration::from_secs(1));
         config.join_retry_max = Duration::from_secs(2);
         config.stagger = Stagger::Random;
-        // Without another setting, the dead are remembered until the end of the scenario. In a small table they must
-        // make room.
+        // By default, dead members are remembered for the whole scenario. They are forgotten early if no operators
+        // help with rejoining, or if a small member table needs the room.
         let forgets = !self.operators || self.faults.has(Class::FewMembers);
         config.gossip_to_dead = if forgets { FORGOTTEN_AFTER } else { Duration::from_secs(3_600) };
         if !self.operators {
@@ -262,7 +272,7 @@ impl Scenario {
         Caps::of(self).apply(&mut config);
         config.neighbors = self.links(index).map(|end| numbered(end).addr).collect();
         Route::of(self).apply(index, &mut config);
-        // In memberlist a name comes free when the dead are forgotten, unlike above.
+        // memberlist frees a name when it forgets the dead member. That may take an hour here, so free names earlier.
         config.reclaim_after = self.can_names_be_misdirected().then_some(RECLAIM_AFTER);
         config.label = self.guard.label.into();
         config.compression = self.guard.is_compressed;
@@ -279,7 +289,7 @@ impl Scenario {
         params.expect("a scenario's numbers fit together")
     }
 
-    /// The ends of a node's links, each once.
+    /// Returns the indexes of a node's overlay neighbours, without duplicates.
     fn links(&self, index: usize) -> impl Iterator<Item = usize> + use<> {
         let nodes = self.nodes;
         let ends = self.strides.iter().flat_map(|stride| {
@@ -290,18 +300,18 @@ impl Scenario {
         ends.into_iter()
     }
 
-    /// Runs the scenario: returns the outcome or the broken rule, and the tracer, which has the hash in either case.
+    /// Runs the scenario. Also returns the tracer, which holds the hash of the run even if a rule was violated.
     pub fn run(&self, tracer: Tracer) -> (Result<Outcome, Violation>, Tracer) {
         play::run(self, tracer)
     }
 }
 
-/// Returns whether processes may end at addresses that no other member knew.
+/// Returns whether the faults can move a process to a new address.
 const fn do_addresses_change(faults: Classes) -> bool {
     faults.has(Class::Move) || faults.has(Class::Renumber)
 }
 
-/// Links with all faults of datagrams and streams, as strong as the seed draws them.
+/// Adds all datagram and stream faults to a network, at rates generated from the seed.
 fn with_faults(network: Network, seed: u64) -> Network {
     let draw = |class: Class| {
         let mut rng = class.rng(seed);
@@ -403,15 +413,15 @@ pub enum Violation {
     MembersApart {
         /// Time allowed.
         bound: Duration,
-        /// Name of the node, with its view.
+        /// Description of a node whose member list is wrong, and of the difference.
         who: String,
     },
-    /// Links are healed, and the nodes' broadcasts differ, or the last broadcast is missing.
+    /// The faults have ended, but the nodes have different sets of broadcasts or lack the latest broadcast.
     #[error("no convergence: after {bound:?} {reached} of {nodes} nodes know what the first knows")]
     KnowledgeApart {
         /// Time allowed.
         bound: Duration,
-        /// Number of nodes that know all entries of the first node, the first node included.
+        /// Number of nodes that have the same broadcasts as the first node, including that node.
         reached: usize,
         /// Number of nodes.
         nodes: usize,
@@ -458,7 +468,7 @@ pub enum Violation {
 }
 
 impl Violation {
-    /// Name of the broken rule, without time, place and amount.
+    /// Returns the name of the violated rule, without the details of this particular failure.
     #[must_use]
     pub fn rule(&self) -> String {
         match self {
@@ -471,7 +481,7 @@ impl Violation {
         }
     }
 
-    /// Returns whether a forbidden event happened, rather than an expected one being absent.
+    /// Returns whether a safety rule was violated. The other violations are failures to make progress in time.
     #[must_use]
     pub const fn is_breach(&self) -> bool {
         matches!(self, Self::Broken(_))

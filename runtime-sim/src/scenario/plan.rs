@@ -1,5 +1,7 @@
-//! Plan of the first phase: all events are drawn before the phase begins, each kind of fault from its own random
-//! numbers, so that masking one kind leaves all other kinds unchanged.
+//! The schedule of faults and user actions in a simulated scenario.
+//!
+//! The whole schedule is generated in advance. Each kind of fault has its own random number generator, so disabling one
+//! kind leaves the rest of the schedule unchanged.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -18,19 +20,21 @@ const MS: Duration = Duration::from_millis(1);
 const SECOND: Duration = Duration::from_secs(1);
 /// Time for which a process goes on answering after its leave message.
 const LINGER: Duration = Duration::from_secs(6);
-/// Maximum number of links that a swizzle stops.
+/// Maximum number of links in a *swizzle*, a fault that stalls links one by one and resumes them in another order.
 const SWIZZLED_MAX: usize = 24;
-/// Bytes of the shortest payload that no datagram holds.
+/// A payload length in bytes that is too long for any datagram.
 const LONG: usize = 2_000;
-/// Payloads near the limit of a datagram lack fewer bytes than this.
+/// Payloads that test the datagram size limit are within this many bytes of the limit.
 const NEARLY: usize = 200;
 /// Exclusive bound on the number of changes of source addresses.
 const SOURCES_CHANGE_MAX: u64 = 20;
-/// Different keys that broadcasts have.
+/// Number of distinct keys for keyed broadcasts.
 const KEYS: u64 = 3;
-/// Maximum number of processes that broadcast bulk payloads. Few origins have many broadcasts each, and so have gaps.
+/// Maximum number of processes that broadcast large (*bulk*) payloads.
+///
+/// With few senders, each sends many broadcasts, so receivers are likely to see gaps in a sender's sequence.
 pub(super) const BULK_WRITERS: usize = 3;
-/// Maximum number of bursts of bulk payloads, and of payloads in a burst.
+/// Maximum number of bursts of bulk payloads. `BURST_MAX` is the maximum number of payloads per burst.
 const BURSTS_MAX: u64 = 12;
 const BURST_MAX: u64 = 8;
 /// Maximum length of a bulk payload in bytes.
@@ -38,7 +42,7 @@ const BULK_LEN_MAX: usize = 600_000;
 /// Maximum number of bytes that all members together receive of one burst. It keeps large clusters cheap to simulate.
 const BURST_BYTES_MAX: usize = 2_000_000;
 
-/// An action on the cluster, or by its users. Processes are given by their index.
+/// A fault or a user action. Processes are identified by their index.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     Broadcast(usize),
@@ -47,14 +51,14 @@ pub(super) enum Action {
     /// A bulk payload of this many bytes.
     Bulk(usize, usize),
     Send(usize, usize, Delivery, Size),
-    /// Changes the meta of a process: the seed of its tags.
+    /// Changes the metadata of a process to tags derived from the given seed.
     Meta(usize, u64),
     Crash(usize),
     Restart(usize),
     RestartAt(usize, SocketAddr),
     /// Moves a process to this address, if running.
     Renumber(usize, SocketAddr),
-    /// Gives a process the address that another process left last.
+    /// Moves a process to the address that was most recently vacated.
     Inherit(usize),
     /// Sends the process' datagrams from this address.
     Source(usize, SocketAddr),
@@ -72,13 +76,13 @@ pub(super) enum Action {
 /// Length of a payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Size {
-    /// This many bytes below the capacity of a datagram, approximately.
+    /// This many bytes less than the maximum datagram size.
     Datagram(usize),
-    /// Long enough for a stream, where the mode takes such.
+    /// Exactly this many bytes, which is enough to require a stream.
     Bytes(usize),
 }
 
-/// An action with its time since the beginning and its kind of fault.
+/// A scheduled action. `at` counts from the start of the scenario, and `class` is the kind of fault that it counts as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Planned {
     pub(super) at: Duration,
@@ -116,7 +120,7 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans the user actions beside short broadcasts.
+    /// Plans the user actions other than short broadcasts.
     fn errands(&mut self) {
         let mut rng = Chance::child(self.scenario.seed, Part::Errands);
         for _ in 0..self.scenario.errands {
@@ -138,7 +142,9 @@ impl Planner<'_> {
         }
     }
 
-    /// Plans bursts of bulk payloads. With narrow links, every second seed narrows all uplinks for the whole phase.
+    /// Plans bursts of bulk payloads.
+    ///
+    /// Half of the scenarios with bandwidth faults also limit every sender's bandwidth for as long as faults last.
     fn bulk(&mut self) {
         let (mut rng, nodes) = (Chance::child(self.scenario.seed, Part::Bulk), self.scenario.nodes);
         for _ in 0..=rng.below(BURSTS_MAX) {
@@ -247,10 +253,10 @@ impl Planner<'_> {
     fn renumber(&mut self, class: Class, rng: &mut Chance) {
         let (at, victim) = (self.random_time(rng), self.random_process(rng));
         let [high, low] = u16::try_from(victim).unwrap_or(u16::MAX).to_be_bytes();
-        // Not where `move_away` goes.
+        // Use a range that does not overlap with the addresses of `move_away`.
         let net = u8::try_from(10 + rng.below(80)).unwrap_or(u8::MAX);
         let addr = SocketAddr::from(([10, net, high, low], 7_946));
-        // Pools give free addresses out again.
+        // Sometimes reuse an address that another process has vacated, as a DHCP pool does.
         let action = match rng.below(2) {
             0 => Action::Inherit(victim),
             _ => Action::Renumber(victim, addr),
@@ -360,7 +366,7 @@ impl Planner<'_> {
     }
 }
 
-/// Draws the lengths of the payloads in a burst. Most have up to ten pieces, and one in twelve may have hundreds.
+/// Chooses the payload lengths of a burst. Most are below 12 kB, but one in twelve may reach hundreds of kB.
 pub(super) fn draw_burst(rng: &mut Chance, nodes: usize) -> Vec<usize> {
     let mut budget = BURST_BYTES_MAX / nodes;
     let lens = (0..=rng.below(BURST_MAX)).map(|_| {
@@ -376,13 +382,13 @@ pub(super) fn draw_burst(rng: &mut Chance, nodes: usize) -> Vec<usize> {
     lens.collect()
 }
 
-/// Draws an uplink of 1 to 10 Mbit/s, whose queue holds 100 ms.
+/// Chooses a bandwidth limit of 1 to 10 Mbit/s, with a queue that holds 100 ms of traffic.
 pub(super) fn draw_uplink(rng: &mut Chance) -> Bandwidth {
     let bytes_per_second = 125_000 * (1 + rng.below(10));
     Bandwidth { bytes_per_second, queue_bytes_max: bytes_per_second / 10 }
 }
 
-/// An address that a router might give to the datagrams of a process; no other process has it.
+/// Returns a NAT address with a random port for a process. The IP address is unique to that process.
 fn source(index: usize, rng: &mut Chance) -> SocketAddr {
     let [high, low] = u16::try_from(index).unwrap_or(u16::MAX).to_be_bytes();
     let port = u16::try_from(1_024 + rng.below(60_000)).unwrap_or(u16::MAX);

@@ -1,4 +1,7 @@
-//! The two phases of a scenario: faults, and the rules that must hold once all faults have ended.
+//! Runs a scenario, which is a randomized fault test of a simulated cluster.
+//!
+//! This file runs the first phase, which injects the scheduled faults and checks the safety rules. In the second phase
+//! all faults end and the cluster must converge. That phase is in `recovery`.
 
 mod bulk;
 mod recovery;
@@ -26,19 +29,21 @@ use bulk::Ledger;
 
 /// Interval at which the first phase checks the rules.
 const RULE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Duration of the last partition: most suspicions end within 20 s, the dead are forgotten after 10 s, by the next
-/// round of probes.
+/// Duration of the final partition, chosen so that each side forgets the other.
+///
+/// Most suspicions time out within 20 s. Dead members expire 10 s later, and the next probe round removes them.
 const FINAL_PARTITION_FOR: Duration = Duration::from_secs(60);
-/// Shortest pause that a node must notice: measured from its next timer, at most a gossip interval away, the pause
-/// exceeds the ack timeout.
+/// Shortest pause that a node must detect.
+///
+/// The node's next timer is at most one gossip interval away, so this pause delays it by more than the ack timeout.
 const NOTICED_PAUSE: Duration = Duration::from_secs(1);
-/// Nodes of the other cluster that wants to join ours.
+/// Number of nodes in the foreign cluster, which has another label and tries to join the cluster under test.
 const FOREIGNERS: usize = 3;
 const FOREIGN_LABEL: &str = "green";
-/// Largest distance between two clocks, and the largest drift.
+/// Maximum offset between two clocks.
 const AHEAD_MAX: Duration = Duration::from_secs(3_600);
 const DRIFT_PPM_MAX: u64 = 20_000;
-/// Drift within one boot below which a clock does not count as faulty.
+/// Minimum drift that a clock must accumulate during one boot to count as a fault.
 const NOTICED_DRIFT: Duration = Duration::from_millis(10);
 
 pub(super) fn run(scenario: &Scenario, tracer: Tracer) -> (Result<Outcome, Violation>, Tracer) {
@@ -60,7 +65,7 @@ struct ScenarioRun<'a> {
     still_since: BTreeMap<ProcessId, Instant>,
     /// The address that a running process last gave up.
     vacated: Option<SocketAddr>,
-    /// Start of each running process, by the world's clock and by its own.
+    /// Start time of each running process, as `[simulation time, time on the process' own clock]`.
     boots: BTreeMap<ProcessId, [Instant; 2]>,
     healed_after: Duration,
     delivered_after: Duration,
@@ -115,7 +120,7 @@ impl<'a> ScenarioRun<'a> {
         self.check_payloads()
     }
 
-    /// Our own processes; the processes of another cluster have higher numbers.
+    /// Returns the processes of the cluster under test. Those of the foreign cluster have higher indexes.
     fn ids(&self) -> impl Iterator<Item = ProcessId> + use<> {
         (0..self.scenario.nodes).map(ProcessId::new)
     }
@@ -134,7 +139,7 @@ impl<'a> ScenarioRun<'a> {
         Clock::new(self.clocks.below_duration(AHEAD_MAX), drift - half)
     }
 
-    /// Every process joins through the first process, which joins through the second.
+    /// Makes a process join through the first process. The first process itself joins through the second.
     fn join(&mut self, id: ProcessId) {
         let through = ProcessId::new(usize::from(id.index() == 0));
         let seed = if through.index() < self.world.size() {
@@ -184,12 +189,14 @@ impl<'a> ScenarioRun<'a> {
         self.run_to(end)
     }
 
-    /// Runs a final partition without operators, long enough for each half to reap the other.
+    /// Splits the cluster until each half has forgotten the other.
+    ///
+    /// This applies only to scenarios without operators, in which the halves must find each other again by themselves.
     fn run_final_partition(&mut self) -> Result<(), Violation> {
         if self.scenario.operators || !self.scenario.faults.has(Class::Partition) {
             return Ok(());
         }
-        // Messages that wait in a clogged link would be a minute old on arrival: no network keeps them so long.
+        // Release queued messages first. Otherwise they would arrive a minute late, which no real network does.
         self.open_links();
         let nodes = self.scenario.nodes;
         let across = (0..nodes / 2).flat_map(|a| (nodes / 2..nodes).map(move |b| [(a, b), (b, a)]));
@@ -199,7 +206,7 @@ impl<'a> ScenarioRun<'a> {
         self.run_to(self.world.now() + FINAL_PARTITION_FOR)
     }
 
-    /// Lets time pass as long as no rule is broken.
+    /// Runs the simulation until `end`, and stops early if a rule is violated.
     fn run_to(&mut self, end: Instant) -> Result<(), Violation> {
         while self.world.now() < end {
             let left = end.saturating_since(self.world.now());
@@ -213,7 +220,7 @@ impl<'a> ScenarioRun<'a> {
         self.world.watch().breach().map_or(Ok(()), |breach| Err(breach.clone().into()))
     }
 
-    /// Performs an action and returns the number of faults. An impossible action is skipped.
+    /// Performs an action and returns the number of faults that it injected. An impossible action is skipped.
     fn perform(&mut self, class: Option<Class>, action: Action) -> u64 {
         match action {
             Action::Broadcast(teller) => self.broadcast(ProcessId::new(teller)),
@@ -261,7 +268,9 @@ impl<'a> ScenarioRun<'a> {
         0
     }
 
-    /// Closes links, or opens the links that no other fault holds; returns the number of closed links.
+    /// Starts or ends a fault on some links, and returns the number of links on which it started.
+    ///
+    /// A link reopens only when no other fault affects it.
     fn close(&mut self, links: &[(usize, usize)], closed: Link, turn: Transition) -> u64 {
         for &(from, to) in links {
             let state = self.active_faults.link((from, to), closed, turn);
@@ -270,18 +279,18 @@ impl<'a> ScenarioRun<'a> {
         if turn == Transition::Begins { links.len() as u64 } else { 0 }
     }
 
-    /// Opens all links, whatever fault holds them.
+    /// Opens all links, regardless of the faults that closed them.
     fn open_links(&mut self) {
         self.active_faults = ActiveFaults::default();
         self.world.open_links();
     }
 
-    /// Returns whether a process runs and is not paused: users can only talk to such a process.
+    /// Returns whether a process can accept user actions, which requires that it is running and not paused.
     fn is_responsive(&self, id: ProcessId) -> bool {
         self.world.node(id).is_some() && !self.world.is_paused(id)
     }
 
-    /// A running process broadcasts a new message.
+    /// Broadcasts a new message from a process, unless the process is down or paused.
     fn broadcast(&mut self, id: ProcessId) {
         if !self.is_responsive(id) {
             return;
@@ -290,14 +299,14 @@ impl<'a> ScenarioRun<'a> {
         let payload = message(self.told);
         let channel = self.channel();
         self.world.act(id, |ctl, app| {
-            // A process that has left is silent.
+            // The broadcast fails if the node has left the cluster.
             if ctl.act(|node, now| node.broadcast(now, channel, &payload)).is_ok() {
                 app.receive_state(&payload);
             }
         });
     }
 
-    /// A process broadcasts a long message, which may replace earlier messages.
+    /// Broadcasts a long message from a process. With a key, the message replaces earlier ones with the same key.
     fn broadcast_long(&mut self, id: ProcessId, size: Size, key: Option<u64>) {
         if !self.is_responsive(id) {
             return;
@@ -317,7 +326,7 @@ impl<'a> ScenarioRun<'a> {
         });
     }
 
-    /// A process sends a message to another one, which passes the message to all nodes by its state.
+    /// Sends a direct message between two processes. The other nodes learn of the message later through push/pull.
     fn send(&mut self, from: ProcessId, to: ProcessId, delivery: Delivery, size: Size) {
         if !self.is_responsive(from) || from == to {
             return;
@@ -326,7 +335,7 @@ impl<'a> ScenarioRun<'a> {
         let (number, channel, name) = (self.told, self.channel(), self.world.name(to).clone());
         self.world.act(from, |ctl, app| {
             let payload = long_message(number, length(size, ctl.node()));
-            // No message to unknown nodes, or to nodes whose datagrams are too short.
+            // Sending fails if the receiver is unknown, or if the payload does not fit a datagram.
             if ctl.act(|node, now| node.send(now, &name, channel, &payload, delivery)).is_ok() {
                 app.receive_one(&payload);
             }
@@ -336,7 +345,7 @@ impl<'a> ScenarioRun<'a> {
     /// Changes the meta of a process.
     fn change(&mut self, id: ProcessId, seed: u64) {
         if self.is_responsive(id) {
-            // A process that has left changes nothing.
+            // Ignore the error that a node returns after it has left the cluster.
             let _ =
                 self.world.act(id, |ctl, _| ctl.act(|node, now| node.set_meta(now, &tags(seed))));
         }
@@ -356,9 +365,10 @@ impl<'a> ScenarioRun<'a> {
         pauses
     }
 
-    /// Resumes a paused process. Messages could not reach it meanwhile, so it must not suspect any member at the moment
-    /// of resuming, unless the pause was too short to notice. A pending message about a suspect may end a suspicion,
-    /// though.
+    /// Resumes a paused process, and checks that it does not blame its peers for the pause.
+    ///
+    /// The process could not read acks while it was paused, so it must not count a probe as failed when it resumes.
+    /// The check is skipped if the pause was too short to detect.
     fn resume(&mut self, id: ProcessId) {
         let Some(since) = self.still_since.remove(&id) else { return };
         let now = self.world.now();
@@ -397,7 +407,7 @@ impl<'a> ScenarioRun<'a> {
         1
     }
 
-    /// Adds up how often limits were reached in a boot that ends.
+    /// Adds the number of times that a node hit its lowered limits to the fault counts. Called at the end of a boot.
     fn count_refusals(&mut self, id: ProcessId) {
         let reached = self.world.node(id).map(caps::reached);
         for (class, times) in reached.into_iter().flatten() {
@@ -481,7 +491,7 @@ fn params(scenario: &Scenario, index: usize) -> Params {
     scenario.params(scenario.config(index))
 }
 
-/// Length of a payload in bytes, relative to the capacity of this node's datagrams.
+/// Converts a `Size` to a payload length in bytes for this node.
 fn length(size: Size, node: &Node) -> usize {
     match size {
         Size::Datagram(less) => node.params().packet_size_max() - less,

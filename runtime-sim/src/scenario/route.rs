@@ -1,4 +1,7 @@
-//! The route that broadcasts take in a scenario. Half of the seeds of mode `matching` find their links.
+//! Chooses how broadcasts travel in a simulated scenario.
+//!
+//! By default, members use only the overlay links listed in their configuration. In half of the scenarios with mode
+//! `matching`, members discover their own links and forward broadcasts through relays (the *relay route*).
 
 use core::fmt;
 
@@ -8,8 +11,9 @@ use super::Scenario;
 
 const ZONES: [&str; 3] = ["a", "b", "c"];
 
-/// Memory of the relay route in scenarios that reach its limit. The payload cache gets half as much, because the route
-/// takes the higher of the two limits.
+/// Memory limit of the relay route, in bytes, in scenarios that are meant to reach that limit.
+///
+/// The payload cache is set to half of this value, because the route uses the higher of the two limits.
 const SMALL_MEMORY: usize = 128 << 10;
 
 /// The links of a scenario's members, and the settings that go with them.
@@ -17,13 +21,13 @@ const SMALL_MEMORY: usize = 128 << 10;
 pub(super) enum Route {
     /// Members have only their listed links.
     Listed,
-    /// Members find links, and relay. They form regions if the scenario's groups are far apart.
+    /// Members discover links and use relays. They form regions if the latency between their groups is high.
     Relays,
-    /// As `Relays`, and members name zones, each of which becomes a region.
+    /// Like `Relays`, but each member is configured with a zone, and each zone becomes a region.
     Zones,
-    /// As `Relays`, with so little memory that backlogs overflow and payloads are forgotten early.
+    /// Like `Relays`, but with so little memory that backlogs overflow and payloads are evicted early.
     SmallMemory,
-    /// The second member knows only trees. Broadcasts change their route whenever that member comes or goes.
+    /// One member supports only broadcast trees. The cluster switches routes whenever that member joins or leaves.
     Mixed,
 }
 
@@ -57,7 +61,7 @@ impl Route {
     }
 }
 
-/// Prints as the end of the line that lists the links.
+/// Formats the route as a suffix for the `strides` line of a printed scenario.
 impl fmt::Display for Route {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

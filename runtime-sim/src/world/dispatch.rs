@@ -1,4 +1,7 @@
-//! Execution of planned events, and of the outputs of nodes after them.
+//! Executes the simulator's scheduled events.
+//!
+//! An event is an input for one simulated process: a timer, a datagram, or activity on a stream. After each input the
+//! process is *drained*: its node is polled for outputs until none is left, and the outputs become new events.
 
 use core::net::SocketAddr;
 
@@ -24,13 +27,13 @@ impl<A: App, W: Watch> World<A, W> {
     fn wake(&mut self, id: ProcessId, boot: u32) {
         let now = self.now;
         let process = &mut self.processes[id.index()];
-        // A wake-up that waited for the process arrives late.
+        // The deadline may lie in the past, because a wake-up is delayed while its process is paused.
         if process.boot != boot || process.armed.is_none_or(|armed| armed > now) {
             return;
         }
         process.armed = None;
         let Some(running) = process.running.as_mut() else { return };
-        // The node's deadline may have changed since; then only the wake-up is planned anew.
+        // The node may have postponed its deadline since this wake-up was scheduled. If so, only reschedule it.
         if process.wake.is_some_and(|wake| wake <= now) {
             self.tracer.record(now, id, Step::Wake);
             running.node.handle_tick(process.clock.read(now));
@@ -57,7 +60,7 @@ impl<A: App, W: Watch> World<A, W> {
     }
 
     fn accept(&mut self, from: ProcessId, boot: u32, stream: StreamId, to: ProcessId) {
-        // A stream of another boot may have the same id.
+        // Compare the boot too, because a restarted process reuses stream ids.
         let is_wanted =
             self.processes[from.index()].boot == boot && self.dials.remove(&(from, stream));
         let caller = SocketAddr::new(self.processes[from.index()].addr.ip(), STREAM_PORT);
@@ -78,7 +81,7 @@ impl<A: App, W: Watch> World<A, W> {
             self.drain(to);
             self.send_along((to, theirs), StreamEvent::Connected);
         } else {
-            // The caller died or gave up during the call.
+            // The connecting process crashed or gave up while its connection attempt was in flight.
             let boot = self.processes[to.index()].boot;
             self.queue.plan(
                 now,
@@ -88,8 +91,9 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// Offers a connection to a process. `None`: the process is down, or its node accepts no more streams. Otherwise
-    /// the caller must drain the process.
+    /// Offers an incoming connection to a process. If it is accepted, the caller must drain the process.
+    ///
+    /// Returns `None` if the process is down or its node accepts no more streams.
     pub(super) fn accept_stream(&mut self, caller: SocketAddr, to: ProcessId) -> Option<StreamId> {
         let (now, process) = (self.now, &mut self.processes[to.index()]);
         let local = process.clock.read(now);
@@ -134,10 +138,10 @@ impl<A: App, W: Watch> World<A, W> {
         };
         self.tracer.record(now, to, step);
         if matches!(stream_event, StreamEvent::Connected) {
-            // A real runtime sees the stream's local address, which has usually not changed.
+            // A real runtime learns its current IP address from the local address of each new connection.
             running.node.set_addr(local, process.addr);
         }
-        // Inputs that cross the node's own close find no stream; that is no error.
+        // The node may have closed the stream while this input was in flight, so an unknown stream is not an error.
         let _ = running.node.handle_stream(local, stream, input);
         self.drain(to);
     }
@@ -152,7 +156,7 @@ impl<A: App, W: Watch> World<A, W> {
         let wakes_at = running.app.wake_at();
         let mut ctl = Ctl::new(&mut running.node, now);
         running.app.on_turn(&mut ctl);
-        // Usually the application asks nothing of its node, and the node's outputs have just been carried out.
+        // Drain again only if the application called its node or changed its own deadline, which is rare.
         if ctl.has_acted() || running.app.wake_at() != wakes_at {
             self.drain_once(id);
         }
@@ -199,7 +203,9 @@ impl<A: App, W: Watch> World<A, W> {
         self.buf = buf;
     }
 
-    /// Plans the wake-up that a node asked for, unless an earlier wake-up is planned, which will look again.
+    /// Schedules a wake-up for the node's deadline.
+    ///
+    /// Does nothing if an earlier wake-up is already queued, because that wake-up will schedule the next one.
     fn arm(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.index()];
         let Some(wake) = process.wake.map(|wake| wake.max(self.now)) else { return };

@@ -1,8 +1,8 @@
-//! Downlinks: the queue in which everything that arrives for a process waits, whoever sent it.
+//! Limits on the bandwidth at which a simulated process receives.
 //!
-//! An uplink is charged when a datagram is sent. A downlink can only be charged on arrival, because a datagram that is
-//! sent later from nearby may arrive first. So each arrival is planned a second time, for the moment at which the
-//! downlink has carried its last byte.
+//! A process' *downlink* is a queue that all its incoming traffic shares. Outgoing traffic can be counted against its
+//! limit when it is sent, but incoming traffic only when it arrives: a datagram sent later by a nearby process may
+//! arrive first. So each arrival is scheduled a second time, for the moment when its last byte leaves the downlink.
 
 use core::time::Duration;
 
@@ -35,8 +35,8 @@ impl<A: App, W: Watch> World<A, W> {
     /// Limits the bandwidth at which a process receives from all senders together; `None` removes the limit.
     /// [`set_bandwidth`](Self::set_bandwidth) limits the other direction.
     ///
-    /// Datagrams that do not fit the queue are lost. The bytes of streams always wait, because their transport would
-    /// retransmit them. Whatever already waits keeps its time of arrival, and is not overtaken.
+    /// Datagrams that do not fit the queue are lost. Stream data always waits, because TCP would retransmit it. Traffic
+    /// that is already queued keeps its arrival time, and later traffic does not overtake it.
     pub fn set_downlink(&mut self, id: ProcessId, bandwidth: Option<Bandwidth>) {
         match &mut self.processes[id.index()].downlink {
             Some(downlink) => downlink.bandwidth = bandwidth,
@@ -47,7 +47,9 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// Returns the event if no downlink is in its way; `None` if it now waits in a downlink's queue, or is lost there.
+    /// Passes an event through the receiver's downlink.
+    ///
+    /// Returns the event if no downlink applies to it. Returns `None` if the event was queued or dropped.
     pub(super) fn unless_on_downlink(&mut self, event: WorldEvent) -> Option<WorldEvent> {
         let (to, len) = match &event {
             WorldEvent::Packet { to, bytes, .. }

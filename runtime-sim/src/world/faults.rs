@@ -1,5 +1,7 @@
-//! Faults of single links and processes: closed and narrow links, lag, distorted messages, pauses, forgeries. A world
-//! without such faults pays a few comparisons per datagram.
+//! Fault injection for individual links and simulated processes.
+//!
+//! A *link* is the one-way path from one process to another. Tests can cut a link, limit bandwidth, add delay or loss,
+//! alter or forge messages, and pause a process. Unused faults cost only a few comparisons per datagram.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -16,14 +18,14 @@ use crate::trace::Step;
 
 /// Maximum number of datagrams waiting on a clogged link; more are lost.
 pub const WAITING_MAX: usize = 1_024;
-/// Maximum bytes of datagrams waiting for a paused process; more are lost. Linux' default size of a socket buffer.
+/// Maximum bytes of datagrams queued for a paused process; more are lost. This is Linux's default socket buffer size.
 pub const PAUSED_MAX: usize = 212_992;
 
 /// TCP's first retransmission timeout for a handshake (RFC 6298).
 pub(super) const HANDSHAKE_RTO: Duration = Duration::from_secs(1);
 /// TCP's first retransmission timeout for data on a fast network: the minimum of Linux.
 pub(super) const DATA_RTO: Duration = Duration::from_millis(200);
-/// Maximum number of losses of one segment. Data is then 51 s late, longer than a node waits for a stream.
+/// Maximum number of times that one TCP segment is lost. Eight losses delay data by 51 s, past a node's stream timeout.
 const RETRANSMISSIONS_MAX: u32 = 8;
 
 /// State of a link from one process to another.
@@ -32,7 +34,7 @@ pub enum Link {
     /// Datagrams travel.
     #[default]
     Open,
-    /// Datagrams are lost. Streams wait: the transport tries again until the link is open.
+    /// Datagrams are lost. Stream data waits until the link opens, because TCP would retransmit it.
     Cut,
     /// Everything waits until the link is open, and then travels in order.
     Clogged,
@@ -46,7 +48,7 @@ pub(super) struct ClosedLink {
     datagrams: usize,
 }
 
-/// Bandwidth of a process for all its datagrams together, per second.
+/// A bandwidth limit that all traffic of a process in one direction shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bandwidth {
     /// Bytes per second, at least 1.
@@ -55,13 +57,13 @@ pub struct Bandwidth {
     pub queue_bytes_max: u64,
 }
 
-/// Change of a message, which begins with its type byte.
+/// A function that alters an encoded message in place. The first byte of the slice is the message type.
 pub type Distortion = fn(&mut [u8]);
 
-/// Present faults of a process.
+/// The faults that currently affect a process.
 #[derive(Debug, Default)]
 pub(super) struct ProcessFaults {
-    /// Side of the partition; links between the sides are cut.
+    /// The side of the partition that the process is on. Links between the two sides are cut.
     is_cut_off: bool,
     /// Additional delay of all messages from and to the process.
     lag: Duration,
@@ -73,7 +75,7 @@ pub(super) struct ProcessFaults {
     outbound_loss: Ratio,
     /// Distortion of the process' datagrams.
     distortion: Option<Distortion>,
-    /// Source address of the process' datagrams.
+    /// Source address that receivers see instead of the process' own address, as behind NAT.
     source: Option<SocketAddr>,
     uplink: Option<Uplink>,
     paused: Option<Paused>,
@@ -95,8 +97,10 @@ struct Paused {
 impl<A: App, W: Watch> World<A, W> {
     // ── Links ───────────────────────────────────────────────────────────────────────────────────
 
-    /// Sets the state of the link from one process to another; the way back is another link. Messages that waited for
-    /// the link to open travel now. For this link, the state replaces the cut of a [partition](Self::set_partition).
+    /// Sets the state of the link from one process to another. The reverse direction is not affected.
+    ///
+    /// Opening a link releases the messages that waited for it. The new state overrides a
+    /// [partition](Self::set_partition) for this link.
     pub fn set_link(&mut self, from: ProcessId, to: ProcessId, link: Link) {
         if self.crosses_partition(from, to) {
             self.bridges.insert((from, to));
@@ -110,15 +114,14 @@ impl<A: App, W: Watch> World<A, W> {
         for event in closed.waiting {
             self.queue.plan(at, event);
         }
-        // Later writes arrive behind the messages that waited.
+        // Streams deliver in order, so later writes must arrive after the messages that were just released.
         let pipes = self.pipes.iter_mut().filter(|(end, pipe)| end.0 == from && pipe.peer == to);
         for (_, pipe) in pipes {
             pipe.last_arrival = pipe.last_arrival.max(at);
         }
     }
 
-    /// Opens all links, in their order, and ends a [partition](Self::set_partition). Lag, loss and limits of bandwidth
-    /// stay.
+    /// Opens all links and ends a [partition](Self::set_partition). Lag, loss and bandwidth limits remain in effect.
     pub fn open_links(&mut self) {
         self.processes.iter_mut().for_each(|process| process.faults.is_cut_off = false);
         self.bridges.clear();
@@ -128,8 +131,10 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// Cuts all links between these processes and the others, without state for each pair. First [opens all
-    /// links](Self::open_links), which ends the previous partition.
+    /// Cuts all links between the given processes and the others.
+    ///
+    /// First [opens all links](Self::open_links), which ends any previous partition. A partition needs only one flag
+    /// per process, so it is cheap even in a large cluster.
     pub fn set_partition(&mut self, cut_off: &[ProcessId]) {
         self.open_links();
         cut_off.iter().for_each(|id| self.processes[id.index()].faults.is_cut_off = true);
@@ -150,7 +155,7 @@ impl<A: App, W: Watch> World<A, W> {
         self.closed.get(&(from, to)).map_or(Link::Open, |closed| closed.link)
     }
 
-    /// Queues an event for a closed link; `false` if too much waits, and the event is lost.
+    /// Queues an event until a closed link opens. Returns `false` if the queue is full and the event was dropped.
     pub(super) fn wait(&mut self, from: ProcessId, to: ProcessId, event: WorldEvent) -> bool {
         let closed = self.closed.entry((from, to)).or_default();
         if matches!(event, WorldEvent::Packet { .. }) {
@@ -165,7 +170,7 @@ impl<A: App, W: Watch> World<A, W> {
         true
     }
 
-    /// Makes everything from and to a process take longer by this.
+    /// Delays all traffic from and to a process by an additional `lag`.
     pub fn set_lag(&mut self, id: ProcessId, lag: Duration) {
         self.processes[id.index()].faults.lag = lag;
     }
@@ -177,13 +182,14 @@ impl<A: App, W: Watch> World<A, W> {
         lag + self.distance(from, to)
     }
 
-    /// Adds a delay of its own to each pair of processes: `distances[from][to]`, by index. Pairs outside the lists have
-    /// no additional delay.
+    /// Sets an additional delay for each pair of processes, given as `distances[from][to]` by process index.
+    ///
+    /// Pairs that the matrix does not cover have no additional delay.
     pub fn set_distances(&mut self, distances: Vec<Vec<Duration>>) {
         self.distances = distances;
     }
 
-    /// Adds a uniformly random delay to each of the [distances](Self::set_distances), up to this share of it.
+    /// Adds a random delay to each [distance](Self::set_distances), uniform between zero and `jitter` of that distance.
     pub const fn set_distance_jitter(&mut self, jitter: Ratio) {
         self.distance_jitter = jitter;
     }
@@ -197,13 +203,12 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// Loses this share of the datagrams from a process, and of the datagrams to the process, on top of the network's
-    /// losses.
+    /// Drops this fraction of the datagrams from and to a process, in addition to the network's losses.
     pub fn set_loss(&mut self, id: ProcessId, loss: Ratio) {
         self.processes[id.index()].faults.loss = loss;
     }
 
-    /// Returns whether one of the ends loses a datagram.
+    /// Decides at random whether a datagram is lost at its sender or its receiver.
     pub(super) fn loses(&mut self, from: ProcessId, to: ProcessId) -> bool {
         let [sender, receiver] = [from, to].map(|id| self.processes[id.index()].faults.loss);
         self.fault_rng.happens(sender) || self.fault_rng.happens(receiver) || self.drops(from, to)
@@ -224,7 +229,7 @@ impl<A: App, W: Watch> World<A, W> {
             || self.fault_rng.happens(self.processes[to.index()].faults.inbound_loss)
     }
 
-    /// Draws the time that a segment of a stream spends on retransmissions. The first one follows after `timeout`.
+    /// Returns a random retransmission delay for one TCP segment. The first loss costs `timeout`, which then doubles.
     pub(super) fn retransmission_delay(
         &mut self,
         from: ProcessId,
@@ -235,14 +240,14 @@ impl<A: App, W: Watch> World<A, W> {
         losses.map(|earlier| timeout * (1 << earlier)).sum()
     }
 
-    /// Changes each message in the datagrams of a process, so that the message differs from the node's knowledge: a
-    /// lying member. The checksum fits the changed message. Encrypted messages stay unchanged. `None` ends the
-    /// distortion.
+    /// Applies `distortion` to each message in the datagrams of a process, to simulate a member that lies.
+    ///
+    /// The checksum is recomputed for the altered message. Encrypted messages are not altered. `None` ends the fault.
     pub fn set_distortion(&mut self, id: ProcessId, distortion: Option<Distortion>) {
         self.processes[id.index()].faults.distortion = distortion;
     }
 
-    /// Distorted content of a datagram; `None` if unchanged.
+    /// Applies the sender's distortion to a datagram. Returns `None` if the datagram is unchanged.
     pub(super) fn distorted(&mut self, from: ProcessId, bytes: &[u8]) -> Option<Vec<u8>> {
         let distort = self.processes[from.index()].faults.distortion?;
         let (label, _) = split_label(bytes).ok()?;
@@ -261,14 +266,14 @@ impl<A: App, W: Watch> World<A, W> {
         is_changed.then_some(said)
     }
 
-    /// Limits the bandwidth of a process; `None` removes the limit.
+    /// Limits the bandwidth at which a process sends; `None` removes the limit.
     pub fn set_bandwidth(&mut self, id: ProcessId, bandwidth: Option<Bandwidth>) {
         let now = self.now;
         self.processes[id.index()].faults.uplink =
             bandwidth.map(|bandwidth| Uplink { bandwidth, busy_until: now });
     }
 
-    /// Delay until bytes have been sent; `None` if the queue is full.
+    /// Queues `len` bytes on the sender's uplink. Returns the delay until they are sent, or `None` if they do not fit.
     pub(super) fn queue_up(&mut self, from: ProcessId, len: usize) -> Option<Duration> {
         let now = self.now;
         let Some(uplink) = &mut self.processes[from.index()].faults.uplink else {
@@ -295,9 +300,10 @@ impl<A: App, W: Watch> World<A, W> {
 
     // ── Addresses ───────────────────────────────────────────────────────────────────────────────
 
-    /// Gives a process another address while it runs, as DHCP does. The old address is free from now on: datagrams to
-    /// it go nowhere, and so do the bytes of the process' open streams. The node is told as runtime-mio tells it, when
-    /// the next stream that it opens leaves from the new address.
+    /// Changes the address of a running process, as DHCP does.
+    ///
+    /// The old address becomes free. Datagrams sent to it are lost, and the process' open streams go silent. As with
+    /// runtime-mio, the node learns its new address only when it next opens a stream.
     ///
     /// # Panics
     ///
@@ -324,12 +330,13 @@ impl<A: App, W: Watch> World<A, W> {
 
     // ── Sources ─────────────────────────────────────────────────────────────────────────────────
 
-    /// Sends the datagrams of a process from another address than its own, as behind NAT. Datagrams to that address
-    /// reach the process until the next change.
+    /// Makes the datagrams of a process appear to come from `source`, as behind NAT.
+    ///
+    /// Datagrams sent to `source` reach the process until its source address changes again.
     ///
     /// # Panics
     ///
-    /// If another process' datagrams come from there.
+    /// If `source` is already the source address of another process.
     pub fn set_source(&mut self, id: ProcessId, source: SocketAddr) {
         let before = self.processes[id.index()].faults.source.replace(source);
         if let Some(before) = before {
@@ -348,7 +355,7 @@ impl<A: App, W: Watch> World<A, W> {
 
     // ── Pauses ──────────────────────────────────────────────────────────────────────────────────
 
-    /// Stops a process in the middle of its work. Messages for the process wait.
+    /// Suspends a process, as `SIGSTOP` does. Messages for the process are queued.
     pub fn pause(&mut self, id: ProcessId) {
         let process = &mut self.processes[id.index()];
         if process.running.is_some() && process.faults.paused.is_none() {
@@ -419,7 +426,7 @@ impl<A: App, W: Watch> World<A, W> {
 }
 
 impl WorldEvent {
-    /// The process of the event.
+    /// Returns the process that receives the event.
     const fn to(&self) -> ProcessId {
         match self {
             Self::Wake { process: to, .. }
@@ -430,7 +437,7 @@ impl WorldEvent {
     }
 }
 
-/// Time needed for bytes at a speed, rounded up to microseconds.
+/// Returns the time needed to send `bytes` at the given rate, rounded up to microseconds.
 fn micros_for(bytes: u64, bytes_per_second: u64) -> Duration {
     let micros = (u128::from(bytes) * 1_000_000).div_ceil(u128::from(bytes_per_second.max(1)));
     Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))

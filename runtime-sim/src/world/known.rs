@@ -1,4 +1,4 @@
-//! Processes that share one table of members.
+//! Starts large simulated clusters cheaply, by letting their nodes share one member table in memory.
 
 use rumormill::{Identity, Instant, Node, Params, Roster};
 
@@ -8,15 +8,14 @@ use crate::process::{App, ProcessId, Spawn};
 use crate::world::Watch;
 
 impl<A: App, W: Watch> World<A, W> {
-    /// Starts processes now that know each other already. No messages are sent for it, and the applications get no
-    /// events of members. See [`Node::among`].
+    /// Starts processes whose nodes already know each other. See [`Node::among`].
     ///
-    /// Nodes share one table until their knowledge differs, so that thousands of nodes fit where each would need a
-    /// table of its own after joining one by one.
+    /// No join messages are sent, and the applications receive no membership events for these members. The nodes share
+    /// one member table until their views differ, so thousands of nodes fit in memory.
     ///
     /// # Panics
     ///
-    /// If an address is taken, or two have the same name.
+    /// If an address is taken, or two processes have the same name.
     pub fn spawn_known(
         &mut self,
         processes: impl IntoIterator<Item = (Spawn, A)>,
@@ -24,12 +23,13 @@ impl<A: App, W: Watch> World<A, W> {
         self.spawn_with_roster(processes, Node::among)
     }
 
-    /// Starts processes now that know nobody yet, but store the members that they come to know only once. See
-    /// [`Node::sharing`].
+    /// Starts processes whose nodes do not know each other yet. See [`Node::sharing`].
+    ///
+    /// To save memory, the nodes share the records of the members that they discover later.
     ///
     /// # Panics
     ///
-    /// If an address is taken, or two have the same name.
+    /// If an address is taken, or two processes have the same name.
     pub fn spawn_sharing(
         &mut self,
         processes: impl IntoIterator<Item = (Spawn, A)>,
@@ -56,7 +56,7 @@ impl<A: App, W: Watch> World<A, W> {
             self.run(id, create(now, identity, params, seed, &roster), app);
             ids.push(id);
         }
-        // Only now, so that a process that sends at once finds all processes there.
+        // Send the first outputs only after all processes have started, so that every receiver is running.
         ids.iter().for_each(|&id| self.drain(id));
         ids
     }

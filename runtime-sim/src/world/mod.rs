@@ -1,7 +1,8 @@
-//! The world: one queue ordered by time and sequence, processes, datagrams and streams.
+//! The simulator's main type, [`World`], which runs processes and their network in virtual time.
 //!
-//! A process is a node of the core and an application beside it, which plays the part of a program in a real runtime.
-//! Nothing here knows the content of messages.
+//! A *process* is a real node together with an application, which stands in for the user's program. A process can crash
+//! and restart, and each period in which it runs is a *boot*. The world carries datagrams and streams between processes
+//! by scheduling events in one queue. It does not interpret the messages.
 //!
 //! | file | contents |
 //! |---|---|
@@ -35,7 +36,7 @@ use crate::chance::{Chance, Part, Ratio};
 use crate::network::Network;
 use crate::trace::{Hash, Step, Tracer};
 
-// Programs of the first release import these names from here.
+// Re-exported because programs written for 0.1.0 import these names from this module.
 pub use crate::clock::{Clock, DRIFT_MAX};
 pub use crate::process::{App, Ctl, ProcessId, Silent, Spawn};
 pub use faults::{Bandwidth, Distortion, Link, PAUSED_MAX, WAITING_MAX};
@@ -53,11 +54,11 @@ pub struct WorldStats {
     pub steps: u64,
     /// Datagrams that were sent.
     pub datagrams: u64,
-    /// Bytes of these datagrams, without headers.
+    /// Total bytes of the sent datagrams, without headers.
     pub datagram_bytes: u64,
-    /// Of these, lost datagrams.
+    /// Datagrams that were lost at random.
     pub lost: u64,
-    /// Of these, datagrams that arrived twice.
+    /// Datagrams that were duplicated.
     pub duplicated: u64,
     /// Datagrams to an address without a listener.
     pub unreachable: u64,
@@ -67,26 +68,25 @@ pub struct WorldStats {
     pub held_back: u64,
     /// Datagrams with bytes that changed on the way.
     pub corrupted: u64,
-    /// Datagrams whose messages differed from the knowledge of the sender's node.
+    /// Datagrams that the sender's [`Distortion`] altered.
     pub distorted: u64,
-    /// Datagrams that a cut link swallowed.
+    /// Datagrams that were dropped on a cut link.
     pub cut: u64,
     /// Datagrams and pieces of streams that waited for a closed link to open.
     pub waited: u64,
-    /// Datagrams and pieces of streams that spent longer on the way because one of the ends lagged.
+    /// Datagrams and pieces of streams that were delayed by the lag of their sender or receiver.
     pub lagged: u64,
-    /// Datagrams and pieces of streams that waited behind earlier ones on a narrow link.
+    /// Datagrams and pieces of streams that were queued because of a bandwidth limit.
     pub queued: u64,
-    /// Datagrams that were lost because too many waited: on a narrow or clogged link, or for a
-    /// process that was paused.
+    /// Datagrams dropped by the full queue of a bandwidth limit, a clogged link or a paused process.
     pub overflowed: u64,
-    /// Datagrams from an address at which the sender is not reached.
+    /// Datagrams whose source address was rewritten, as by NAT.
     pub translated: u64,
     /// Times that a process was paused.
     pub pauses: u64,
     /// Streams that broke in the middle of a write.
     pub resets: u64,
-    /// Streams that went on without carrying anything.
+    /// Streams and connection attempts that silently stopped delivering data.
     pub black_holes: u64,
     /// Writes that arrived in pieces of random size.
     pub splits: u64,
@@ -98,7 +98,7 @@ pub struct WorldStats {
     pub stream_bytes: u64,
     /// Processes that crashed.
     pub crashes: u64,
-    /// Processes that were started anew.
+    /// Processes that were restarted.
     pub restarts: u64,
 }
 
@@ -110,7 +110,7 @@ impl WorldStats {
     }
 }
 
-/// A process. Events that belong to one of its boots carry the number of that boot.
+/// A simulated process. Timer and stream events carry its boot number, so that a later boot ignores them.
 #[derive(Debug)]
 struct Process<A> {
     name: NodeName,
@@ -124,7 +124,7 @@ struct Process<A> {
     armed: Option<Instant>,
     faults: ProcessFaults,
     downlink: Option<Downlink>,
-    /// Bytes of datagrams and streams that have reached its nodes.
+    /// Bytes received in datagrams and on streams, over all boots.
     bytes_received: u64,
 }
 
@@ -136,22 +136,22 @@ struct Running<A> {
     streams: BTreeSet<StreamId>,
 }
 
-/// End of a stream, with its peer.
+/// One end of an open stream.
 #[derive(Clone, Copy, Debug)]
 struct Pipe {
     peer: ProcessId,
     theirs: StreamId,
-    /// Nothing that is written from here on arrives before this.
+    /// Arrival time of the latest data sent from this end. Later data must not arrive earlier.
     last_arrival: Instant,
-    /// Whether written bytes vanish.
+    /// Whether written bytes are silently dropped.
     is_black_hole: bool,
 }
 
 type PipeEnd = (ProcessId, StreamId);
-/// From one process to another.
+/// The sender and the receiver of a one-way link.
 type Ends = (ProcessId, ProcessId);
 
-/// A world of processes. See the [crate documentation](crate).
+/// A simulation of processes and their network. See the [crate documentation](crate).
 #[derive(Debug)]
 pub struct World<A, W = Unwatched> {
     seed: u64,
@@ -170,11 +170,11 @@ pub struct World<A, W = Unwatched> {
     fault_rng: Chance,
     /// Links that are not open.
     closed: BTreeMap<Ends, ClosedLink>,
-    /// Links across the partition that `set_link` has set since, so that the partition no longer cuts them.
+    /// Links across the current partition whose state `set_link` has overridden.
     bridges: BTreeSet<Ends>,
-    /// Delay of a path beside the network's latency, from row to column; empty: none.
+    /// Delay in addition to the network's latency, indexed by sender and then by receiver. May be empty.
     distances: Vec<Vec<Duration>>,
-    /// Maximum random delay on top of a distance, as a share of it.
+    /// Maximum random delay that is added to a distance, as a fraction of that distance.
     distance_jitter: Ratio,
     tracer: Tracer,
     watch: W,
@@ -218,7 +218,7 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// Has every step from here on recorded by this tracer.
+    /// Installs a tracer, which records all further steps.
     #[must_use]
     pub fn traced(mut self, tracer: Tracer) -> Self {
         self.tracer = tracer;
@@ -259,7 +259,7 @@ impl<A: App, W: Watch> World<A, W> {
         (id, params)
     }
 
-    /// Ends a process without a leave message. Returns its application; `None` if the process was down.
+    /// Kills a process without a leave message. Returns its application, or `None` if the process was already down.
     pub fn crash(&mut self, id: ProcessId) -> Option<A> {
         let process = &mut self.processes[id.index()];
         let mut running = process.running.take()?;
@@ -268,7 +268,7 @@ impl<A: App, W: Watch> World<A, W> {
         self.tracer.record(self.now, id, Step::Crash);
         running.app.on_crash();
         self.watch.ended(self.now, id, &running.node);
-        // Messages that waited for the process find it down.
+        // If the process was paused, release its queued messages. They are dropped because the process is down.
         self.resume(id);
         let ends: Vec<_> = self.pipes.keys().copied().filter(|end| end.0 == id).collect();
         for end in ends {
@@ -278,7 +278,7 @@ impl<A: App, W: Watch> World<A, W> {
         Some(running.app)
     }
 
-    /// Starts a crashed process anew, at its address and under its name, with the saved application and an empty node.
+    /// Restarts a crashed process under the same name and address, with a new node and the given application.
     ///
     /// # Panics
     ///
@@ -298,10 +298,10 @@ impl<A: App, W: Watch> World<A, W> {
         self.restart(id, params, app);
     }
 
-    /// Gives a process another clock: for its next boot, or as a jump in either direction while the process runs.
+    /// Replaces the clock of a process. A running process sees its time jump forwards or backwards.
     pub fn set_clock(&mut self, id: ProcessId, clock: Clock) {
         self.processes[id.index()].clock = clock;
-        // The new clock plans the node's next wake-up.
+        // Reschedule the node's next wake-up according to the new clock.
         self.drain(id);
     }
 
@@ -312,7 +312,7 @@ impl<A: App, W: Watch> World<A, W> {
         self.drain(id);
     }
 
-    /// Identity of a process in its next boot.
+    /// Increments the boot number of a process and returns the identity for its new node.
     fn begin_boot(&mut self, id: ProcessId) -> Identity {
         let now = self.local_now(id);
         let process = &mut self.processes[id.index()];
@@ -322,8 +322,8 @@ impl<A: App, W: Watch> World<A, W> {
         Identity {
             name: process.name.clone(),
             addr: process.addr,
-            // The clock's seconds, as in runtime-mio: two boots within a second begin with the same incarnation. Clocks
-            // do not begin at 0.
+            // As in runtime-mio, the first incarnation comes from the clock's seconds, so two boots within one second
+            // get the same incarnation. Adding 1 avoids 0, which a real clock never shows.
             incarnation: Incarnation(seconds.saturating_add(1)),
             boot_epoch: BootEpoch(process.boot),
         }
@@ -335,7 +335,7 @@ impl<A: App, W: Watch> World<A, W> {
         Chance::child(self.seed, Part::Process(id.0, boot)).node_seed()
     }
 
-    /// Starts the node of a process. The node's outputs have yet to be carried out.
+    /// Marks a process as running. The caller must then call `drain` to carry out the node's first outputs.
     fn run(&mut self, id: ProcessId, node: Node, app: A) {
         self.watch.started(self.now, id, &node);
         let running = Running { node, app, streams: BTreeSet::new() };
@@ -358,7 +358,9 @@ impl<A: App, W: Watch> World<A, W> {
         self.call(id, call)
     }
 
-    /// As [`call`](Self::call), and the observer can be told of the call before its outputs are carried out.
+    /// Like [`call`](Self::call), but also passes the observer to the closure.
+    ///
+    /// The closure can thus prepare the observer before the node's outputs are carried out.
     ///
     /// # Panics
     ///
@@ -391,7 +393,7 @@ impl<A: App, W: Watch> World<A, W> {
         Some(self.now)
     }
 
-    /// Runs all events of the next `duration`, and moves time on by it.
+    /// Advances time by `duration`, and executes all events that become due.
     pub fn run_for(&mut self, duration: Duration) {
         let end = self.now + duration;
         while self.queue.next_at().is_some_and(|at| at <= end) {
@@ -400,8 +402,7 @@ impl<A: App, W: Watch> World<A, W> {
         self.now = end;
     }
 
-    /// Runs the world until `reached` holds; `false` if the condition does not hold within `limit`. Checks after every
-    /// step.
+    /// Runs the world until `reached` returns `true`, checking after every step. Returns `false` if `limit` passes.
     pub fn run_until(&mut self, limit: Duration, mut reached: impl FnMut(&Self) -> bool) -> bool {
         let end = self.now + limit;
         loop {
@@ -416,8 +417,9 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// As [`run_until`](Self::run_until), but checks only whenever another `pause` has passed, and at the end of
-    /// `limit`: for costly conditions.
+    /// Like [`run_until`](Self::run_until), but checks the condition only once per `pause` and when `limit` has passed.
+    ///
+    /// Use this method for conditions that are expensive to evaluate.
     pub fn run_until_seen(
         &mut self,
         limit: Duration,
@@ -425,7 +427,7 @@ impl<A: App, W: Watch> World<A, W> {
         mut reached: impl FnMut(&Self) -> bool,
     ) -> bool {
         let end = self.now + limit;
-        // Time moves on even if there is no pause at all.
+        // A pause of zero would never advance time.
         let pause = pause.max(Duration::from_micros(1));
         loop {
             if reached(self) {
@@ -440,7 +442,7 @@ impl<A: App, W: Watch> World<A, W> {
 
     // ── Accessors ───────────────────────────────────────────────────────────────────────────────
 
-    /// The time.
+    /// The current virtual time.
     #[must_use]
     pub const fn now(&self) -> Instant {
         self.now
@@ -510,7 +512,7 @@ impl<A: App, W: Watch> World<A, W> {
         &mut self.watch
     }
 
-    /// Behaviour of links from now on.
+    /// Returns the network settings for modification. Changes apply to traffic that is sent afterwards.
     pub const fn network_mut(&mut self) -> &mut Network {
         &mut self.network
     }
@@ -527,14 +529,14 @@ impl<A: App, W: Watch> World<A, W> {
         self.tracer.hash()
     }
 
-    /// Ends the world and returns the applications of its processes, `None` for processes that are down.
+    /// Consumes the world and returns the application of each process, or `None` for a process that is down.
     #[must_use]
     pub fn into_apps(self) -> Vec<Option<A>> {
         let running = self.processes.into_iter().map(|process| process.running);
         running.map(|running| running.map(|running| running.app)).collect()
     }
 
-    /// Ends the world; its tracer remains, to be flushed.
+    /// Consumes the world and returns its tracer, so that the caller can flush it.
     #[must_use]
     pub fn into_tracer(self) -> Tracer {
         self.tracer

@@ -1,4 +1,4 @@
-//! Queue of planned events, in the order of time and then of planning.
+//! The simulator's event queue. Events are ordered by time, and ties by the order in which they were scheduled.
 
 use core::cmp::{Ordering, Reverse};
 use core::net::SocketAddr;
@@ -31,7 +31,7 @@ pub(super) struct QueuedEvent {
     pub(super) at: Instant,
     sequence: u64,
     pub(super) event: WorldEvent,
-    /// Whether the event has already crossed the downlink of its process.
+    /// Whether the event has already waited for the receiver's bandwidth limit (its downlink).
     pub(super) is_past_downlink: bool,
 }
 

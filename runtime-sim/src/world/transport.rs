@@ -11,7 +11,7 @@ use crate::network::{Copies, PIECE_LEN, Path};
 use crate::process::{App, ProcessId};
 use crate::trace::{Sent, Step};
 
-/// Maximum number of pieces of random size that a write is torn into; the rest travels in whole pieces.
+/// Maximum number of randomly sized pieces per write. Any remaining bytes are sent in pieces of `PIECE_LEN`.
 const SPLITS_MAX: usize = 64;
 /// Maximum number of corrupted bytes per datagram.
 const CORRUPTED_MAX: u64 = 3;
@@ -150,7 +150,7 @@ impl<A: App, W: Watch> World<A, W> {
         }
     }
 
-    /// Silently loses the later writes of both ends; `false` if the stream was silent before.
+    /// Makes a stream silently drop all later writes in both directions. Returns `false` if it already does or is gone.
     pub(super) fn make_black_hole(&mut self, end: PipeEnd) -> bool {
         let Some(pipe) = self.pipes.get_mut(&end) else { return false };
         let was_open = !core::mem::replace(&mut pipe.is_black_hole, true);
@@ -173,7 +173,7 @@ impl<A: App, W: Watch> World<A, W> {
         self.hang_up(end, StreamEvent::Failed);
     }
 
-    /// Sends something to the other end of a stream, behind everything that was sent before.
+    /// Sends an event to the other end of a stream. The event arrives after everything that was sent before.
     pub(super) fn send_along(&mut self, end: PipeEnd, stream_event: StreamEvent) {
         let Some(&Pipe { peer, theirs, last_arrival, is_black_hole }) = self.pipes.get(&end) else {
             return;
@@ -188,7 +188,7 @@ impl<A: App, W: Watch> World<A, W> {
             self.wait(end.0, peer, event);
             return;
         }
-        // The transport of a stream slows its sender down, and loses nothing.
+        // TCP applies backpressure instead of losing data, so a full queue only delays the write.
         let queued = self.queue_up(end.0, len).unwrap_or_else(|| self.queue_len(end.0));
         let is_handshake =
             matches!(event, WorldEvent::Stream { stream_event: StreamEvent::Connected, .. });
@@ -201,7 +201,7 @@ impl<A: App, W: Watch> World<A, W> {
         self.queue.plan(at, event);
     }
 
-    /// Schedules an event that belongs to no open stream.
+    /// Schedules a connection attempt or its refusal, for which no open stream exists.
     pub(super) fn travel(&mut self, from: ProcessId, to: ProcessId, event: WorldEvent) {
         if self.link(from, to) == Link::Open {
             let delay =

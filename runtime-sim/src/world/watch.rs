@@ -1,4 +1,4 @@
-//! Observation of a world: its traffic, the events of nodes, and their public methods.
+//! Hooks through which a test observes the traffic and the nodes of a simulation.
 
 use core::net::SocketAddr;
 
@@ -6,7 +6,7 @@ use rumormill::{Event, Instant, Node};
 
 use crate::process::ProcessId;
 
-/// Observer of a world, without influence on it. Times are the world's.
+/// A read-only observer of a simulation. All times are the world's virtual time, not that of a process' own clock.
 pub trait Watch {
     /// Called when a process has started, with its node.
     fn started(&mut self, at: Instant, id: ProcessId, node: &Node) {
@@ -23,8 +23,9 @@ pub trait Watch {
         let _ = (at, id, node, to, bytes);
     }
 
-    /// Reports a datagram on its way from a process to another, with the time of arrival; `None`: lost, or waiting for
-    /// its link. A datagram that arrives twice is reported twice.
+    /// Called when the network has decided the fate of a datagram, once for each copy.
+    ///
+    /// `arrives` is the arrival time, or `None` if the datagram is lost or waits for its link to open.
     fn travels(&mut self, at: Instant, from: ProcessId, to: ProcessId, arrives: Option<Instant>) {
         let _ = (at, from, to, arrives);
     }
@@ -44,7 +45,7 @@ pub trait Watch {
         let _ = (at, id, node, event);
     }
 
-    /// Called when a node has finished its turn, with the number of its open streams.
+    /// Called when a node has handled an input and all its outputs are carried out. `streams` counts its open streams.
     fn turned(&mut self, at: Instant, id: ProcessId, node: &Node, streams: usize) {
         let _ = (at, id, node, streams);
     }

@@ -1,8 +1,10 @@
-//! Bulk payloads, and the rule that each arrives or is reported as missed.
+//! Checks that each large (*bulk*) broadcast in a simulated scenario either arrives or is reported as missed.
 //!
-//! A member can only notice a gap in broadcasts of which it has received an earlier one. So during the faults, a
-//! payload is *owed* to the members that have one from the same boot of its origin. A crash of either ends the debt.
-//! In the healed cluster every payload is owed to all members, and no report excuses its loss.
+//! A member can detect a missing broadcast only if it has received an earlier one from the same boot of the sender.
+//! While faults are active, a payload is therefore *owed* only to such members. If the sender or the receiver crashes,
+//! the payload is no longer owed.
+//!
+//! A payload that is sent after the faults end is owed to all members and must arrive. Reporting it is not enough.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -18,10 +20,10 @@ use crate::scenario::listener::{BULK_CHANNEL, long_message};
 use crate::scenario::plan::{BULK_WRITERS, draw_burst, draw_uplink};
 use crate::scenario::route::Route;
 
-/// Maximum time until a payload has arrived or is reported. A member gives a gap up after 22.5 s without progress.
+/// Time within which a payload must arrive or be reported. A member stops waiting after 22.5 s without progress.
 const SETTLED_WITHIN: Duration = Duration::from_secs(60);
 
-/// A bulk payload that the relay route has accepted.
+/// A bulk payload that its sender has accepted for delivery through relays.
 #[derive(Debug)]
 struct Entry {
     number: u64,
@@ -35,7 +37,7 @@ struct Entry {
 pub(super) struct Ledger(Vec<Entry>);
 
 impl Ledger {
-    /// Drops the payloads of a process that has crashed, and its claims to those of other processes.
+    /// Forgets the payloads that a crashed process sent, and those that were owed to it.
     pub(super) fn forget(&mut self, id: ProcessId) {
         self.0.retain_mut(|entry| {
             entry.owed_to.remove(&id);
@@ -54,19 +56,21 @@ fn has(world: &Stage, id: ProcessId, number: u64) -> bool {
     world.app(id).is_some_and(|app| app.bulk.contains_key(&number))
 }
 
-/// Returns the number of broadcasts that a process has reported as missed. A full queue of events may drop broadcasts,
-/// too, which a `Resync` event reports.
+/// Returns the number of broadcasts that a process has reported as missed.
+///
+/// This includes events dropped from a full event queue, because a `Resync` event reports those to the application.
 fn reported(world: &Stage, id: ProcessId) -> u64 {
     world.node(id).map_or(0, |node| node.stats().rumors_missed + node.stats().events_dropped)
 }
 
 impl ScenarioRun<'_> {
-    /// Has a process broadcast a bulk payload of `len` bytes, or of as many as the process takes.
+    /// Broadcasts a bulk payload from a process. `len` is capped at the node's maximum broadcast length.
     pub(super) fn broadcast_bulk(&mut self, origin: ProcessId, len: usize) {
         let Some(node) = self.world.node(origin).filter(|_| self.is_responsive(origin)) else {
             return;
         };
-        // Trees carry at most a quarter of the payload cache, and promise no report.
+        // Only relays promise to report losses. Broadcast trees limit a payload to a quarter of the payload cache, so a
+        // higher limit shows that the node uses relays.
         let max = node.broadcast_len_max();
         let is_relayed = max > node.params().payload_cache_bytes_max / 4;
         self.told += 1;
@@ -83,8 +87,9 @@ impl ScenarioRun<'_> {
         }
     }
 
-    /// Checks that bursts reach all members of the healed cluster, through narrow uplinks if the seed draws those.
-    /// The bursts also show each member its gaps from the first phase, which must then be repaired or reported.
+    /// Checks that new bulk payloads reach all members after the faults end, with bandwidth limits in some scenarios.
+    ///
+    /// The new payloads also let each member detect earlier losses, which it must then repair or report.
     pub(super) fn check_bulk(&mut self) -> Result<(), Violation> {
         if matches!(Route::of(self.scenario), Route::Listed | Route::Mixed) {
             return Ok(());
@@ -105,11 +110,11 @@ impl ScenarioRun<'_> {
         self.await_payloads(&faulty, reported)
     }
 
-    /// Has each writer broadcast payloads of the lengths that `draw` returns, and wait while it is backlogged.
+    /// Makes each sender broadcast payloads of the lengths that `draw` returns, waiting while the sender is backlogged.
     fn broadcast_in_turn(&mut self, mut draw: impl FnMut() -> Vec<usize>) -> Result<(), Violation> {
         for writer in self.ids().take(BULK_WRITERS) {
             for len in draw() {
-                // A backlog that never drains shows as payloads that do not arrive.
+                // A timeout is ignored here. If the backlog never drains, the later check finds payloads missing.
                 self.settle(SETTLED_WITHIN, |world| {
                     world.node(writer).is_some_and(|node| !node.is_backlogged())
                 })?;
@@ -119,7 +124,9 @@ impl ScenarioRun<'_> {
         Ok(())
     }
 
-    /// Runs until no process lacks more payloads of a ledger than `excused` returns for it, and checks their lengths.
+    /// Waits until each process has the payloads that it is owed, then checks their lengths.
+    ///
+    /// `excused` returns the number of payloads that a process may still lack.
     fn await_payloads(
         &mut self,
         ledger: &Ledger,

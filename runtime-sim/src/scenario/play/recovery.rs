@@ -15,11 +15,11 @@ use crate::scenario::{Violation, do_addresses_change};
 
 /// Interval at which the second phase checks for convergence.
 const CHECK_INTERVAL: Duration = Duration::from_millis(5);
-/// Broadcasts of the second phase, which must reach every node.
+/// Number of broadcasts in the second phase. Each must reach every node.
 const PROOFS: u64 = 4;
 /// Maximum duration of a push/pull without faults.
 const LAST_EXCHANGES: Duration = Duration::from_secs(3);
-/// Maximum time in which gossip alone reaches half of the cluster, hop by hop along a ring if need be.
+/// Time within which gossip alone must reach half of the cluster. It allows for hop-by-hop travel along a ring.
 const GOSSIP_WITHIN: Duration = Duration::from_secs(30);
 
 /// Whether nodes exchange state by push/pull.
@@ -53,7 +53,7 @@ impl ScenarioRun<'_> {
             }
             self.restart(id, None);
         }
-        // A seed that has not answered may have moved, which no node could know.
+        // Join again if a seed node has not answered, because it may have moved to an address that nobody knows.
         for id in self.ids() {
             let is_lost = self.world.node(id).is_some_and(|node| node.seeds_waiting() > 0);
             if self.scenario.operators || is_lost {
@@ -62,7 +62,7 @@ impl ScenarioRun<'_> {
         }
         let (began, bound) = (self.world.now(), self.scenario.heals_within());
         let nodes = self.scenario.nodes;
-        // A meta that was changed on the way and has an incarnation of its own cannot be told from a real one.
+        // If corruption changes both the metadata and the incarnation, nodes cannot tell the result from a real update.
         let metas = if self.scenario.is_garbling() { Metas::Any } else { Metas::Equal };
         self.settle(bound, |world| find_divergence(world, nodes, metas).is_none())?;
         if let Some(who) = find_divergence(&self.world, nodes, metas) {
@@ -101,15 +101,17 @@ impl ScenarioRun<'_> {
         }
     }
 
-    /// Checks that half of the nodes receive a message without any push/pull: repairs must not hide missing gossip.
+    /// Checks that a message reaches half of the nodes with push/pull disabled.
+    ///
+    /// Otherwise push/pull would hide broken gossip. `say` sends the message, and `heard` counts the nodes with it.
     fn spread(
         &mut self,
         what: &'static str,
         say: impl FnOnce(&mut Self),
         heard: impl Fn(&Stage) -> usize,
     ) -> Result<(), Violation> {
-        // The thesis modes count copies for the dead, and where duplicates are queued again, old rumours never end: new
-        // rumours may starve.
+        // Skip the check where a new rumour may legitimately starve. The thesis modes waste transmissions on dead
+        // members, and a mode that forwards duplicates keeps old rumours circulating forever.
         let mode = self.scenario.mode;
         let are_dead = || nodes_of(&self.world, self.scenario.nodes).any(knows_dead);
         if !mode.drops_duplicates() || mode.is_thesis() && are_dead() {
@@ -134,7 +136,7 @@ impl ScenarioRun<'_> {
     /// Checks that new broadcasts, and all earlier broadcasts that any node has, reach every node.
     pub(super) fn check_delivery(&mut self) -> Result<(), Violation> {
         let (bound, nodes) = (self.scenario.heals_within(), self.scenario.nodes);
-        // Links lead to addresses, and the moved processes have left theirs.
+        // Configured links refer to addresses, so gossip along them cannot reach a process that has moved.
         if !(self.scenario.mode.follows_links() && do_addresses_change(self.scenario.faults)) {
             let number = self.told + 1;
             let say = |play: &mut Self| play.broadcast(ProcessId::new(0));
@@ -193,9 +195,9 @@ fn nodes_of(world: &Stage, nodes: usize) -> impl Iterator<Item = &Node> {
     (0..nodes).filter_map(|index| world.node(ProcessId::new(index)))
 }
 
-/// First difference between a node's view and the members' own statements; `None` if all views are right.
+/// Compares each node's member list with the members' actual state, and describes the first difference, if any.
 fn find_divergence(world: &Stage, nodes: usize, metas: Metas) -> Option<String> {
-    // The cheap checks first: they run often.
+    // Do the cheap checks first, because this function runs often.
     if let Some(node) = nodes_of(world, nodes).find(|node| node.live_members() != nodes) {
         let (who, sees) = (node.local().name, node.live_members());
         let lacks = nodes_of(world, nodes).map(Node::local).find_map(|other| {
@@ -237,7 +239,7 @@ fn find_divergence(world: &Stage, nodes: usize, metas: Metas) -> Option<String> 
     })
 }
 
-/// Number of nodes that know all entries of the first process; 0 if that lacks the last broadcast.
+/// Counts the nodes that have the same broadcasts as the first process. Returns 0 if that process lacks `last`.
 fn count_up_to_date(world: &Stage, nodes: usize, last: u64) -> usize {
     let heard = |index| world.app(ProcessId::new(index)).map(|app: &Listener| &app.heard);
     let Some(first) = heard(0).filter(|heard| heard.contains(&last)) else { return 0 };
