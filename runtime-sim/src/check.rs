@@ -1,5 +1,14 @@
-//! Invariants that hold in every world, checked from outside: through the traffic, the events of nodes, and their
-//! public methods. No code of the core decides here whether the core is right.
+//! Safety invariants that are checked throughout a simulation.
+//!
+//! The [`Checker`] observes nodes from outside, through their traffic, events and public methods. It does not reuse the
+//! protocol's logic, so that a bug in that logic cannot hide itself.
+//!
+//! These terms are used below:
+//!
+//! - A *rumour* is a broadcast that spreads by gossip. The *relay route* carries rumours in *pieces*.
+//! - A *boot* is the time from the start of a simulated process until its crash.
+//! - A *turn* is the handling of one input by a node, including all resulting outputs.
+//! - A *statement* is the address and the metadata (*meta*) that a member announces under one incarnation.
 //!
 //! | rule | invariant |
 //! |---|---|
@@ -12,9 +21,9 @@
 //! | [`Rule::RumorTwice`] | no rumour is delivered twice to one boot of a process within the deduplication window |
 //! | [`Rule::OverBudget`] | no rumour is retransmitted more often than its budget allows |
 //! | [`Rule::SentBack`] | no rumour is forwarded back to its sender along a link |
-//! | [`Rule::Starved`] | no rumour stays queued while tick after tick carries other news to members that could take the rumour |
+//! | [`Rule::Starved`] | a queued rumour is not left out of many consecutive gossip datagrams that could have carried it |
 //! | [`Rule::Hasty`] | no probe fails at the moment when a paused process resumes |
-//! | [`Rule::Reflected`] | no node sends to an address that only a non-member named |
+//! | [`Rule::Reflected`] | no node sends to a reply address that an attacker has forged |
 //! | [`Rule::Merged`] | no node sees a member of a cluster with another label |
 //! | [`Rule::FalseAlarm`] | in a healthy cluster no running member is reported as failed |
 //! | [`Rule::LeaveAsFailure`] | in a healthy cluster no member that left gracefully is reported as failed |
@@ -51,15 +60,15 @@ use forged::Owners;
 use nonces::Nonces;
 use silence::gossip_recipient_that_left;
 
-/// Maximum number of links beside the list's: two in each of two rings, and ten to near members.
+/// Maximum number of overlay links beyond the configured ones: two in each of two rings, and ten to nearby members.
 const OTHER_LINKS: u32 = 14;
-/// Number of stores to each of which the relay route's memory limit applies.
+/// Number of separate stores in the relay route. The memory limit applies to each store.
 const RELAY_STORES: usize = 4;
 /// Maximum number of datagrams that are kept for a later replay.
 const CAPTURED_MAX: usize = 256;
-/// Number of members whose records are checked in every turn; larger tables are checked in parts.
+/// Average number of member records that are checked per turn. A larger table is checked only every few turns.
 const CHECKED_PER_TURN: usize = 64;
-/// Interval of captured datagrams: every seventh.
+/// One in this many received datagrams is captured for replay attacks.
 const CAPTURE_EVERY: u64 = 7;
 
 /// Maximum number of consecutive gossip datagrams that may omit a queued rumour.
@@ -142,11 +151,11 @@ struct MemberRecord {
     incarnation: Incarnation,
     state: MemberState,
     meta: u64,
-    /// Time since which the member is known to be gone.
+    /// Time at which the member was first seen as dead or left.
     gone_at: Option<Instant>,
 }
 
-/// Kind of recipient, as seen by the sender. Copies for either kind have a budget of their own.
+/// Whether the sender considers a recipient alive. A rumour has a separate retransmission budget for each kind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Recipient {
     Alive,
@@ -158,7 +167,7 @@ enum Recipient {
 struct ProcessRecord {
     /// Members in the order in which the node lists them.
     members: Vec<MemberRecord>,
-    /// Whether observations were dropped because events were lost.
+    /// Whether `members` was cleared because the node reported dropped events.
     resynced: bool,
     next_event: u64,
     /// Largest number of waiting events in this turn.
@@ -168,7 +177,7 @@ struct ProcessRecord {
     received: (u64, u64),
     rumors: BTreeMap<ShortId, Instant>,
     copies: BTreeMap<(ShortId, Recipient), u32>,
-    /// Rumours forwarded in this turn before the application was told their source.
+    /// Rumours forwarded in this turn, with their recipients. A later event reveals who sent each rumour to the node.
     forwarded: Vec<(ShortId, SocketAddr)>,
     passed_over: u32,
     refuted_at: Option<Instant>,
@@ -181,7 +190,7 @@ struct ProcessRecord {
     load: Option<Contents>,
 }
 
-/// Statement of a member under one incarnation.
+/// The address and the hash of the metadata that a member announced under one incarnation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Statement {
     addr: SocketAddr,
@@ -194,11 +203,11 @@ pub struct Checker {
     breach: Option<Breach>,
     observed: Vec<ProcessRecord>,
     statements: BTreeMap<NodeName, BTreeMap<Incarnation, Statement>>,
-    /// Names for which an incarnation may have two statements without a bug in the core.
+    /// Members that are exempt from the incarnation rules, because of forged messages or a clock that went back.
     excused: BTreeSet<NodeName>,
     /// Cluster of each name, if there is more than one.
     clusters: BTreeMap<NodeName, u8>,
-    /// Addresses of the other cluster, and the number of streams opened from them.
+    /// IP addresses of the second cluster. `crossed` counts the streams from there to the first cluster.
     apart: BTreeSet<IpAddr>,
     crossed: u64,
     victims: BTreeSet<SocketAddr>,
@@ -222,14 +231,14 @@ impl Checker {
         self.breach.as_ref()
     }
 
-    /// Excuses a name in which an attacker makes statements: the rules about incarnations do not hold for it.
+    /// Exempts a member from the incarnation rules, because an attacker forges messages about that member.
     pub fn excuse(&mut self, name: &[u8]) {
         if let Ok(name) = NodeName::new(name) {
             self.excused.insert(name);
         }
     }
 
-    /// Allows undetected corruption, as when not all datagrams have a checksum: statements are not compared.
+    /// Stops comparing statements. Call this if datagrams without a checksum may be corrupted.
     pub const fn expect_garbling(&mut self) {
         self.is_garbling = true;
     }
@@ -276,7 +285,7 @@ impl Checker {
         self.captures = true;
     }
 
-    /// Some of the last datagrams, with their senders' addresses.
+    /// Returns a sample of recently received datagrams, with their senders' addresses.
     #[must_use]
     pub const fn captured(&self) -> &VecDeque<(SocketAddr, Box<[u8]>)> {
         &self.captured
@@ -301,7 +310,7 @@ impl Checker {
 
     fn check_limits(&mut self, at: Instant, id: ProcessId, node: &Node, streams: usize) {
         let params = node.params();
-        // Reuse the count from the check of members: listing them again would take a third of the run time.
+        // Reuse the count from `check_members`. Listing the members again would take a third of the run time.
         let members = self.observed(id).members.len();
         let relay_bytes_max = params.extra().relay_bytes_max.max(params.payload_cache_bytes_max);
         let limits = [
@@ -367,12 +376,12 @@ impl Checker {
         let params = node.params();
         let has_trees = params.rumor_mode == Mode::Matching && params.prune;
         if has_trees && datagram.cause == Cause::Repair {
-            // A repeated request gets a repeated answer.
+            // Repairs have no budget, because a peer that repeats its request must be answered again.
             return;
         }
         let is_plain = node.members_at(to).any(|member| member.advert.is_none());
         let budget = if has_trees && !is_plain {
-            // Once along each link.
+            // In a broadcast tree, a rumour is sent at most once along each link.
             u32::try_from(params.neighbors.len()).unwrap_or(u32::MAX) + OTHER_LINKS
         } else {
             budget(params.rumor_retransmit_mult, observed.most_live)
@@ -391,7 +400,7 @@ impl Checker {
         }
     }
 
-    /// Checks that neither members' news nor rumours starve, where ticks carry both.
+    /// Checks that membership updates do not crowd rumours out of the periodic gossip datagrams that carry both.
     fn check_starving(&mut self, at: Instant, id: ProcessId, node: &Node, to: SocketAddr) {
         let (datagram, mode) = (node.last_datagram(), node.params().rumor_mode);
         if datagram.cause != Cause::Tick || mode.is_thesis() || mode.follows_links() {
@@ -434,7 +443,7 @@ impl Checker {
         if !node.params().drops_duplicates() {
             return;
         }
-        // Clocks drift by at most 10 %.
+        // The node's clock may run up to 10 % fast, which shortens its deduplication window.
         let remembered: Duration = node.params().seen_for * 9 / 10;
         let before = self.observed(id).rumors.insert(rumor, at);
         if before.is_some_and(|before| at.saturating_since(before) < remembered) {
@@ -476,7 +485,7 @@ impl Watch for Checker {
             self.record_breach(Rule::Reflected, at, id, format!("it sends to {to}"));
         }
         let datagram = node.last_datagram();
-        // A relay may get one piece of a rumour from the member to which it sends another.
+        // Pieces are exempt, because a relay may receive one piece of a rumour from a member and send it another.
         if datagram.cause == Cause::Forward && datagram.pieces() == 0 {
             let rumors = datagram.rumors().iter().map(|&(rumor, _)| (rumor, to));
             self.observed(id).forwarded.extend(rumors);
@@ -506,7 +515,7 @@ impl Watch for Checker {
 
     fn told(&mut self, at: Instant, id: ProcessId, node: &Node, event: &Event) {
         let observed = self.observed(id);
-        // This broadcast waited too. Dropped broadcasts are counted separately.
+        // The event being delivered was in the queue too. `Resync` is an exception, as it stands for dropped events.
         let this = usize::from(!matches!(event.fact, Fact::Resync { .. }));
         observed.events = observed.events.max(node.events_waiting() + this);
         let expected = observed.next_event;
@@ -553,7 +562,7 @@ impl Watch for Checker {
         }
         self.owners.note(node);
         self.observed(id).forwarded.clear();
-        // Lists of large clusters are walked every few turns.
+        // Checking the member list is expensive, so a large cluster does it only every few turns.
         let observed = self.observed(id);
         observed.turns += 1;
         if observed.turns.is_multiple_of(node.live_members().div_ceil(CHECKED_PER_TURN).max(1)) {
@@ -579,8 +588,7 @@ fn digest(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
-/// Maximum number of transmissions of a rumour by a node that knew of `live` members: `mult` times the number of
-/// decimal digits.
+/// Returns the maximum number of transmissions of a rumour: `mult` times the number of decimal digits of `live`.
 fn budget(mult: u32, live: usize) -> u32 {
     mult * (live.max(1).ilog10() + 1)
 }

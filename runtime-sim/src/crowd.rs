@@ -1,8 +1,9 @@
-//! A large cluster on a good network: time to form, traffic, and delivery of broadcasts.
+//! Simulates a large cluster on a healthy network, and measures its formation time, traffic and broadcast delivery.
 //!
-//! All nodes are complete nodes with memberlist's defaults for a local network, and exchange real bytes. All start at
-//! once and know one address, the first node's; when every node counts all nodes and the news has ebbed, they broadcast.
-//! A plan also measures the simulator itself: the caller compares virtual time with real time.
+//! The nodes are real nodes with memberlist's LAN defaults. They all start at once and join through the first node.
+//! Broadcasts begin when every node knows all members and no membership updates are queued any more.
+//!
+//! A caller can also use a run to benchmark the simulator, by comparing virtual time with real time.
 
 pub mod churn;
 pub mod gray;
@@ -34,7 +35,7 @@ const PAYLOAD_LEN: usize = 64;
 const CHANNEL: Channel = Channel(1);
 /// Timeout for the cluster to form.
 const FORMING_MAX: Duration = Duration::from_secs(120);
-/// Maximum time after the last broadcast until all budgets are spent and copies stop.
+/// Maximum time to wait for the nodes' gossip queues to drain.
 const SETTLING_MAX: Duration = Duration::from_secs(300);
 /// Interval at which progress is checked and reported.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,20 +51,20 @@ pub struct Plan {
     pub nodes: usize,
     /// Duration of the broadcasts in virtual seconds, 1 to [`SECONDS_MAX`].
     pub seconds: u64,
-    /// Broadcasts per virtual second of all together, 1 to [`RATE_MAX`].
+    /// Total number of broadcasts per virtual second in the cluster, 1 to [`RATE_MAX`].
     pub rate: u64,
 }
 
 /// Progress of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Phase {
-    /// The nodes find each other: share of the pairs that have met, in thousandths.
+    /// The cluster is forming. The value is the share of node pairs that know each other, in thousandths.
     Forming(u64),
     /// Every node sees all nodes.
     Formed,
-    /// Broadcasts are under way: the elapsed part of their time.
+    /// The nodes are broadcasting. The value is the time since the first broadcast.
     Broadcasting(Duration),
-    /// The last copies travel.
+    /// The broadcasts have ended, and the nodes are still retransmitting them.
     Settling,
 }
 
@@ -91,13 +92,13 @@ impl Traffic {
 /// Result of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outcome {
-    /// Virtual time until every node counted all nodes; `None`: they never did, and nothing was broadcast.
+    /// Virtual time until every node knew all members. `None` if that timed out, in which case nothing was broadcast.
     pub formed: Option<Duration>,
-    /// Traffic while the cluster formed, and until no news of members waited any more.
+    /// Traffic from the start until the cluster had formed and no membership updates were queued.
     pub forming: Traffic,
-    /// Bytes that a node received in that time: the mean and the maximum.
+    /// Bytes received per node while the cluster formed, as `(mean, maximum)`.
     pub received: (u64, u64),
-    /// Bytes of the first node's list in a push/pull, at the end.
+    /// Encoded size in bytes of the first node's member list at the end of the run.
     pub table_bytes: u64,
     /// Traffic during the broadcasts, probes included.
     pub broadcasting: Traffic,
@@ -105,7 +106,7 @@ pub struct Outcome {
     pub settling: Duration,
     /// Broadcasts that were made.
     pub broadcasts: u64,
-    /// Expected deliveries: pairs of a broadcast and another node.
+    /// Expected deliveries: the number of broadcasts times the number of other nodes.
     pub wanted: u64,
     /// Actual deliveries.
     pub heard: u64,
@@ -158,8 +159,9 @@ impl App for Receiver {
     }
 }
 
-/// Runs a plan. `on_progress` is called ten times per virtual second; returning `Break` ends the run without an
-/// outcome.
+/// Runs the simulation.
+///
+/// `on_progress` is called ten times per virtual second. If it returns `Break`, the run stops and returns `None`.
 ///
 /// # Panics
 ///
@@ -203,7 +205,7 @@ pub fn run(plan: &Plan, mut on_progress: impl FnMut(Phase) -> ControlFlow<()>) -
     })
 }
 
-/// Delays of 1 to 6 ms, nothing lost.
+/// Returns a network with delays of 1 to 6 ms and no loss.
 fn network() -> Network {
     let ms = Duration::from_millis(1);
     Network { latency: Latency::Uniform(ms), jitter: 5 * ms, ..Network::default() }
@@ -251,7 +253,9 @@ fn start(seed: u64, nodes: usize) -> World<Receiver> {
     world
 }
 
-/// Runs the world until every node counts all others. The outer `None` means that the caller stopped the run.
+/// Runs until every node knows all members, and returns the time taken.
+///
+/// Returns `Some(None)` on a timeout, and `None` if the caller stopped the run.
 fn form(
     world: &mut World<Receiver>,
     on_progress: &mut impl FnMut(Phase) -> ControlFlow<()>,

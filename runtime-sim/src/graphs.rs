@@ -1,11 +1,14 @@
-//! Graphs that follow from their size: the neighbours of the node `index` of `nodes`, without duplicates and without
-//! the node itself.
+//! Regular topologies for overlay links: bus, ring, hypercube and full mesh.
 //!
-//! The order is that of the files of the thesis' original program: on a bus and a ring the left neighbour, the right
-//! one, then the link that closes the ring; in a hypercube the innermost ring first, and within a ring the successor
-//! before the predecessor.
+//! Each function returns the neighbours of node `index` in a graph of `nodes` nodes. The result contains neither
+//! duplicates nor the node itself.
+//!
+//! Neighbours are listed in the same order as in the original program of the thesis that Rumormill builds on:
+//!
+//! - Bus and ring: the left neighbour, the right neighbour, then the link that closes the ring.
+//! - Hypercube: the innermost ring first, and within each ring the successor before the predecessor.
 
-/// A line.
+/// Returns a node's neighbours in a line.
 #[must_use]
 pub fn bus(nodes: usize, index: usize) -> Vec<usize> {
     let left = index.checked_sub(1);
@@ -13,11 +16,11 @@ pub fn bus(nodes: usize, index: usize) -> Vec<usize> {
     left.into_iter().chain(right).collect()
 }
 
-/// A closed line.
+/// Returns a node's neighbours in a ring.
 #[must_use]
 pub fn ring(nodes: usize, index: usize) -> Vec<usize> {
     let mut neighbors = bus(nodes, index);
-    // A ring of two is the bus already: a closing link would name the same neighbour twice.
+    // With two nodes, the link that closes the ring would duplicate the only link of the bus.
     if nodes > 2 {
         if index == 0 {
             neighbors.push(nodes - 1);
@@ -28,8 +31,10 @@ pub fn ring(nodes: usize, index: usize) -> Vec<usize> {
     neighbors
 }
 
-/// A hypercube of a power of two. Two dimensions at a time form a ring of four blocks; an odd last dimension forms a
-/// pair. Four in a ring is a square, so the product is the hypercube, under another numbering than the usual one.
+/// Returns a node's neighbours in a hypercube. `nodes` must be a power of two.
+///
+/// The cube is built from nested rings of four blocks. Such a ring is a square, so it supplies two dimensions. If the
+/// number of dimensions is odd, pairs of nodes supply one more. Nodes are thus not numbered in the usual bitwise way.
 #[must_use]
 pub fn hypercube(nodes: usize, index: usize) -> Vec<usize> {
     let dim = nodes.trailing_zeros();
@@ -52,7 +57,7 @@ pub fn hypercube(nodes: usize, index: usize) -> Vec<usize> {
     neighbors
 }
 
-/// All are linked with all.
+/// Returns a node's neighbours in a full mesh, which are all other nodes.
 #[must_use]
 pub fn full(nodes: usize, index: usize) -> Vec<usize> {
     (0..nodes).filter(|&other| other != index).collect()

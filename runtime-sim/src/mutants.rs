@@ -1,22 +1,21 @@
-//! Mutation testing: patches that each add a bug to a crate, and a copy of the workspace to apply them to.
+//! Mutation testing, which verifies that the tests can detect bugs.
 //!
-//! A test that never fails may be blind. Each patch in a folder `mutants` breaks one thing, and its first lines name
-//! the bug and the check that should see it:
+//! A *mutant* is a patch in a `mutants` directory that deliberately adds one bug. The patch is applied to a copy of the
+//! workspace, where a particular check must then fail. The first two lines of the patch name the bug and the check:
 //!
 //! ```text
 //! breaks: A rumour that comes again is told again.
 //! seen by: swarm: a rumour was told twice
 //! ```
 //!
-//! | seen by | which must fail |
+//! | `seen by:` | check that must fail |
 //! |---|---|
-//! | `swarm: WORDS` | some seed, with these words |
+//! | `swarm: WORDS` | at least one random scenario, with `WORDS` in its failure message |
 //! | `field NAME` | `sim fields NAME` |
-//! | `test FILTER` | a test whose name contains this: of the crate's test program, for the core also of the simulator's |
-//! | `test lib::FILTER` | the same of the tests inside the crate |
+//! | `test FILTER` | an integration test whose name contains `FILTER` (for the core, the simulator's tests count too) |
+//! | `test lib::FILTER` | a unit test whose name contains `FILTER` |
 //!
-//! A patch that does not fit any more is made anew: break the crate by hand, and put the output of `git diff -U2` under
-//! the two lines.
+//! If a patch no longer applies, add the bug by hand again and put the output of `git diff -U2` below the two lines.
 
 use core::fmt;
 use std::ffi::OsStr;
@@ -38,7 +37,7 @@ pub enum MutantError {
         /// Error of the system.
         error: io::Error,
     },
-    /// A patch does not begin with the two lines that it should begin with.
+    /// A patch lacks a valid `breaks:` and `seen by:` header.
     #[error(
         "{0}: it does not begin with `breaks: ..` and `seen by: `, then `swarm: ..`, `field ..` or `test ..`"
     )]
@@ -59,7 +58,7 @@ pub enum MutantError {
         /// Message of the program.
         words: String,
     },
-    /// A copy is there already.
+    /// The directory for the workspace copy already exists.
     #[error("{0} is there: another `sim mutants` works in it, or was killed, then remove it")]
     InUse(PathBuf),
     /// No longer returned; kept for compatibility.
@@ -67,15 +66,15 @@ pub enum MutantError {
     Manifest(PathBuf),
 }
 
-/// Detector named by a mutant's patch.
+/// The check that is expected to detect a mutant.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Detector {
-    /// A swarm of seeds: some rule, or that the cluster does not come together.
+    /// A run of many random scenarios, in which a rule must be violated or the cluster must fail to converge.
     Swarm {
-        /// Text of the failure.
+        /// Text that the failure message must contain.
         words: String,
     },
-    /// A run of the [`fields`](crate::fields).
+    /// One of the reproductions of reported failures in [`fields`](crate::fields).
     Field {
         /// Name of the field.
         name: String,
@@ -121,7 +120,7 @@ impl fmt::Display for Detector {
 /// A planted bug.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mutant {
-    /// The patch's path in the folder without its extension.
+    /// The patch's path relative to the `mutants` directory, without its extension.
     pub name: String,
     /// Description of the bug.
     pub breaks: String,
@@ -131,7 +130,7 @@ pub struct Mutant {
 }
 
 impl Mutant {
-    /// All patches of a folder and of its subfolders, by name.
+    /// Reads all patches in a directory and its subdirectories, sorted by path.
     ///
     /// # Errors
     ///
@@ -177,7 +176,7 @@ impl Workshop {
     ///
     /// # Errors
     ///
-    /// [`MutantError`], except the errors of patches.
+    /// [`MutantError`] if the directory already exists, or if git or a file operation fails.
     pub fn copy(workspace: &Path, folder: PathBuf) -> Result<Self, MutantError> {
         let which = ["-z", "--cached", "--others", "--exclude-standard"].map(OsStr::new);
         let listed = git(workspace, "ls-files", &which, &[])?;
@@ -239,7 +238,7 @@ impl Workshop {
 
 impl Drop for Workshop {
     fn drop(&mut self) {
-        // A compiler that was just ended may write a last file.
+        // Retry, because a compiler that was just killed may still write a file.
         for _ in 0..10 {
             if fs::remove_dir_all(&self.folder).is_ok() || !self.folder.exists() {
                 return;
@@ -260,7 +259,7 @@ fn git(
     more: &[&str],
 ) -> Result<Output, MutantError> {
     let mut command = Command::new("git");
-    // A copy inside of another repository must not touch that repository.
+    // If the copy lies inside another repository, git must not find and modify that repository.
     let above = folder.parent().unwrap_or(folder);
     command.env("GIT_CEILING_DIRECTORIES", above).current_dir(folder);
     let ran = command.arg(what).args(args).args(more).output();

@@ -1,17 +1,17 @@
-//! A world of cities, for networks whose nodes lie on all continents.
+//! A latency model for simulated clusters whose nodes are spread over cities on several continents.
 //!
-//! The round trip between two nodes takes 4 ms for the paths to each city's exchange and back, plus 1 ms per 75 km
-//! between their cities: along the great circle, at two thirds of the speed of light and with a third of detours. The
-//! coordinates are real; the share of nodes in each city is a guess.
+//! A round trip takes 4 ms for the local networks, plus 1 ms per 75 km of great-circle distance between the cities.
+//! That rate assumes two thirds of the speed of light, and routes that are a third longer than the great circle. The
+//! coordinates are real, but the share of nodes in each city is a guess.
 
 use core::time::Duration;
 
-/// A city where nodes are.
+/// A city that hosts some of the nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Region {
     /// Name of the region.
     pub name: &'static str,
-    /// Degrees of latitude and longitude, in hundredths.
+    /// Latitude and longitude, in hundredths of a degree.
     pub place: [i32; 2],
     /// Share of all nodes, in percent.
     pub percent: usize,
@@ -39,7 +39,7 @@ pub const REGIONS: [Region; 18] = [
     Region { name: "Sydney", place: [-3387, 15121], percent: 2 },
 ];
 
-/// Kilometres from each city to the cities before it, along the great circle.
+/// Great-circle distances in kilometres. Row `i` holds the distances from city `i` to the cities before it.
 const KILOMETRES: [&[u16]; REGIONS.len()] = [
     &[],
     &[638],
@@ -70,7 +70,7 @@ const KILOMETRES: [&[u16]; REGIONS.len()] = [
     ],
 ];
 
-/// Delay of a path without any distance.
+/// One-way delay between two nodes in the same city.
 const NEAR: Duration = Duration::from_millis(2);
 
 /// Kilometres that a datagram travels in a millisecond, detours included.
@@ -108,7 +108,7 @@ pub(crate) fn longest() -> Duration {
 mod tests {
     use super::*;
 
-    /// By the haversine formula on a sphere.
+    /// Distances are computed by the haversine formula on a sphere.
     fn great_circle_km(a: [i32; 2], b: [i32; 2]) -> f64 {
         let radians = |hundredths: i32| (f64::from(hundredths) / 100.0).to_radians();
         let [[a_lat, a_long], [b_lat, b_long]] = [a.map(radians), b.map(radians)];

@@ -1,7 +1,7 @@
-//! Many seeds, and their results in numbers that can be added up.
+//! Runs the random fault scenarios of many seeds (a *swarm*), and sums up their results in a [`Tally`].
 //!
-//! The result of a range of seeds is a function of the range, of the masks, and of the behaviour of nodes and worlds:
-//! any number of machines may each run a part, and [`Tally::merge`] adds the parts up.
+//! A tally depends only on the seeds, on the kinds of faults that are disabled (*masked*), and on the code under test.
+//! Several machines can therefore each run a range of seeds, and [`Tally::merge`] combines their results.
 
 use core::fmt;
 use core::hash::Hasher as _;
@@ -19,24 +19,24 @@ use thiserror::Error;
 use crate::scenario::{Class, Classes, Outcome, Scenario};
 use crate::trace::{Hash, Tracer};
 
-/// Number of seeds from which a swarm must have seen every kind of fault.
+/// A swarm with at least this many seeds must have triggered every kind of fault.
 pub const TELLING_SEEDS: u64 = 200;
-/// Failures that are kept in words; all are counted.
+/// Maximum number of failures whose details are kept. Further failures are only counted.
 pub const FAILURES_KEPT: usize = 100;
 /// Maximum number of seeds of a swarm.
 pub const SEEDS_MAX: u64 = 1 << 40;
 
 const MICROS_PER_HOUR: f64 = 3_600e6;
 
-/// Kinds of faults that are masked.
+/// The choice of faults for a swarm.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Choice {
-    /// Masked.
+    /// The kinds of faults that are disabled.
     pub no: Classes,
 }
 
 impl Choice {
-    /// Scenario of a seed under this choice.
+    /// Returns the scenario of a seed, without the disabled faults.
     #[must_use]
     pub fn scenario(&self, seed: u64) -> Scenario {
         Scenario::draw(seed).without(self.no)
@@ -52,14 +52,14 @@ impl Choice {
         command
     }
 
-    /// Kinds that a swarm must have seen.
+    /// Returns the kinds of faults that are enabled, and must therefore occur in a large swarm.
     fn expected(&self) -> impl Iterator<Item = Class> {
         let Self { no } = *self;
         Class::ALL.iter().copied().filter(move |class| !no.has(*class))
     }
 }
 
-/// Kind of failure of a seed, the worst first.
+/// The way in which a seed failed. The variants are ordered from most to least severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Kind {
@@ -79,17 +79,18 @@ pub struct Failure {
     pub seed: u64,
     /// Kind of the failure.
     pub kind: Kind,
-    /// The broken rule, without time and place: failures with the same rule are alike.
+    /// The name of the violated rule. Failures with the same rule are treated as the same bug.
     pub rule: String,
     /// Description of the failure.
     pub what: String,
-    /// Command that shows the failure again.
+    /// The command that reproduces the failure.
     pub command: String,
 }
 
-/// Fingerprint of the program's behaviour, regardless of version numbers: the hash of three small runs, one in each
-/// mode. Equal in every build of the same source, on every machine; a change that shows in none of the three stays
-/// unseen.
+/// Returns a fingerprint of the program's behaviour, which is the hash of three small runs in different modes.
+///
+/// Every build of the same source has the same fingerprint on every machine. A code change that affects none of the
+/// three runs does not change the fingerprint.
 #[must_use]
 pub fn behaviour() -> Hash {
     static BEHAVIOUR: OnceLock<Hash> = OnceLock::new();
@@ -97,7 +98,7 @@ pub fn behaviour() -> Hash {
         let mut hasher = SipHasher13::new_with_keys(7, 8);
         for (seed, mode) in [(1, Mode::Classic), (12, Mode::Matching), (4, Mode::ThesisMatching)] {
             let scenario = Scenario { mode, ..Scenario::draw(seed).with_nodes(3) };
-            // A program that panics is a different program, too.
+            // A panic counts as behaviour too, and contributes a hash of 0.
             let ran = catch_unwind(|| scenario.run(Tracer::default()).1.hash());
             hasher.write(&ran.unwrap_or(Hash(0)).0.to_be_bytes());
         }
@@ -109,7 +110,7 @@ pub fn behaviour() -> Hash {
 ///
 /// # Errors
 ///
-/// [`Failure`].
+/// [`Failure`] if the run panics, violates a rule or does not converge.
 pub fn run_seed(seed: u64, choice: &Choice) -> Result<(Scenario, Outcome), Failure> {
     let scenario = choice.scenario(seed);
     match run_scenario(&scenario, choice.command(seed)) {
@@ -118,11 +119,11 @@ pub fn run_seed(seed: u64, choice: &Choice) -> Result<(Scenario, Outcome), Failu
     }
 }
 
-/// Runs a scenario, which the given command shows again.
+/// Runs a scenario. `command` is stored in a failure as the way to reproduce it.
 ///
 /// # Errors
 ///
-/// [`Failure`].
+/// [`Failure`] if the run panics, violates a rule or does not converge.
 pub fn run_scenario(scenario: &Scenario, command: String) -> Result<Outcome, Failure> {
     let ran = catch_unwind(AssertUnwindSafe(|| scenario.run(Tracer::default()).0));
     let (kind, rule, what) = match ran {
@@ -134,7 +135,7 @@ pub fn run_scenario(scenario: &Scenario, command: String) -> Result<Outcome, Fai
         }
         Err(panic) => {
             let what = words(&*panic);
-            // The numbers of an assertion differ from run to run.
+            // Cut the message at its first digit, because the numbers in an assertion differ between runs.
             let rule = what.split(|c: char| c.is_ascii_digit()).next().unwrap_or_default();
             (Kind::Panic, rule.to_owned(), what)
         }
@@ -148,15 +149,16 @@ fn words(panic: &(dyn core::any::Any + Send)) -> String {
     text.unwrap_or("it panicked").to_owned()
 }
 
-/// The same failure with a minimum of kinds of faults: one kind after the other is left out if the run fails alike
-/// without it, until every remaining kind is needed.
+/// Reduces a failure to a minimal set of fault kinds.
+///
+/// Disables one kind after another as long as the run still fails in the same way, until every remaining kind is needed.
 #[must_use]
 pub fn shrink(failure: Failure, choice: &Choice) -> Failure {
     let seed = failure.seed;
     shrink_by(failure, choice, |fewer| run_seed(seed, fewer).err())
 }
 
-/// As [`shrink`], where `again` tells how the seed fails under another choice.
+/// Like [`shrink`], but calls `again` to rerun the seed with fewer faults.
 #[must_use]
 pub fn shrink_by(
     failure: Failure,
@@ -169,13 +171,13 @@ pub fn shrink_by(
         for class in choice.scenario(best.seed).faults.iter() {
             let mut fewer = choice;
             fewer.no.insert(class);
-            // Another rule is another bug.
+            // A failure of a different rule is a different bug, so it does not count.
             let is_alike = |found: &Failure| (found.kind, &found.rule) == (best.kind, &best.rule);
             if let Some(found) = again(&fewer).filter(is_alike) {
                 (best, choice) = (found, fewer);
             }
         }
-        // Another kind may have been needed only together with the kind that was left out.
+        // Repeat until nothing changes, because disabling one kind may make another kind unnecessary.
         if choice == before {
             return best;
         }
@@ -242,7 +244,7 @@ impl Spans {
 pub struct Tally {
     /// Version of the program.
     pub version: String,
-    /// Fingerprint of the behaviour, see [`behaviour`]: a version has many commits.
+    /// The fingerprint from [`behaviour`]. It distinguishes builds that share a version number.
     pub behaviour: String,
     /// Masked kinds of faults.
     pub no: String,
@@ -264,13 +266,13 @@ pub struct Tally {
     pub datagrams: u64,
     /// Bytes on the wire.
     pub wire_bytes: u64,
-    /// From the healing until all nodes saw all nodes, in successful runs.
+    /// Time from the end of the faults until the member lists converged, in passed runs.
     pub healed: Spans,
-    /// From the last broadcast until all nodes knew the same broadcasts, in successful runs.
+    /// Time from the last broadcast until all nodes had the same broadcasts, in passed runs.
     pub delivered: Spans,
     /// Number of faults that happened, by kind.
     pub fired: BTreeMap<String, Times>,
-    /// Hash of all successful runs, in any order.
+    /// Combined hash of all passed runs. It does not depend on their order.
     pub hash: String,
 }
 
@@ -280,7 +282,7 @@ pub enum MergeError {
     /// The tallies come from different programs.
     #[error("versions {0} and {1} draw different scenarios")]
     Versions(String, String),
-    /// The tallies come from commits between which nodes or worlds changed.
+    /// The tallies come from builds that behave differently.
     #[error(
         "they come from different commits: in one nodes behave as {0}, in the other as {1}; \
          run all parts with one build"
@@ -294,7 +296,7 @@ pub enum MergeError {
         /// Number of seeds that were run.
         seeds: u64,
     },
-    /// Other faults were masked.
+    /// The tallies were made with different kinds of faults disabled.
     #[error("they did not run the same faults: --no {0}, and --no {1}")]
     Choices(String, String),
     /// A seed would count twice.
@@ -381,7 +383,7 @@ impl Tally {
         self.ranges = joined;
     }
 
-    /// Checks that every seed of a part has one result.
+    /// Checks that the tally has exactly one result for every seed in its ranges.
     ///
     /// # Errors
     ///
@@ -399,11 +401,11 @@ impl Tally {
         self.hash_sum().map(|_| ())
     }
 
-    /// Adds other seeds.
+    /// Adds the results of another tally, which must cover different seeds.
     ///
     /// # Errors
     ///
-    /// [`MergeError`]; nothing changed.
+    /// [`MergeError`] if the tallies are incompatible or inconsistent. `self` is then unchanged.
     pub fn merge(&mut self, other: &Self) -> Result<(), MergeError> {
         if self.version != other.version {
             return Err(MergeError::Versions(self.version.clone(), other.version.clone()));
@@ -460,11 +462,11 @@ impl Tally {
     #[must_use]
     pub fn worst(&self) -> Option<Kind> {
         let kept = self.failures.iter().map(|failure| failure.kind).min();
-        // A file that was cut short may count failures without naming them.
+        // A truncated file may count failures without listing them.
         kept.or((self.failed > 0).then_some(Kind::NoConvergence))
     }
 
-    /// Kinds of faults that never happened, though there were seeds enough.
+    /// Returns the kinds of faults that never occurred. The list is empty if the swarm is too small to judge.
     #[must_use]
     pub fn never_fired(&self) -> Vec<&str> {
         if self.seeds() < TELLING_SEEDS {

@@ -1,12 +1,14 @@
-//! Accounting of datagrams: the content of a datagram shows in the counters, the answers or the events of the recipient
-//! of an unchanged copy.
+//! Checks that a simulated node never drops the contents of a datagram without counting them.
 //!
-//! The sender names the contents of each datagram, and the record is kept under the datagram's bytes: a copy that was
-//! doubled, held back or replayed has the same record, a datagram that was changed on the way has none. News of members
-//! and answers to probes leave no trace if they say nothing new; other rules check them.
+//! Suppose that A sends B a datagram with two rumours (gossiped broadcasts). The checker records these contents under
+//! the hash of the datagram's bytes. When B receives the same bytes, B's counters or events must show two rumours, new
+//! or duplicate. Likewise, B must answer a probe or count it as refused.
 //!
-//! Pieces of the relay route are counted as pieces. A rumour is told once it is complete and the earlier rumours of its
-//! origin have been told, so one piece may cause no event or many.
+//! A duplicated, delayed or replayed datagram has the same bytes, so it is checked too. A corrupted datagram has no
+//! record and is skipped. Membership updates and acks may leave no trace, so other rules check those.
+//!
+//! Relays forward rumours in *pieces*, which have their own counter. A rumour is delivered only when it is complete and
+//! all earlier rumours of its origin have been delivered. One piece may therefore cause no event, or many.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -14,7 +16,7 @@ use rumormill::{Cause, Node, Stats};
 
 use super::digest;
 
-/// Maximum number of remembered datagrams; the content of older datagrams is unknown.
+/// Maximum number of remembered datagrams. Older datagrams are not checked.
 const KEPT_MAX: usize = 1 << 15;
 
 /// Content of a datagram.
@@ -29,7 +31,7 @@ pub(super) struct Contents {
     cause: Cause,
 }
 
-/// Contents of the datagrams in flight, by their bytes.
+/// The contents of recently sent datagrams, keyed by the hash of their bytes.
 #[derive(Debug, Default)]
 pub(super) struct InFlight {
     loads: BTreeMap<u64, Contents>,
@@ -55,7 +57,7 @@ impl InFlight {
         }
     }
 
-    /// Content of a datagram; `None` if no such datagram was sent, or long ago.
+    /// Returns the recorded contents of a datagram, or `None` if no node has sent these bytes recently.
     pub(super) fn load(&self, bytes: &[u8]) -> Option<Contents> {
         self.loads.get(&digest(bytes)).copied()
     }
@@ -64,19 +66,19 @@ impl InFlight {
 /// Counters of a node in one boot.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Counters {
-    /// Rumours known before, and new rumours.
+    /// Numbers of received rumours, as `[duplicates, new]`.
     rumors: [u64; 2],
     pieces: u64,
     /// Control messages and pieces for which the node has no use in its mode.
     controls_refused: u64,
     refused: u64,
-    /// Refused probes, and requests taken or refused.
+    /// Probes and indirect probe requests that were handled without a direct ack, by relaying or refusing them.
     questions: u64,
     events_dropped: u64,
     told: ObservedCounts,
 }
 
-/// Observed answers and events of a node in one boot.
+/// Acks and events of a node since its start, as counted by the checker.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ObservedCounts {
     pub(super) acks: u64,
@@ -107,7 +109,7 @@ impl Counters {
         }
     }
 
-    /// Describes what the counters have missed in a turn, if anything.
+    /// Compares the change since `before` with the received datagram, and describes the first mismatch, if any.
     pub(super) fn find_discrepancy(
         &self,
         before: &Self,
@@ -122,7 +124,7 @@ impl Counters {
                 "{new} rumours are new, {told} are told, {dropped} events dropped"
             ));
         }
-        // Datagrams of another cluster are refused.
+        // Skip datagrams from a cluster with another label, which the node rightly refuses.
         let load = load.filter(|load| load.label == digest(label))?;
         let refused = self.refused - before.refused;
         if refused > 0 {
@@ -135,7 +137,7 @@ impl Counters {
                 format!("{load:?} came, {pieces} pieces and {known} known rumours are counted")
             });
         }
-        // Some nodes treat a bare message as a direct message, the rest as a rumour.
+        // A payload without a channel header is a direct message to some nodes and a rumour to others, so count both.
         let messages = self.told.messages - before.told.messages;
         let counted = known + new + messages;
         if load.cause == Cause::Direct {

@@ -1,4 +1,6 @@
-//! Limits to the effect of forged messages.
+//! Checks that forged messages cannot inflate a member's incarnation or take over its name.
+//!
+//! The checks compare what other nodes believe with the true history of the name's *owner*, the real member.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -8,10 +10,10 @@ use rumormill::{Incarnation, Instant, Member, MemberState, Node, NodeName, Param
 
 use super::MemberRecord;
 
-/// Maximum excess of a known incarnation over the member's own: twice the lead over the clock that nodes accept.
+/// Maximum jump to an incarnation that the owner never used. It is twice the lead over the clock that nodes accept.
 const LEAP_MAX: u32 = 1 << 17;
 
-/// Own statements of the owners of names, in all their boots.
+/// For each name, the highest incarnation and all addresses that its owner has had, across restarts.
 #[derive(Debug, Default)]
 pub(super) struct Owners(BTreeMap<NodeName, Owner>);
 
@@ -22,7 +24,7 @@ struct Owner {
 }
 
 impl Owners {
-    /// Notes the present statement of a node.
+    /// Records a node's current address and incarnation.
     pub(super) fn note(&mut self, node: &Node) {
         let Member { name, addr, incarnation, .. } = node.local();
         let owner = match self.0.get_mut(name) {
@@ -37,7 +39,7 @@ impl Owners {
         }
     }
 
-    /// Returns whether a node that knew a member came to believe an incarnation far from the member's own.
+    /// Returns whether a live member's incarnation jumped by more than `LEAP_MAX`, to a value that it never reached.
     pub(super) fn has_leapt(&self, before: &MemberRecord, now: &MemberRecord) -> bool {
         let is_stated = |owner: &Owner| now.incarnation <= owner.highest;
         before.state.is_live()
@@ -45,8 +47,7 @@ impl Owners {
             && self.0.get(&now.name).is_some_and(|owner| !is_stated(owner))
     }
 
-    /// Returns whether a name moved from its owner's address to an address that the owner never had, before the name of
-    /// a dead member is free.
+    /// Returns whether a name moved to an address that its owner never had, while the name was still reserved.
     pub(super) fn is_hijacked(
         &self,
         at: Instant,
@@ -56,15 +57,16 @@ impl Owners {
     ) -> bool {
         let Some(owner) = self.0.get(&now.name) else { return false };
         let was_home = owner.homes.contains(&before.addr) && !owner.homes.contains(&now.addr);
-        // Clocks drift by at most 10 %.
+        // The node's clock may run up to 10 % fast, which shortens the reservation.
         let is_bound =
             |gone: Instant| at.saturating_since(gone) < bound_for(before, params) * 9 / 10;
         was_home && before.gone_at.is_none_or(is_bound)
     }
 }
 
-/// Time for which a name stays with its owner: a leave message may be forged, and the owner needs the shortest
-/// suspicion to contradict.
+/// Returns the time for which the name of a dead or departed member stays reserved.
+///
+/// A leave message may be forged, so the owner gets the minimum suspicion timeout to refute it.
 fn bound_for(gone: &MemberRecord, params: &Params) -> Duration {
     match gone.state {
         MemberState::Left => params.probe_interval.unwrap_or_default() * params.suspicion_mult,

@@ -1,4 +1,4 @@
-//! Checks of a node's knowledge of members against its earlier knowledge and the members' own statements.
+//! Checks each simulated node's member list against its previous state and against what the members announced.
 
 use rumormill::{Instant, Member, MemberState, Node};
 
@@ -88,8 +88,10 @@ impl Checker {
         }
     }
 
-    /// Checks that a live member stated itself alive under this incarnation. An accusation raises the known incarnation
-    /// without new statements.
+    /// Checks that all nodes see the same address and metadata for one incarnation of a member.
+    ///
+    /// Only alive members are checked, because a `Suspect` or `Dead` message raises the incarnation without carrying
+    /// the address and metadata that belong to it.
     fn check_statement(&mut self, at: Instant, id: ProcessId, now: &MemberRecord) {
         let is_stated = now.state == MemberState::Alive && !self.is_garbling;
         if !is_stated || self.excused.contains(&now.name) {

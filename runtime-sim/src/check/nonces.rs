@@ -1,10 +1,10 @@
-//! Nonces of encrypted datagrams: with AES-GCM, a repeated nonce reveals the authentication key.
+//! Detects nonce reuse in encrypted datagrams. With AES-GCM, a repeated nonce reveals the authentication key.
 
 use std::collections::BTreeSet;
 
-/// Bytes of a label's header beside the label.
+/// Length of the header that precedes the cluster label, in bytes.
 const LABEL_HEADER: usize = 2;
-/// The byte before the nonce: the version of the encryption.
+/// Length of the encryption version that precedes the nonce, in bytes.
 const VERSION: usize = 1;
 
 type Nonce = [u8; 12];

@@ -1,10 +1,10 @@
-//! Members that left get no more gossip: they may answer, but pass nothing on.
+//! Detects gossip that is sent to a member that has left. Such gossip is wasted, because the member does not forward it.
 
 use core::net::SocketAddr;
 
 use rumormill::{Cause, MemberState, Node, NodeName};
 
-/// Name of the member that left and was the recipient of this node's last datagram, if that was gossip.
+/// Returns the recipient's name if the node's last datagram was gossip to a member that has left.
 pub(super) fn gossip_recipient_that_left(node: &Node, to: SocketAddr) -> Option<NodeName> {
     if !matches!(node.last_datagram().cause, Cause::Tick | Cause::Forward) {
         return None;

@@ -1,7 +1,7 @@
-//! Churn in a large cluster: many members restart, die, or are cut off.
+//! Simulates churn in a large cluster, in which many members restart, die, or are partitioned from the rest.
 //!
-//! The nodes know each other from the start. Every five seconds one of those that keep running broadcasts, to show
-//! whether news of members starves the users' messages.
+//! The nodes know each other from the start. Every five seconds, a node that never crashes sends a broadcast. These
+//! broadcasts show whether the flood of membership updates delays the application's messages.
 
 use core::cell::RefCell;
 use core::ops::ControlFlow;
@@ -26,11 +26,11 @@ const RESTARTS_WITHIN: Duration = Duration::from_secs(60);
 const DOWNTIME_MAX: Duration = Duration::from_secs(10);
 /// Duration of a partition.
 const CUT_FOR: Duration = Duration::from_secs(300);
-/// Timeout for all lists to be right after the last fault.
+/// Maximum time to wait for the member lists to converge after the last fault.
 const RECOVERY_MAX: Duration = Duration::from_secs(120);
-/// Time for which the run goes on afterwards, for the last broadcast and for late verdicts.
+/// Time for which the run continues after convergence, to catch late deliveries and late false positives.
 const AFTERMATH: Duration = Duration::from_secs(20);
-/// Checks from one broadcast to the next.
+/// Number of check intervals between two broadcasts.
 const CHECKS_PER_BROADCAST: u64 = 50;
 /// Checks in a virtual second.
 const CHECKS_PER_SECOND: u64 = 10;
@@ -56,7 +56,7 @@ pub struct ChurnPlan {
     pub seed: u64,
     /// Number of nodes, 2 to [`NODES_MAX`].
     pub nodes: usize,
-    /// Share of the nodes that restart, die, or are cut off; `None`: the share that [`Churn`] names.
+    /// Share of the nodes that restart, die, or are cut off. `None` uses the default of the chosen [`Churn`].
     pub share: Option<Ratio>,
     /// Share of all datagrams that are lost.
     pub loss: Ratio,
@@ -67,21 +67,23 @@ pub struct ChurnPlan {
 pub struct ChurnOutcome {
     /// Number of members that restarted, died, or were cut off.
     pub affected: usize,
-    /// Time from the end of the faults until each node listed all running nodes as alive in their present incarnation,
-    /// and no other as live. `None`: never.
+    /// Time from the last fault until the member lists converged, or `None` if they never did.
+    ///
+    /// The lists have converged when each shows exactly the running nodes as alive, with their current incarnations.
     pub right_after: Option<Duration>,
-    /// Times that a node counted a running member dead although it could reach it. Verdicts across a partition count
-    /// only if they fall after its end.
+    /// Number of times that a node considered a running, reachable member dead.
+    ///
+    /// A member on the other side of a partition counts only if it was declared dead after the partition ended.
     pub false_deaths: u64,
-    /// Longest duration of such a mistake.
+    /// Longest time for which a running member was wrongly considered dead.
     pub false_death_max: Duration,
     /// Largest number of membership updates that waited at a node.
     pub updates_waiting_max: usize,
-    /// Expected deliveries: pairs of a broadcast and another node on its side that kept running.
+    /// Expected deliveries. A broadcast should reach all nodes on the sender's side of the partition that never crash.
     pub wanted: u64,
-    /// Actual deliveries of these.
+    /// Number of the expected deliveries that happened.
     pub heard: u64,
-    /// Longest time that one of them took.
+    /// Longest time from a broadcast to an expected delivery.
     pub delivery_max: Duration,
     /// Virtual duration of the run.
     pub duration: Duration,
@@ -96,7 +98,7 @@ pub struct ChurnOutcome {
 /// True state of the processes, and the measurements of all observers.
 #[derive(Debug, Default)]
 struct Ledger {
-    /// Start of each process' boot; `None` while it is down.
+    /// Time at which each process last started, or `None` while it is down.
     up_since: Vec<Option<Instant>>,
     is_affected: Vec<bool>,
     is_cut: bool,
@@ -109,7 +111,7 @@ struct Ledger {
 }
 
 impl Ledger {
-    /// Records that a node counted a member dead from `since` to `until`, as far as the member was running.
+    /// Records that a node considered a member dead from `since` to `until`. Only time in which the member ran counts.
     fn record_death(&mut self, member: usize, since: Instant, until: Instant) {
         if let Some(up_since) = self.up_since[member] {
             self.false_deaths += 1;
@@ -119,12 +121,12 @@ impl Ledger {
     }
 }
 
-/// Application that reports its node's verdicts and deliveries to the ledger.
+/// An application that reports declared deaths and received broadcasts to the shared ledger.
 #[derive(Debug)]
 struct Observer {
     index: usize,
     ledger: Rc<RefCell<Ledger>>,
-    /// Members that the node counts dead and was not cut off from, with the time of the verdict.
+    /// Members that this node has declared dead, and when. Members behind the partition are left out.
     dead_since: BTreeMap<usize, Instant>,
 }
 
@@ -165,8 +167,9 @@ enum Fault {
     Heal,
 }
 
-/// Returns the affected processes, and the faults by their times, the last first. The first process is the seed of
-/// restarts, and is spared.
+/// Returns the affected processes, and their faults in reverse order of time.
+///
+/// The first process is never affected, because restarted processes join through it.
 fn draw_faults(plan: &ChurnPlan) -> (Vec<ProcessId>, Vec<(Duration, Fault)>) {
     let ChurnPlan { churn, seed, nodes, share, .. } = *plan;
     let mut chance = Chance::child(seed, Part::Scenario);
@@ -204,12 +207,14 @@ struct Trial {
     /// Processes that never crash.
     stable: Vec<ProcessId>,
     wanted: u64,
-    /// The node whose list was wrong at the last check; it is looked at first.
+    /// The node whose member list was wrong at the last check. It is checked first, because it is probably still wrong.
     laggard: usize,
 }
 
-/// Runs a cluster under churn. `on_progress` gets the virtual time ten times per virtual second; returning `Break` ends
-/// the run without an outcome.
+/// Runs a cluster under churn.
+///
+/// `on_progress` is called with the elapsed time ten times per virtual second. If it returns `Break`, the run stops and
+/// returns `None`.
 ///
 /// # Panics
 ///
@@ -278,7 +283,7 @@ pub fn run(
 impl Trial {
     fn start(plan: &ChurnPlan, affected: Vec<ProcessId>) -> Self {
         let ChurnPlan { churn, seed, nodes, loss, .. } = *plan;
-        // Observers must miss no event, however long a merged list is.
+        // Merging a large member list causes many events at once, and the observers must not miss any.
         let config = Config { events_max: 4 * NODES_MAX, ..config() };
         let params = Params::try_from(config).expect("the preset is valid");
         let mut is_affected = vec![false; nodes];

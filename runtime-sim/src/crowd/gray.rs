@@ -1,4 +1,4 @@
-//! Gray failures in a large cluster: a few members keep running, but lose most of their packets.
+//! Simulates gray failures in a large cluster, in which a few members keep running but lose most of their packets.
 //!
 //! The faults follow the evaluation of Rapid (Suresh et al., USENIX ATC 2018). An ideal failure detector would remove
 //! the faulty members soon and for good, and no healthy member. The faults begin with the run and last to its end.
@@ -18,7 +18,7 @@ use crate::world::World;
 
 /// Share of the packets that a lossy member loses.
 const LOSS: Ratio = Ratio::percent(80);
-/// Seconds for which a flip-flopping member receives nothing, and then everything.
+/// Length in seconds of each phase of a flip-flopping member, which alternates between total loss and no loss.
 const FLIP_SECONDS: u64 = 20;
 
 /// Kind of gray failure. Each kind affects datagrams and streams.
@@ -60,8 +60,9 @@ pub struct GrayPlan {
     pub share: Ratio,
     /// Duration of the run in virtual seconds.
     pub seconds: u64,
-    /// Whether nodes have Lifeguard's health score and its long suspicions. Without them, the nodes run plain SWIM
-    /// with pings over streams and with exchanges of differences.
+    /// Whether nodes use Lifeguard's local health score and its dynamic suspicion timeouts.
+    ///
+    /// If not, they run plain SWIM, but still fall back to TCP pings and still exchange differences of their lists.
     pub lifeguard: bool,
 }
 
@@ -76,10 +77,10 @@ pub struct GrayOutcome {
     pub false_deaths: usize,
     /// Healthy members that some faulty member declared dead.
     pub false_deaths_at_faulty: usize,
-    /// Times at which faulty members were first missing from the lists of all healthy members, in ascending order. A
-    /// member that was never removed everywhere at once has no entry.
+    /// For each faulty member, the time until all healthy members considered it dead at once. Sorted in ascending
+    /// order. A member for which that never happened has no entry.
     pub removed_after: Vec<Duration>,
-    /// Times that a healthy member took a faulty member back after declaring it dead, over all such pairs.
+    /// Total number of times that a healthy member readmitted a faulty member that it had declared dead.
     pub returns: u64,
     /// Share of the run for which a healthy member listed a faulty member as live, on average over all such pairs.
     pub listed: Ratio,
@@ -100,7 +101,7 @@ struct Standing {
     returns: u64,
 }
 
-/// Application that records its node's verdicts in the standings of all members.
+/// An application that records its node's suspicions and declared deaths in the shared `Standing` of each member.
 #[derive(Debug)]
 struct Reporter {
     is_faulty: bool,
@@ -130,7 +131,7 @@ impl App for Reporter {
                     standing.removed_at.get_or_insert(event.at);
                 }
             }
-            // All members know each other from the start, so whoever joins was counted dead.
+            // All members know each other from the start, so a member that joins must have been declared dead before.
             EventKind::Joined { addr, .. } => {
                 let standing = &mut standings[index_of(addr)];
                 standing.dead_at -= 1;
@@ -142,7 +143,7 @@ impl App for Reporter {
 }
 
 fn params(lifeguard: bool) -> Params {
-    // Reporters must miss no event, however long a merged list is.
+    // Merging a large member list causes many events at once, and the reporters must not miss any.
     let mut config = Config { events_max: 4 * NODES_MAX, ..config() };
     if !lifeguard {
         (config.awareness_max, config.suspicion_max_mult) = (1, 1);
@@ -221,7 +222,7 @@ mod tests {
         run(&plan, || ControlFlow::Continue(())).unwrap()
     }
 
-    /// This does not hold for outbound loss: a faulty member's suspicion may reach nobody, and its verdict is believed.
+    /// Outbound loss is different: a faulty member's suspicion may be lost, while its later `Dead` message is accepted.
     #[test]
     fn with_lifeguard_members_that_lose_inbound_packets_cause_no_false_deaths() {
         for fault in [GrayFault::InboundLoss, GrayFault::FlipFlop] {

@@ -1,4 +1,4 @@
-//! Test clusters, and an application that records events.
+//! Helpers for the reproductions of reported failures: simulated clusters, and an application that records events.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +34,7 @@ pub(super) struct Recorder {
     pub(super) has_left: bool,
     /// Numbers of received broadcasts, with their times of arrival.
     pub(super) heard: BTreeMap<u64, Instant>,
-    /// Verdict on joins and merges.
+    /// The answer to give when the node asks whether to allow a join or a merge. `None` gives no answer.
     pub(super) policy: Option<Verdict>,
     /// Whether received messages are sent in push/pulls.
     pub(super) sends_state: bool,
@@ -84,7 +84,7 @@ impl App for Recorder {
     }
 }
 
-/// Links as in a local network.
+/// Returns a network with the delays of a LAN.
 pub(super) fn network() -> Network {
     Network { latency: Latency::Uniform(MS), jitter: 2 * MS, ..Network::default() }
 }
@@ -97,12 +97,12 @@ pub(super) fn id(index: usize) -> ProcessId {
     ProcessId::new(index)
 }
 
-/// Nodes that know each other, on a network without faults.
+/// Starts a cluster on a network without faults, and runs it until all nodes know each other.
 pub(super) fn cluster<A: App + Default>(seed: u64, nodes: usize, config: &Config) -> World<A> {
     cluster_of(seed, nodes, config, |index| Spawn::numbered(index, params(config.clone())))
 }
 
-/// As [`cluster`], of processes with the given settings.
+/// Like [`cluster`], but `spawn` supplies the name, address and clock of each process.
 pub(super) fn cluster_of<A: App + Default>(
     seed: u64,
     nodes: usize,
@@ -110,7 +110,7 @@ pub(super) fn cluster_of<A: App + Default>(
     spawn: impl Fn(usize) -> Spawn,
 ) -> World<A> {
     let mut world = World::new(seed, network());
-    // Incarnation 0 is never used.
+    // Incarnations derive from the clock, so move the clock away from 0 first.
     world.run_for(SECOND);
     for index in 0..nodes {
         let process =
@@ -138,7 +138,7 @@ pub(super) fn join<A: App>(world: &mut World<A>, process: ProcessId, seed: Proce
     }
 }
 
-/// Broadcasts a number, with this much padding behind it.
+/// Broadcasts a number, followed by `padding` zero bytes.
 pub(super) fn broadcast(
     world: &mut World<Recorder>,
     process: ProcessId,
@@ -192,7 +192,7 @@ pub(super) fn sum(world: &World<Recorder>, of: impl Fn(&Recorder) -> u64) -> u64
     world.ids().filter_map(|id| world.app(id)).map(of).sum()
 }
 
-/// Number of names contained in a set.
+/// Counts the entries of `names` that are in the set `those`.
 pub(super) fn among(names: &[NodeName], those: &BTreeSet<NodeName>) -> u64 {
     names.iter().filter(|name| those.contains(*name)).count() as u64
 }

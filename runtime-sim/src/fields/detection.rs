@@ -1,5 +1,6 @@
-//! False deaths: starved nodes, tiny clusters, one-way links, sleeping machines, networks that pass only one kind of
-//! traffic.
+//! Simulations of situations in which users of gossip libraries saw healthy members declared dead.
+//!
+//! They cover overloaded nodes, tiny clusters, one-way links, suspended machines, and networks that block TCP.
 
 use core::time::Duration;
 use std::collections::BTreeSet;
@@ -60,7 +61,7 @@ fn starved(seed: u64, config: &Config) -> (u64, Figure) {
     count_accusations(&world, &healthy)
 }
 
-/// Number of suspicions and reported deaths of members.
+/// Counts the times that any of `members` was suspected, and the times that any was declared dead.
 fn count_accusations(world: &World<Recorder>, members: &BTreeSet<NodeName>) -> (u64, Figure) {
     let suspected = sum(world, |app| among(&app.suspected, members));
     let failed = sum(world, |app| among(&app.failed, members));
@@ -90,8 +91,9 @@ pub(super) const SMALL_CLUSTER: Field = Field {
     },
 };
 
-/// Number of probes without an answer by datagram, each of which is a suspicion in a cluster without streams, and the
-/// number of reported deaths.
+/// Returns the number of probes that got no UDP ack, and the number of declared deaths.
+///
+/// Without the TCP fallback, each such probe causes a suspicion.
 fn small_clusters(seed: u64, config: &Config) -> (u64, Figure) {
     let (mut unanswered, mut failed) = (0, 0);
     for nodes in 2..=4 {
@@ -175,11 +177,11 @@ pub(super) const SLEEPER: Field = Field {
     },
 };
 
-/// Time between the machine's falling asleep and its verdict.
+/// The machine is suspended this long before it would declare the suspect dead.
 const BEFORE_VERDICT: Duration = Duration::from_millis(100);
 const SLEEPER_ID: usize = 7;
 
-/// A node that suspects an unreachable member.
+/// Returns a cluster in which the node `SLEEPER_ID` suspects an unreachable member.
 fn suspicious(seed: u64) -> World<Recorder> {
     let mut world: World<Recorder> = cluster(seed, 8, &Config::lan());
     part(&mut world, &[0], &[1, 2, 3, 4, 5, 6, SLEEPER_ID], Link::Cut);
@@ -193,10 +195,11 @@ fn believes(world: &World<Recorder>) -> Option<MemberState> {
     node.member(world.name(id(0)).as_bytes()).map(|member| member.state)
 }
 
-/// Runs a sleeping machine. `waits`: messages for the machine wait until it wakes; otherwise the machine is off the
-/// network.
+/// Suspends a machine for ten minutes. Returns the numbers of pauses that it detected and of deaths that it reported.
+///
+/// If `waits` is true, messages for the machine are queued until it wakes. Otherwise they are lost.
 fn sleeper(seed: u64, waits: bool) -> (u64, u64) {
-    // The same run without the sleep tells when the verdict falls.
+    // Run an identical simulation without the suspension, to find out when the suspect would be declared dead.
     let mut twin = suspicious(seed);
     let verdict =
         time_until(&mut twin, 60 * SECOND, |world| believes(world) == Some(MemberState::Dead));
@@ -241,7 +244,7 @@ pub(super) const STREAMS_DOWN: Field = Field {
     },
 };
 
-/// A few pauses between two exchanges, and their deadline.
+/// Time for a node to notice that streams fail. It covers a few push/pull intervals and the stream timeout.
 const UNTIL_NOTICED: Duration = Duration::from_secs(90);
 
 fn streams_down(seed: u64, config: &Config) -> (u64, Figure) {

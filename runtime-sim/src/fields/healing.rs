@@ -1,4 +1,4 @@
-//! Healing: partitions, restarts, moves, returns.
+//! Simulations of reported failures to recover from partitions, restarts and address changes.
 
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -51,7 +51,7 @@ pub(super) const MASS_RESTART: Field = Field {
             exchanges of state are as rare as among 4 500 nodes",
     measure: "who does not see whom after 10 s",
     run: |seed| {
-        // The healer would tell the nodes too that they are believed dead.
+        // Disable healing, because its attempts to contact dead members would also trigger their refutations.
         let config =
             Config { push_pull_interval: Some(RARE), heal_interval: None, ..Config::lan() };
         let (dead, ours) = mass_restart(seed, &config);
@@ -67,10 +67,10 @@ pub(super) const MASS_RESTART: Field = Field {
     },
 };
 
-/// The pause between exchanges of state in a cluster of 4 500 nodes, where this was reported.
+/// The push/pull interval in a cluster of 4 500 nodes, the size at which this failure was reported.
 const RARE: Duration = Duration::from_secs(270);
 
-/// Clocks show Unix time in the first boot, and start from zero in the second.
+/// Restarts half of a cluster with lower incarnations, by resetting their clocks from Unix time to zero.
 fn mass_restart(seed: u64, config: &Config) -> (u64, Figure) {
     let spawn = |index| Spawn {
         clock: Clock::new(CALENDAR, 0),
@@ -83,13 +83,13 @@ fn mass_restart(seed: u64, config: &Config) -> (u64, Figure) {
     }
     time_until(&mut world, TIMEOUT, |world| all_see(world, 8));
     let dead = sum(&world, |app| app.failed.len() as u64);
-    // All gossip about the nodes has been sent.
+    // Wait until the gossip about the crashed nodes has ended.
     world.run_for(5 * SECOND);
     for index in 8..16 {
         let process = id(index);
         world.set_clock(process, Clock::default());
         world.restart(process, params(config.clone()), Recorder::default());
-        // The first node hears of deaths before it knows the dead members.
+        // The others join through node 8, which hears of their deaths before it has met them.
         join(&mut world, process, if index == 8 { id(0) } else { id(8) });
         world.run_for(SECOND / 5);
     }
@@ -126,7 +126,7 @@ fn revival(seed: u64, config: &Config) -> (u64, Figure) {
     let mut world: World<Recorder> = cluster(seed, 8, config);
     let (dead, sleeper) = (id(6), id(7));
     let name = world.name(dead).clone();
-    // Nothing waits for the sleeper: its machine is off the network.
+    // Cut the links too, so that no messages are queued for the paused node.
     part(&mut world, &[7], &[0, 1, 2, 3, 4, 5, 6], Link::Cut);
     world.pause(sleeper);
     world.crash(dead);
@@ -138,7 +138,7 @@ fn revival(seed: u64, config: &Config) -> (u64, Figure) {
     let before = joined(&world);
     world.open_links();
     world.resume(sleeper);
-    // Otherwise the node might find the member dead by its own probes before its next exchange of state.
+    // Join at once. Otherwise the node might detect the death by its own probes before it spreads its stale list.
     join(&mut world, sleeper, id(0));
     world.run_for(120 * SECOND);
     (known, Figure::Count(joined(&world) - before))

@@ -1,4 +1,4 @@
-//! Joining: dead seeds, overloaded seeds, members that refuse.
+//! Simulations of reported failures to join a cluster: dead seed nodes, overloaded seed nodes, and refused joins.
 
 use core::time::Duration;
 
@@ -35,7 +35,7 @@ pub(super) const DEAD_SEEDS: Field = Field {
     },
 };
 
-/// A newcomer joins by these seeds and returns when it is a member, or when all seeds have failed.
+/// A strategy for joining through a list of seed nodes. It returns when the node has joined or all seeds have failed.
 type Joining = fn(&mut World<Recorder>, ProcessId, &[ProcessId]);
 
 fn dead_seeds(seed: u64, joining: Joining) -> (u64, Figure) {
@@ -151,7 +151,7 @@ pub(super) const REFUSED_JOIN: Field = Field {
 struct RefusedJoin {
     refused: u64,
     taken_in: Figure,
-    /// Whether the refused node still wants to join.
+    /// Whether the refused node is still trying to join.
     waits: bool,
 }
 

@@ -1,10 +1,11 @@
-//! Failures from the field: situations that users of gossip libraries reported, each as a repeatable run of whole
-//! nodes.
+//! Reproductions of failures that users of other gossip libraries have reported from production.
 //!
-//! Every field sets up the reported situation, proves that it arose, and measures one figure against a bar. Where
-//! public parameters, or a habit of embedders, can be set to the reporters' values, a second run has those values, and
-//! must miss the bar: otherwise the situation would show nothing. Where only a real peer could show the failure, the
-//! field says so in a sentence.
+//! Each reproduction is called a *field*. A field simulates the reported situation, verifies that the situation really
+//! arose, and takes one measurement (its *figure*). The figure must not exceed a threshold (the *bar*).
+//!
+//! Where possible, a second run (the *contrast*) uses the settings or the usage pattern of the reporters. The contrast
+//! must exceed the bar, which proves that the simulation can expose the failure. If no setting of Rumormill reproduces
+//! the failure, the field states the reason instead.
 //!
 //! | file | contents |
 //! |---|---|
@@ -44,7 +45,7 @@ pub struct Field {
     run: fn(u64) -> Verdict,
 }
 
-/// Description of default settings.
+/// The text that reports show for a run with default settings.
 const DEFAULTS: &str = "defaults";
 
 /// All fields, in the order of the table.
@@ -94,7 +95,7 @@ pub enum Figure {
 }
 
 impl Figure {
-    /// Order of figures of one kind, the best first. Never is the longest time.
+    /// Compares two figures of the same kind, where less is better. `Time(None)` is worse than any duration.
     fn compare(&self, other: &Self) -> Ordering {
         match (*self, *other) {
             (Self::Time(one), Self::Time(other)) => {
@@ -148,9 +149,9 @@ pub enum Contrast {
         /// Result of the measurement.
         figure: Figure,
     },
-    /// No public setting of ours shows the failure.
+    /// The failure needs the other library's code, and no setting of Rumormill reproduces it.
     PeerOnly {
-        /// Reason for which no setting of ours shows the failure.
+        /// The reason why no setting reproduces the failure.
         because: &'static str,
     },
 }
@@ -160,7 +161,7 @@ pub enum Contrast {
 pub struct Verdict {
     /// Evidence that the situation arose: the name and number of counted events.
     pub arose: (&'static str, u64),
-    /// Our settings beside the defaults for a local network.
+    /// The settings of the main run that differ from the LAN defaults.
     pub with: &'static str,
     /// Our result.
     pub ours: Figure,
@@ -182,7 +183,7 @@ impl Verdict {
     }
 }
 
-/// The table of some surveys, in Markdown.
+/// Formats the results of surveys as a Markdown table.
 #[must_use]
 pub fn table(surveys: &[Survey]) -> String {
     let head = "| name | reported in | what happens | measured | bar | ours | with | as reported | with |\n\

@@ -1,4 +1,4 @@
-//! Dissemination: reaching all members, and the end of traffic afterwards.
+//! Simulations of reported dissemination failures, in which messages miss some members or never stop circulating.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -44,8 +44,8 @@ fn churn(seed: u64) -> (u64, Figure) {
     for number in 0..broadcasts {
         renew(&mut world, nodes, number);
         let from = id(rng.index_below(nodes));
-        // A channel that also reaches members whose meta has no room for an advertisement. The message is too long for
-        // the space that two pieces of news leave in a datagram.
+        // Use the bare channel, because the long metadata leaves members no room to advertise support for channels.
+        // With 600 bytes of padding, the message does not fit a datagram that already holds two membership updates.
         broadcast(&mut world, from, Channel::BARE, number, 600);
         world.run_for(250 * MS);
         waiting += updates_waiting(&world);
@@ -59,7 +59,7 @@ fn churn(seed: u64) -> (u64, Figure) {
     (waiting, Figure::Share(due - heard, due))
 }
 
-/// Every process announces a new and long meta.
+/// Makes every process announce new metadata of 400 bytes.
 fn renew(world: &mut World<Recorder>, nodes: usize, number: u64) {
     let mut meta = vec![0; 400];
     meta[..8].copy_from_slice(&number.to_be_bytes());
@@ -136,7 +136,7 @@ pub(super) const STORM: Field = Field {
 };
 
 fn storm(seed: u64, mode: Mode) -> (u64, Figure) {
-    // A queue that never drains must not grow for ever.
+    // Limit the queue, because in `ThesisClassic` it never drains and would grow without bound.
     let config = Config { rumor_mode: mode, rumor_queue_bytes_max: 1 << 16, ..Config::lan() };
     let mut world: World<Recorder> = cluster(seed, 8, &config);
     for index in 8..24 {
@@ -226,15 +226,15 @@ pub(super) const ZOMBIE: Field = Field {
     },
 };
 
-/// Time for which deletions are remembered.
+/// Time for which tombstones are kept.
 const REMEMBERED: Duration = Duration::from_secs(60);
 
-/// A minimal replicated map that forgets its deletions, and states up to which time.
+/// A minimal replicated map that garbage-collects its tombstones, and can tell peers up to which time it has done so.
 #[derive(Debug, Default)]
 struct Store {
     /// Entries by key: time of the write in microseconds, and whether the key exists.
     entries: BTreeMap<u64, (u64, bool)>,
-    /// Time up to which unknown entries count as deleted.
+    /// Time of the newest collected tombstone. An unknown entry that is no newer than this is treated as deleted.
     floor: u64,
     sends_floor: bool,
 }
@@ -273,8 +273,8 @@ impl Store {
             theirs.insert(key, (at, is_there == 1));
         }
         let floor = if self.sends_floor { self.floor } else { 0 };
-        // Keys that the peer lacks below the peer's floor were deleted there; keys that we lack below our floor were
-        // deleted here.
+        // If the peer lacks an entry that is older than its floor, the peer has deleted the entry, so drop it here too.
+        // Likewise, do not accept an unknown entry that is older than our own floor.
         self.entries.retain(|key, entry| entry.0 > their_floor || theirs.contains_key(key));
         for (key, entry) in theirs {
             let known = self.entries.get(&key).map(|known| known.0);

@@ -1,4 +1,6 @@
-//! Results of fields over several seeds: one run is a sample, and says nothing about the next.
+//! Runs each reproduction of a reported failure (a *field*) with several seeds, because one run may pass by luck.
+//!
+//! Each run measures a figure, which must not exceed the field's threshold (its *bar*).
 
 use core::ops::Range;
 use std::num::NonZero;
@@ -14,7 +16,7 @@ use super::{Contrast, Field, Figure, Verdict};
 pub struct Survey {
     /// The field.
     pub field: Field,
-    /// First seed; the other seeds follow.
+    /// The first seed. The other seeds are consecutive.
     pub start: u64,
     /// Results by seed, at least one.
     pub verdicts: Vec<Verdict>,
@@ -33,9 +35,9 @@ pub enum Contrasts {
         /// Result farthest from the bar.
         worst: Figure,
     },
-    /// No public setting of ours shows the failure.
+    /// The failure needs the other library's code, and no setting of Rumormill reproduces it.
     PeerOnly {
-        /// Reason for which no setting of ours shows the failure.
+        /// The reason why no setting reproduces the failure.
         because: &'static str,
     },
 }
@@ -102,7 +104,7 @@ impl Survey {
         self.verdicts[0].with
     }
 
-    /// Evidence that the situation arose, with the smallest number of events.
+    /// Returns the kind of event that proves that the situation arose, and its lowest count over all seeds.
     #[must_use]
     pub fn arose(&self) -> (&'static str, u64) {
         let (what, _) = self.verdicts[0].arose;
@@ -132,14 +134,14 @@ impl Survey {
         numbered.filter(|(_, verdict)| !verdict.holds())
     }
 
-    /// Our result in words.
+    /// Formats the median of our results, and the worst result if it differs.
     #[must_use]
     pub fn ours_in_words(&self) -> String {
         let (median, worst) = (self.median().to_string(), self.worst().to_string());
         if median == worst { median } else { format!("{median}, at worst {worst}") }
     }
 
-    /// Result with the reporters' settings in words.
+    /// Formats the range of results with the reporters' settings.
     #[must_use]
     pub fn reported_in_words(&self) -> String {
         match self.contrast() {

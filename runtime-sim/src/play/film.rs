@@ -1,4 +1,7 @@
-//! Recording of a world for the page: receipts, datagrams under way, dead members, and the members that know of them.
+//! Records a simulation as a *film*, a list of events that the browser playground (the *page*) animates.
+//!
+//! The film shows datagrams in flight, the members that have received the latest broadcast message, and the members
+//! that have noticed a crash. It also keeps statistics for each message and each crash.
 
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
@@ -11,9 +14,9 @@ use crate::world::{HEADERS_LEN, Watch};
 
 /// Number of integers per encoded event.
 pub const EVENT_LEN: usize = 6;
-/// Stands for the time of arrival of a lost datagram.
+/// The arrival time that encodes a lost datagram.
 const LOST: u32 = u32::MAX;
-// States of a member in the eyes of another.
+// Codes for the state in which one member sees another.
 const ALIVE: u32 = 0;
 const SUSPECT: u32 = 1;
 const DEAD: u32 = 2;
@@ -41,7 +44,7 @@ pub enum FilmEvent {
         to: usize,
         /// Purpose of the datagram.
         load: Load,
-        /// Copies of the latest message on board.
+        /// Number of copies of the latest message in the datagram.
         copies: u32,
         /// Time of arrival in microseconds since the film began; `None` if lost.
         arrives: Option<u32>,
@@ -55,15 +58,15 @@ pub enum FilmEvent {
 /// Purpose of a datagram.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Load {
-    /// Copies of the message, at a gossip tick.
+    /// The datagram carries the message as part of periodic gossip.
     Tick = 0,
-    /// The same, forwarded at once.
+    /// The datagram forwards the message immediately after its receipt.
     AtOnce = 1,
-    /// The same, riding on a probe.
+    /// The datagram is a probe or an ack on which the message is piggybacked.
     Ride = 2,
-    /// The same, on request.
+    /// The datagram carries the message because the recipient requested it.
     Repair = 3,
-    /// The message's id alone, or news about links.
+    /// The datagram carries no payload, only the message's id or a control message of the broadcast tree.
     Words = 4,
 }
 
@@ -79,7 +82,7 @@ pub enum State {
 }
 
 impl FilmEvent {
-    /// The event as the page reads it: kind, time in microseconds, and four more numbers.
+    /// Encodes the event for the page: its kind, its time in microseconds, and four numbers that depend on the kind.
     #[must_use]
     pub fn numbers(self, at_us: u32) -> [u32; EVENT_LEN] {
         let small = |number: usize| u32::try_from(number).unwrap_or(u32::MAX);
@@ -97,7 +100,7 @@ impl FilmEvent {
     }
 }
 
-/// Spread of a message.
+/// Statistics on the spread of one broadcast message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Scene {
     /// Number of the origin.
@@ -110,11 +113,11 @@ pub struct Scene {
     pub last: Instant,
     /// Number of copies sent.
     pub copies: u32,
-    /// Cost until all members had the message; later events do not change the value.
+    /// Statistics at the moment when all running members had the message, or `None` before that moment.
     pub whole: Option<Whole>,
 }
 
-/// A message that every running member has.
+/// The time and the number of copies that a message needed to reach every running member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Whole {
     /// Number of members.
@@ -167,12 +170,12 @@ impl Film {
         self.began.is_some()
     }
 
-    /// Events since the last call.
+    /// Removes and returns the encoded events that were recorded since the last call.
     pub fn take(&mut self) -> Vec<u32> {
         core::mem::take(&mut self.numbers)
     }
 
-    /// The messages in the order of their writing.
+    /// Returns the statistics of each message, in the order in which the messages were sent.
     #[must_use]
     pub fn scenes(&self) -> &[Scene] {
         &self.scenes
@@ -202,7 +205,7 @@ impl Film {
         self.bytes
     }
 
-    /// A member has written a message, the subject of the film from now on.
+    /// Records that a member has broadcast a new message. From now on, the film follows only this message.
     pub(super) fn wrote(&mut self, at: Instant, writer: usize, message: ShortId) {
         if !self.has_begun() {
             return;
@@ -230,7 +233,7 @@ impl Film {
         }
     }
 
-    /// Counts members, not receipts: a restarted member receives messages again.
+    /// Updates the statistics. A member counts once per message, even if it receives the message again after a restart.
     fn count(&mut self, at: Instant, film_event: FilmEvent) {
         match film_event {
             FilmEvent::Heard { who, .. } => {
@@ -338,7 +341,7 @@ impl Watch for Film {
         let Some(load) = self.load else { return };
         let arrives = arrives.and_then(|arrives| self.micros(arrives));
         let (from, to) = (from.index(), to.index());
-        // The second copy of a doubled datagram was not sent by a member.
+        // If the network duplicates a datagram, count its copies only once, because the member sent them only once.
         let copies = core::mem::take(&mut self.copies);
         self.see(at, FilmEvent::Leaves { from, to, load, copies, arrives });
     }

@@ -1,6 +1,8 @@
-//! Clusters to play with: content of a link of the page, worlds, and visible events.
+//! Interactive simulations for the browser playground.
 //!
-//! The page runs this as WebAssembly, `sim run LINK` on a terminal.
+//! A [`Plan`] describes a cluster and a list of actions, and is parsed from the playground's URL. A [`Stage`] runs the
+//! plan and records a [`Film`] of events to display. The browser runs this code as WebAssembly, and `sim run LINK` runs
+//! the same URL in a terminal.
 
 mod film;
 mod plan;

@@ -1,6 +1,6 @@
-//! Content of a link to the page: a cluster, its network, and the events with their times.
+//! Parses a URL of the browser playground into a plan: a simulated cluster, its network, and a list of timed actions.
 //!
-//! The parameters are those of `kv-demo experiment`, as in
+//! The URL's parameters are those of `kv-demo experiment`, for example
 //! `nodes=16&topology=ring&delay=uniform:10&do=write.1@0,kill.6@800`.
 
 use core::str::FromStr;
@@ -14,14 +14,14 @@ use crate::network::{Latency, Network};
 
 /// Maximum number of members.
 pub const NODES_MAX: usize = 2_000;
-/// Maximum number of events.
+/// Maximum number of actions in a plan.
 const ACTS_MAX: usize = 1_000;
-/// Latest time of an event: an hour.
+/// Latest allowed time of an action, which is one hour.
 const AT_MAX_MS: u32 = 3_600_000;
 const DELAY_MS_MAX: u64 = 60_000;
 /// Jitter between regions, so that no two datagrams take exactly the same time.
 const REGIONS_JITTER: Duration = Duration::from_millis(1);
-/// Largest full mesh: a member takes no more neighbours.
+/// Maximum size of a full mesh, which follows from the limit on a member's neighbours.
 const FULL_MAX: usize = rumormill::NEIGHBORS_MAX + 1;
 
 /// A cluster and the events of its run.
@@ -31,7 +31,7 @@ pub struct Plan {
     pub seed: u64,
     /// Number of members.
     pub nodes: usize,
-    /// Neighbours by member; `None`: members find their links.
+    /// The neighbours of each member, or `None` if members choose their own links.
     pub links: Option<Vec<Vec<usize>>>,
     /// Behaviour of the network.
     pub network: Network,
@@ -39,13 +39,13 @@ pub struct Plan {
     pub interval: Duration,
     /// Number of targets of a gossip tick.
     pub fanout: usize,
-    /// Multiplier of the number of transmissions of a message: this, times log10 of the number of members.
+    /// Retransmission multiplier. A member sends a message this many times log10 of the number of members.
     pub repeats: u32,
     /// Interval between probes of a member.
     pub probe: Duration,
-    /// Messages that each member broadcasts before the start, to form its tree.
+    /// Number of warm-up messages that each member broadcasts before the plan starts, so that its tree is formed.
     pub warm: u32,
-    /// Events in the order of time.
+    /// The actions, ordered by time.
     pub acts: Vec<Act>,
 }
 
@@ -58,7 +58,7 @@ pub struct Act {
     pub deed: ActKind,
 }
 
-/// Kind of action. Members are counted from 0 here, and from 1 in links.
+/// Kind of action. Members are numbered from 0 here, but from 1 in URLs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ActKind {
     /// A member broadcasts a message.
@@ -81,7 +81,7 @@ pub enum ActKind {
     Delay(Latency, Duration),
 }
 
-/// Error of parsing a link.
+/// An error in parsing a playground URL.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("`{part}` in the link: {fix}")]
 pub struct BadPlan {
@@ -117,7 +117,7 @@ fn share(text: &str) -> Result<Ratio, BadPlan> {
 impl FromStr for Plan {
     type Err = BadPlan;
 
-    /// Reads the part of a link behind its `#`, or the whole text without a `#`.
+    /// Parses the fragment of a URL (the part after `#`), or the whole text if it has no `#`.
     fn from_str(link: &str) -> Result<Self, BadPlan> {
         let text = &plain(link.split_once('#').map_or(link, |(_, text)| text));
         let mut plan = Self {
@@ -165,7 +165,7 @@ impl FromStr for Plan {
 }
 
 impl Plan {
-    /// Reads actions with commas between them.
+    /// Parses a comma-separated list of actions, and sorts them by time.
     ///
     /// # Errors
     ///
@@ -208,7 +208,7 @@ impl Plan {
     }
 }
 
-/// Decodes `%2C`, which some programs write for a comma.
+/// Decodes percent-encoded ASCII characters, because some programs write `%2C` for a comma.
 fn plain(text: &str) -> String {
     let mut parts = text.split('%');
     let mut plain = parts.next().unwrap_or_default().to_owned();
@@ -225,7 +225,7 @@ fn plain(text: &str) -> String {
     plain
 }
 
-/// Neighbours by member.
+/// Parses a topology into the neighbours of each member. Returns `None` for `auto`.
 fn links(topology: &str, nodes: usize) -> Result<Option<Vec<Vec<usize>>>, BadPlan> {
     let rule = match topology {
         "auto" => return Ok(None),
@@ -240,7 +240,7 @@ fn links(topology: &str, nodes: usize) -> Result<Option<Vec<Vec<usize>>>, BadPla
     Ok(Some((0..nodes).map(|index| rule(nodes, index)).collect()))
 }
 
-/// Parses explicit links: `1.2_2.3_…`, two members for each link.
+/// Parses an explicit list of links. For example, `1.2_2.3` links member 1 with 2, and 2 with 3.
 fn listed_links(text: &str, nodes: usize) -> Result<Vec<Vec<usize>>, BadPlan> {
     let mut links = vec![Vec::new(); nodes];
     for link in text.split('_') {
@@ -262,7 +262,7 @@ fn listed_links(text: &str, nodes: usize) -> Result<Vec<Vec<usize>>, BadPlan> {
     Ok(links)
 }
 
-/// A network without losses, in the words of `--delay`.
+/// Parses a value of `--delay` into a network without loss.
 fn network(delay: &str, nodes: usize) -> Result<Network, BadPlan> {
     let (latency, jitter) = match delay {
         "none" => (Latency::Uniform(Duration::ZERO), Duration::ZERO),

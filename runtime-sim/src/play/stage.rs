@@ -1,4 +1,7 @@
-//! A world in which a plan is played in one mode, with a spectator who may add events.
+//! Runs a playground plan (a cluster and a list of timed actions) in the simulator.
+//!
+//! A run starts with an unrecorded *warm-up*, in which members find their links and build their broadcast trees. The
+//! plan's clock starts after the warm-up. The user may add further actions while the plan runs.
 
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
@@ -13,28 +16,29 @@ use crate::trace::Hash;
 use crate::world::{Link, World};
 
 const CHANNEL: Channel = Channel(1);
-/// Pause between messages before the beginning; messages of one member are a second apart.
+/// Minimum interval between warm-up messages. Two messages of the same member are at least `WARM_ROUND` apart.
 const WARM_EVERY: Duration = Duration::from_millis(20);
 const WARM_ROUND: Duration = Duration::from_secs(1);
 /// Maximum number of copies during warm-up; in a large cluster only the first members broadcast.
 const WARM_COPIES_MAX: usize = 12_000;
 /// Time for which members look for links before the first broadcast.
 const FINDING: Duration = Duration::from_secs(60);
-/// Quiet time before the beginning: by its end, the last of those messages is everywhere and forgotten.
+/// Idle time at the end of the warm-up, in which the last warm-up message reaches all members and leaves their queues.
 const SETTLING: Duration = Duration::from_secs(5);
-/// Duration of a plan after its last event.
+/// Time for which a run continues after its last action.
 const AFTER_MS: u32 = 10_000;
-/// Maximum number of further probe intervals until all members know of the deaths: the longest suspicion in the largest
-/// cluster of a plan takes 80.
+/// Maximum number of probe intervals to wait for all members to detect the crashes.
+///
+/// The longest suspicion in the largest allowed cluster takes 80 intervals.
 const PROBES_MAX: u32 = 100;
 
-/// A world in one mode.
+/// A simulation of one plan in one gossip mode.
 #[derive(Debug)]
 pub struct Stage {
     world: World<Silent, Film>,
     params: Vec<Params>,
     links: Option<Vec<Vec<usize>>>,
-    /// Messages before the beginning, with their times and writers.
+    /// The remaining warm-up messages, as pairs of time and sender.
     warm: VecDeque<(Instant, usize)>,
     acts: VecDeque<Act>,
     /// Start of the plan.
@@ -58,7 +62,7 @@ impl Stage {
         world.spawn_known(params.iter().enumerate().map(spawn));
         let finds = mode == Mode::Matching && plan.links.is_none();
         let first = if finds { FINDING } else { Duration::ZERO };
-        // Only trees remember anything of former messages.
+        // Only broadcast trees learn from earlier messages, so the other modes need no warm-up.
         let rounds = if mode == Mode::Matching { plan.warm } else { 0 };
         let writers = (WARM_COPIES_MAX / plan.nodes / rounds.max(1) as usize).clamp(1, plan.nodes);
         let pause = WARM_EVERY.max(WARM_ROUND / u32::try_from(writers).unwrap_or(u32::MAX));
@@ -74,14 +78,15 @@ impl Stage {
         Ok(Self { world, params, links, warm, acts, begins, loss })
     }
 
-    /// Adds actions, at their time or, if the time is over, now.
+    /// Schedules more actions. An action whose time has already passed runs at the next opportunity.
     pub fn add(&mut self, acts: impl IntoIterator<Item = Act>) {
         self.acts.extend(acts);
         self.acts.make_contiguous().sort_by_key(|act| act.at_ms);
     }
 
-    /// Lets time pass until `to_ms` after the beginning, or for `steps` steps. Returns the remaining milliseconds,
-    /// which are more than asked for before the beginning.
+    /// Advances the simulation to `to_ms` on the plan's clock, but stops after at most `steps` steps.
+    ///
+    /// Returns the milliseconds that remain until `to_ms`. During the warm-up, the result exceeds `to_ms`.
     pub fn advance(&mut self, to_ms: u32, steps: u64) -> u32 {
         let target = self.begins + Duration::from_millis(to_ms.into());
         let mut left = steps;
@@ -102,7 +107,7 @@ impl Stage {
         u32::try_from(togo).unwrap_or(u32::MAX)
     }
 
-    /// Time of the next event or of the start.
+    /// Returns the time of the next warm-up message, of the plan's start, or of the next action.
     fn next_at(&self) -> Option<Instant> {
         if let Some(&(at, _)) = self.warm.front() {
             return Some(at);
@@ -117,7 +122,7 @@ impl Stage {
         !self.world.watch().has_begun()
     }
 
-    /// Does all that is due.
+    /// Runs all warm-up messages and actions that are due.
     fn run_due_actions(&mut self) {
         while let Some(&(at, writer)) = self.warm.front() {
             if at > self.world.now() {
@@ -188,7 +193,7 @@ impl Stage {
             self.world.resume(id);
         } else if self.world.node(id).is_none() {
             self.world.restart(id, self.params[node].clone(), Silent);
-            // Any two running members: one may be behind a cut.
+            // Join through two running members, because one of them may be unreachable.
             let running =
                 self.world.ids().filter(|&other| other != id && self.world.node(other).is_some());
             let seeds: Vec<_> = running.take(2).map(|other| self.world.addr(other)).collect();
@@ -205,8 +210,10 @@ impl Stage {
         self.world.set_link(b, a, Link::Cut);
     }
 
-    /// Plays a plan to its end: until all members know the dead members, or until [`patience_ms`](Self::patience_ms)
-    /// has passed. Returns the time of the end in milliseconds.
+    /// Runs a plan to its end, and returns the end time in milliseconds.
+    ///
+    /// After the last action, the run waits until all members have detected all crashes, but no longer than
+    /// [`patience_ms`](Self::patience_ms).
     pub fn finish(&mut self, plan: &Plan) -> u32 {
         let last = plan.acts.last().map_or(0, |act| act.at_ms);
         let mut at = last + AFTER_MS;
@@ -259,7 +266,7 @@ impl Stage {
         all.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Messages that members still want to repeat.
+    /// Returns the total number of messages that members have queued for retransmission.
     #[must_use]
     pub fn waiting(&self) -> usize {
         self.world.ids().filter_map(|id| self.world.node(id)).map(Node::rumors_waiting).sum()
@@ -356,7 +363,7 @@ mod tests {
         };
         let (end, do_all_know) = finished("nodes=4&probe=5000&do=kill.2@0");
         assert!(do_all_know && (20_000..510_000).contains(&end), "{end}");
-        // Who stands still hears of nothing.
+        // A paused member receives nothing.
         assert_eq!(finished("nodes=4&probe=200&do=pause.1@0,kill.2@500"), (30_500, false));
     }
 
