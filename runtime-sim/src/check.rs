@@ -21,7 +21,7 @@
 //! | [`Rule::RumorTwice`] | no rumour is delivered twice to one boot of a process within the deduplication window |
 //! | [`Rule::OverBudget`] | no rumour is retransmitted more often than its budget allows |
 //! | [`Rule::SentBack`] | no rumour is forwarded back to its sender along a link |
-//! | [`Rule::Starved`] | a queued rumour is not left out of many consecutive gossip datagrams that could have carried it |
+//! | [`Rule::Starved`] | no queued rumour is left out of many gossip datagrams in a row that could carry it |
 //! | [`Rule::Hasty`] | no probe fails at the moment when a paused process resumes |
 //! | [`Rule::Reflected`] | no node sends to a reply address that an attacker has forged |
 //! | [`Rule::Merged`] | no node sees a member of a cluster with another label |

@@ -151,7 +151,7 @@ fn words(panic: &(dyn core::any::Any + Send)) -> String {
 
 /// Reduces a failure to a minimal set of fault kinds.
 ///
-/// Disables one kind after another as long as the run still fails in the same way, until every remaining kind is needed.
+/// Disables one kind after another while the run still fails in the same way, until every remaining kind is needed.
 #[must_use]
 pub fn shrink(failure: Failure, choice: &Choice) -> Failure {
     let seed = failure.seed;

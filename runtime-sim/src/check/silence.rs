@@ -1,4 +1,4 @@
-//! Detects gossip that is sent to a member that has left. Such gossip is wasted, because the member does not forward it.
+//! Detects gossip sent to a member that has left. Such gossip is wasted, because the member does not forward it.
 
 use core::net::SocketAddr;
 

@@ -1,4 +1,4 @@
-//! `sim crowd`.
+//! The `sim crowd` command, which simulates a large cluster and reports on formation, broadcasts or churn.
 
 use std::fmt;
 use std::ops::ControlFlow;
@@ -74,10 +74,10 @@ struct Report {
     formed_after_s: Option<f64>,
     formed_in_wall_s: f64,
     forming: Traffic,
-    /// Bytes that a node received until the news of the start had ebbed.
+    /// Mean bytes received per node until the cluster had formed and no membership updates were queued.
     received_mean_bytes: u64,
     received_max_bytes: u64,
-    /// Bytes of a whole list in a push/pull.
+    /// Encoded size of a complete member list in a push/pull, in bytes.
     table_bytes: u64,
     broadcasts: u64,
     wanted: u64,
@@ -231,7 +231,7 @@ fn wall_clock() -> Instant {
 
 impl CrowdProgress {
     fn start(seconds: u64) -> Self {
-        // First the bar stands for the pairs that have met, in tenths of a percent.
+        // While the cluster forms, the bar shows the share of node pairs that know each other, in thousandths.
         let bar = bar(1_000, "{wide_bar} {msg}, {elapsed}");
         let begun = wall_clock();
         let pace = Pace::new();

@@ -1,4 +1,4 @@
-//! `sim fields`.
+//! The `sim fields` command. A *field* is a simulation of a failure that users of gossip libraries have reported.
 
 use std::ops::Range;
 use std::process::ExitCode;
@@ -11,7 +11,7 @@ use super::progress::{Pace, bar};
 use super::{EXIT_NO_CONVERGENCE, EXIT_USAGE, screen};
 use crate::fields::{Contrasts, FIELDS, Field, Figure, Survey, table};
 
-/// Maximum number of seeds at a time: some hours.
+/// Maximum value of `--seeds`. A run of that size takes several hours.
 const SEEDS_MAX: u64 = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

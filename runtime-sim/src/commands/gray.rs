@@ -1,4 +1,4 @@
-//! `sim gray`.
+//! The `sim gray` command, which simulates members that keep running but lose most of their packets.
 
 use std::fmt;
 use std::ops::ControlFlow;

@@ -1,6 +1,6 @@
-//! The program `sim`, which is installed as `rumormill-sim`, too: runs scenarios that seeds draw.
+//! The command line of the simulator. The program is called `sim`, and is also installed as `rumormill-sim`.
 
-/// As the standard library's macro, but without a panic when the reader closes the output early, as behind `| head`.
+/// Like the standard `println!`, but does not panic if the reader closes the pipe, as `| head` does.
 macro_rules! println {
     ($($text:tt)*) => {{
         use std::io::Write as _;
@@ -8,7 +8,7 @@ macro_rules! println {
     }};
 }
 
-/// The same for standard error.
+/// Like the standard `eprintln!`, but ignores write errors.
 macro_rules! eprintln {
     ($($text:tt)*) => {{
         use std::io::Write as _;
@@ -44,7 +44,7 @@ const VALUES_AT_SETTINGS: usize = 14;
 const VALUES_AT: usize = 16;
 /// Exit code for invalid arguments.
 const EXIT_USAGE: u8 = 2;
-/// Exit code for a missing convergence.
+/// Exit code for a cluster that did not converge.
 const EXIT_NO_CONVERGENCE: u8 = 3;
 /// Exit code for a broken rule.
 const EXIT_BREACH: u8 = 4;
@@ -181,7 +181,7 @@ fn at_most(text: &str, most: u64, what: &str) -> Result<u64, String> {
 }
 
 impl RunArgs {
-    /// Flags that ask for a fault that `--no` rules out, in words.
+    /// Returns an error message if a flag requests a fault that `--no` disables.
     fn contradiction(&self) -> Option<String> {
         let share = |ratio: Option<Ratio>| ratio.is_some_and(|ratio| ratio != Ratio::ZERO);
         let asked = [
@@ -202,7 +202,7 @@ impl RunArgs {
             scenario = scenario.with_nodes(nodes);
         }
         scenario.broadcasts = self.broadcasts.unwrap_or(scenario.broadcasts);
-        // Options set the faults of this run, whatever the seed drew; 0 switches a fault off.
+        // Explicit options override the faults that were generated from the seed. A value of 0 disables a fault.
         let Scenario { network, faults, crashes, .. } = &mut scenario;
         for (class, asked, drawn) in [
             (Class::Loss, self.loss, &mut network.loss),
@@ -229,12 +229,12 @@ impl RunArgs {
     }
 }
 
-/// The command that was given, for a shell.
+/// Formats the program's arguments as a shell command that repeats this run.
 fn command(args: impl Iterator<Item = OsString>) -> String {
     args.fold("sim".to_owned(), |command, arg| command + " " + &quoted(&arg))
 }
 
-/// An argument as a POSIX shell reads it back. Bytes that are no text are replaced.
+/// Quotes an argument for a POSIX shell. Invalid UTF-8 is replaced.
 fn quoted(arg: &OsStr) -> String {
     let text = arg.to_string_lossy();
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_=+./:,%@".contains(&byte);
@@ -255,7 +255,7 @@ fn interruptions() -> Arc<AtomicBool> {
         }
     };
     match ctrlc::try_set_handler(handler) {
-        // The same error tells that a signal is ignored, as under `nohup`, and must stay ignored.
+        // `MultipleHandlers` also means that a signal is ignored, as under `nohup`. It must then stay ignored.
         Ok(()) | Err(ctrlc::Error::MultipleHandlers) => {}
         Err(error) => eprintln!("sim: Ctrl-C will end this at once ({error})"),
     }

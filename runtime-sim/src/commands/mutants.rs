@@ -1,4 +1,7 @@
-//! `sim mutants`.
+//! The `sim mutants` command, which runs mutation tests.
+//!
+//! A *mutant* is a patch that deliberately adds a bug. The command applies each mutant to a copy of the workspace, and
+//! verifies that the check named in the patch detects the bug.
 
 #![allow(clippy::disallowed_methods, reason = "compilers are timed here, not nodes")]
 
@@ -25,7 +28,7 @@ use home::TargetCrate;
 
 /// Exit code for an undetected bug.
 const EXIT_SURVIVED: u8 = 6;
-/// Maximum number of characters of a finding in a table; JSON has all characters.
+/// Maximum number of characters of a failure message in the table. The JSON output is not truncated.
 const FINDING_CHARS_MAX: usize = 160;
 
 #[derive(Debug, Args)]
@@ -61,10 +64,10 @@ struct Row {
     mutant: String,
     breaks: String,
     caught_by: Option<String>,
-    /// `sim run --seed` or `sim fields --seed` of a build with the bug shows it again.
+    /// The seed that reproduces the failure with `sim run --seed` or `sim fields --seed`, in a build with the bug.
     seed: Option<u64>,
     what: String,
-    /// Whether the bug was caught as its patch says.
+    /// Whether the bug was detected in the way that its patch predicts.
     as_said: bool,
     seconds: u64,
 }
@@ -180,8 +183,9 @@ fn select_mutants(args: &MutantsArgs) -> Result<Vec<Mutant>, BenchError> {
     Ok(mutants)
 }
 
-/// Creates the copy of the workspace. With a persistent build folder its path stays the same, because another path
-/// would cause a full rebuild.
+/// Creates the copy of the workspace.
+///
+/// With `--target`, the copy always has the same path, because a new path would make cargo rebuild everything.
 fn bench(args: &MutantsArgs, is_over: Arc<AtomicBool>) -> Result<Bench, BenchError> {
     let failed = |error| BenchError::Program("--target", error);
     let (folder, target) = if let Some(target) = &args.target {
@@ -198,7 +202,7 @@ fn bench(args: &MutantsArgs, is_over: Arc<AtomicBool>) -> Result<Bench, BenchErr
     Ok(Bench { workshop, settings, is_over })
 }
 
-/// Mutants whose patches still apply. All other mutants are named before the first build.
+/// Returns the mutants whose patches still apply, and prints an error for each of the others.
 fn applicable(bench: &Bench, mut mutants: Vec<Mutant>) -> Vec<Mutant> {
     mutants.retain(|mutant| {
         let tried = bench.workshop.put_in(mutant).and_then(|()| bench.workshop.take_out(mutant));
@@ -207,7 +211,7 @@ fn applicable(bench: &Bench, mut mutants: Vec<Mutant>) -> Vec<Mutant> {
     mutants
 }
 
-/// Prints a line. A closed output is no error; the exit code still tells the result.
+/// Prints a line. Write errors are ignored, because the exit code still reports the result.
 fn print_line(bar: &ProgressBar, text: &str) {
     bar.suspend(|| {
         let _ = writeln!(io::stdout().lock(), "{text}");

@@ -1,4 +1,4 @@
-//! `sim run LINK`: the page's plans, on a terminal.
+//! The `sim run LINK` command, which runs the simulation that a URL of the browser playground describes.
 
 use std::process::ExitCode;
 
@@ -9,7 +9,7 @@ use crate::play::{Death, Plan, Scene, Stage, Whole};
 
 const MODES: [(&str, Mode); 2] = [("classic", Mode::Classic), ("matching", Mode::Matching)];
 
-/// Plays each link in both modes, to its [end](Stage::finish).
+/// Runs the plan of each URL to its [end](Stage::finish), once in classic mode and once in matching mode.
 pub(super) fn play(links: &[String]) -> ExitCode {
     for link in links {
         if let Err(error) = play_one(link) {

@@ -1,4 +1,6 @@
-//! Progress: a bar on a terminal, lines in a log. Failures in a swarm are printed at once in both.
+//! Progress output for long simulations.
+//!
+//! A terminal gets a progress bar, and a log file gets occasional lines. Failed seeds are printed at once in both.
 
 use std::io::Write;
 use std::sync::{Mutex, PoisonError};
@@ -8,11 +10,12 @@ use indicatif::{ProgressBar, ProgressStyle};
 
 use crate::swarm::{FAILURES_KEPT, Failure};
 
-/// A log has a line this often at first, and later whenever a tenth more time has passed: a day makes
-/// a hundred lines.
+/// Minimum interval between progress lines in a log.
+///
+/// The interval grows to a tenth of the elapsed time, so that a day-long run prints about a hundred lines.
 const LINE_EVERY: Duration = Duration::from_secs(30);
 
-/// Time of the next line in a log.
+/// The elapsed time at which the next progress line is due.
 #[derive(Debug)]
 pub(super) struct Pace(Duration);
 
@@ -21,7 +24,7 @@ impl Pace {
         Self(LINE_EVERY)
     }
 
-    /// Returns whether a line is due after this time, and schedules a later one.
+    /// Returns whether a progress line is due. If so, also schedules the next line.
     pub(super) fn is_due(&mut self, elapsed: Duration) -> bool {
         let is_due = elapsed >= self.0;
         if is_due {
@@ -58,7 +61,7 @@ impl Progress {
     /// Reports the end of a seed, with the number of passed and failed seeds.
     pub(super) fn ended(&self, failure: Option<&Failure>, passed: u64, failed: u64) {
         let mut lines = self.lines.lock().unwrap_or_else(PoisonError::into_inner);
-        // The bar writes nothing where it cannot be seen.
+        // The bar is hidden if standard error is not a terminal, so write plain lines instead.
         if self.bar.is_hidden() {
             lines.write(&mut std::io::stderr(), self.elapsed(), failure, [passed, failed]);
             return;
@@ -75,7 +78,7 @@ impl Progress {
     }
 }
 
-/// Progress in words, with the time of the next line.
+/// Writes progress as plain lines, for output that is not a terminal.
 struct Lines {
     seeds: u64,
     failures: usize,

@@ -1,15 +1,15 @@
-//! Output for people: text that fits the terminal. A closed output is ignored.
+//! Wraps the simulator's text output to the width of the terminal.
 
 use std::io::{self, IsTerminal as _, Write as _};
 
 use terminal_size::{Width, terminal_size_of};
 
-/// Columns that are used at most: longer lines are hard to read.
+/// Maximum line width in columns. Longer lines are hard to read.
 const WIDTH_MAX: usize = 100;
-/// Columns that are used at least, whatever a terminal says.
+/// Minimum line width in columns, even if the terminal is narrower.
 const WIDTH_MIN: usize = 40;
 
-/// Columns of the terminal at standard output; `None` for a file or another program, which get whole lines.
+/// Returns the width at which to wrap, or `None` if standard output is not a terminal.
 pub(super) fn width() -> Option<usize> {
     let out = io::stdout();
     let told = terminal_size_of(&out).map(|(Width(columns), _)| usize::from(columns));
@@ -17,8 +17,9 @@ pub(super) fn width() -> Option<usize> {
     out.is_terminal().then(|| columns.clamp(WIDTH_MIN, WIDTH_MAX))
 }
 
-/// Prints lines whose text goes on from column `indent` on. A reader may close the output early; the exit code still
-/// tells the result.
+/// Prints text, wrapped on a terminal with continuation lines indented by `indent` columns.
+///
+/// Write errors are ignored, because the reader may close the pipe early. The exit code still reports the result.
 pub(super) fn print(text: &str, indent: usize) {
     let text = match width() {
         Some(width) => text.lines().map(|line| hanging(line, indent, width)).collect(),
@@ -28,12 +29,12 @@ pub(super) fn print(text: &str, indent: usize) {
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }
 
-/// Breaks a line behind blanks and commas; the rest goes on below, indented. Ends with a line end.
+/// Wraps a line after spaces and commas, and indents the continuation lines. The result ends with a newline.
 pub(super) fn hanging(line: &str, indent: usize, width: usize) -> String {
     let mut text = String::new();
     let (mut rest, mut room) = (line, width);
     while let Some((end, _)) = rest.char_indices().nth(room) {
-        // A blank at the end needs no room.
+        // Include the first character past the width. If it is a space, the line can break there.
         let offsets = rest.char_indices().take_while(|&(offset, _)| offset <= end);
         let is_place = |&(offset, letter): &(usize, char)| match letter {
             ' ' => offset > 0,

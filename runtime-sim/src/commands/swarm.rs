@@ -1,4 +1,4 @@
-//! `sim swarm` and `sim merge`.
+//! The commands `sim swarm`, which runs the random fault scenarios of many seeds, and `sim merge`, which sums results.
 
 use std::fs;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ use super::{
 use crate::scenario::Class;
 use crate::swarm::{Choice, Kind, SEEDS_MAX, Tally, run_seed, shrink};
 
-/// Exit code for a kind of fault that never happened.
+/// Exit code for a large run in which some kind of fault never occurred.
 const EXIT_VACUOUS: u8 = 5;
 /// Exit code after a panic in a seed, equal to that of a panic in the program.
 const EXIT_PANIC: u8 = 101;
@@ -86,7 +86,7 @@ struct SwarmState<'a> {
 }
 
 impl SwarmState<'_> {
-    /// Takes one seed after the other until none is left, a failure is enough, or Ctrl-C was pressed.
+    /// Runs seeds until none is left, Ctrl-C is pressed, or a seed fails under `--first`.
     fn work(&self) {
         while !self.is_over.load(Ordering::Relaxed) && !self.is_found.load(Ordering::Relaxed) {
             let index = self.next.fetch_add(1, Ordering::Relaxed);

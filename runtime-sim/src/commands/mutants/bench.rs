@@ -1,4 +1,7 @@
-//! A copy of the workspace in which mutants are built and tested.
+//! Builds and tests *mutants*, which are patches that deliberately add a bug, in a copy of the workspace.
+//!
+//! Each patch names the *detector* that must catch its bug. A detector is a test, a *swarm* (many random fault
+//! scenarios), or a *field* (a simulation of a failure reported by users).
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -18,13 +21,13 @@ use crate::commands::EXIT_NO_CONVERGENCE;
 use crate::mutants::{Detector, Mutant, MutantError, Workshop};
 use crate::swarm::Tally;
 
-/// Time without output after which a program counts as hung.
+/// Maximum running time of a child program, after which it counts as hung and is killed.
 const HANG_TIMEOUT: Duration = Duration::from_secs(900);
 /// Interval at which a running program is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Maximum number of lines shown of a failed build.
+/// Maximum number of error lines that are shown for a failed build.
 const LINES_SHOWN: usize = 20;
-/// The seed of fields.
+/// The seed with which fields are run.
 const FIELD_SEED: u64 = 1;
 
 const BUILD_SIM: [&str; 5] = ["build", "--package", "rumormill-sim", "--bin", "sim"];
@@ -66,7 +69,7 @@ pub(super) struct Detection {
     pub(super) seed: Option<u64>,
     /// Description of the failure.
     pub(super) what: String,
-    /// Whether the patch names this detector.
+    /// Whether the failure is the one that the patch predicts.
     pub(super) is_as_said: bool,
 }
 
@@ -78,7 +81,7 @@ pub(super) struct Settings {
     pub(super) seeds: u64,
 }
 
-/// The copy, and how to build and run it.
+/// The workspace copy, with the settings for building and running it.
 pub(super) struct Bench {
     pub(super) workshop: Workshop,
     pub(super) settings: Settings,
@@ -96,7 +99,7 @@ impl Bench {
         self.workshop.folder().join("errors")
     }
 
-    /// Runs a program to its end, or to Ctrl-C.
+    /// Runs a program until it exits or times out, or until Ctrl-C is pressed.
     fn run(&self, what: &'static str, command: &mut Command) -> Result<End, BenchError> {
         let failed = |error| BenchError::Program(what, error);
         let log = File::create(self.log()).map_err(failed)?;
@@ -120,8 +123,9 @@ impl Bench {
         }
     }
 
-    /// Cargo with settings for a short build of one changed file: a swarm up to its first failure takes less time than
-    /// the compiler.
+    /// Returns a cargo command that is tuned for fast incremental builds.
+    ///
+    /// Build time matters more than optimization, because a swarm usually fails sooner than the compiler finishes.
     fn cargo(&self, args: &[&str]) -> Command {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or("cargo".into()));
         let (verb, rest) = args.split_first().unwrap_or((&"", &[]));
@@ -141,7 +145,7 @@ impl Bench {
             // With LTO, incremental builds sometimes fail to link: rust-lang/rust#81280.
             ("CARGO_PROFILE_DEV_LTO", "off"),
             ("CARGO_TERM_COLOR", "never"),
-            // Some bugs show in one world of a hundred.
+            // Run more seeds than usual, because some bugs appear in only one simulation out of a hundred.
             ("COORD_SEEDS", "300"),
             ("GROUP_SEEDS", "300"),
             ("STORE_SEEDS", "300"),
@@ -167,8 +171,9 @@ impl Bench {
         lines[lines.len().saturating_sub(LINES_SHOWN)..].join("\n")
     }
 
-    /// Runs all tests that are to see one of these mutants, and fails if a test fails without a bug. Keeps the
-    /// simulator without a bug.
+    /// Verifies that the tests named by these mutants pass on the unmodified code.
+    ///
+    /// Also saves an unmodified build of the simulator, against which failures of swarms and fields are checked later.
     pub(super) fn prepare(&self, mutants: &[Mutant]) -> Result<(), BenchError> {
         let mut filters: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for mutant in mutants {
@@ -199,7 +204,7 @@ impl Bench {
         self.workshop.folder().join(format!("sim{}", std::env::consts::EXE_SUFFIX))
     }
 
-    /// Builds a planted bug and returns the check that caught it, if any.
+    /// Builds the copy, to which the mutant must already be applied, and runs the mutant's detector.
     pub(super) fn test_mutant(&self, mutant: &Mutant) -> Result<Option<Detection>, BenchError> {
         match &mutant.sight {
             Detector::Swarm { words } => self.swarm(&mutant.name, words),
@@ -218,7 +223,7 @@ impl Bench {
             return Ok(None);
         };
         let Some(failure) = tally.failures.first() else { return Ok(None) };
-        // A seed that fails without the bug too would say nothing about it.
+        // The failure proves nothing about the mutant if the same seed also fails on the unmodified code.
         let healthy = self.seeds("the healthy core", &self.healthy_sim(), failure.seed, 1)?;
         if healthy.is_none_or(|tally| tally.failed > 0) {
             return Err(BenchError::Sick(failure.command.clone()));
@@ -261,7 +266,7 @@ impl Bench {
         Ok(Some(Detection { by, seed: Some(FIELD_SEED), what, is_as_said: true }))
     }
 
-    /// Runs a field, and returns the missed bar, if any.
+    /// Runs a field, and describes its failure, if any.
     fn missed(&self, name: &str, sim: &Path, field: &str) -> Result<Option<String>, BenchError> {
         let mut command = Command::new(sim);
         command.args(["fields", field, "--format", "json", "--seed", &FIELD_SEED.to_string()]);
@@ -327,12 +332,12 @@ impl Bench {
     }
 }
 
-/// Filter for the full names of tests in their program.
+/// Returns the filter to pass to the test program, prefixed with the module if the patch names one.
 fn full(file: &str, filter: &str) -> String {
     if ["", "lib"].contains(&file) { filter.to_owned() } else { format!("{file}::{filter}") }
 }
 
-/// Name of the test whose end this line reports with the given word.
+/// Parses a line of test output. Returns the name of the test if its result is `word`.
 fn outcome<'a>(line: &'a str, word: &str) -> Option<&'a str> {
     line.strip_prefix("test ")?.strip_suffix(word)?.strip_suffix(" ... ")
 }
@@ -349,7 +354,7 @@ const fn set_process_group(_: &mut Command) {}
 
 #[cfg(unix)]
 fn end(child: &mut Child) -> io::Result<()> {
-    // Otherwise compilers would outlive cargo and write into the folder being removed.
+    // Kill the whole process group. Otherwise compilers would outlive cargo and write into the removed directory.
     let group = format!("-{}", child.id());
     let ended = Command::new("kill").args(["-KILL", "--", &group]).status();
     if !ended.is_ok_and(|status| status.success()) {

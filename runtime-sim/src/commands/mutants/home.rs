@@ -1,8 +1,8 @@
-//! The crates that bugs are put into.
+//! The crates that support mutation testing, with the locations of their patches and tests.
 
 use clap::ValueEnum;
 
-/// A crate with a folder of bugs.
+/// A crate that has a directory of patches, each of which adds a bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum TargetCrate {
     Core,
@@ -22,8 +22,9 @@ impl TargetCrate {
         }
     }
 
-    /// Packages whose tests see the bugs: folder, name and test program. Tests inside a crate belong to the first
-    /// package.
+    /// Returns the packages whose tests can detect the bugs, each as `[directory, package, test program]`.
+    ///
+    /// Unit tests are always those of the first package.
     pub(super) const fn packages(self) -> &'static [[&'static str; 3]] {
         match self {
             Self::Core => &[["core", "rumormill", "it"], ["runtime-sim", "rumormill-sim", "it"]],
