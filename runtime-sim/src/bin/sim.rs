@@ -1,4 +1,4 @@
-//! `sim`: runs scenarios that seeds draw.
+//! The program `sim`, which runs simulated clusters under random faults that are generated from a seed.
 
 fn main() -> std::process::ExitCode {
     rumormill_sim::commands::main()
