@@ -62,6 +62,7 @@ NOT_RUN = [
     ("docs/how-to/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
+    ("docs/how-to/upgrading.md", r"^sudo systemctl|^until ", "restarts this machine's systemd units; tests/rolling.py and tests/cell_upgrade.py restart one by one"),
     ("docs/benchmarks.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
     ("docs/benchmarks.md", r"^tests/access_cost.py", "a benchmark: minutes of an idle machine"),
     ("docs/benchmarks.md", r"^lab/footprint/", "a measurement: minutes of builds in a workspace of its own"),
