@@ -1,4 +1,11 @@
-//! Reads of keys and sessions, either at once or after a change: Consul's blocking queries.
+//! Serves HTTP reads of keys and sessions, including Consul's blocking queries.
+//!
+//! A blocking query carries the index from the client's previous response, and waits until the data changes after that
+//! index. The data that a request reads, such as one key or all keys under a prefix, is called its *topic*.
+//!
+//! Many clients may watch the same topic, so they share the work. Suppose that clients A, B and C all wait for the same
+//! prefix. A's request spawns one task that watches the topic for all three. When a key changes, that task reads the
+//! topic once and wakes the three requests. The first request to wake encodes the response, and the others reuse it.
 
 use core::time::Duration;
 use std::sync::Arc;
@@ -21,19 +28,24 @@ use crate::serve::Handle;
 
 /// Maximum number of waiting requests at one server. Each keeps a connection open.
 const WAITING_MAX: usize = 10_000;
-/// Time without a change after which a quorum must confirm that this server is current. Otherwise a client that watches
-/// its lock would trust a partitioned server for minutes.
+/// Time without a change after which a linearizable query checks with a quorum that this server is up to date.
+///
+/// Without the check, a client that watches its lock on a partitioned server would not learn for minutes that it has
+/// lost the lock.
 const QUORUM_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Delay of a response whose index is lower than the request's. A client that insists on its index would otherwise poll
-/// at full speed.
+/// Delay before sending a response whose index is lower than the index in the request.
+///
+/// Such a request does not block. Without the delay, a client that keeps sending the same index would poll in a tight
+/// loop.
 const INDEX_RESET_DELAY: Duration = Duration::from_millis(100);
 
 /// Topic of a blocking query, and whether the read must be [linearizable](Freshness::Agreed).
 type WatchKey = (Topic, bool);
 /// Result of reading a topic.
 type ReadResult = (Staleness, TopicRead);
-/// Cache key and response of the first request that a change wakes. Requests woken later reuse the response if they
-/// have the same key.
+/// The response encoded by the first request that a change wakes, together with that request's cache key.
+///
+/// The other requests woken by the same change reuse the response if they have the same cache key.
 type FirstResponse = Arc<Mutex<Option<(String, EncodedResponse)>>>;
 
 /// Serves reads, and makes blocking queries wait for changes.
@@ -47,7 +59,7 @@ pub(super) struct BlockingQueries {
 }
 
 impl BlockingQueries {
-    /// Must be called within the runtime that serves the requests.
+    /// Creates the handler. Call this within the Tokio runtime that will serve the requests.
     pub(super) fn new(handle: Handle) -> Self {
         Self {
             handle,
@@ -58,14 +70,16 @@ impl BlockingQueries {
         }
     }
 
-    /// Admits one more waiting request, until the permit is dropped.
+    /// Reserves capacity for one waiting request until the permit is dropped. Fails with status 429 at the limit.
     pub(super) fn wait_permit(&self) -> Result<SemaphorePermit<'_>, HttpError> {
         let full = "too many requests wait at this server: try another server, or again later";
         self.permits.try_acquire().map_err(|_| HttpError::new(StatusCode::TOO_MANY_REQUESTS, full))
     }
 
-    /// Responds to a read that may be a blocking query. Requests with the same path and parameters share the response,
-    /// unless it is filtered for its client.
+    /// Responds to a read, first waiting for a change if the read is a blocking query.
+    ///
+    /// Concurrent requests with the same path and parameters share one encoded response. A response that is filtered
+    /// by the client's permissions is never shared.
     pub(super) async fn respond(
         &self,
         path: &str,
@@ -96,7 +110,7 @@ impl BlockingQueries {
                 return respond(encoded, read.index);
             }
         }
-        // The slot keeps the response until the last concurrent request for it has been served.
+        // Identical requests share a cache slot, which keeps the response until the last of them has been served.
         let slot = self.cache.slot(cache_key);
         let mut last = slot.lock().await;
         if let Some((cached, encoded)) = &*last {
@@ -109,7 +123,8 @@ impl BlockingQueries {
         }
         let mut index = read.index;
         if Arc::strong_count(&slot) > 1 {
-            // Other requests wait for this response, so it must be new enough for all of them.
+            // Other requests are waiting to reuse our response, and they may have read newer data than we did. Read
+            // the topic again, so that the response is recent enough for all of them.
             let read_topic = reader(&topic, Freshness::Local);
             let (_, newest) = self.handle.read(Freshness::Local, None, read_topic).await?;
             if !newest.data.is_same(&read.data, &topic) {
@@ -123,7 +138,7 @@ impl BlockingQueries {
         respond(encoded, index)
     }
 
-    /// Reads a topic once it has changed, or when the wait has timed out.
+    /// Waits until the topic changes or the query times out, and then reads the topic.
     async fn wait_for_change(
         &self,
         topic: &Topic,
@@ -140,7 +155,7 @@ impl BlockingQueries {
                 if is_due(&awaited, cell.state()) {
                     return Some(read_topic(cell));
                 }
-                // After a timeout the index stays the same: clients compare indexes to detect a change.
+                // After a timeout, return the index that the client sent. Any other index would look like a change.
                 let (staleness, read) = remaining.is_zero().then(|| read_topic(cell))?;
                 Some((staleness, TopicRead { index: after, ..read }))
             };
@@ -163,8 +178,9 @@ impl BlockingQueries {
         }
     }
 
-    /// Waits for changes of a topic on behalf of all its blocking queries, as long as there are any. `after` is the
-    /// index of the first query.
+    /// Returns the task that watches a topic and wakes the topic's blocking queries at each change.
+    ///
+    /// The task exits when no query is waiting any more. `after` is the index sent by the query that starts the task.
     fn watch_topic(
         &self,
         topic: Topic,
@@ -179,14 +195,16 @@ impl BlockingQueries {
                 let (own_topic, read_topic) = (topic.clone(), reader(&topic, freshness));
                 let read =
                     move |cell: &Cell| (own_topic.changed_at(cell.state()), read_topic(cell));
-                // A local read is linearizable here: the change is applied after the waiting requests have arrived.
+                // A local read is linearizable in this case. Each waiting request has already read the topic and found
+                // no change, so the change that wakes it is newer than the state at the request's arrival.
                 let awaited =
                     (AwaitedChange { topic: topic.clone(), after }, QUORUM_CHECK_INTERVAL);
                 let mut changed = handle.read(Freshness::Local, Some(awaited), read.clone()).await;
                 if changed.as_ref().is_ok_and(|(changed_at, _)| *changed_at <= after) {
                     changed = handle.read(freshness, None, read).await;
                 }
-                // After an error each request reads by itself, and so gets the error.
+                // On an error, wake all requests without a result. Each request then repeats the read by itself, and
+                // reports its own error.
                 let Ok((changed_at, result)) = changed else { return watchers.close(&key) };
                 after = changed_at;
                 let change = (result, FirstResponse::default());
@@ -196,7 +214,7 @@ impl BlockingQueries {
     }
 }
 
-/// Returns a function that reads a topic within the server's task.
+/// Returns a closure that reads a topic. The closure runs in the task that owns the server's state.
 fn reader(topic: &Topic, freshness: Freshness) -> impl Fn(&Cell) -> ReadResult + Clone + use<> {
     let topic = topic.clone();
     move |cell| (staleness(cell, freshness), TopicRead::new(&topic, cell.state()))

@@ -1,4 +1,8 @@
-//! Estimates the age of log entries. Entries have no timestamps, so each server samples its applied index.
+//! Estimates how long ago a Raft log entry was applied, for example to show how long a lock has been held.
+//!
+//! Log entries have no timestamps. Once a second, each server therefore takes a *sample*: it records the index of the
+//! last applied entry, together with the time. The age of an entry is the age of the first sample whose index is at
+//! least the entry's index.
 
 use core::time::Duration;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -12,14 +16,14 @@ use crate::serve::Handle;
 
 /// Interval between samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// An age is accurate to one part in this number: old ages need not be exact to the second.
+/// Precision of an age, as a divisor: removing old samples may change an age by up to 1/32 of that age.
 const PRECISION: u32 = 32;
 
-/// Samples of the applied index, oldest first. Older samples are further apart.
+/// Samples of the applied index, oldest first. Old samples are thinned out to save memory.
 #[derive(Debug, Default)]
 struct IndexSamples(Vec<(u64, Instant)>);
 
-/// Age of a lock, a position in a queue, or a list element.
+/// The time for which a lock has been held, a session has been queued, or a list element has been waiting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "PascalCase")]
 pub(super) struct Age {
@@ -34,7 +38,9 @@ impl Age {
     }
 }
 
-/// Removes samples whose neighbours are close enough together for [`PRECISION`].
+/// Removes the samples that are not needed to reach [`PRECISION`]. The first and the last sample are always kept.
+///
+/// A sample is not needed if the gap between its two neighbours is small compared with their age.
 pub(super) fn thin_samples<T>(samples: &mut Vec<(T, Instant)>, now: Instant) {
     let mut position = 1;
     while position + 1 < samples.len() {
@@ -63,17 +69,18 @@ impl IndexSamples {
     }
 }
 
-/// Shared access to this server's samples.
+/// A cloneable handle to this server's samples of the applied index.
 #[derive(Clone, Debug)]
 pub(super) struct IndexAges(Arc<Mutex<IndexSamples>>);
 
 impl IndexAges {
-    /// Starts a task that samples until the server stops or the last clone is dropped.
+    /// Spawns the sampling task. The task runs until the server stops or the last clone of the handle is dropped.
     pub(super) fn start(server: Handle) -> Self {
         let samples = Arc::new(Mutex::new(IndexSamples::default()));
         let weak = Arc::downgrade(&samples);
         tokio::spawn(async move {
-            // The first read is linearizable, so that entries from before this server's start do not count as new.
+            // The first read is linearizable, which makes it wait until this server has caught up. Otherwise, old
+            // entries that the server applies after its start would look new.
             let mut freshness = Freshness::Agreed;
             while weak.strong_count() > 0 {
                 let mut pause = SAMPLE_INTERVAL;
@@ -87,7 +94,8 @@ impl IndexAges {
                         }
                     }
                     Err(RequestError::Stopped) => return,
-                    // The cell may start serving at any moment, and its first entries should get an exact age.
+                    // Retry soon. The cell may become available at any moment, and its first entries only get an exact
+                    // age if a sample precedes them.
                     Err(_) => pause /= 10,
                 }
                 sleep(pause).await;
@@ -96,7 +104,7 @@ impl IndexAges {
         Self(samples)
     }
 
-    /// Returns the age of the entry with this index.
+    /// Returns the estimated age of the log entry at `index`.
     pub(super) fn age(&self, index: u64) -> Age {
         let samples = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         samples.age(index, Instant::now())
@@ -112,7 +120,7 @@ mod tests {
         let start = Instant::now();
         let at = |second: u64| start + Duration::from_secs(second);
         let mut samples = IndexSamples::default();
-        // Entry 100 and all before were there; one more comes each second, for a day.
+        // Entries up to 100 exist at the first sample. After that, one entry is added each second for a day.
         let day = 86_400;
         for second in 0..=day {
             samples.add(100 + second, at(second));

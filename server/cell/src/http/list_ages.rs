@@ -1,7 +1,13 @@
 //! Estimates how long the oldest element of each Redis list has been waiting.
 //!
-//! Elements have no timestamps. But a queue gains elements at one end and loses them at the other. So each server samples
-//! both ends once a second, and later looks up when the element that is next to leave was first sampled.
+//! List elements have no timestamps. However, a list that is used as a queue gains elements at one end and loses them
+//! at the other. Once a second, each server therefore takes a *sample*: it records a hash (the *fingerprint*) of the
+//! element at each end, together with the time.
+//!
+//! For example, job A is pushed on the right at 12:00:00, and the next sample records it there. At 12:00:30, A has
+//! reached the left end and is the next job to be popped. The server finds A's fingerprint among the samples of the
+//! right end, and reports an age of about 30 seconds. If A was never sampled, the server uses the nearest element
+//! behind A that was.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -20,14 +26,14 @@ use crate::serve::Handle;
 
 /// Interval between samples.
 const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
-/// Number of keys that each sample scans for new lists.
+/// Number of keys that are scanned per sample in order to discover new lists (the `COUNT` of `SCAN`).
 const SCAN_COUNT: usize = 10_000;
-/// Maximum number of tracked lists. The longest are kept.
+/// Maximum number of lists that are sampled. If there are more, the shortest lists are dropped.
 const TRACKED_MAX: usize = 100;
-/// Maximum number of elements at each end that are searched for a sampled element.
+/// Maximum number of elements, counted from each end of a list, that are compared with the samples.
 const SEARCH_DEPTH_MAX: i64 = 100_000;
 
-/// The dataset at one moment.
+/// A snapshot of the Redis data, on which commands can be run locally.
 pub(super) struct DatasetView {
     pub(super) dataset: Dataset,
     pub(super) now_ms: u64,
@@ -40,7 +46,9 @@ impl DatasetView {
         run(&mut self.dataset, &mut ctx, &words)
     }
 
-    /// Returns the length of a list, or of a sorted set or stream: clients also block on those.
+    /// Returns the length of the list, sorted set or stream at `key`, or 0 if there is none.
+    ///
+    /// Sorted sets and streams are included because clients can block on them too.
     pub(super) fn len(&mut self, db: u8, key: &[u8]) -> i64 {
         let lens = [&b"llen"[..], b"zcard", b"xlen"].map(|command| self.run(db, &[command, key]));
         let found = lens.iter().find_map(|reply| match reply {
@@ -50,7 +58,7 @@ impl DatasetView {
         found.unwrap_or_default()
     }
 
-    /// Returns a hash of a list element, which may be long.
+    /// Returns a hash of the list element at `index`. Samples store the hash because the element may be large.
     fn fingerprint(&mut self, db: u8, key: &[u8], index: i64) -> Option<u64> {
         let Reply::Bytes(element) = self.run(db, &[b"lindex", key, index.to_string().as_bytes()])
         else {
@@ -62,13 +70,14 @@ impl DatasetView {
     }
 }
 
-/// A tracked list that is not empty.
+/// The samples of one non-empty list.
 #[derive(Debug)]
 struct TrackedList {
+    /// Time at which the list was first seen to be non-empty.
     since: Instant,
-    /// Set if the list already existed during this server's first scan.
+    /// Set if this server's first scan found the list. The list may then be older than `since`.
     or_longer: bool,
-    /// Fingerprints sampled at the left and at the right end, each with the time of its first sample.
+    /// Samples of the left end and of the right end. Each is a fingerprint and the time at which it was first seen.
     ends: [Vec<(u64, Instant)>; 2],
 }
 
@@ -83,8 +92,10 @@ impl TrackedList {
         }
     }
 
-    /// Returns when the oldest element was pushed. That element is at one end, near an element that was sampled at the
-    /// other end.
+    /// Estimates when the list's oldest element was pushed.
+    ///
+    /// We do not know in which direction the queue moves, so we search inwards from both ends. The search stops at the
+    /// first element that was once sampled at the opposite end. If there is no such element, the result is `since`.
     fn oldest(&self, data: &mut DatasetView, db: u8, key: &[u8]) -> Instant {
         let [left, right] = &self.ends;
         for index in 0..data.len(db, key).min(SEARCH_DEPTH_MAX) {
@@ -100,13 +111,14 @@ impl TrackedList {
     }
 }
 
-/// The samples of this server.
+/// The samples of all tracked lists, and the progress of the scan that discovers new lists.
 #[derive(Debug, Default)]
 struct ListSamples {
     /// Database and cursor at which the scan for lists continues.
     next: (u8, Bytes),
+    /// Set once the scan has completed its first pass over all databases.
     has_scanned_all: bool,
-    /// Tracked lists by database and key; `None` while a list is empty.
+    /// Tracked lists, by database number and key. The value is `None` while the list is empty.
     lists: BTreeMap<(u8, Bytes), Option<TrackedList>>,
 }
 
@@ -139,7 +151,7 @@ impl ListSamples {
         }
     }
 
-    /// Scans the next keys, and returns the lists that are not tracked yet.
+    /// Scans the next batch of keys, and returns the lists in that batch that are not tracked yet.
     fn scan(&mut self, data: &mut DatasetView) -> Vec<(u8, Bytes)> {
         let (mut found, count) = (Vec::new(), SCAN_COUNT.to_string());
         for _ in 0..DATABASES {
@@ -167,12 +179,12 @@ impl ListSamples {
     }
 }
 
-/// Shared access to the samples of this server.
+/// A cloneable handle to this server's list samples.
 #[derive(Clone, Debug)]
 pub(super) struct ListAges(Arc<Mutex<ListSamples>>);
 
 impl ListAges {
-    /// Starts a task that samples until the server stops or the last clone is dropped.
+    /// Spawns the sampling task. The task runs until the server stops or the last clone of the handle is dropped.
     pub(super) fn start(server: Handle) -> Self {
         let samples = Arc::new(Mutex::new(ListSamples::default()));
         let weak = Arc::downgrade(&samples);
@@ -195,7 +207,7 @@ impl ListAges {
         Self(samples)
     }
 
-    /// Returns database and key of each tracked list that is not empty.
+    /// Returns the database number and the key of each tracked list that is not empty.
     pub(super) fn keys(&self) -> Vec<(u8, Bytes)> {
         let samples = self.lock();
         samples
@@ -206,7 +218,7 @@ impl ListAges {
             .collect()
     }
 
-    /// Returns the age of a list's oldest element; `None` if the list is not tracked.
+    /// Returns the estimated age of a list's oldest element, or `None` if the list is empty or not tracked.
     pub(super) fn age(&self, data: &mut DatasetView, db: u8, key: &Bytes) -> Option<Age> {
         let samples = self.lock();
         let list = samples.lists.get(&(db, key.clone()))?.as_ref()?;

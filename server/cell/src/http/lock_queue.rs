@@ -1,4 +1,8 @@
-//! Waiting in the queue of a lock. Consul has no such queue: there, all contenders retry whenever the lock is free.
+//! Lets an HTTP request wait until its session is granted a lock.
+//!
+//! Each lock has a queue of waiting sessions, which is part of the replicated state. The caller first adds the session
+//! to that queue, and then calls [`wait_for_lock`]. The queue is an extension of Consul's API. In Consul, all
+//! contenders retry whenever the lock becomes free.
 
 use core::time::Duration;
 
@@ -13,7 +17,9 @@ use crate::command::{Answer, Command, Outcome, Refusal, SessionId, Token};
 use crate::serve::Handle;
 use crate::state::State;
 
-/// Interval at which a waiting request checks that its session is still queued: another request may have removed it.
+/// Interval at which a waiting request checks that its session is still in the queue.
+///
+/// The check is needed because another request may have removed the session from the queue.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Options of a request that waits for a lock.
@@ -21,13 +27,14 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) struct LockWait {
     pub(super) session: SessionId,
     pub(super) timeout: Duration,
-    /// Keeps the session in the queue after the timeout, because the client will ask again.
+    /// Whether the session stays in the queue after the timeout. A client sets this if it will repeat the request.
     pub(super) keeps_position: bool,
 }
 
-/// Status of a session that has asked for a lock.
+/// Status of a session that has requested a lock.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum LockStatus {
+    /// The session holds the lock, with this fencing token.
     Granted(Token),
     Queued,
     /// The session has left the queue without the lock.
@@ -44,8 +51,10 @@ impl LockStatus {
     }
 }
 
-/// Waits until a queued session holds the lock. After the timeout the session leaves the queue, unless it keeps its
-/// position. The session also leaves the queue if the client's token is revoked.
+/// Waits until a session that is already in the queue is granted the lock.
+///
+/// When the timeout expires, the session is removed from the queue, unless `wait.keeps_position` is set. The session is
+/// also removed if the client's access token is revoked during the wait.
 pub(super) async fn wait_for_lock(
     handle: &Handle,
     client: &Permissions,
@@ -54,7 +63,8 @@ pub(super) async fn wait_for_lock(
 ) -> Result<LockStatus, HttpError> {
     match client.unless_revoked(wait_for_turn(handle, key, wait)).await {
         Ok(status) => status,
-        // A lock that was granted in the meantime is reported, or the session would hold it without knowing.
+        // If the lock was granted before the session left the queue, report the grant instead of the revocation.
+        // Otherwise the client would hold the lock without knowing it.
         Err(revoked) => {
             leave_queue(handle, key, wait.session).await?.map(LockStatus::Granted).ok_or(revoked)
         }
@@ -88,7 +98,7 @@ async fn wait_for_turn(
     }
 }
 
-/// Removes a session from the queue. Returns the token if the session was granted the lock in the meantime.
+/// Removes a session from a lock's queue. Returns the fencing token if the session has already been granted the lock.
 pub(super) async fn leave_queue(
     handle: &Handle,
     key: &Bytes,

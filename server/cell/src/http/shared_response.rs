@@ -1,5 +1,10 @@
-//! Responses that may be long, or that many clients wait for. A response is encoded once for all identical concurrent
-//! requests, and is encoded and sent in chunks so that other requests are served in between.
+//! Encodes and sends HTTP responses that may be large, or that many clients are waiting for.
+//!
+//! A response is encoded once, and all identical concurrent requests share the bytes. Both encoding and sending proceed
+//! in chunks, so that a large response does not hold up other requests.
+//!
+//! The HTTP server limits the memory that its clients use, and *charges* each response body to the client that receives
+//! it. A shared body exists only once in memory, so it is charged to only one of its clients.
 
 use core::fmt;
 use core::pin::Pin;
@@ -25,7 +30,7 @@ use super::topic_read::TopicData;
 
 /// Approximate length of a chunk in bytes.
 const CHUNK_LEN: usize = 64 << 10;
-/// Maximum number of items per chunk, including skipped items.
+/// Maximum number of items that are examined for one chunk. Items that are left out of the response count too.
 const ITEMS_MAX: usize = 1_000;
 
 // ── Encoding ────────────────────────────────────────────────────────────────────────────────────
@@ -35,16 +40,17 @@ pub(super) trait ReadQuery: Sync {
     /// Prepares the response from the data that was read.
     fn prepare<'a>(&'a self, data: &'a TopicData) -> Result<PreparedResponse<'a>, HttpError>;
 
-    /// Returns whether the response leaves out what this client may not read. Such a response is never shared, and the
-    /// client never gets a shared one.
+    /// Returns whether the response omits data that this client has no permission to read.
+    ///
+    /// If so, the response is not shared with other clients, and this client does not reuse their responses.
     fn is_filtered(&self) -> bool;
 }
 
 /// A response that is not encoded yet.
 pub(super) enum PreparedResponse<'a> {
-    /// A 404.
+    /// A response with status 404.
     Missing,
-    /// A key's bare value.
+    /// The value of one key, without any JSON around it.
     Raw(Bytes),
     /// JSON in chunks, each of which is quick to encode.
     Json(Box<dyn Iterator<Item = Result<Vec<u8>, HttpError>> + Send + 'a>),
@@ -95,7 +101,7 @@ impl<'a> PreparedResponse<'a> {
         for chunk in chunks {
             let mut chunk = chunk?;
             if !chunk.is_empty() {
-                // Clients are charged for the length, and the capacity may be twice that.
+                // The client is charged for the chunk's length, but the allocation may be twice as large.
                 chunk.shrink_to_fit();
                 encoded.push(chunk.into());
             }
@@ -115,10 +121,11 @@ pub(super) enum EncodedResponse {
     Json(Arc<Chunks>),
 }
 
-/// The bytes of a body, which are charged to the memory of only one of the clients that share them.
+/// The bytes of a response body, which several clients may share.
 #[derive(Debug)]
 pub(super) struct Chunks {
     bytes: Vec<Bytes>,
+    /// Set if one of those clients has been charged for the memory.
     is_charged: AtomicBool,
 }
 
@@ -148,11 +155,12 @@ impl EncodedResponse {
 
 // ── Sharing ─────────────────────────────────────────────────────────────────────────────────────
 
-/// The last response to one query, with a `T` that identifies the state it was made from. The holder of the lock
-/// encodes the next response.
+/// A cache entry: the latest response to one query, and a `T` that identifies the data behind that response.
+///
+/// A request holds the lock while it encodes a new response, so identical requests wait and can then reuse the result.
 type Slot<T> = tokio::sync::Mutex<Option<(T, EncodedResponse)>>;
 
-/// Responses that are being awaited or sent, by cache key.
+/// The cache entries of the requests that are in progress, by cache key.
 pub(super) struct ResponseCache<T>(Mutex<BTreeMap<String, Weak<Slot<T>>>>);
 
 impl<T> Default for ResponseCache<T> {
@@ -168,13 +176,13 @@ impl<T> fmt::Debug for ResponseCache<T> {
 }
 
 impl<T> ResponseCache<T> {
-    /// Returns the slot of a response. The slot exists as long as any request holds it.
+    /// Returns the entry for `cache_key`, creating it if necessary. The entry lives as long as a request holds it.
     pub(super) fn slot(&self, cache_key: String) -> Arc<Slot<T>> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(slot) = all.get(&cache_key).and_then(Weak::upgrade) {
             return slot;
         }
-        // Many keys are used only once, so unused slots are removed from time to time.
+        // Many cache keys are used only once. Remove dead entries from time to time, or the map would grow for ever.
         if all.len().is_power_of_two() {
             all.retain(|_, slot| slot.strong_count() > 0);
         }
@@ -186,7 +194,7 @@ impl<T> ResponseCache<T> {
 
 // ── Sending ─────────────────────────────────────────────────────────────────────────────────────
 
-/// A body that is sent chunk by chunk, taking turns with other responses.
+/// A response body that is sent one chunk at a time. After each chunk, other responses get a turn.
 struct ChunkedBody {
     chunks: Arc<Chunks>,
     next: usize,
@@ -199,7 +207,7 @@ struct ChunkedBody {
 }
 
 impl Drop for ChunkedBody {
-    /// Passes the charge on to the next client if the response was refused for lack of memory.
+    /// Lets the next client be charged if this body was dropped unsent, as happens when the memory limit is reached.
     fn drop(&mut self) {
         if self.is_charged && self.next == 0 {
             self.chunks.is_charged.store(false, Ordering::Relaxed);
@@ -235,7 +243,8 @@ impl hyper::body::Body for ChunkedBody {
     }
 
     fn size_hint(&self) -> SizeHint {
-        // The HTTP server charges memory by this hint. Clients get the length from `Content-Length`.
+        // The HTTP server uses this hint to charge the client for memory, so only the charged client reports a size.
+        // Every client still learns the length from the `Content-Length` header.
         if self.is_charged { SizeHint::with_exact(self.remaining) } else { SizeHint::default() }
     }
 }

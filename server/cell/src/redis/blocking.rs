@@ -1,4 +1,11 @@
-//! Blocking commands, such as `BLPOP`. The connection's I/O continues meanwhile; further commands are buffered.
+//! Executes blocking Redis commands, such as `BLPOP`, and `CLIENT UNBLOCK`.
+//!
+//! The server keeps reading from the socket while a client is blocked, so that it notices a disconnect. Any further
+//! commands from the client are buffered until the blocking command has finished.
+//!
+//! A disconnect needs care. Suppose that client A waits in `BLPOP jobs 0` and then disconnects. The server must cancel
+//! the command, or the next job would be popped for A and lost. However, A may only have half-closed its connection and
+//! still be reading. If a job was popped just before the cancellation, A must receive that job.
 
 use core::pin::pin;
 
@@ -14,6 +21,9 @@ use crate::command::{BatchStep, End};
 use crate::serve::REQUEST_TIMEOUT;
 
 impl Client<'_> {
+    /// Executes a blocking command, waits for its result, and appends the reply to the session's output.
+    ///
+    /// `words` holds the command's name and arguments.
     pub(super) async fn run_blocking(&mut self, is_read_only: bool, words: &[Bytes]) {
         if let Err(fault) = self.check_redis_supported().await {
             return self.reply(Err(read_error(fault)));
@@ -26,7 +36,8 @@ impl Client<'_> {
         } else {
             words.to_vec()
         };
-        // Copied, because slices would keep the whole receive buffer in memory.
+        // The arguments are slices of the receive buffer. We copy them, so that a long wait does not keep that whole
+        // buffer in memory.
         let words: Vec<_> = words.iter().map(|word| Bytes::copy_from_slice(word)).collect();
         self.connection.in_flight_len = words.iter().map(Bytes::len).sum();
         self.connection.update_memory(&mut self.session);
@@ -38,12 +49,15 @@ impl Client<'_> {
         let result = if let Some(result) = self.wait_for(&mut command).await {
             result
         } else {
-            // A blocked session is also aborted by the mere end of its input, so this tells whether it may still read.
+            // The connection has ended during the wait. A blocked session counts as aborted as soon as its input ends.
+            // If the session no longer counts as aborted once it is unblocked, then only its input has ended, and the
+            // client may still read a reply.
             let was_aborted = self.session.is_aborted();
             (self.session.is_blocked, self.session.is_over) = (false, true);
             let may_read = was_aborted && !self.session.is_aborted();
-            // The client may be gone, so no later element may be popped for it. If this server has stopped, the leader
-            // notices by itself. But a client that has only half-closed must receive an element that is already popped.
+            // Cancel the command, so that no element is popped for a client that may be gone. We can ignore a failure
+            // to cancel: it means that this server has stopped, which the Raft leader detects by itself. If the client
+            // may still read, we also wait for the command's result, because an element may already have been popped.
             tokio::select! {
                 biased;
                 result = &mut command, if may_read => result,
@@ -64,7 +78,7 @@ impl Client<'_> {
         self.connection.update_memory(&mut self.session);
     }
 
-    /// `CLIENT UNBLOCK`, for clients of this server.
+    /// Executes `CLIENT UNBLOCK`. The command can only unblock clients that are connected to this server.
     pub(super) async fn unblock(&self, words: &[Bytes]) -> Result<Reply, Fault> {
         let client = u64::try_from(number(&words[2])?).unwrap_or_default();
         let end = match words.get(3).map(option).as_deref() {

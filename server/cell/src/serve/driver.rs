@@ -1,4 +1,8 @@
-//! The task that drives the state machine with requests of clients, messages of peers, disk completions and time.
+//! The main loop of a cell's server.
+//!
+//! [`Cell`] is a state machine that contains Raft and the replicated data, and does no I/O. The [`Driver`] feeds it
+//! with client requests, messages from other servers, completed disk writes and timer ticks. The driver then carries
+//! out the state machine's outputs: it sends messages, starts disk writes and responds to clients.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -17,20 +21,25 @@ use crate::cell::{Cell, Output};
 use crate::consensus::CONTRADICTS;
 use crate::disk::Disk;
 
-/// Maximum number of inputs that are handled before any output, so that concurrent requests share one round of Raft.
+/// Maximum number of additional queued inputs that are handled before the outputs are processed.
+///
+/// Batching the inputs lets concurrent requests share one round of Raft replication.
 const BATCH_MAX: usize = 1_024;
 
 /// A client's request that waits for its response.
 pub(super) struct OpenCall {
     reply: Reply,
-    /// The arrival of a write. `None` for other requests, and for blocking commands, which may wait for any time.
+    /// Time at which a write request arrived, for the latency metrics.
+    ///
+    /// `None` for other requests. Blocking commands are not measured either, because they may wait indefinitely.
     write_began_at: Option<Instant>,
 }
 
-/// The state machine with its I/O.
+/// Owns the state machine, and connects it to the disk, the other servers and the clients.
 pub(super) struct Driver {
-    /// Must be dropped first: the disk's thread may be blocked sending to this queue, and dropping `disk` joins that
-    /// thread.
+    /// The queue of inputs. This field must be declared before `disk`, so that it is dropped first.
+    ///
+    /// Dropping `disk` joins the disk's thread. That would deadlock if the thread were blocked sending to this queue.
     pub(super) inputs: mpsc::Receiver<Input>,
     pub(super) cell: Cell,
     pub(super) disk: Disk,

@@ -1,5 +1,7 @@
-//! The file with the last known addresses of the other servers. They are seeds at the next start, in addition to
-//! `--join`. The file is separate from the database, so that it survives when a damaged database is moved away.
+//! Stores the last known addresses of the cell's other servers in a file.
+//!
+//! After a restart, the server uses these addresses as gossip seeds, in addition to those given with `--join`. The file
+//! is separate from the database, so that the addresses remain when an operator moves a damaged database away.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -11,30 +13,36 @@ use std::path::{Path, PathBuf};
 use rumormill_host::storage::replace_private_file;
 use tokio::task::{JoinHandle, spawn_blocking};
 
-/// Name of the file: a checksum in the first line, then one address per line. Earlier versions wrote no checksum, and
-/// skip lines that are not addresses.
+/// Name of the file in the data directory.
+///
+/// The first line holds a checksum, and each further line holds one address. Earlier versions wrote no checksum. They
+/// can still read this format, because they skip any line that is not an address.
 const FILE: &str = "servers";
 const CHECKSUM: &str = "crc32 ";
 
-/// Keeps the file up to date without waiting for the disk. A server whose disk hangs must still announce that by gossip.
+/// Keeps the address file up to date by writing it in the background.
+///
+/// The caller must never wait for the disk, because a server whose disk hangs still has to report that fault by gossip.
 #[derive(Debug)]
 pub(super) struct SeedFile {
     folder: PathBuf,
-    /// The content of the file. `None` if the file is damaged.
+    /// The addresses that were last read from the file or passed to a write. `None` if the file is damaged.
     saved: Option<BTreeSet<SocketAddr>>,
     writing: Option<JoinHandle<()>>,
 }
 
 impl SeedFile {
-    /// `saved` is the result of [`read`].
+    /// Creates the writer. Pass the result of [`read`] as `saved`.
     pub(super) const fn new(folder: PathBuf, saved: Option<BTreeSet<SocketAddr>>) -> Self {
         Self { folder, saved, writing: None }
     }
 
-    /// Starts saving the addresses if they have changed. While a write is in progress, a later call does that.
+    /// Starts writing the addresses to the file if they have changed.
+    ///
+    /// Does nothing while an earlier write is still in progress, so call this periodically.
     pub(super) fn update(&mut self, servers: BTreeSet<SocketAddr>) {
         let is_busy = self.writing.as_ref().is_some_and(|writing| !writing.is_finished());
-        // An isolated server keeps the addresses that it has saved.
+        // An empty set is never saved: an isolated server needs the old addresses to find the other servers again.
         if is_busy || servers.is_empty() || self.saved.as_ref() == Some(&servers) {
             return;
         }
@@ -48,8 +56,9 @@ impl SeedFile {
     }
 }
 
-/// Reads the addresses. Returns `None` and logs a warning if the file is damaged. A missing file gives an empty set:
-/// this server has never seen another.
+/// Reads the saved addresses. Logs a warning and returns `None` if the file is damaged.
+///
+/// Returns an empty set if the file is missing, which means that this server has never seen another server.
 pub(super) fn read(folder: &Path) -> Option<BTreeSet<SocketAddr>> {
     let seeds = read_file(folder);
     if seeds.is_none() {
@@ -72,7 +81,7 @@ fn read_file(folder: &Path) -> Option<BTreeSet<SocketAddr>> {
         addresses = (checksum == checksum_of(rest)).then_some(rest)?;
     }
     let servers: Option<BTreeSet<_>> = addresses.lines().map(|line| line.parse().ok()).collect();
-    // No program writes an empty list.
+    // No version writes a file without addresses, so such a file is damaged.
     servers.filter(|servers| !servers.is_empty())
 }
 

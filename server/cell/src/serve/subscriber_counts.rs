@@ -1,4 +1,8 @@
-//! Exchange of subscriber counts between the servers.
+//! Tells the other servers of the cell how many Redis pub/sub subscribers this server has.
+//!
+//! Each server knows only its own clients. Whenever its subscriptions change, a server therefore sends a *report* to
+//! the other servers over the gossip layer. A report lists the number of subscribers for each *topic*, which is a
+//! channel, a pattern or a shard channel.
 
 use core::time::Duration;
 use std::sync::{Arc, Weak};
@@ -13,9 +17,11 @@ use super::pubsub::PubSub;
 use super::{gossip, wall_ms};
 use crate::form::{Count, List, UpTo, form, from_bytes, to_bytes};
 
-/// Gossip channel of the reports.
+/// The gossip channel on which reports are sent.
 const CHANNEL: Channel = Channel(8);
-/// Interval at which changed counts are reported. The first subscriber to keyspace notifications is reported at once.
+/// Interval at which changed counts are reported.
+///
+/// The first subscription to keyspace notifications is an exception: it is reported immediately.
 const REPORT_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of topics in a report.
 const TOPICS_MAX: usize = 50_000;
@@ -26,7 +32,7 @@ const NAMES_LEN_MAX: usize = 256 << 10;
 #[derive(Debug)]
 struct SubscriberReport {
     server: Bytes,
-    /// Time of the report by the sender's clock. It orders the sender's reports.
+    /// Time of the report on the sender's wall clock. Receivers use it to order the reports of one sender.
     at_ms: u64,
     topics: Vec<TopicCount>,
 }
@@ -128,7 +134,7 @@ pub(super) async fn exchange(cluster: Cluster, pubsub: Weak<PubSub>) {
                 let payload = to_bytes(&SubscriberReport::new(&own, due.at_ms, &topics));
                 drop(topics);
                 for (name, _) in &due.recipients {
-                    // An unreachable server gets a report when it is back.
+                    // There is no need to retry: an unreachable server is sent a new report when it comes back.
                     let sent = cluster.act(|node, now| {
                         node.send(now, name, CHANNEL, &payload, Delivery::Reliable)
                     });

@@ -1,4 +1,8 @@
-//! Recovery of a lost cell from the data directory of one stopped server.
+//! Recovers a cell (a Raft cluster) that has permanently lost its quorum.
+//!
+//! Recovery works on the data directory of one stopped server, the *survivor*. It first makes a backup copy of the
+//! survivor's database. It then rewrites the database as a new cell, which has the survivor's data and has the survivor
+//! as its only member. The old cell is called the *lost* cell.
 
 use std::fs;
 use std::io;
@@ -16,13 +20,13 @@ use crate::codec::{Malformed, Reader, Write as _};
 use crate::disk::{self, Disk, DiskError, Fsync};
 use crate::saved::{DiskWrite, MetadataKey};
 
-/// Prefix of the name under which a lost cell's database is kept. The cell's ID follows in hexadecimal.
+/// Prefix of the file name of the backup copy. The lost cell's ID follows in hexadecimal.
 const LOST_PREFIX: &str = "lost-";
 const LOST_SUFFIX: &str = ".redb";
-/// Interval at which a recovery checks whether its write waits for free space.
+/// Interval at which recovery checks whether its write is blocked by a full disk.
 const FULL_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Returns the ID of the lost cell that was last recovered in this directory.
+/// Returns the ID of the lost cell from the newest backup copy in this directory, or `None` if there is no copy.
 pub(super) fn lost_cell(folder: &Path) -> Option<u128> {
     let files = fs::read_dir(folder).ok()?.flatten();
     let lost = files.filter_map(|file| {
@@ -34,7 +38,7 @@ pub(super) fn lost_cell(folder: &Path) -> Option<u128> {
     lost.max().map(|(_, cell)| cell)
 }
 
-/// Error of a recovery: one line that names the fix.
+/// An error during recovery. Its message is one line that tells the operator what to do.
 #[derive(Debug, Error)]
 pub enum SurvivorError {
     /// The directory has no database, or the database has no cell.
@@ -59,7 +63,7 @@ pub enum SurvivorError {
         /// Error of the operating system.
         source: io::Error,
     },
-    /// The new cell cannot be written. The old cell is still there.
+    /// The new cell cannot be written. The database still contains the old cell.
     #[error("{}: the new cell cannot be written, and nothing was changed: {why}", folder.display())]
     Write {
         /// The data directory.
@@ -69,7 +73,7 @@ pub enum SurvivorError {
     },
 }
 
-/// The data of a stopped server. The server cannot start while this value exists.
+/// The opened database of a stopped server. The server cannot be started while this value exists.
 #[derive(Debug)]
 pub struct Survivor {
     folder: PathBuf,
@@ -105,12 +109,13 @@ impl Survivor {
         &self.remains
     }
 
-    /// Founds a new cell with this server's data and with this server as the only member. Returns the path of the copy
-    /// of the old database.
+    /// Creates a new cell that has this server's data, and this server as its only member.
+    ///
+    /// Returns the path of the backup copy of the old database.
     ///
     /// # Errors
     ///
-    /// [`SurvivorError`]; the data are then unchanged.
+    /// Returns a [`SurvivorError`] if the copy or the new cell cannot be written. The database is then unchanged.
     pub fn found(self) -> Result<PathBuf, SurvivorError> {
         let Self { folder, disk, saved, remains } = self;
         let failed = |why| SurvivorError::Write { folder: folder.clone(), why };
@@ -131,7 +136,8 @@ impl Survivor {
             match saved.recv_timeout(FULL_CHECK_INTERVAL) {
                 Ok(outcome) => break Some(outcome),
                 Err(RecvTimeoutError::Timeout) if !disk.is_full() => {}
-                // The disk's thread would wait for free space for ever. It makes a last attempt when it is dropped.
+                // On a full disk, the writer thread would wait for free space for ever. Dropping `disk` makes the
+                // thread try once more and then exit.
                 Err(_) => {
                     drop(disk);
                     break saved.try_recv().ok();
@@ -139,7 +145,8 @@ impl Survivor {
             }
         };
         let Some(outcome) = outcome else {
-            // The copy would keep the disk full, and its name would say that the cell was recovered.
+            // Remove the backup copy. It takes up space on the full disk, and `lost_cell` would take it as evidence
+            // that the recovery succeeded.
             let _ = fs::remove_file(&copy);
             let why = "the disk is full: make room, or move the folder to another disk";
             return Err(failed(why.to_owned()));
