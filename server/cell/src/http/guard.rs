@@ -1,7 +1,8 @@
-//! Authentication at the HTTP API.
+//! Authenticates requests to a cell's HTTP API.
 //!
-//! If the server has a token or an access file, every request must carry a token. Otherwise the port is on loopback.
-//! The port then admits local programs, but refuses web pages in local browsers.
+//! If the server is configured with a token or an access file, every request must carry a token. Otherwise the server
+//! listens only on a loopback address. It then accepts requests from local programs, but rejects requests that a web
+//! page makes through a local browser (cross-site request forgery and DNS rebinding).
 
 use core::net::SocketAddr;
 
@@ -50,7 +51,7 @@ impl From<AccessDenied> for HttpError {
     }
 }
 
-/// Identifies the client of a request, whose TCP peer has the address `addr`.
+/// Authenticates a request, and returns the client's identity. `addr` is the remote address of the TCP connection.
 pub(super) fn check(
     access: &Access,
     token: Option<&AccessToken>,
@@ -60,7 +61,8 @@ pub(super) fn check(
 ) -> Result<Caller, AccessDenied> {
     let refused = |why| Err(AccessDenied { why, has_wrong_token: false });
     if token.is_none() && !access.has_rules() {
-        // Nodes recognise the refusals by the words "by its address" and "token of this server".
+        // Keep the phrases "by its address" and "token of this server" in the messages of this function. Nodes that
+        // forward requests to a cell recognise these errors by those phrases.
         if headers.get(header::HOST).is_some_and(|host| host == RULES_REQUIRED) {
             return refused(
                 "Permission denied: the request was forwarded for a named token, but this cell has no rules and answers \
@@ -77,8 +79,8 @@ pub(super) fn check(
         }
         return Ok(access.admit_anonymous(addr));
     }
-    // A browser also sends a saved password with requests that other sites cause, so a password only allows same-site
-    // reads.
+    // Once a user has entered the token as a Basic password, the browser also attaches it to requests that other sites
+    // trigger. We therefore accept a Basic password only for `GET` requests that are not cross-site.
     let is_safe_read = method == Method::GET && !is_cross_site(headers);
     let Some(secret) = request_secret(headers, is_safe_read) else {
         return refused(
@@ -95,7 +97,7 @@ pub(super) fn check(
     caller.ok_or(AccessDenied { why, has_wrong_token: true })
 }
 
-/// Returns the headers that identify the client, for a forwarded request.
+/// Returns the headers that identify the client, to be copied into a forwarded request.
 pub(super) fn credentials(headers: &HeaderMap) -> HeaderMap {
     let kept = [CONSUL_TOKEN, header::AUTHORIZATION, header::USER_AGENT];
     kept.into_iter().filter_map(|name| Some((name.clone(), headers.get(name)?.clone()))).collect()
@@ -133,7 +135,7 @@ mod tests {
         assert_eq!(s3cret("authorization", "Bearer s3cret"), Ok(()));
         assert!(s3cret("x-consul-token", "s3cre").unwrap_err().contains("not the token"));
         assert!(s3cret("authorization", "Basic s3cret").unwrap_err().contains("X-Consul-Token"));
-        // `me:s3cret`, which browsers also send for pages of others.
+        // Basic credentials for `me:s3cret`. A browser would also attach them to cross-site requests.
         let reader = [("host", "192.0.2.1:8500"), ("authorization", "Basic bWU6czNjcmV0")];
         assert_eq!(check_get(Some("s3cret"), &reader), Ok(()));
         assert!(check_request(&Method::PUT, Some("s3cret"), &reader).is_err());

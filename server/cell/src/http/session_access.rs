@@ -1,20 +1,23 @@
-//! Access rules for sessions, and the separation of the tickets of different tokens.
+//! Decides which access tokens may see and use a session, and keeps the tickets of different tokens apart.
 //!
-//! Suppose the token A creates a session and locks `a/leader` with it. The token B may read `a/` and write `b/`, so B
-//! sees the session's ID in the lock. B must not destroy or renew the session. B must not lock `b/x` with it either,
-//! because the session would then count as B's too.
+//! A *ticket* identifies a write request, so that the cell can deduplicate retries and return the stored response.
 //!
-//! The state stores no owner of a session. Instead, the second half of the ID is a hash of the first half and of the
-//! name of the token that created the session. Every server can check this hash, and no client can forge it, because
-//! the server chooses the ID.
+//! Suppose that token A creates a session and locks `a/leader` with it. Token B may read `a/` and write `b/`, so B can
+//! see the session's ID in the lock. B must not be able to destroy or renew that session. B must not be able to lock
+//! `b/x` with the session either, because that would tie A's session to one of B's keys.
 //!
-//! | the token | may use the session | may see the session |
-//! |---|---|---|
-//! | created the session | if the session has no keys, or the token may write one of them | always |
-//! | did not create it | if the session has keys, and the token may write all of them | if it may read one of them |
+//! The replicated state does not store who created a session. Instead, the second half of the session's ID is a hash of
+//! the first half and the name of the token that created it. Every server can verify this hash. A client cannot forge
+//! it, because the server chooses the ID.
 //!
-//! The keys of a session are those that it holds, awaits or owns. To use a session is to renew it, to destroy it, or to
-//! give it another key. A token with the empty prefix may use or see every session.
+//! The *keys of a session* are the keys that it has locked, is waiting to lock, or owns. To *use* a session means to
+//! renew it, to destroy it, or to add a key to it. The rules are:
+//!
+//! - The token that created a session may always see it. That token may use the session if the session has no keys, or
+//!   if the token may write at least one of the keys.
+//! - Any other token may see the session if it may read at least one of the session's keys. It may use the session if
+//!   the session has keys and the token may write all of them.
+//! - A token that may read all keys may see every session. A token that may write all keys may use every session.
 
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -32,7 +35,9 @@ use crate::state::Session;
 /// The half of a session's ID that identifies its creator.
 const CREATOR_BITS: u128 = u64::MAX as u128;
 
-/// Hashes a number with a token's name. Stored sessions and tickets depend on the result, so it must never change.
+/// Hashes a number together with an access token's name.
+///
+/// Never change this function: stored sessions and tickets depend on its result.
 fn hash_with_name(purpose: u8, number: u128, name: &str) -> u128 {
     let hash = Sha256::new().chain_update([purpose]).chain_update(number.to_be_bytes());
     let hash = hash.chain_update(name).finalize();
@@ -49,7 +54,7 @@ fn is_creator(id: SessionId, name: &str) -> bool {
     mark_creator(id, name) == id
 }
 
-/// Returns the keys that a session holds, awaits or owns.
+/// Returns the keys that a session has locked, is waiting to lock, or owns.
 pub(super) fn session_keys(session: &Session) -> impl Iterator<Item = &Bytes> {
     session.holds.iter().chain(session.waits.keys()).chain(&session.owns)
 }
@@ -65,20 +70,22 @@ fn may_use(rules: &Rules, is_creator: bool, session: &Session) -> bool {
 }
 
 impl Permissions {
-    /// Turns a random ID into the ID of a session that this client creates.
+    /// Turns a random ID into the ID for a new session, marking this client's token as the creator.
     pub(super) fn new_session_id(&self, random: SessionId) -> SessionId {
         self.named_token().map_or(random, |(name, _)| mark_creator(random, name))
     }
 
-    /// Returns whether lists of sessions show this session to the client.
+    /// Returns whether this session is included when the client lists sessions.
     pub(super) fn may_see_session(&self, id: SessionId, session: &Session) -> bool {
         self.may_read(b"")
             || session_keys(session).any(|key| self.may_read(key))
             || self.named_token().is_some_and(|(name, _)| is_creator(id, name))
     }
 
-    /// Refuses the request unless the client may use a session. A session that has ended passes, so that its client
-    /// gets the usual error and creates another session.
+    /// Rejects the request unless the client may use the session `id`.
+    ///
+    /// A session that no longer exists passes the check. Its client then gets the usual error for an expired session,
+    /// and knows that it must create a new one.
     pub(super) async fn require_session(
         &self,
         handle: &Handle,
@@ -89,7 +96,8 @@ impl Permissions {
             return Ok(());
         };
         let is_creator = is_creator(id, name);
-        // A server that lags behind would take the new session of another token for one that has ended.
+        // Checking another token's session needs a linearizable read. A lagging server might not know a new session
+        // yet, and would let the request pass as if the session had expired.
         let freshness = if is_creator { Freshness::Local } else { Freshness::Agreed };
         let check = move |cell: &Cell| {
             cell.state().session(id).is_none_or(|session| may_use(&rules, is_creator, session))
@@ -105,7 +113,7 @@ impl Permissions {
         Err(HttpError::new(StatusCode::FORBIDDEN, why))
     }
 
-    /// Refuses the request unless the client may use every session to which the `steps` give a key.
+    /// Rejects the request unless the client may use every session that `steps` makes the holder or owner of a key.
     pub(super) async fn require_sessions(
         &self,
         handle: &Handle,
@@ -123,10 +131,11 @@ impl Permissions {
         Ok(())
     }
 
-    /// Moves a ticket into a range of client IDs that only this token's name can reach.
+    /// Rewrites a ticket's client ID, so that the ticket cannot collide with the tickets of other access tokens.
     ///
-    /// A ticket often names a session, whose ID every reader of the lock sees. With the holder's ticket, a reader could
-    /// fetch the holder's stored responses, or acknowledge requests that the holder has yet to send.
+    /// The client ID in a ticket is often a session ID, which anyone who can read the lock can see. Without the
+    /// rewrite, such a reader could send the lock holder's ticket. The reader could then fetch the holder's stored
+    /// responses, or acknowledge requests that the holder has not sent yet.
     pub(super) fn scope_ticket(&self, ticket: Ticket) -> Ticket {
         match self.named_token() {
             Some((name, _)) if !is_creator(SessionId(ticket.asker), name) => {

@@ -1,4 +1,11 @@
-//! The part of the state that a request reads, and the index that its response reports.
+//! Reads the data for an HTTP response, and computes the response's `X-Consul-Index`.
+//!
+//! The data that a request reads, such as one key or all keys under a prefix, is called its *topic*. A topic's *modify
+//! index* is the Raft log index of its last change. A client sends that index back in a blocking query in order to wait
+//! for the next change.
+//!
+//! A deleted key leaves a tombstone that records the index of the deletion. Old tombstones are discarded, and the
+//! *tombstone horizon* is the index up to which that has happened. A topic's modify index may therefore be unknown.
 
 use bytes::Bytes;
 use rumormill_host::consul::Staleness;
@@ -8,7 +15,7 @@ use crate::cell::request::{AwaitedChange, Freshness, Topic};
 use crate::command::{Condition, Op, Outcome, Record, Token};
 use crate::state::State;
 
-/// Returns the staleness of a read with this freshness.
+/// Returns the values for the response headers that tell the client how stale a read may be.
 pub(super) fn staleness(cell: &Cell, freshness: Freshness) -> Staleness {
     let last_contact = (freshness == Freshness::Local).then(|| cell.last_contact());
     Staleness {
@@ -17,8 +24,9 @@ pub(super) fn staleness(cell: &Cell, freshness: Freshness) -> Staleness {
     }
 }
 
-/// Returns the modify index of a topic, at least 1 as in Consul. `None` if the tombstone of its last change may have
-/// been discarded.
+/// Returns the modify index of a topic. As in Consul, the index is at least 1.
+///
+/// Returns `None` if the last change may have been a deletion whose tombstone has been discarded.
 fn modify_index(topic: &Topic, state: &State) -> Option<u64> {
     let (changed_at, horizon) = (topic.changed_at(state), state.tombstone_horizon());
     let is_exact = horizon == 0
@@ -31,23 +39,27 @@ fn modify_index(topic: &Topic, state: &State) -> Option<u64> {
     is_exact.then_some(changed_at.max(1))
 }
 
-/// Returns the `X-Consul-Index` of a topic. If the modify index is unknown, this is the applied index. The tombstone
-/// horizon would be closer, but it rises with every deletion of any key, and each rise would wake the topic's watchers.
+/// Returns the `X-Consul-Index` of a topic: its modify index if that is known, and otherwise the applied index.
+///
+/// The tombstone horizon would be a closer estimate than the applied index. However, the horizon rises with deletions
+/// of unrelated keys, and each rise would wake the clients that watch this topic.
 fn response_index(topic: &Topic, state: &State) -> u64 {
     modify_index(topic, state).unwrap_or_else(|| state.applied())
 }
 
-/// Returns whether a blocking query must be answered now: its topic has changed, or its index is higher than any that
-/// this cell reports for the topic. Such an index stems from another cell, such as the lost cell whose backup was
-/// restored here, so the client may have other data.
+/// Returns whether a blocking query must be answered now instead of waiting.
+///
+/// That is the case if the topic has changed, or if the client's index is higher than the one that this cell reports
+/// for the topic. Such an index comes from another cell, for example from the cell whose backup was restored here. The
+/// client may then hold different data, and needs a fresh response.
 pub(super) fn is_due(awaited: &AwaitedChange, state: &State) -> bool {
     awaited.has_happened(state) || awaited.after > response_index(&awaited.topic, state)
 }
 
-/// A topic as of one moment.
+/// The result of reading a topic once.
 #[derive(Clone, Debug)]
 pub(super) struct TopicRead {
-    /// Applied index of the state, which orders two reads.
+    /// The applied index at the time of the read. It shows which of two reads is newer.
     pub(super) applied: u64,
     /// Value of `X-Consul-Index`.
     pub(super) index: u64,
@@ -64,7 +76,7 @@ impl TopicRead {
     }
 }
 
-/// Content of a topic. It is a copy, so that the server keeps running while a long response is encoded.
+/// A copy of a topic's data. Copying lets the server apply further writes while a large response is being encoded.
 #[derive(Clone, Debug)]
 pub(super) enum TopicData {
     Record(Option<Record>),
@@ -72,7 +84,7 @@ pub(super) enum TopicData {
 }
 
 impl TopicData {
-    /// Returns whether the lock of a key is held with this token.
+    /// Returns whether a current holder of the lock on `key` has the fencing token `token`.
     pub(super) fn has_token(&self, key: &Bytes, token: Token) -> bool {
         match self {
             Self::Record(record) => {
@@ -86,7 +98,7 @@ impl TopicData {
         }
     }
 
-    /// Returns `true` only if both copies give the same response. May return `false` for equal copies.
+    /// Returns whether both copies are known to produce the same response. The result may be `false` for equal copies.
     pub(super) fn is_same(&self, other: &Self, topic: &Topic) -> bool {
         match (self, other, topic) {
             (Self::Record(one), Self::Record(other), _) => one == other,

@@ -1,4 +1,8 @@
-//! Discovery of the other servers by gossip, and the tags by which servers announce themselves.
+//! Lets the servers of a cell (a Raft cluster) discover each other by gossip.
+//!
+//! Every server is also a member of a gossip cluster. It publishes *tags*, which are key-value pairs that all members
+//! can read, with its server ID, its ports and its health. One task keeps these tags up to date. The same task reads
+//! the tags of the other members, and passes the resulting list of servers to this server's main loop.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,46 +27,49 @@ use crate::command::LEVEL;
 use crate::consensus::ServerId;
 use crate::serve::Handle;
 
-/// Interval at which the list of members is read.
+/// Interval at which the gossip member list is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Maximum number of unresponsive voters that a leader announces. A cell of seven loses its leader with the fourth.
+/// Maximum number of unresponsive voters that a leader lists in its tags.
+///
+/// Three is enough for a cell of seven voters: with a fourth unresponsive voter, the leader would lose its quorum.
 const SILENT_MAX: usize = 3;
 
-/// The fixed part of a server's tags.
+/// The information about this server that is needed to announce it. Its current Raft status is not included.
 #[derive(Clone, Debug)]
 pub(super) struct ServerAdvert {
     pub(super) id: ServerId,
-    /// Port for Raft's connections, at the IP address of gossip.
+    /// The port for Raft connections. The IP address is the same as for gossip.
     pub(super) port: u16,
+    /// The number of servers that must be present to bootstrap a new cell (`--expect`).
     pub(super) expect: usize,
     /// Address of the HTTP API.
     pub(super) http: Option<SocketAddr>,
     /// Tags set by the operator.
     pub(super) tags: Vec<(String, String)>,
     pub(super) memory: Memory,
-    /// ID of the lost cell from which this cell was recovered.
+    /// If this cell was created by disaster recovery, the ID of the lost cell that it replaces.
     pub(super) lost_cell: Option<u128>,
-    /// Set once another member is known to own this server's name.
+    /// Set once gossip reports that another member already uses this server's name.
     pub(super) is_name_taken: Arc<AtomicBool>,
     /// Set if the server has seeds other than itself.
     pub(super) has_seeds: bool,
 }
 
-/// Tag with the server's ID. The names of tags are short, because all tags share 512 bytes.
+/// Tag with the server's ID. Tag names are kept short, because all tags of a member must fit into 512 bytes.
 const ID: &str = "coord";
 const PORT: &str = "coord-port";
 const EXPECT: &str = "coord-expect";
 const CELL: &str = "coord-cell";
-/// Tag with the lost cell that this cell replaces. Nodes that used the lost cell switch to this cell.
+/// Tag with the ID of the lost cell that this cell replaces. It makes nodes switch over from the lost cell.
 const LOST_CELL: &str = "coord-lost-cell";
-/// Tag with the highest level of the log that the server can read. Servers without the tag read level 0.
+/// Tag with the highest version (*level*) of the log format that the server can read. A missing tag means level 0.
 const MAX_LEVEL: &str = "coord-level";
-/// Tag with the voters that do not respond. Only the leader knows them.
+/// Tag with the IDs of the voters that do not respond. Only the leader publishes it, as only the leader can tell.
 const SILENT: &str = "coord-silent";
-/// Tag with the name of the server's [`Health`]. A server with this tag also answers questions about its log.
+/// Tag with the name of the server's [`Health`]. Its presence also shows that the server answers queries about its log.
 const HEALTH: &str = "coord-health";
-/// Tag with a problem of the disk. Earlier versions announce and read only this tag, not [`HEALTH`].
+/// Tag that reports a disk problem. It is kept for earlier versions, which know this tag but not [`HEALTH`].
 const DAMAGE: &str = "coord-damage";
 /// The values of [`DAMAGE`].
 const DAMAGES: [(Health, &str); 3] = [
@@ -113,11 +120,12 @@ impl ServerAdvert {
 
 /// Time for which a server with `--expect 1` waits for its seeds to answer before it bootstraps a cell.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(3);
-/// Further wait after the first member is found: a server that starts at the same moment appears a little later.
+/// Additional wait after the first other member is found, so that servers that start at the same time can appear.
 const SEARCH_GRACE: Duration = Duration::from_secs(1);
 
-/// The search for an existing cell. Without it, a server with `--expect 1` would bootstrap a cell before gossip had
-/// shown any other server.
+/// The period after start-up in which a server with `--expect 1` looks for an existing cell.
+///
+/// Without this wait, the server would bootstrap a new cell before gossip had discovered any other server.
 struct CellSearch {
     started_at: Instant,
     met_at: Option<Instant>,
@@ -137,7 +145,7 @@ impl CellSearch {
     }
 }
 
-/// Reads a server's ID, description and Raft address from its tags. `None` if the member is not a server.
+/// Parses a server's ID, description and Raft address from its tags. Returns `None` if the member is not a server.
 fn parse_server(member: &Member<'_>) -> Option<(ServerId, DiscoveredServer, SocketAddr)> {
     let id = u64::from_str_radix(member.tag(ID)?, 16).ok().filter(|&id| id != 0)?;
     let info = DiscoveredServer {
@@ -154,7 +162,9 @@ fn parse_server(member: &Member<'_>) -> Option<(ServerId, DiscoveredServer, Sock
     Some((ServerId(id), info, addr))
 }
 
-/// Reads a server's health from its tags. A server of an earlier version counts as healthy unless it announces damage.
+/// Returns a server's health according to its tags.
+///
+/// Earlier versions publish no health tag. Such a server counts as healthy unless it reports a disk problem.
 fn announced_health(member: &Member<'_>) -> Health {
     if !member.state.is_live() {
         return Health::Unreachable;
@@ -173,7 +183,7 @@ fn unresponsive_voters(leader: &Member<'_>) -> Vec<ServerId> {
     ids.filter_map(|id| u64::from_str_radix(id, 16).ok()).map(ServerId).collect()
 }
 
-/// Returns ID, name and Redis address of each live server that has a Redis port.
+/// Returns the ID, name and Redis address of each live server that has a Redis port.
 pub(crate) fn redis_addresses(cluster: &Cluster) -> Vec<(ServerId, String, SocketAddr)> {
     cluster.act(|node, _| {
         let found = node.members().live().filter_map(|member| {
@@ -187,7 +197,7 @@ pub(crate) fn redis_addresses(cluster: &Cluster) -> Vec<(ServerId, String, Socke
     })
 }
 
-/// Returns name and boot epoch of the other live servers.
+/// Returns the name and boot epoch of each other live server. The boot epoch changes when a server restarts.
 pub(super) fn other_servers(cluster: &Cluster) -> BTreeSet<(NodeName, Option<BootEpoch>)> {
     cluster.act(|node, _| {
         let own = node.local().name;
@@ -199,7 +209,7 @@ pub(super) fn other_servers(cluster: &Cluster) -> BTreeSet<(NodeName, Option<Boo
     })
 }
 
-/// Returns name and memory limit of each live server.
+/// Returns the name and memory limit of each live server.
 pub(crate) fn memory_limits(cluster: &Cluster) -> BTreeMap<ServerId, (String, Memory)> {
     let read_memory = |member: &Member<'_>| {
         let (max, policy) = member.tag(MEMORY)?.split_once(',')?;
@@ -222,7 +232,7 @@ pub(crate) fn peer_addresses(cluster: &Cluster) -> BTreeMap<ServerId, SocketAddr
     })
 }
 
-/// Returns the name of a server if gossip shows it alive, and not even suspect.
+/// Returns the name of a server if its gossip state is alive. Returns `None` for any other state, including suspect.
 pub(super) fn name_if_alive(cluster: &Cluster, server: ServerId) -> Option<NodeName> {
     cluster.act(|node, _| {
         let mut alive = node.members().filter(|member| member.state == MemberState::Alive);
@@ -231,7 +241,9 @@ pub(super) fn name_if_alive(cluster: &Cluster, server: ServerId) -> Option<NodeN
     })
 }
 
-/// Logs when two members use one name. The other servers then see only the first, so a new cell may wait forever.
+/// Logs a message when two members use the same name, and sets `is_name_taken` if this server is the second of them.
+///
+/// The other servers see only the first member with a given name, so a new cell could wait for ever for the second.
 pub(super) async fn report_name_conflicts(mut events: Events, is_name_taken: Arc<AtomicBool>) {
     let mut throttle = Throttle::new();
     while let Some(event) = events.next().await {
@@ -257,7 +269,7 @@ pub(super) async fn report_name_conflicts(mut events: Events, is_name_taken: Arc
 /// The gossip cluster as this server sees it.
 struct GossipView {
     servers: BTreeMap<ServerId, DiscoveredServer>,
-    /// Addresses at which the servers receive Raft's messages.
+    /// The addresses at which the servers receive Raft messages.
     addresses: BTreeMap<ServerId, SocketAddr>,
     /// Names of all live members.
     nodes: BTreeSet<Bytes>,
@@ -279,7 +291,7 @@ impl GossipView {
                     unresponsive = unresponsive_voters(&member);
                 }
                 let before: Option<&DiscoveredServer> = servers.get(&id);
-                // A server that restarted under another name has the same ID as its dead entry.
+                // A server that has restarted under a new name appears twice with the same ID. Prefer the live entry.
                 if before.is_none_or(|before| !before.is_alive) {
                     servers.insert(id, info);
                     addresses.insert(id, addr);
@@ -300,8 +312,10 @@ impl GossipView {
     }
 }
 
-/// Passes the view of gossip to the driver, and publishes the server's tags. Saves the other servers' addresses in
-/// `seeds`.
+/// Runs the discovery task until the server stops.
+///
+/// In each round, the task publishes this server's tags, saves the other servers' addresses in `seeds`, and sends the
+/// current list of servers to the main loop.
 pub(super) async fn run(
     cluster: Cluster,
     advert: ServerAdvert,
@@ -325,7 +339,8 @@ pub(super) async fn run(
             GossipView::read(&cluster, advert.id, status.leader);
         seeds.update(others);
         reports.log_changes(&status, &servers, advert.expect);
-        // The owner of the name is missing in this server's view, and may serve a cell.
+        // Do not bootstrap a cell if our name is taken. We cannot see the other member with that name, and it may
+        // already belong to a cell.
         let may_bootstrap = !advert.is_name_taken.load(Ordering::Relaxed)
             && (advert.expect != 1 || search.is_over(&advert, nodes.len() > 1));
         let is_ready = status.cell.is_some() || may_bootstrap;

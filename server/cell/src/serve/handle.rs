@@ -1,4 +1,6 @@
-//! The handle through which the rest of the process sends requests to its server.
+//! The handle through which the HTTP and Redis ports, and other tasks, send requests to this process's cell server.
+//!
+//! One task owns the server's state. The handle queues a request for that task, and waits for the response.
 
 use core::fmt;
 use core::time::Duration;
@@ -40,11 +42,15 @@ impl Handle {
         WeakHandle(self.0.downgrade())
     }
 
-    /// Proposes a command and waits until it is applied. With a ticket, a retry at any server is applied only once.
+    /// Proposes a command and waits until it is applied.
+    ///
+    /// The ticket identifies the request. If a retry carries the same ticket, the command is applied only once, even if
+    /// the retry goes to another server.
     ///
     /// # Errors
     ///
-    /// [`RequestError`]; after [`RequestError::NoMajority`] and [`RequestError::LeftBehind`] the command may still be applied.
+    /// Returns a [`RequestError`]. After [`RequestError::NoMajority`] or [`RequestError::LeftBehind`] the outcome is
+    /// unknown: the command may still be applied.
     pub async fn write(
         &self,
         command: Command,
@@ -62,17 +68,20 @@ impl Handle {
     ///
     /// # Errors
     ///
-    /// [`RequestError`]; after [`RequestError::NoMajority`] and [`RequestError::LeftBehind`] the batch may still be applied.
+    /// Returns a [`RequestError`]. After [`RequestError::NoMajority`] or [`RequestError::LeftBehind`] the outcome is
+    /// unknown: the batch may still be applied.
     pub async fn run_batch(&self, batch: Arc<Batch>) -> Result<BatchReply, RequestError> {
         self.request(ClientRequest::RunBatch(batch), REQUEST_TIMEOUT, batch_reply).await
     }
 
-    /// Runs a client's blocking command, such as `BLPOP`, at the leader. A caller that stops waiting must call
-    /// [`unblock`](Self::unblock), or the element that the command pops is lost.
+    /// Runs a client's blocking command, such as `BLPOP`, at the leader.
+    ///
+    /// If you stop waiting for the result, you must call [`unblock`](Self::unblock). Otherwise the command stays
+    /// active, and the element that it pops later is lost.
     ///
     /// # Errors
     ///
-    /// As [`run_batch`](Self::run_batch).
+    /// Fails in the same cases as [`run_batch`](Self::run_batch).
     pub async fn run_blocking(
         &self,
         client: u64,
@@ -81,7 +90,7 @@ impl Handle {
         self.request(ClientRequest::RunBlocking(client, batch), REQUEST_TIMEOUT, batch_reply).await
     }
 
-    /// Unblocks a client with the given reply. Returns `false` if the client was not blocked.
+    /// Ends a client's blocking command with the reply that `end` selects. Returns whether the client was blocked.
     ///
     /// # Errors
     ///
@@ -96,7 +105,10 @@ impl Handle {
         .await
     }
 
-    /// Reads the server's state. With `awaited`, first waits for that change, at most for the given time.
+    /// Calls `read` on the server's state, and returns the result.
+    ///
+    /// If `awaited` is given, first waits until that change happens or its timeout expires. The closure runs in the
+    /// server's main loop, so it must be quick.
     ///
     /// # Errors
     ///
@@ -146,13 +158,15 @@ impl Handle {
         read: impl FnOnce(ClientResponse, &Cell) -> Option<R> + Send + 'static,
     ) -> Result<R, RequestError> {
         let (sender, receiver) = oneshot::channel();
-        // The caller may have stopped waiting.
+        // A failure to send the result is ignored: it only means that the caller has stopped waiting.
         self.submit(request, timeout, read, |result| drop(sender.send(result))).await;
         receiver.await.unwrap_or(Err(RequestError::Stopped))
     }
 
-    /// Queues a request. The server's task passes the response through `read` to `on_reply`, which is dropped instead
-    /// if the server stops.
+    /// Queues a request without waiting for the response.
+    ///
+    /// The server's task converts the response with `read`, and passes the result to `on_reply`. If the server stops
+    /// first, `on_reply` is dropped without being called.
     pub(crate) async fn submit<R>(
         &self,
         request: ClientRequest,

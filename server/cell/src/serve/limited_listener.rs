@@ -1,4 +1,4 @@
-//! The ports for connections between servers: their default address, and a limit on open connections.
+//! Binds the TCP ports on which servers connect to each other, and limits the number of open connections.
 
 use core::time::Duration;
 use std::io;
@@ -13,12 +13,14 @@ use tokio::time::sleep;
 /// Pause after a failed `accept`.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Distance from a gossip port to the default port for connections between servers.
+/// Offset that is added to the gossip port to get the default port for connections between servers.
 pub const PEER_PORT_OFFSET: u16 = 1_000;
 
-/// Binds the port for connections between servers: `explicit` if given, otherwise the gossip port plus
-/// [`PEER_PORT_OFFSET`], so that a firewall can be set up in advance. If that is taken, any free port will do: gossip
-/// announces the port. An error comes with the address that failed.
+/// Binds the port for connections between servers, and returns the listener with its address.
+///
+/// Uses `explicit` if it is given. The default is the gossip port plus [`PEER_PORT_OFFSET`], which is predictable, so
+/// that an operator can open it in a firewall in advance. If the default port is in use, binds any free port. That
+/// works because the other servers learn the port by gossip. An error includes the address that could not be bound.
 pub(super) async fn bind_peer_port(
     explicit: Option<SocketAddr>,
     gossip: SocketAddr,
@@ -31,7 +33,7 @@ pub(super) async fn bind_peer_port(
     if let Some(addr) = explicit {
         return bind(addr).await;
     }
-    // A gossip port of 0 is chosen by the system, and gives no fixed port to derive from.
+    // Gossip port 0 means that the operating system chooses the port, so there is no fixed port to add the offset to.
     let default = gossip.port().checked_add(PEER_PORT_OFFSET).filter(|_| gossip.port() != 0);
     if let Some(port) = default
         && let Ok(bound) = bind(SocketAddr::new(gossip.ip(), port)).await
@@ -41,6 +43,7 @@ pub(super) async fn bind_peer_port(
     bind(SocketAddr::new(gossip.ip(), 0)).await
 }
 
+/// A TCP listener that stops accepting while the maximum number of connections is open.
 #[derive(Debug)]
 pub(super) struct LimitedListener {
     listener: TcpListener,
@@ -67,7 +70,8 @@ impl LimitedListener {
         loop {
             match self.listener.accept().await {
                 Ok((stream, from)) => return Some(AcceptedConnection { stream, from, permit }),
-                // Too many files are open, or the peer has already disconnected.
+                // Typical causes are that the process has run out of file descriptors, or that the peer has already
+                // disconnected.
                 Err(error) => {
                     tracing::warn!(%error, "cannot accept a connection of another server");
                     sleep(RETRY_DELAY).await;

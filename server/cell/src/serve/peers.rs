@@ -1,5 +1,8 @@
-//! Connections between the servers of a cell. Each carries frames in one direction; replies use the peer's own
-//! connection. Long messages have a separate connection, so that they do not delay heartbeats.
+//! The TCP connections that carry Raft messages between the servers of a cell.
+//!
+//! Each connection carries messages in one direction only. Server A sends to server B over a connection that A opens,
+//! and B replies over a connection that B opens. Messages that do not fit into one frame, such as snapshots, use a
+//! second connection, so that they do not delay heartbeats.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -24,7 +27,7 @@ use crate::parcel::{LongReader, Parcel};
 
 /// Maximum length of a frame in bytes. Longer messages are split.
 const FRAME_MAX: usize = Purpose::Cell.frame_max();
-/// Maximum length of a message in bytes: a snapshot of the largest state.
+/// Maximum length of a message in bytes. It must allow for a snapshot of the largest possible state.
 const MESSAGE_MAX: usize = 3 << 30;
 /// Maximum number of messages queued for a connection. Further messages are dropped, and Raft retransmits them.
 const QUEUE_MAX: usize = 4_096;
@@ -32,20 +35,25 @@ const QUEUE_MAX: usize = 4_096;
 const INBOUND_MAX: usize = 256;
 /// Timeout for connecting, including the handshake.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time for which sent bytes may stay unacknowledged. The system's default would hide a partition for minutes.
+/// Time after which a connection fails if sent bytes remain unacknowledged.
+///
+/// With the operating system's default, a network partition would go unnoticed for minutes.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of bytes that wait unsent in the kernel. Without this limit, a slow link would still be busy with
-/// megabytes of a snapshot that counts as sent.
+/// Maximum number of unsent bytes in the kernel's socket buffer while a snapshot is being sent.
+///
+/// Without this limit, we would consider a snapshot sent while megabytes of it were still waiting for a slow link.
 #[cfg(target_os = "linux")]
 const UNSENT_MAX: u32 = 256 << 10;
 /// Idle time after which the sender closes a connection.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(30);
-/// Time without a whole frame after which the receiver closes a connection, in case the sender has vanished.
+/// Time after which the receiver closes a connection on which no complete frame arrives, as the sender may be gone.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// Pause after a failed connection.
+/// Delay before reconnecting after a connection has failed.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Time for which connections to a server must fail before that is logged. By then gossip suspects a server that has
-/// crashed, so a server that is still alive has a blocked port.
+/// Time for which connections to a server must keep failing before a warning is logged.
+///
+/// Within this time, gossip would have suspected a server that had crashed. If gossip still shows the server as alive,
+/// its port is probably blocked.
 const WARN_AFTER: Duration = Duration::from_secs(15);
 
 /// A series of failed connections to one server.
@@ -57,9 +65,10 @@ struct Outage {
 }
 
 impl Outage {
-    /// Records a failure. Returns the outage once it has lasted for [`WARN_AFTER`], unless it has been logged.
+    /// Records a failed connection. Returns the outage if it has lasted for [`WARN_AFTER`] and is not logged yet.
     fn record(outage: &mut Option<Self>, now: Instant) -> Option<&mut Self> {
-        // Connections are only tried while there are messages. After a long gap, the server may have been reachable.
+        // We only try to connect while there are messages to send. After a long gap between attempts, start a new
+        // outage, because the server may have been reachable in between.
         outage.take_if(|outage| now - outage.last_failure > WARN_AFTER / 3);
         let outage = outage.get_or_insert(Self { since: now, last_failure: now, is_logged: false });
         outage.last_failure = now;
@@ -71,7 +80,7 @@ impl Outage {
 #[derive(Debug)]
 struct Outgoing {
     parcel: Parcel,
-    /// For a snapshot, a token that lives until the snapshot has been written or dropped.
+    /// Set for a snapshot. [`Peers`] holds a weak reference, to learn when the snapshot has been written or dropped.
     under_way: Option<Arc<()>>,
 }
 
@@ -81,9 +90,9 @@ pub(super) struct Peers {
     cluster: Cluster,
     inputs: mpsc::WeakSender<Input>,
     addresses: BTreeMap<ServerId, SocketAddr>,
-    /// Queues by server, with `true` for the connection for long messages.
+    /// The send queue of each connection. The flag in the key is `true` for the connection that carries long messages.
     links: BTreeMap<(ServerId, bool), mpsc::Sender<Outgoing>>,
-    /// The token of the latest snapshot for each server.
+    /// For each server, a weak reference that stays alive while the latest snapshot is queued or being written.
     snapshots: BTreeMap<ServerId, Weak<()>>,
 }
 
@@ -177,7 +186,8 @@ async fn run_link(
 
 fn warn_of_outage(name: &NodeName, addr: SocketAddr, error: &io::Error) {
     let (ip, port) = (addr.ip(), addr.port());
-    // A local firewall can cause this kind, too, but then the error is the system's and has no inner error.
+    // `PermissionDenied` can mean that the handshake was rejected, or that a local firewall blocked the connection. The
+    // firewall's error comes from the operating system, and so has no inner error.
     if error.get_ref().is_some() && error.kind() == io::ErrorKind::PermissionDenied {
         tracing::warn!("server {name} answers gossip, but refuses connections at {addr}: {error}");
     } else {
@@ -196,7 +206,10 @@ async fn connect(addr: SocketAddr, cluster: &Cluster) -> io::Result<Channel> {
     Channel::dial(stream, addr, cluster, Purpose::Cell).await
 }
 
-/// Supervises a channel on which this server only sends. The peer sends nothing but proofs of its keys.
+/// Monitors an outbound connection, and returns the error when the connection fails.
+///
+/// We must also read from the connection, because the peer sends proofs that it holds the cluster's keys. The peer
+/// sends nothing else.
 async fn supervise_outbound(channel: &Channel) -> io::Error {
     let read_proofs = async {
         let _ = channel.receive().await;
@@ -209,7 +222,9 @@ async fn supervise_outbound(channel: &Channel) -> io::Error {
     }
 }
 
-/// Sends messages. Returns `true` after the idle timeout, `false` when the queue is closed.
+/// Sends queued messages over one connection.
+///
+/// Returns `true` if the connection has reached its idle timeout, and `false` if the queue has been closed.
 async fn send_messages(
     channel: &Channel,
     first: Outgoing,
@@ -244,8 +259,10 @@ async fn send_messages(
     Ok(false)
 }
 
-/// Encodes a snapshot on a blocking thread, one part ahead of the sender. It is encoded twice, because the header needs
-/// the length.
+/// Encodes a snapshot on a blocking thread, and returns a receiver of the encoded parts.
+///
+/// The encoder runs only slightly ahead of the consumer, which bounds the memory use. The snapshot is encoded twice:
+/// the first pass only computes the total length, which the header needs.
 fn encode_parts(message: Parcel) -> mpsc::Receiver<Vec<u8>> {
     let (sender, parts) = mpsc::channel(1);
     spawn_blocking(move || {
@@ -258,7 +275,7 @@ fn encode_parts(message: Parcel) -> mpsc::Receiver<Vec<u8>> {
     parts
 }
 
-/// Accepts connections of other servers.
+/// Accepts connections from other servers, and passes their messages to the server's main loop.
 pub(super) async fn listen(
     listener: TcpListener,
     cluster: Cluster,
@@ -282,7 +299,8 @@ async fn serve_connection(
     acceptor: &Acceptor,
     inputs: &mpsc::WeakSender<Input>,
 ) -> io::Result<()> {
-    // The handshake has two short writes, and the second must not wait for the acknowledgement of the first.
+    // Disable Nagle's algorithm. The handshake makes two small writes, and the second would wait for a TCP
+    // acknowledgement of the first.
     stream.set_nodelay(true)?;
     let channel = acceptor.accept(stream).await?;
     tokio::select! {

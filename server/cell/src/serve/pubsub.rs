@@ -1,8 +1,11 @@
-//! Publish and subscribe for Redis clients.
+//! Redis pub/sub in a cell.
 //!
-//! Published messages are entries of the log, among the writes. So a message arrives after the writes before it,
-//! exactly once and in the same order everywhere, and each server delivers to its own clients. Subscriber counts spread
-//! by gossip, because the leader replies to `PUBLISH` with the total.
+//! A published message is stored in the Raft log, like a write. Every server applies the log and delivers the message
+//! to its own subscribers. A message therefore arrives exactly once, after all earlier writes, and in the same order at
+//! every server.
+//!
+//! The leader replies to `PUBLISH` with the number of subscribers in the whole cell. To make that possible, the servers
+//! exchange their subscriber counts by gossip.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -19,7 +22,7 @@ const BACKLOG_MAX: usize = 1_024;
 /// The subscriptions of a server, and the stream of committed writes from which messages are delivered.
 #[derive(Debug)]
 pub(crate) struct PubSub {
-    /// Subscriptions. The log index serves as their clock.
+    /// The subscriptions. Log indexes are used to tell whether a subscription began before a message was published.
     topics: Mutex<Topics>,
     writes: broadcast::Sender<(u64, RedisWrites)>,
     /// Wakes the task that reports subscriber counts to the other servers.
@@ -38,16 +41,19 @@ impl PubSub {
     }
 
     pub(super) fn forward_writes(&self, index: u64, writes: RedisWrites) {
-        // Parts of a split write are always forwarded: a client that subscribes between two parts needs both.
+        // A large write is split over several log entries. Such parts are forwarded even if there is no subscriber,
+        // because a client may subscribe between two parts, and delivery then needs all of them.
         let is_whole = writes.begins && writes.ends;
         if !is_whole || !self.topics().is_empty() {
-            // Without a Redis port there is no receiver.
+            // Sending fails if the server has no Redis port, because there is no receiver then.
             let _ = self.writes.send((index, writes));
         }
     }
 
-    /// Changes the subscriptions. Keyspace notifications are only generated while they have a subscriber, so the first
-    /// local subscriber is reported to the other servers at once.
+    /// Applies `change` to the subscriptions.
+    ///
+    /// If the change adds this server's first subscriber to keyspace notifications, the other servers are told
+    /// immediately. This is urgent because notifications are only generated while a subscriber is known.
     pub(crate) fn subscribe<T>(&self, change: impl FnOnce(&mut Topics) -> T) -> T {
         let mut topics = self.topics();
         let had_subscribers = topics.is_any_about(ABOUT_KEYS);
