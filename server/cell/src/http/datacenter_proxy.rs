@@ -1,4 +1,6 @@
-//! Forwards requests to another datacentre. A server there handles them like requests of its own clients.
+//! Forwards HTTP requests to a server in another datacentre.
+//!
+//! The remote server handles a forwarded request like a request from one of its own clients.
 
 use core::time::Duration;
 use std::collections::BTreeMap;
@@ -21,13 +23,15 @@ use tokio::time::timeout;
 use super::guard;
 use crate::serve::{Datacenter, Pool, REQUEST_TIMEOUT, wan_stream};
 
-/// Maximum number of servers that are dialled at the same time. The first to accept gets the request.
+/// Maximum number of servers that are dialled in parallel. The request goes to the first server that accepts.
 const DIALS_MAX: usize = 3;
 /// Maximum number of connections on which a request is tried.
 const ATTEMPTS_MAX: usize = 3;
-/// Timeout of a response, on top of the wait that the request asks for. It exceeds the remote server's own timeout.
+/// Timeout for a response, in addition to any wait that the request specifies.
+///
+/// It is longer than the remote server's own timeout, so that the client normally receives that server's error.
 const RESPONSE_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_add(Duration::from_secs(5));
-/// Maximum length of a response in bytes: the most values that a server returns at once, in base64 and with their keys.
+/// Maximum length of a response in bytes. It allows for a server's largest response, including keys and base64.
 const RESPONSE_LEN_MAX: usize = 1 << 30;
 /// Header that marks a request from another datacentre, which must not be forwarded again.
 pub(super) const FORWARDED: HeaderName = HeaderName::from_static("x-rumormill-passed");
@@ -36,7 +40,7 @@ pub(super) const FORWARDED: HeaderName = HeaderName::from_static("x-rumormill-pa
 #[derive(Debug)]
 pub(super) struct DatacenterProxy {
     pub(super) pool: Pool,
-    /// The last connection to each datacentre, kept for the next request.
+    /// The most recently used connection to each datacentre, kept open for the next request.
     idle: Mutex<BTreeMap<Datacenter, Upstream>>,
 }
 
@@ -53,12 +57,15 @@ pub(super) struct ForwardedRequest {
 }
 
 impl ForwardedRequest {
-    /// Prepares a client's request. `has_rules` is set if the client has a named token. A cell that checks no tokens
-    /// must refuse such a request, because the client would otherwise be allowed everything there.
+    /// Prepares a client's request for forwarding.
+    ///
+    /// Set `has_rules` if the client uses a named token, whose permissions come from the access file. The request is
+    /// then marked, so that a remote cell that checks no tokens rejects it. Otherwise the client would have
+    /// unrestricted access to that cell.
     pub(super) fn new(mut head: Parts, body: Bytes, has_rules: bool) -> Self {
         let params =
             QueryParams::pick(head.uri.query(), &["index", "wait", "wait-in-line", "ticket"]);
-        // The remote server reports invalid values.
+        // Ignore invalid values here. The remote server will report them.
         let blocking = BlockingParams::read(&params).ok().flatten().map(|blocking| blocking.wait);
         let wait = blocking.max(params.duration("wait-in-line").ok().flatten()).unwrap_or_default();
         head.headers = guard::credentials(&head.headers);
@@ -148,7 +155,8 @@ impl DatacenterProxy {
         let sent = connection.send(&request.head, request.body.clone().into());
         let timed_out = |_| SendError { reason: "timed out".into(), unsent: None };
         let response = timeout(request.timeout, sent).await.map_err(timed_out)??;
-        // After a 500 the server probably has no quorum, so the next request dials again.
+        // Status 500 usually means that the server has no quorum. Do not reuse its connection in that case, so that the
+        // next request may reach another server.
         if response.status() != StatusCode::INTERNAL_SERVER_ERROR {
             self.idle().insert(to.clone(), connection);
         }

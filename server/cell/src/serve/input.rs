@@ -1,4 +1,4 @@
-//! Input of a server's task: requests of clients, messages of other servers, outcomes of writes to the disk.
+//! The inputs of a server's main loop, such as client requests, Raft messages and completed disk writes.
 
 use core::fmt;
 use core::time::Duration;
@@ -21,13 +21,20 @@ pub(super) struct PendingRequest {
     pub(super) reply: Reply,
 }
 
-/// One input of a server's task.
+/// One event that the server's main loop must handle.
 pub(super) enum Input {
     ClientRequest(PendingRequest),
     Message(Box<PeerMessage>),
+    /// A connection to the given server has failed.
     Unreachable(ServerId),
+    /// The disk's thread has completed the write with this number, or has failed.
     Saved(Result<u64, String>),
-    View { servers: BTreeMap<ServerId, DiscoveredServer>, nodes: BTreeSet<Bytes> },
+    /// The servers that gossip has discovered, and the names of all live gossip members.
+    View {
+        servers: BTreeMap<ServerId, DiscoveredServer>,
+        nodes: BTreeSet<Bytes>,
+    },
+    /// The current Raft address of each server.
     Addresses(BTreeMap<ServerId, SocketAddr>),
     Stop,
 }

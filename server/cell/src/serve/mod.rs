@@ -1,5 +1,6 @@
-//! A server of a cell with real sockets and disk, in tokio tasks: [`Server::start`]. [`http::serve`](crate::http::serve)
-//! adds the HTTP API.
+//! Runs one server of a cell (a Raft cluster) on Tokio, with real sockets and a real disk.
+//!
+//! Call [`Server::start`] to start the server, and then [`http::serve`](crate::http::serve) to add the HTTP API.
 
 // | module | content |
 // |---|---|
@@ -13,8 +14,8 @@
 // | `metrics` | timings of the disk and of writes |
 // | `seeds` | addresses of the other servers, saved for the next start |
 // | `command_stats` | statistics and slow log of Redis commands |
-// | `pubsub`, `subscriber_counts` | Redis subscriptions at this server, and their numbers at other servers |
-// | `scripts` | Lua scripts, with the feature of this name |
+// | `pubsub`, `subscriber_counts` | Redis subscriptions at this server, and subscriber counts of other servers |
+// | `scripts` | Lua scripts (only with the Cargo feature `scripts`) |
 // | `survivor` | recovery of a lost cell from one server's data |
 mod channel;
 mod command_stats;
@@ -78,30 +79,30 @@ pub use crate::disk::Fsync;
 use crate::disk::{Disk, DiskError, RESTORE};
 use crate::saved::{DiskWrite, MetadataKey, Saved};
 
-/// Capacity of the driver's input queue. Senders wait while the queue is full.
+/// Capacity of the input queue of the server's main loop. Senders wait while the queue is full.
 const INPUTS_MAX: usize = 8_192;
 /// Size of the log in bytes after which a snapshot replaces it.
 const SNAPSHOT_AFTER: usize = 16 << 20;
 /// Maximum time that a stopping leader waits for the leadership transfer.
 const TRANSFER_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A boxed future. Its code is compiled once in this crate, not in every crate that awaits it.
+/// A boxed future. Boxing lets the compiler generate the future's code once, instead of in every crate that awaits it.
 pub type Pending<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// Options of a server.
 #[derive(Debug)]
 pub struct Options {
-    /// Options of the server's member of the gossip cluster.
+    /// Options for the gossip node that the server runs in order to discover the other servers.
     pub node: NodeOptions,
     /// Gossip addresses of members to join.
     pub seeds: Vec<SocketAddr>,
     /// Directory of the server's data.
     pub folder: PathBuf,
-    /// Time at which writes are synced to disk, relative to their acknowledgement.
+    /// Determines whether writes are synced to disk before or after they are acknowledged.
     pub fsync: Fsync,
-    /// Number of servers that found a new cell; 0 to only join an existing cell.
+    /// Number of servers that must be present to bootstrap a new cell. With 0, the server only joins an existing cell.
     pub expect: usize,
-    /// Address for Raft's connections. By default the gossip port + 1000, or any free port if that is taken.
+    /// Address for Raft connections. The default is the gossip port plus 1000, or any free port if that port is in use.
     pub peers: Option<SocketAddr>,
     /// Address of the HTTP API, announced to other members.
     pub http: Option<SocketAddr>,
@@ -109,15 +110,16 @@ pub struct Options {
     pub tags: Vec<(String, String)>,
 }
 
-/// Further options of a server, which [`Server::start_with`] takes beside [`Options`]. Later releases may add fields, so
-/// begin with [`ExtraOptions::default`] and set the fields that you need.
+/// Additional options for [`Server::start_with`].
+///
+/// Later releases may add fields, so begin with [`ExtraOptions::default`] and set the fields that you need.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct ExtraOptions {
-    /// Memory limit for Redis' data. The limit applies while this server leads.
+    /// Memory limit for the Redis data. The limit applies while this server is the leader.
     pub memory: Memory,
-    /// Set if the caller joins seeds that are not in [`Options::seeds`], such as host names that it resolves later. The
-    /// server then gives those seeds time to answer before it founds a cell or leads one alone.
+    /// Set this if you will join further seeds that are not in [`Options::seeds`], such as host names that you resolve
+    /// later. The server then gives those seeds time to answer before it bootstraps a cell or becomes leader alone.
     pub has_named_seeds: bool,
 }
 
@@ -168,8 +170,10 @@ pub enum ServeError {
          same --data-dir"
     )]
     Unreadable(Malformed),
-    /// The server's committed entries differ from the other servers' entries: the server committed them alone, its
-    /// files are an old copy, or the other servers have lost entries.
+    /// This server's committed log entries differ from those of the other servers.
+    ///
+    /// Either this server committed entries on its own, or its files are an old copy, or the other servers have lost
+    /// entries.
     #[error(
         "this server's log differs from that of the others ({0}). Its --data-dir may have the last copy of something: give \
          that another name, and start the server again to get all from the others. `kv-demo cell recover --data-dir` with \
@@ -181,7 +185,9 @@ pub enum ServeError {
     Failed(String),
 }
 
-/// Opens the server's files. The disk's thread reports finished writes to the driver, and its syncs to `metrics`.
+/// Opens the server's database.
+///
+/// The disk's thread reports each completed write to the main loop, and the duration of each sync to `metrics`.
 fn open_disk(
     options: &Options,
     to_driver: mpsc::WeakSender<Input>,
@@ -197,10 +203,11 @@ fn open_disk(
     Ok((disk, saved))
 }
 
-/// Joins the seeds in the background. The first server to start finds no other, so the join is retried forever.
+/// Joins the seeds in the background, retrying for ever, because the first server to start finds no other server.
 fn start_joining(cluster: &Cluster, seeds: &[SocketAddr], has_named_seeds: bool) {
     if has_named_seeds {
-        // `Cluster::join` would log that the server has no seeds, because it does not know of the names.
+        // Avoid `Cluster::join` here. It does not know about the seeds that are given as host names, and so might log
+        // that the server has no seeds.
         cluster.call(|node, now| node.join(now, seeds));
     } else {
         let (cluster, seeds) = (cluster.clone(), seeds.to_vec());
@@ -208,7 +215,7 @@ fn start_joining(cluster: &Cluster, seeds: &[SocketAddr], has_named_seeds: bool)
     }
 }
 
-/// Opens the state machine from the saved state, with a runner that executes Redis commands while the server leads.
+/// Restores the state machine from the saved state, and sets it up to execute Redis commands when it is the leader.
 fn open_cell(
     options: &Options,
     disk: &Disk,
@@ -243,7 +250,7 @@ pub(crate) fn wall_ms() -> u64 {
     u64::try_from(wall_clock().as_millis()).unwrap_or_default()
 }
 
-/// Draws a random ID for a server with an empty disk, and saves the ID.
+/// Generates and saves a random ID for a server that starts with an empty data directory.
 fn create_id(disk: &Disk, saved: &mut Saved) -> Result<u64, ServeError> {
     let id = u64::from_be_bytes(entropy().map_err(ServeError::Chance)?).max(1);
     let mut bytes = Vec::new();
@@ -274,16 +281,16 @@ pub struct Server {
 }
 
 impl Server {
-    /// Starts a server. It founds or joins a cell as soon as gossip shows enough other servers.
+    /// Starts a server. The server bootstraps or joins a cell as soon as gossip has discovered enough other servers.
     ///
     /// # Errors
     ///
-    /// [`ServeError`], whose message names the fix.
+    /// Returns a [`ServeError`], whose message tells the operator what to do.
     pub fn start(options: Options) -> Pending<Result<Self, ServeError>> {
         Self::start_within(options, Memory::default())
     }
 
-    /// Starts a server with a memory limit for Redis' data. The limit applies while this server leads.
+    /// Starts a server with a memory limit for the Redis data. The limit applies while this server is the leader.
     ///
     /// # Errors
     ///
@@ -333,7 +340,8 @@ impl Server {
             is_name_taken,
             has_seeds: has_named_seeds || called.iter().any(|seed| *seed != cluster.local_addr()),
         };
-        // If the file of seeds is damaged, the server cannot rule out that it once had peers.
+        // `seeds` is `None` if the file of saved addresses is damaged. The server may then have had peers before, so it
+        // must not assume that it is alone.
         if !advert.has_seeds && seeds.is_some() {
             cell.expect_no_peers();
         }
@@ -375,7 +383,7 @@ impl Server {
         self.id
     }
 
-    /// Returns the addresses that the server tries to join: its seeds, and the servers that it knew before this start.
+    /// Returns the addresses that the server tries to join: its seeds, and the addresses saved by its previous run.
     #[must_use]
     pub fn called(&self) -> &[SocketAddr] {
         &self.called
@@ -387,7 +395,7 @@ impl Server {
         self.peer_addr
     }
 
-    /// Returns the server's member of the gossip cluster.
+    /// Returns the server's gossip node.
     #[must_use]
     pub const fn cluster(&self) -> &Cluster {
         &self.cluster
@@ -418,8 +426,10 @@ impl Server {
         ServeError::Failed(why)
     }
 
-    /// Stops the server: transfers the leadership if it leads, and waits until all writes are on disk. The server stays
-    /// a member of the cell.
+    /// Stops the server gracefully. The server remains a member of the cell.
+    ///
+    /// If the server is the leader, it first tries to transfer the leadership. This method returns once all writes are
+    /// on disk.
     pub async fn stop(self) {
         let leads = |cell: &Cell| cell.leads();
         let is_leader = || self.handle.read(Freshness::Local, None, leads);

@@ -1,4 +1,6 @@
-//! Lua scripts and their time limit. The leader sends no heartbeats while a script runs.
+//! Runs the Lua scripts of Redis clients, with a time limit.
+//!
+//! A script runs in the leader's main loop, so the leader cannot send heartbeats until the script has finished.
 
 use core::time::Duration;
 use std::sync::{Mutex, PoisonError};
@@ -9,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::command::Runner;
 
-/// Maximum run time of a script. Followers start an election after half a second without a heartbeat.
+/// Maximum run time of a script. It must stay below half a second, after which followers start an election.
 const SCRIPT_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Returns a runner that executes scripts as well as other commands.

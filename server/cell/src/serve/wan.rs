@@ -1,5 +1,7 @@
-//! The WAN pool: a gossip cluster of the servers of all datacentres, in which each announces its port for forwarded
-//! requests.
+//! Lets servers discover the servers of other datacentres, so that they can forward requests there.
+//!
+//! As in Consul, the servers of all datacentres form a second gossip cluster, the *WAN pool*. Each server publishes its
+//! datacentre, and the port on which it accepts forwarded requests, as gossip tags in that pool.
 
 use core::time::Duration;
 use std::net::SocketAddr;
@@ -18,11 +20,11 @@ use crate::cell::request::Freshness;
 
 /// Tag with a member's datacentre.
 const DATACENTER: &str = "dc";
-/// Tag with the port for forwarded requests, at the IP address of gossip.
+/// Tag with the port that accepts forwarded requests. The IP address is the same as for gossip.
 const PORT: &str = "coord-wan-port";
-/// Tag of a server that knows no leader. Other servers of its datacentre are preferred.
+/// Tag that is present while a server knows no leader. Requests then go to other servers of its datacentre if possible.
 const IDLE: &str = "coord-idle";
-/// Tag of a server that can change its keys while it runs. Servers before 0.1.4 cannot.
+/// Tag that shows that a server supports key rotation without a restart. Servers before 0.1.4 do not.
 const ROTATES_KEYS: &str = "coord-keys";
 /// Interval at which a server checks whether it knows a leader.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -30,13 +32,13 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Options for joining the WAN pool.
 #[derive(Debug)]
 pub struct WanOptions {
-    /// Options of the gossip member. Its name becomes `SERVER.DATACENTRE`, because names of servers may repeat across
-    /// datacentres.
+    /// Options for this server's member of the WAN pool. The member is always named `SERVER.DATACENTRE`, because
+    /// servers in different datacentres may have the same name.
     pub node: NodeOptions,
     /// Gossip addresses of members to join, in any datacentre.
     pub seeds: Vec<SocketAddr>,
-    /// Address for requests from other datacentres. By default the gossip port + 1000, or any free port if that is
-    /// taken.
+    /// Address on which to accept requests from other datacentres. The default is the gossip port plus 1000, or any
+    /// free port if that port is in use.
     pub peers: Option<SocketAddr>,
 }
 
@@ -53,7 +55,7 @@ impl Wan {
     ///
     /// # Errors
     ///
-    /// [`ServeError`], whose message names the fix.
+    /// Returns a [`ServeError`], whose message tells the operator what to do.
     pub fn start(
         server: &Server,
         datacenter: Datacenter,
@@ -82,10 +84,11 @@ impl Wan {
         let tags = [(DATACENTER, datacenter_name), (PORT, port), (ROTATES_KEYS, "1".to_owned())];
         set_tags(&cluster, &tags, true);
         tokio::spawn(announce_leaderless(cluster.clone(), server.downgrade(), tags));
-        // Without addresses, `join` would log that no seed was given, although the caller may resolve names later.
+        // Skip `join` if there are no addresses. It would log that no seed was given, which would be misleading if the
+        // caller has seeds as host names and resolves them later.
         if !options.seeds.is_empty() {
             let joining = cluster.clone();
-            // The first server to start finds no other, so the join is retried forever.
+            // Join in the background and retry for ever, because the first server to start finds no other server.
             tokio::spawn(async move { joining.join(&options.seeds).await });
         }
         Ok(Self { pool: Pool { cluster, datacenter }, listener, peer_addr })
@@ -97,7 +100,7 @@ impl Wan {
         self.peer_addr
     }
 
-    /// The pool as the server sees it.
+    /// Returns this server's view of the WAN pool.
     #[must_use]
     pub const fn pool(&self) -> &Pool {
         &self.pool
@@ -130,7 +133,7 @@ async fn announce_leaderless(
     }
 }
 
-/// The WAN pool as one of its members sees it.
+/// One server's view of the WAN pool.
 #[derive(Clone, Debug)]
 pub struct Pool {
     cluster: Cluster,
@@ -162,7 +165,9 @@ impl Pool {
         self.servers().iter().any(|server| server.is_live && server.datacenter != self.datacenter)
     }
 
-    /// Returns all datacentres with a server that has not left: the local datacentre first, then by round-trip time.
+    /// Returns the known datacentres: the local one first, and then the others in order of round-trip time.
+    ///
+    /// A datacentre is known as long as at least one of its servers has not left the pool.
     pub(crate) fn datacenters(&self) -> Vec<Datacenter> {
         let mut all = vec![self.datacenter.clone()];
         for server in self.servers() {
@@ -173,8 +178,9 @@ impl Pool {
         all
     }
 
-    /// Returns the addresses of a datacentre's live servers, nearest first. Servers without a leader are listed only if
-    /// no server has a leader.
+    /// Returns the addresses of a datacentre's live servers, nearest first.
+    ///
+    /// Servers that know no leader are omitted, unless none of the servers knows a leader.
     pub(crate) fn server_addresses(&self, datacenter: &Datacenter) -> Vec<SocketAddr> {
         let mut servers = self.servers();
         servers.retain(|server| server.is_live && server.datacenter == *datacenter);

@@ -1,4 +1,8 @@
-//! Connections for requests between datacentres: byte streams over a [`Channel`] with the keys of the WAN pool.
+//! The connections that carry forwarded HTTP requests between datacentres.
+//!
+//! A [`Channel`] sends frames, and encrypts them if the gossip cluster that spans the datacentres has keys. HTTP needs
+//! a plain byte stream instead. Each connection therefore has an in-memory pipe: HTTP uses one end of the pipe, and a
+//! task relays bytes between the other end and the channel.
 
 use core::time::Duration;
 use std::io;
@@ -21,15 +25,17 @@ use super::limited_listener::{AcceptedConnection, LimitedListener};
 const FRAME_MAX: usize = Purpose::Wan.frame_max();
 /// Maximum number of inbound connections.
 const INBOUND_MAX: usize = 1_024;
-/// Timeout for connecting, which takes two round trips with the handshake.
+/// Timeout for opening a connection. The TCP handshake and the channel's handshake take one round trip each.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for the first frame of an inbound connection. A server of 0.1.3 authenticates only by that frame.
+/// Timeout for the first frame of an inbound connection.
+///
+/// A peer that runs version 0.1.3 is not authenticated until that frame arrives, so the wait must be limited.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before TCP sends keepalive probes.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(5);
-/// Time for which sent bytes may stay unacknowledged.
+/// Time after which a connection fails if sent bytes remain unacknowledged.
 const TCP_USER_TIMEOUT: Duration = Duration::from_secs(2);
-/// Time for which the peer may read the last response before the connection is closed.
+/// Time that the peer is given to read the last response before the connection is closed.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Opens a connection to a server of another datacentre.
@@ -39,7 +45,7 @@ pub(crate) async fn dial(addr: SocketAddr, cluster: &Cluster) -> io::Result<Dupl
         set_socket_options(&tcp)?;
         let channel = Channel::dial(tcp, addr, cluster, Purpose::Wan).await?;
         let (near, far) = duplex(FRAME_MAX);
-        // No timeout: a blocking query may take minutes.
+        // The first frame of the response has no timeout, because a blocking query may take minutes.
         tokio::spawn(relay(channel, far, Duration::MAX));
         Ok(near)
     };
@@ -48,7 +54,9 @@ pub(crate) async fn dial(addr: SocketAddr, cluster: &Cluster) -> io::Result<Dupl
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-/// Performs the handshake of an inbound connection. Returns the plaintext stream, and the future that relays it.
+/// Performs the handshake of an inbound connection.
+///
+/// Returns the plaintext stream, and a future that the caller must run in order to relay the stream's bytes.
 async fn accept_stream(
     tcp: TcpStream,
     acceptor: &Acceptor,
@@ -59,7 +67,7 @@ async fn accept_stream(
     Ok((near, relay(channel, far, FIRST_REQUEST_TIMEOUT)))
 }
 
-/// Makes TCP detect a partition, even while both sides are waiting.
+/// Configures keepalives and timeouts, so that TCP detects a network partition even on an idle connection.
 fn set_socket_options(tcp: &TcpStream) -> io::Result<()> {
     tcp.set_nodelay(true)?;
     let socket = SockRef::from(tcp);
@@ -80,7 +88,8 @@ async fn relay(channel: Channel, plain: DuplexStream, first_timeout: Duration) {
         error = channel.supervise() => Err(error),
     };
     match has_sent_all {
-        // Closing a socket with unread input sends a reset, which could discard the response.
+        // Drain the input first. Closing a socket that has unread input sends a TCP reset, which could discard our
+        // response before the peer has read it.
         Ok(true) => timeout(LINGER_TIMEOUT, channel.discard_input()).await.unwrap_or_default(),
         Ok(false) => {}
         Err(error) => tracing::debug!(%error, "a connection between datacentres has ended"),
@@ -120,7 +129,7 @@ pub(crate) struct WanListener {
 }
 
 impl WanListener {
-    /// Starts accepting connections, in tasks of the current runtime.
+    /// Spawns a task on the current Tokio runtime that accepts connections.
     pub(crate) fn new(listener: TcpListener, cluster: Cluster) -> io::Result<Self> {
         let addr = listener.local_addr()?;
         let (sender, accepted) = mpsc::channel(1);
