@@ -1,5 +1,7 @@
-//! The way of a request from the port to its handler: authentication, forwarding to another datacentre, and the
-//! route's rule.
+//! Routes each HTTP request to its handler.
+//!
+//! On the way, the request is authenticated. It is then either forwarded to another datacentre, or checked against the
+//! access rule of its route and handled here.
 
 use std::sync::Arc;
 
@@ -27,10 +29,12 @@ use super::routes::{Route, Rule, explain_unknown};
 use super::{page, txn};
 use crate::serve::Datacenter;
 
-/// Name in the audit log of a request without a route. The request's own path could contain a secret.
+/// Name under which the audit log records a request that matches no route.
+///
+/// The actual path is not logged, because it could contain a secret.
 const UNKNOWN_ROUTE: &str = "unknown route";
 
-/// Returns the routes of the API, along with `local` routes, which all need `operate`.
+/// Returns the router for the API, merged with the `local` routes. All local routes require the permission `operate`.
 pub(super) fn routes(api: &Arc<ApiState>, local: Option<Router>) -> Router {
     let local = local.map(|local| local.layer(from_fn_with_state(Arc::clone(api), guard_local)));
     local.unwrap_or_default().merge(Router::new().fallback(dispatch).with_state(Arc::clone(api)))
@@ -45,7 +49,8 @@ async fn guard_local(
     let operation = format!("{} {}", head.method, head.uri.path());
     let caller = api.authenticate(&head, &operation, None).await?;
     caller.require(&operation, Need::Operate)?;
-    // A client could otherwise hold back its body until after its token is revoked.
+    // Read the body before checking the permission. Otherwise a client could pass the check, hold back its body, and
+    // complete the request after its token had been revoked.
     let body = caller.unless_revoked(read_body(body, txn::BODY_MAX)).await;
     caller.require(&operation, Need::Operate)?;
     let body = body??.into();
@@ -86,7 +91,8 @@ impl ApiState {
             }
             Err(denied) => return Err(denied.into()),
         };
-        // Another datacentre applies its own rules, and may have routes that this server does not know.
+        // Forward before checking the route. The other datacentre applies its own access rules, and may have routes
+        // that this server does not know.
         if !is_open
             && !is_page
             && let Some(other) = self.other_datacenter(head.uri.query())?
@@ -101,7 +107,8 @@ impl ApiState {
         route.rule.check(&client, &argument)?;
         let request = ApiRequest { api: self, client: &client, head: &head, argument, body };
         let response = (route.handler)(request);
-        // A revocation ends a read at any point. A change has to finish, so its handler decides where it may end.
+        // If the token is revoked, a read can be cancelled at any point. A write must not be left half done, so its
+        // handler decides where it can be cancelled.
         if head.method == Method::GET {
             client.unless_revoked(response).await?
         } else {
@@ -109,8 +116,10 @@ impl ApiState {
         }
     }
 
-    /// Identifies the client of a request. A refusal is written to the audit log, with the percent-encoded `key`
-    /// decoded. A wrong token delays the response, against guessing.
+    /// Authenticates a request, and returns the client's identity.
+    ///
+    /// A rejected request is written to the audit log, together with the percent-decoded `key`. If the token is wrong,
+    /// the response is delayed, to slow down attempts to guess a token.
     async fn authenticate(
         &self,
         head: &Parts,
@@ -130,7 +139,7 @@ impl ApiState {
         checked
     }
 
-    /// Returns the datacentre in `?dc`, unless that is the local datacentre.
+    /// Returns the datacentre that `?dc` specifies. Returns `None` if the request is for the local datacentre.
     fn other_datacenter(&self, query: Option<&str>) -> Result<Option<Datacenter>, HttpError> {
         let named = QueryParams::pick(query, &[DATACENTER])
             .text(DATACENTER)?

@@ -1,4 +1,4 @@
-//! `/v1/kv`: keys and their locks.
+//! Handlers of `/v1/kv`, Consul's key-value API: reading, writing and deleting keys, and locking them with a session.
 
 use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
@@ -67,9 +67,9 @@ enum KeyFormat {
 struct KeyQuery {
     format: KeyFormat,
     key: Bytes,
-    /// The parts of the tree below `key` that the client may read. Usually this is `key` alone.
+    /// The prefixes under `key` that the client has permission to read. Usually the list contains only `key` itself.
     readable: Vec<Bytes>,
-    /// Fencing token with which the key's lock must be held.
+    /// If set, the read succeeds only while the key's lock is held with this fencing token.
     token: Option<Token>,
 }
 
@@ -89,7 +89,7 @@ impl ReadQuery for KeyQuery {
 impl KeyFormat {
     fn parse(key: &Bytes, params: &QueryParams) -> Result<Self, HttpError> {
         if params.has("keys") {
-            // Consul once misspelt it, and still takes both.
+            // Consul once misspelt this parameter as `seperator`, and still accepts both spellings.
             let separator = params.text("separator")?.or(params.text("seperator")?);
             let separator = separator.filter(|separator| !separator.is_empty());
             return Ok(Self::Names { separator });
@@ -145,8 +145,10 @@ impl KeyFormat {
         })
     }
 
-    /// Lists the readable keys with a prefix, each cut after the first separator behind the prefix. Yields `None` for a
-    /// duplicate.
+    /// Lists the names of the readable keys under the prefix.
+    ///
+    /// Each name is truncated after the first separator that follows the prefix, like a directory name. Truncation can
+    /// produce duplicates, for which the iterator yields `None`.
     fn names<'a>(
         &'a self,
         state: &'a State,
@@ -186,7 +188,8 @@ pub(super) async fn get(request: ApiRequest<'_>) -> Result<Response, HttpError> 
     let format = KeyFormat::parse(&key, &params)?;
     let token = params.optional_number("fencing-token")?;
     let is_list = !matches!(format, KeyFormat::Record { .. });
-    // A fencing token is checked against the lock of the prefix itself, so that key must be readable too.
+    // A fencing token is checked against the lock on the key that equals the prefix. With a fencing token, the client
+    // therefore needs permission to read that key, not just some of the keys under it.
     let readable = if is_list && token.is_none() {
         client.readable_prefixes(&key)?
     } else {
@@ -199,8 +202,10 @@ pub(super) async fn get(request: ApiRequest<'_>) -> Result<Response, HttpError> 
     api.queries.respond(head.uri.path(), &params, topic, &query).await
 }
 
-/// Returns the longest prefix that all of the `sorted` prefixes begin with. A filtered list watches only this prefix,
-/// so that changes of hidden keys wake it as rarely as possible.
+/// Returns the longest common prefix of the `sorted` prefixes.
+///
+/// If a client may read only part of a listing, its blocking query watches this narrower prefix. Changes to keys that
+/// the client cannot see then wake the query less often.
 fn common_prefix(sorted: &[Bytes]) -> Bytes {
     let Some((first, last)) = sorted.first().zip(sorted.last()) else { return Bytes::new() };
     first.slice(..first.iter().zip(last).take_while(|(one, other)| one == other).count())
@@ -228,7 +233,7 @@ struct KeyWrite {
     ticket: Option<Ticket>,
     /// Set if the request waits in the lock's queue.
     waits: Option<LockWait>,
-    /// Session that leaves the lock's queue if it does not hold the lock.
+    /// For a release, the session to remove from the lock's queue if it turns out not to hold the lock.
     releases: Option<SessionId>,
 }
 
@@ -238,7 +243,7 @@ enum WriteResult {
     Applied,
     NotApplied,
     Granted(Token),
-    /// The session is still queued for the lock, and the client must ask again.
+    /// The session is still queued for the lock, and the client must repeat its request.
     Queued,
 }
 
@@ -305,7 +310,7 @@ impl KeyWrite {
         };
         let wait = |(session, timeout)| LockWait { session, timeout, keeps_position };
         let waits = acquires.zip(timeout).map(wait);
-        // A release with a fencing token refers to a held lock, not to a position in the queue.
+        // A release with a fencing token applies only to a lock that is held. It never removes a queued session.
         let releases = releases.filter(|_| !params.has("fencing-token"));
         Ok(Self { waits, releases, ..Self::new(&key, step, params)? })
     }
@@ -328,7 +333,9 @@ impl KeyWrite {
     }
 }
 
-/// Converts the outcome of a write. Conflicts that Consul's clients retry become `false` instead of an error.
+/// Converts the outcome of a write into its result.
+///
+/// A conflict that Consul's clients handle by retrying is reported as the response `false`, not as an HTTP error.
 fn write_result(outcome: &Outcome) -> Result<WriteResult, HttpError> {
     match outcome {
         Outcome::Done(answers) => Ok(match answers.last() {

@@ -1,4 +1,4 @@
-//! `/v1/locks`: locks with their holders and queues, and the age of each.
+//! Handler of `/v1/locks`, which lists each lock with the sessions that hold it or wait for it, and for how long.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -16,7 +16,7 @@ use crate::cell::Cell;
 use crate::command::{LockMode, SessionId};
 use crate::state::State;
 
-/// Maximum number of locks in a response. The first in key order are listed.
+/// Maximum number of locks in a response. If there are more, those with the smallest keys are listed.
 const LOCKS_MAX: usize = 200;
 /// Maximum number of holders, and of queued sessions, that are listed per lock.
 const SESSIONS_MAX: usize = 20;
@@ -38,9 +38,9 @@ struct LockInfo {
     /// Start of the key's value, where holders often identify themselves.
     value: String,
     is_shared: bool,
-    /// Empty during the lock delay after the last holder has expired.
+    /// The sessions that hold the lock. Empty during the lock delay that follows the expiry of the last holder.
     holders: Vec<LockSession>,
-    /// Head of the queue.
+    /// The first sessions in the lock's queue.
     #[serde(rename = "Line")]
     queue: Vec<LockSession>,
     /// Total number of holders.

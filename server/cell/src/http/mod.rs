@@ -1,13 +1,15 @@
-//! The HTTP API: Consul's routes for sessions, keys and locks, and some extensions. It has a thread of its own, so that
-//! clients do not delay Raft. `docs/reference/cell-http.md` is the reference for users.
+//! The HTTP API of a cell: Consul's routes for sessions, keys and locks, and some extensions.
+//!
+//! The API runs on its own thread, so that clients cannot delay Raft. The reference for users is
+//! `docs/reference/cell-http.md`.
 
 // | module | content |
 // |---|---|
 // | `keys`, `sessions`, `txn`, `agent`, `operator`, `autopilot`, `locks` | handlers of the routes under `/v1` |
 // | `redis_data`, `redis_stats`, `redis_queues` | routes about Redis' data: backups, statistics, lists |
 // | `page`, `probes`, `metrics` | the status page; `/healthz` and `/readyz`; `/metrics` |
-// | `members`, `member_source` | `/members`, `/events`, `/rtt` and `/status`, as at a node |
-// | `dispatch`, `routes` | the way of a request to its handler; the table of routes with their rules |
+// | `members`, `member_source` | `/members`, `/events`, `/rtt` and `/status`, which nodes also serve |
+// | `dispatch`, `routes` | routing of a request to its handler; the table of routes and their access rules |
 // | `guard` | authentication |
 // | `permissions`, `session_access` | permission checks for keys; access rules for sessions and tickets |
 // | `request`, `params`, `json_body` | a request, its query parameters and its body |
@@ -94,8 +96,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Maximum number of connections, including those that wait for a lock or a change.
 const CLIENTS_MAX: usize = 16_384;
 
-/// Number of tasks that run between two polls for I/O. A low number keeps new requests from waiting behind many woken
-/// tasks.
+/// Number of tasks that Tokio runs between two polls for I/O.
+///
+/// The number is low, so that a new request is noticed quickly even when a change has woken many blocking queries.
 const EVENT_INTERVAL: u32 = 8;
 
 /// Options of the HTTP API.
@@ -105,7 +108,8 @@ pub struct HttpOptions {
     pub token: Option<AccessToken>,
     /// Name of this server's datacentre, for `?dc`.
     pub datacenter: Datacenter,
-    /// Membership in the WAN pool, to exchange requests with other datacentres. `None` disables that.
+    /// Membership in the WAN pool, the gossip cluster of all datacentres. If `None`, no requests are forwarded to or
+    /// from other datacentres.
     pub wan: Option<Wan>,
 }
 
@@ -116,14 +120,14 @@ pub struct HttpOptions {
 pub struct ExtraHttpOptions {
     /// Minimum TTL of new sessions.
     pub session_ttl_min: Duration,
-    /// Routes about this server's process. They need the permission `operate`, and other datacentres cannot reach
-    /// them.
+    /// Additional routes that concern this server's process. They require the permission `operate`, and are not
+    /// available to other datacentres.
     pub local_routes: Option<Router>,
     /// Named tokens and the audit log.
     pub access: Access,
-    /// TLS of the port for clients. If present, only TLS is accepted.
+    /// TLS settings of the port for clients. If set, the port rejects plaintext connections.
     pub tls: Option<HttpTls>,
-    /// Source of the answers about members. Without a source the server does not have those routes.
+    /// Provides the data for the routes about gossip members, such as `/members`. If `None`, those routes do not exist.
     pub members: Option<Arc<dyn MemberSource>>,
 }
 
@@ -166,7 +170,8 @@ pub struct HttpPort {
     thread: JoinHandle<()>,
 }
 
-// A thread's handle lacks these traits, which released programs rely on. No panic can leave a port half changed.
+// Released versions of `HttpPort` implement these traits, but the thread handle in it does not, so we implement them by
+// hand. That is correct because a panic cannot leave a port in an inconsistent state.
 impl std::panic::UnwindSafe for HttpPort {}
 impl std::panic::RefUnwindSafe for HttpPort {}
 
@@ -201,7 +206,7 @@ pub type Door = HttpPort;
 ///
 /// # Errors
 ///
-/// [`HttpPortError`], whose message names the fix.
+/// Returns an [`HttpPortError`], whose message tells the operator what to do.
 pub fn serve(
     listener: TcpListener,
     server: &Server,
@@ -210,11 +215,11 @@ pub fn serve(
     serve_with_session_ttl_min(listener, server, options, SESSION_TTL_MIN)
 }
 
-/// Like [`serve`], with another minimum than [`SESSION_TTL_MIN`] for the TTL of new sessions.
+/// Like [`serve`], but with a custom minimum TTL for new sessions instead of [`SESSION_TTL_MIN`].
 ///
 /// # Errors
 ///
-/// [`HttpPortError`], whose message names the fix.
+/// Returns an [`HttpPortError`], whose message tells the operator what to do.
 pub fn serve_with_session_ttl_min(
     listener: TcpListener,
     server: &Server,
@@ -233,7 +238,7 @@ pub fn serve_with_session_ttl_min(
 ///
 /// # Errors
 ///
-/// [`HttpPortError`], whose message names the fix.
+/// Returns an [`HttpPortError`], whose message tells the operator what to do.
 #[doc(hidden)]
 pub fn serve_with(
     listener: TcpListener,
@@ -252,8 +257,8 @@ pub fn serve_with(
         Some(Wan { pool, listener, .. }) => {
             let addr = listener.local_addr()?;
             let has_keys = pool.cluster().act(|node, _| !node.keyring().is_empty());
-            // A token would not protect this port: forwarded requests carry the token, and anybody could pose as a
-            // datacentre.
+            // This port needs encryption keys even if the server has a token. Without keys, anybody could pose as
+            // another datacentre, and would then receive forwarded requests that contain the token.
             if !has_keys && !addr.ip().to_canonical().is_loopback() {
                 return Err(HttpPortError::UnguardedWan(addr));
             }
@@ -269,7 +274,7 @@ pub fn serve_with(
         .build()?;
     let (close, closing) = watch::channel(());
     let handle = server.handle();
-    // The tasks that are started next belong to the new runtime.
+    // Enter the new runtime, so that the tasks spawned below run on it.
     let entered = runtime.enter();
     let queries = BlockingQueries::new(server.handle());
     let index_ages = IndexAges::start(server.handle());

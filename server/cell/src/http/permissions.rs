@@ -1,4 +1,4 @@
-//! The permission checks of one HTTP request, and the request's lines in the audit log.
+//! Checks the permissions of one HTTP request, and records the request in the audit log.
 
 use std::sync::Arc;
 
@@ -10,7 +10,7 @@ use rumormill_host::http_error::HttpError;
 #[derive(Debug)]
 pub(super) struct Permissions {
     caller: Caller,
-    /// The method and the route without its key, as the audit log names them.
+    /// The name of the operation in the audit log: the HTTP method and the route, without the key.
     operation: &'static str,
 }
 
@@ -29,7 +29,7 @@ impl Permissions {
         Ok(self.caller.require(self.operation, need)?)
     }
 
-    /// Returns whether the client has a permission, without a line in the audit log.
+    /// Returns whether the client has a permission. Writes nothing to the audit log.
     pub(super) fn may(&self, need: Need<'_>) -> bool {
         self.caller.may(need)
     }
@@ -49,8 +49,10 @@ impl Permissions {
         self.caller.is_audited()
     }
 
-    /// Writes one line to the audit log for each of the `keys`, or a line without a key if there are none. Call this
-    /// before the change is proposed, because a client that disconnects cancels its request but not its change.
+    /// Writes one line to the audit log for each of the `keys`, or one line without a key if `keys` is empty.
+    ///
+    /// Call this before proposing the change. If the client disconnects, the handler is cancelled but the change is
+    /// still applied, so a later call might never happen.
     pub(super) fn record_change(&self, keys: &[Bytes]) {
         if keys.is_empty() {
             self.caller.record_change(self.operation, None);
@@ -69,7 +71,7 @@ impl Permissions {
         }
     }
 
-    /// Writes a refusal to the audit log that [`require`](Self::require) has not decided.
+    /// Writes a refusal to the audit log. Use this for a refusal that does not come from [`require`](Self::require).
     pub(super) fn record_refusal(&self) {
         self.caller.record_refusal(self.operation, None);
     }
@@ -81,7 +83,7 @@ impl Permissions {
     ) -> Result<T, HttpError> {
         let done = self.caller.unless_revoked(work).await;
         let done = done.inspect_err(|_| self.record_refusal())?;
-        // The work and the revocation may have become ready together.
+        // Check again, because the token may have been revoked at the same moment as the work finished.
         self.require(Need::Token)?;
         Ok(done)
     }

@@ -1,4 +1,7 @@
-//! `/v1/session`: sessions, the holders of locks.
+//! Handlers of `/v1/session`, Consul's session API.
+//!
+//! A client creates a session, and then acquires locks on behalf of that session. The session loses its locks when it
+//! expires or is destroyed.
 
 use core::time::Duration;
 
@@ -31,14 +34,16 @@ use crate::state::Session;
 
 /// Maximum length of the body that creates a session, in bytes.
 const BODY_MAX: usize = 16 << 10;
-/// Default minimum of a session's TTL. Consul's minimum is 10 s, because Consul takes that long to replace a dead
-/// leader. A cell takes up to two seconds, during which no session can be renewed.
+/// Default for the minimum TTL of a session.
+///
+/// Sessions cannot be renewed while a dead leader is being replaced, which takes a cell up to two seconds. Consul takes
+/// longer, and so has a minimum of 10 seconds.
 pub const SESSION_TTL_MIN: Duration = Duration::from_secs(2);
 /// Default time for which the locks of an expired session cannot be acquired.
 const LOCK_DELAY_DEFAULT: Duration = Duration::from_secs(15);
-/// Lock delays below this number are seconds, the rest nanoseconds, as in Consul.
+/// Threshold for a lock delay without a unit. As in Consul, smaller numbers mean seconds and the others nanoseconds.
 const NANOSECONDS_FROM: f64 = 1_000.0;
-/// The only health check of sessions: the session's node is a live member of the gossip cluster.
+/// Name of the only supported health check. It passes while the session's node is a live member of the gossip cluster.
 const SERF_HEALTH: &str = "serfHealth";
 
 // ── Request bodies ──────────────────────────────────────────────────────────────────────────────────
@@ -62,7 +67,7 @@ struct CreateRequest {
     _namespace: OnlyDefault,
     #[serde(rename = "partition")]
     _partition: OnlyDefault,
-    /// Sent by clients that reuse a session's JSON for a new session. Ignored, as are the two indexes.
+    /// Ignored, like the two indexes. Clients send these fields when they reuse an old session's JSON for a new one.
     #[serde(rename = "id")]
     _id: Option<IgnoredAny>,
     #[serde(rename = "createindex")]
@@ -94,11 +99,11 @@ impl DelayValue {
     }
 }
 
-/// Parses the options of a new session. `node_name` is the default for its node.
+/// Parses the options of a new session. The session belongs to the node `node_name` unless the body specifies a node.
 fn parse_spec(body: &[u8], node_name: &Bytes, ttl_min: Duration) -> Result<SessionSpec, HttpError> {
     let options: Option<CreateRequest> = match body {
         b"" => None,
-        // Serde would otherwise read an array as the fields in their order.
+        // Reject arrays explicitly. Serde would accept an array, and assign its elements to the fields in order.
         body if body.trim_ascii_start().starts_with(b"[") => {
             return Err(HttpError::bad_request(
                 "Request decode failed: send an object, as {\"TTL\": \"15s\"}",
@@ -137,7 +142,7 @@ HttpError::bad_request(format!("Invalid Session TTL {text:?}: it must be between
             .node
             .filter(|node| !node.is_empty())
             .map_or_else(|| node_name.clone(), Bytes::from),
-        // With a TTL, renewals show that the client is alive, wherever it runs.
+        // By default, a session with a TTL does not depend on its node: the renewals show that its client is alive.
         ends_with_node: checks.map_or(ttl.is_none(), |checks| !checks.is_empty()),
         ttl,
         lock_delay: options.lock_delay.map_or(Ok(LOCK_DELAY_DEFAULT), DelayValue::read)?,
@@ -251,15 +256,19 @@ pub(super) async fn create(mut request: ApiRequest<'_>) -> Result<Response, Http
     }
 }
 
-/// Returns whether the request comes from `rumormill-lock` of an earlier release. That client destroys only its own
-/// sessions, after it has finished, but does not send `?at-once`.
+/// Returns whether the request comes from an earlier release of the client library `rumormill-lock`.
+///
+/// Those releases do not send `?at-once`. It is safe to skip the lock delay for them anyway, because they only destroy
+/// their own sessions, and only after finishing their work.
 fn is_legacy_client(head: &Parts) -> bool {
     let agent = head.headers.get(USER_AGENT).and_then(|agent| agent.to_str().ok());
     agent.is_some_and(|agent| agent.starts_with("ureq/"))
 }
 
-/// Destroys a session; succeeds if there is none. The caller may not be the session's client, which may still be
-/// working. So the lock delay applies, as in Consul, unless the request has `?at-once`.
+/// Destroys a session. Succeeds even if the session does not exist.
+///
+/// As in Consul, the lock delay applies, unless the request has `?at-once`. The delay is needed because someone else
+/// may destroy the session while its owner is still working under the lock.
 pub(super) async fn destroy(request: ApiRequest<'_>) -> Result<Response, HttpError> {
     let (handle, client) = (&request.api.handle, request.client);
     let at_once = request.params(&["at-once"])?.boolean("at-once")? == Some(true)
@@ -286,7 +295,8 @@ pub(super) async fn renew(request: ApiRequest<'_>) -> Result<Response, HttpError
         cell.state().session(session).map(|found| SessionInfo::new(session, found))
     };
     if handle.renew_session(session).await? {
-        // This server may not have applied the entry yet that created the session at another server.
+        // If the session was just created through another server, this server may not have applied that entry yet.
+        // In that case, repeat the lookup with a linearizable read.
         for freshness in [Freshness::Local, Freshness::Agreed] {
             if let Some(info) = handle.read(freshness, None, find).await? {
                 return Ok(json(&[info]));
@@ -307,7 +317,7 @@ enum SessionSelection {
 /// A read of sessions.
 struct SessionQuery<'a> {
     selection: SessionSelection,
-    /// The client, if it may not see all sessions.
+    /// The client's permissions, by which the result is filtered. `None` if the client may see all sessions.
     filter: Option<&'a Permissions>,
 }
 

@@ -1,4 +1,7 @@
-//! `/v1/txn`: several operations on keys, applied atomically.
+//! Handler of `/v1/txn`, Consul's transaction API, which applies several operations on keys atomically.
+//!
+//! Each operation in the request has a verb, such as `set` or `cas`. The handler translates each operation into one or
+//! more *steps* of type [`Op`], which the state machine executes.
 
 use axum::http::StatusCode;
 use axum::response::Response;
@@ -65,17 +68,17 @@ fn base64<'de, D: Deserializer<'de>>(value: D) -> Result<Bytes, D::Error> {
     bytes.map(|bytes| bytes.unwrap_or_default().into()).map_err(D::Error::custom)
 }
 
-/// Part of the response that an [`Op`] contributes.
+/// Determines what an [`Op`] adds to the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ResultFormat {
     Nothing,
     Record,
     RecordWithoutValue,
-    /// The record, or only the key if that does not exist.
+    /// The key's record, or only the key's name if there is no record.
     RecordOrKey,
 }
 
-/// A transaction as [`Op`]s, each with the index of the client's operation that it stems from.
+/// A transaction translated into steps. Each step remembers the index of the client's operation that it came from.
 #[derive(Debug, PartialEq, Eq)]
 struct TxnPlan {
     ops: Vec<Op>,
@@ -108,8 +111,9 @@ impl TxnPlan {
         Ok(plan)
     }
 
-    /// Checks every step against the client's rules, so that a transaction is refused as a whole before any step runs.
-    /// The read of a tree becomes one step for each part of the tree that the client may read.
+    /// Checks the client's permission for every step, so that a forbidden transaction is rejected before any step runs.
+    ///
+    /// A step that lists a prefix is replaced by one step for each part of that prefix that the client may read.
     fn restrict(self, client: &Permissions) -> Result<Self, HttpError> {
         let mut plan = Self { ops: Vec::new(), origins: Vec::new() };
         for (op, origin) in self.ops.into_iter().zip(self.origins) {
@@ -147,7 +151,8 @@ impl TxnPlan {
 fn need_of(op: &Op) -> Need<'_> {
     match op {
         Op::Get(key) | Op::List(key) | Op::Check(key, _) => Need::Read(Scope::Keys, key),
-        // No verb has this step, which would reveal whether any session exists.
+        // No verb is translated into this step. The step would reveal whether an arbitrary session exists, so it
+        // requires permission to read all keys.
         Op::CheckSession(_) => Need::Read(Scope::Keys, b""),
         Op::Set { key, .. }
         | Op::Delete(key, _)
@@ -158,7 +163,7 @@ fn need_of(op: &Op) -> Need<'_> {
 }
 
 impl KvOperation {
-    /// Translates a verb. Some verbs become two [`Op`]s, where the second reads the result of the first.
+    /// Translates one operation into steps. Some verbs need two steps, of which the second reads the first's result.
     fn translate(self) -> Result<Vec<(Op, ResultFormat)>, HttpError> {
         use ResultFormat::{Nothing, RecordOrKey, RecordWithoutValue};
         let Self { verb, key, value, flags, index, session: id, .. } = self;
@@ -328,8 +333,10 @@ pub(super) async fn handle(mut request: ApiRequest<'_>) -> Result<Response, Http
     respond(&plan, &outcome)
 }
 
-/// Removes the records that the client may not read. A ticket can fetch the stored outcome of an earlier transaction.
-/// That transaction may have run while the token had wider rules.
+/// Removes the records that the client may not read from the outcome.
+///
+/// Checking the steps beforehand is not enough. A request with a ticket (a deduplication ID) may return the stored
+/// outcome of an earlier transaction, which may have run while the client's token had more permissions.
 fn hide_unreadable(outcome: &mut Outcome, client: &Permissions) {
     let Outcome::Done(answers) = outcome else { return };
     for answer in answers {

@@ -1,4 +1,7 @@
-//! Log messages about the state of a server and its cell. Each condition is logged when it begins, not while it lasts.
+//! Logs changes in the health of a server and its cell.
+//!
+//! The status is polled several times a second. To avoid flooding the log, each condition is logged only once, when it
+//! begins.
 
 use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,8 +12,9 @@ use tokio::time::Instant;
 use crate::cell::{Cell, DiscoveredServer, Health};
 use crate::consensus::ServerId;
 
-/// Time after which a passing condition is logged. Every server is behind the log for a moment after its start, and silent
-/// during a restart.
+/// Time for which a condition that is often transient must last before it is logged.
+///
+/// For example, every server lags briefly after it starts, and is unresponsive while it restarts.
 const LOGGED_AFTER: Duration = Duration::from_secs(5);
 
 /// The state of the cell, as far as it affects tags and log messages.
@@ -21,7 +25,7 @@ pub(super) struct CellStatus {
     pub(super) health: Health,
     /// Voters that do not respond to this leader.
     pub(super) silent: Vec<ServerId>,
-    /// Level of the log.
+    /// The version (*level*) of the format that the Raft log currently uses.
     level: usize,
     /// Set while the disk lacks entries that no leader has restored yet.
     has_loss: bool,
@@ -31,9 +35,9 @@ pub(super) struct CellStatus {
     followers: BTreeMap<ServerId, (Bytes, Health)>,
     /// Other cells of the gossip cluster, with the names of their servers.
     other_cells: BTreeMap<u128, Vec<Bytes>>,
-    /// Names of the servers whose logs differ from this leader's.
+    /// Names of the servers whose Raft logs have diverged from this leader's log.
     forked: Vec<Bytes>,
-    /// Names of the servers whose reports this sole voter awaits before it leads.
+    /// If this server is the only voter, the names of the servers that it must hear from before it becomes leader.
     awaited: Vec<Bytes>,
 }
 
@@ -69,7 +73,7 @@ struct LastingCondition {
 }
 
 impl LastingCondition {
-    /// Returns `true` once for each time that the condition holds for [`LOGGED_AFTER`].
+    /// Records whether the condition holds now. Returns `true` once when it has held for [`LOGGED_AFTER`] without a gap.
     fn is_due(&mut self, holds: bool) -> bool {
         if !holds {
             *self = Self::default();
@@ -115,7 +119,9 @@ impl Reports {
         }
     }
 
-    /// Logs a stalled disk and a lag. The disk's thread logs a full disk, and the program logs a missing leader.
+    /// Logs when this server's disk stalls or the server lags behind.
+    ///
+    /// A full disk is logged by the disk's thread instead, and a missing leader by the program that runs the server.
     fn log_health(&mut self, health: Health) {
         let is_stalled = health == Health::DiskStalled;
         if is_stalled && !self.was_stalled {
@@ -137,7 +143,7 @@ impl Reports {
         }
     }
 
-    /// Logs the problems of followers at the leader, because a sick server's own log may be on the disk that hangs.
+    /// Logs the followers' problems on the leader. A follower may be unable to log them itself, if its disk hangs.
     fn log_followers(&mut self, followers: &BTreeMap<ServerId, (Bytes, Health)>) {
         self.sick_followers.retain(|server, _| followers.contains_key(server));
         for (&server, (name, health)) in followers {
@@ -216,7 +222,7 @@ fn report_loss(has_loss: bool, had_loss: &mut bool) {
     *had_loss = has_loss;
 }
 
-/// Warns once about each server that cannot read the log's level.
+/// Warns once about each server whose version is too old to read the Raft log's current format.
 fn warn_of_old_versions(
     servers: &BTreeMap<ServerId, DiscoveredServer>,
     level: usize,
