@@ -73,7 +73,7 @@ struct LastingCondition {
 }
 
 impl LastingCondition {
-    /// Records whether the condition holds now. Returns `true` once when it has held for [`LOGGED_AFTER`] without a gap.
+    /// Records whether the condition holds. Returns `true` once, when it has held for [`LOGGED_AFTER`] without a gap.
     fn is_due(&mut self, holds: bool) -> bool {
         if !holds {
             *self = Self::default();
