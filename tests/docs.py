@@ -51,6 +51,7 @@ ELSEWHERE = [
     ("docs/benchmarks.md", r"^tests/(datacenters|disk_space).py", ".ci/steps/processes.sh"),
     ("docs/benchmarks.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
     ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim mutants", ".ci/run"),
+    ("docs/hacking.md", r"^mdbook build", "tests/book.py"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
     ("docs/how-to/nodes.md#two-machines", r"^kv-demo node|^curl", "tests/two_hosts.sh"),
     ("docs/how-to/migrating.md", r"^kv-demo import", "tests/redis/import.py"),
@@ -69,6 +70,7 @@ NOT_RUN = [
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),
     ("docs/hacking.md", r"^lab/mutants/", "changes the sources, and builds the core dozens of times"),
+    ("docs/hacking.md", r"^RUMORMILL_REWRITE=1 ", "rewrites committed files; .ci/run runs the same tests without the variable"),
     ("docs/hacking.md", r"suite.py", "needs a checkout of Valkey"),
     ("docs/hacking.md", r"^cargo bench", "a benchmark: minutes of an idle machine"),
 ]
