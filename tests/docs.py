@@ -275,7 +275,6 @@ def readme(m):
 
 @walk
 def cells(m):
-    m.type("README.md#a-lock", replace={"sleep 10": "true"})
     m.type("how-to/cells.md#start-a-cell", shows={"status": "leads"})
     m.write_script("backup.sh", "echo token $LOCK_TOKEN")
     m.type("how-to/cells.md#run-something-under-a-lock", shows={"lock": r"token \d+"})
