@@ -59,6 +59,7 @@ ELSEWHERE = [
 # Page or section, pattern for its commands, and the reason.
 NOT_RUN = [
     ("README.md", r"^cargo install", "builds the program that all other commands run, a second time"),
+    ("docs/tutorials/operators.md", r"^cargo install", "builds the program that all other commands run, a second time"),
     ("docs/how-to/deploying.md", r"^docker |^curl 'http://127.0.0.1:3050", "needs a Docker engine; deploy/test.sh runs the image without one"),
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
@@ -271,6 +272,44 @@ def readme(m):
     m.type([first, put], replace={"one$": "one --bind 192.0.2.1:7946"})
     m.type([second], replace={"$": " --bind 192.0.2.2:7946 --http 127.0.0.1:30502"})
     m.type(reads, shows={"kv get": "^green", "members": "one.*alive.*two.*alive"}, replace={"$": " --http 127.0.0.1:30502"})
+
+
+def mask_variable_parts(output):
+    """Returns the words of a command's output, without the parts that differ from run to run."""
+    output = re.sub(r"the lock on .* waits in the queue", "", output)
+    # Rules of tables, durations, incarnations and ids, the version, fencing tokens, and who has won the election.
+    variable = r"─+|\b\d+ m?s\b|\b[0-9a-f]{10,}\b|(?<=kv-demo )\S+|(?<=token )\d+|\b(leads|votes)\b"
+    return re.sub(variable, "*", output).split()
+
+
+@walk
+def tutorial(m):
+    """Types the blocks of the operator's tutorial into one shell, and compares their output with the page's."""
+    page = "docs/tutorials/operators.md"
+    shell = subprocess.Popen(["bash"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+    log, outputs = Path(".block").resolve(), {}
+
+    def shows(block, sample):
+        print(f"{{ {block}\n}} </dev/null >{log} 2>&1; echo $?", file=shell.stdin, flush=True)
+        status = int(shell.stdout.readline())
+        outputs[block] = log.read_text()
+        return status == 0 and (not sample or mask_variable_parts(outputs[block]) == mask_variable_parts(sample))
+
+    for block, sample in re.findall(r"```sh\n(.*?)\n```(?:\n\n```text\n(.*?)\n```)?", (ROOT / page).read_text(), re.S):
+        if block.startswith("cargo install"):
+            continue
+        if not sample:
+            assert shows(block, ""), f"{block}\n{outputs[block]}"
+            continue
+        # Where the page tells the reader to wait, the walk repeats the block.
+        wait_until(lambda: shows(block, sample), lambda: f"{block}\nshould show:\n{sample}\nbut shows:\n{outputs[block]}", TIMEOUT_S, 0.2)
+        if "critical" in sample:
+            dig = next(it for it in outputs if it.startswith("dig "))
+            assert shows(dig, "") and not outputs[dig], f"DNS still returns a critical service: {outputs[dig]}"
+    first, second = map(int, re.findall(r"start with token (\d+)", "".join(outputs.values())))
+    assert first < second, f"the fencing token went from {first} to {second}"
+    assert not has_listeners(), "the tutorial leaves a process running"
+    m.done += section(page)
 
 
 @walk
