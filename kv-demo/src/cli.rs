@@ -17,7 +17,8 @@ mod lock;
 mod node;
 mod node_addr;
 mod operate;
-#[cfg(all(test, feature = "lab"))]
+#[cfg(test)]
+#[cfg(feature = "lab")]
 mod reference;
 mod server;
 mod services;

@@ -31,6 +31,16 @@ impl Node {
         for (state, members) in states {
             let _ = writeln!(out, "rumormill_members{{state=\"{state}\"}} {members}");
         }
+        self.add_counters(&mut out);
+        self.add_relay_gauges(&mut out);
+        self.add_rejection_gauges(&mut out);
+        let health = self.health().into();
+        let help = "Lifeguard's health score. It rises from 0 when this member misses acks.";
+        add(&mut out, "health_score", "gauge", help, health);
+        out
+    }
+
+    fn add_counters(&self, out: &mut String) {
         let stats = self.stats();
         let counters = [
             ("packets_received", "Datagrams received.", stats.packets_received),
@@ -91,14 +101,8 @@ impl Node {
             ),
         ];
         for (name, help, value) in counters {
-            add(&mut out, &format!("{name}_total"), "counter", help, value);
+            add(out, &format!("{name}_total"), "counter", help, value);
         }
-        self.add_relay_gauges(&mut out);
-        self.add_rejection_gauges(&mut out);
-        let health = self.health().into();
-        let help = "Lifeguard's health score. It rises from 0 when this member misses acks.";
-        add(&mut out, "health_score", "gauge", help, health);
-        out
     }
 
     /// Adds gauges that tell a present fault from a repaired fault, which a single reading of a counter cannot do.

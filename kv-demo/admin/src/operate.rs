@@ -135,7 +135,7 @@ pub fn join_as(
             escape_json(&serde_json::to_string(&view).map_err(io::Error::from)?)
         )?,
         MembersFormat::Table => {
-            print_join(&view, |addr| members.iter().any(|member| has(member, addr)), out)?
+            print_join(&view, |addr| members.iter().any(|member| has(member, addr)), out)?;
         }
     }
     if view.joined == 0 { Err(OperateError::NobodyJoined) } else { Ok(()) }

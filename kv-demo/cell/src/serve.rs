@@ -304,15 +304,7 @@ async fn serve(
     // An error means that the server has already stopped.
     let end = move || signal.send(()).unwrap_or_default();
     let access = extra.access.clone();
-    let reload = move || {
-        if access == Access::default() {
-            tracing::info!(
-                "SIGHUP: nothing to reload, because the server has no --access-file or --audit-log"
-            );
-        }
-        access.reload();
-    };
-    signals::on_end_or_reload(end, reload).map_err(system)?;
+    signals::on_end_or_reload(end, move || reload(&access)).map_err(system)?;
     let (handle, targets) = (server.handle(), JoinTargets::new(&server, &setup.seeds));
     tokio::select! {
         why = server.ended() => return Err(why.into()),
@@ -324,6 +316,16 @@ async fn serve(
         _ = signals.recv() => {}
     }
     Ok(())
+}
+
+/// Handles SIGHUP: reads the access file again, and reopens the audit log.
+fn reload(access: &Access) {
+    if *access == Access::default() {
+        tracing::info!(
+            "SIGHUP: nothing to reload, because the server has no --access-file or --audit-log"
+        );
+    }
+    access.reload();
 }
 
 /// Starts the server, which announces the address of its HTTP API and `own_tags` beside the operator's tags.

@@ -401,10 +401,10 @@ impl CellArgs {
                 operate::status(&cell.client_of(addrs), format, out)?;
             }
             Some(CellCommand::Add { name, cell }) => {
-                operate::add(&cell.client(), name, format, out)?
+                operate::add(&cell.client(), name, format, out)?;
             }
             Some(CellCommand::Remove { name, cell }) => {
-                operate::remove(&cell.client(), name, format, out)?
+                operate::remove(&cell.client(), name, format, out)?;
             }
             Some(CellCommand::Transfer { name, cell }) => {
                 operate::transfer(&cell.client(), name.as_deref(), format, out)?;

@@ -88,9 +88,9 @@ impl KvArgs {
             }
             KvCommand::Delete { key, recurse } => {
                 if *recurse {
-                    store.delete_prefix(key)?
+                    store.delete_prefix(key)?;
                 } else {
-                    store.delete(key.as_bytes())?
+                    store.delete(key.as_bytes())?;
                 }
                 let (change, verb) = if *recurse {
                     ("deleted_prefix", "delete --recurse")
@@ -108,7 +108,7 @@ impl KvArgs {
                 }
             }
             KvCommand::List { prefix } => {
-                self.list(&store, prefix.as_deref().unwrap_or_default(), out)?
+                self.list(&store, prefix.as_deref().unwrap_or_default(), out)?;
             }
             KvCommand::Watch { key } => store.watch(key, |value| {
                 if is_json() {

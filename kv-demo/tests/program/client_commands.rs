@@ -2,6 +2,7 @@
 //! help, so a new command fails this test until it has an expectation.
 
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::SocketAddr;
 use std::process::{Command, Output, Stdio};
@@ -101,17 +102,17 @@ impl Cluster {
     }
 
     /// Builds a command whose address comes from `KV_DEMO_ADDR`.
-    fn command(&self, addr: impl ToString, line: &str) -> Command {
+    fn command(&self, addr: impl Display, line: &str) -> Command {
         let mut command = binary();
         command
             .args(line.split_whitespace())
-            .env("KV_DEMO_ADDR", addr.to_string())
+            .env("KV_DEMO_ADDR", format!("{addr}"))
             .current_dir(self.dir.path());
         command
     }
 
     #[track_caller]
-    fn run(&self, addr: impl ToString, line: &str) -> [String; 2] {
+    fn run(&self, addr: impl Display, line: &str) -> [String; 2] {
         let output = self.command(addr, line).output().unwrap();
         assert!(output.status.success(), "{line}: {output:?}");
         texts(output)

@@ -56,7 +56,7 @@ fn header<'a>(response: &'a str, name: &str) -> Option<&'a str> {
 }
 
 /// Returns an example of each path in a table of routes, with the methods that the table has for that path.
-fn paths(routes: Vec<(&'static str, &'static str)>) -> BTreeMap<String, BTreeSet<&'static str>> {
+fn paths(routes: &[(&'static str, &'static str)]) -> BTreeMap<String, BTreeSet<&'static str>> {
     let matches = |pattern: &str, path: &str| match pattern.strip_suffix('*') {
         Some(start) => path.starts_with(start),
         None => pattern == path,
@@ -98,7 +98,7 @@ fn every_route_with_get_has_head_and_every_405_lists_the_methods() {
     // The program adds these routes to the cell's table.
     let of_cell = [of_cell, vec![("GET", "/keys"), ("POST", "/keys/use")]].concat();
     for (addr, routes) in [(node.http, of_node), (node.http, forwarded), (cell.http, of_cell)] {
-        for (path, mut allowed) in paths(routes) {
+        for (path, mut allowed) in paths(&routes) {
             if allowed.contains("GET") {
                 allowed.insert("HEAD");
                 assert_head_matches_get(addr, &path);

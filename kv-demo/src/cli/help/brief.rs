@@ -7,6 +7,7 @@
 use std::ffi::OsString;
 use std::fmt::Write as _;
 
+use clap::builder::PossibleValue;
 use clap::error::ErrorKind;
 use clap::{Arg, Command, Error};
 use kv_demo::config::program;
@@ -164,7 +165,7 @@ fn describe(flag: &Arg) -> String {
     let takes_value = flag.get_action().takes_values();
     let choices = flag.get_possible_values();
     let choices: Vec<_> =
-        choices.iter().filter(|it| !it.is_hide_set()).map(|it| it.get_name()).collect();
+        choices.iter().filter(|it| !it.is_hide_set()).map(PossibleValue::get_name).collect();
     if takes_value && !choices.is_empty() && !flag.is_hide_possible_values_set() {
         let _ = write!(text, " [{}]", choices.join("|"));
     }

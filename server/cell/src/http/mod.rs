@@ -279,7 +279,6 @@ pub fn serve_with(
     let queries = BlockingQueries::new(server.handle());
     let index_ages = IndexAges::start(server.handle());
     let list_ages = ListAges::start(server.handle());
-    let stats = Arc::clone(server.stats());
     let api = Arc::new(ApiState {
         handle: server.handle(),
         session_ttl_min: extra.session_ttl_min,
@@ -292,7 +291,7 @@ pub fn serve_with(
         proxy,
         index_ages,
         list_ages,
-        stats,
+        stats: Arc::clone(server.stats()),
         members: extra.members,
         write_metrics: Arc::clone(&server.write_metrics),
     });

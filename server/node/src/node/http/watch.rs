@@ -26,6 +26,7 @@ use crate::node::command::Command;
 use crate::node::leader::LeaderError;
 use crate::node::metrics;
 use crate::node::snapshot::NodeSnapshot;
+use crate::node::snapshot::NodeSnapshot;
 use crate::permit::{Permit, fold_service_name};
 use crate::services::{first_service_names, service_names, services_named};
 use rumormill_host::http_error::HttpError;
@@ -56,7 +57,7 @@ pub(super) fn routes() -> Router<HttpState> {
 }
 
 async fn members(State(handle): State<Handle<Command>>) -> Result<Response, HttpError> {
-    Ok(json(&read_node(&handle, |snapshot| snapshot.members()).await?))
+    Ok(json(&read_node(&handle, NodeSnapshot::members).await?))
 }
 
 async fn services(
