@@ -277,8 +277,8 @@ def readme(m):
 def mask_variable_parts(output):
     """Returns the words of a command's output, without the parts that differ from run to run."""
     output = re.sub(r"the lock on .* waits in the queue", "", output)
-    # Rules of tables, durations, incarnations and ids, the version, fencing tokens, and who has won the election.
-    variable = r"─+|\b\d+ m?s\b|\b[0-9a-f]{10,}\b|(?<=kv-demo )\S+|(?<=token )\d+|\b(leads|votes)\b"
+    # Rules of tables, durations, incarnations and ids, the version, fencing tokens, and the order of the servers.
+    variable = r"─+|\b\d+ m?s\b|\b[0-9a-f]{10,}\b|(?<=kv-demo )\S+|(?<=token )\d+|\bs\d\b|:820\d"
     return re.sub(variable, "*", output).split()
 
 
