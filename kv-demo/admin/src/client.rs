@@ -448,7 +448,8 @@ impl NodeClient {
     fn unreachable(&self, error: &ureq::Error) -> RequestError {
         let reason = match port_diagnosis::other_default(&self.addr) {
             Some(other) => format!(
-                "{error}; another server of this machine answers with {}",
+                "{error}; on this machine, {} answers with {}",
+                if other.port == 8_500 { "only a cell's server" } else { "only a node" },
                 http_flag(&other)
             ),
             None => error.to_string(),

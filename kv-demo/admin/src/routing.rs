@@ -4,9 +4,12 @@
 //! members. The exceptions are a cell's server that is asked for something that only nodes have, a node without a cell,
 //! and servers of earlier versions.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
-use kv_config::{SeedAddr, port_diagnosis};
+use kv_config::answers::MemberView;
+use kv_config::terminal::escape;
+use kv_config::{SeedAddr, member_role, port_diagnosis};
 
 use crate::client::{NodeClient, RequestError};
 use crate::connection::http_flag;
@@ -17,11 +20,31 @@ pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Explains that a command needs a node, although a cell's server answers at `addr`.
 #[must_use]
 pub fn needs_node(addr: &SeedAddr, why: &str) -> String {
-    // Nodes do not announce their HTTP address, so the default on the server's machine is the best guess.
-    let node = http_flag(&SeedAddr { host: addr.host.clone(), port: 30_500 });
-    format!(
-        "a server of a cell answers at {addr}, and {why}: give the address of a node, such as {node}"
-    )
+    // Nodes do not announce their HTTP address, so the default port is the best guess.
+    let flag = |host| http_flag(&SeedAddr { host, port: 30_500 });
+    let fix = match find_node(addr) {
+        Some((name, host)) => format!(
+            "run the command on the machine of a node, such as {name}, or give that node's address, such as {}",
+            flag(host)
+        ),
+        None => format!("give the address of a node, such as {}", flag(addr.host.clone())),
+    };
+    format!("a server of a cell answers at {addr}, and {why}: {fix}")
+}
+
+/// Asks the server at `addr` for a live node, and returns the node's name and host. A node on the server's host is
+/// preferred.
+fn find_node(addr: &SeedAddr) -> Option<(String, String)> {
+    let view = NodeClient::with_timeout(addr.clone(), LOOKUP_TIMEOUT).members().ok()?;
+    let is_node = |member: &&MemberView| {
+        member.state == "alive"
+            && !member_role::OTHERS.iter().any(|tag| member.tags.contains_key(*tag))
+    };
+    let nodes = view.members.iter().filter(is_node).filter_map(|member| {
+        let host = member.addr.parse::<SocketAddr>().ok()?.ip().to_string();
+        Some((escape(&member.name).to_string(), host))
+    });
+    nodes.min_by_key(|(_, host)| *host != addr.host)
 }
 
 /// Explains the status 404 of a cell's server for `path`. Returns `None` if the server's own `reason` is the

@@ -82,7 +82,7 @@ fn a_misspelt_variable_is_named_in_the_log_and_the_node_runs() {
 #[cfg(unix)]
 fn bash_completes_commands_and_flags() {
     for (typed, expected) in
-        [("mem", "members\n"), ("node --data", "--data-dir\n"), ("kv w", "watch\n")]
+        [("mem", "members\n"), ("node --data-", "--data-dir\n"), ("kv w", "watch\n")]
     {
         let script = format!(
             "source <(\"$0\" completion bash); COMP_WORDS=(kv-demo {typed}); COMP_CWORD=$((${{#COMP_WORDS[@]}} - 1))

@@ -8,7 +8,7 @@ use rumormill::{Member, Node};
 use crate::tag::Tags;
 
 /// Tags that mark members other than nodes: chats and servers of a cell.
-const OTHERS: [&str; 2] = [CHAT, CELL];
+pub const OTHERS: [&str; 2] = [CHAT, CELL];
 /// Tag of chats.
 const CHAT: &str = "chat";
 /// Tag of the servers in a WAN pool.

@@ -48,7 +48,7 @@ const COMMON_FLAGS: [(&str, &[(&str, &str)]); 3] = [
             ("config", "Configuration file; `kv-demo node -h` shows one"),
             ("name", "Unique name of this member [default: its address]"),
             ("check", "Validate and print the settings, then exit"),
-            ("expect", "Number of servers that found the cell: 3 or 5"),
+            ("expect", "Number of servers that start a new cell: 3 or 5"),
             ("data-dir", "Directory for the server's data; required"),
             ("bind", "Gossip address, UDP and TCP [default: 0.0.0.0:7946]"),
             ("peers", "Raft address, TCP [default: port of --bind + 1000]"),

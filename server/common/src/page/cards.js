@@ -158,7 +158,8 @@ function showServices() {
   showTile(
     "services",
     total && `${number(healthy)} of ${number(total)}`,
-    `healthy, in ${count(all.length, "service")}`,
+    // The catalog drops the services of a dead member, so the total alone would look reassuring.
+    joined([`healthy, in ${count(all.length, "service")}`, membersIn("dead").length && "dead members not counted"], "; "),
     worst,
   );
 }

@@ -55,7 +55,7 @@ fn knob(text: &str, set: impl Fn(&mut Config, u32)) -> Result<u32, String> {
 
 /// Parses a duration that may be zero, in milliseconds.
 pub fn pause(text: &str) -> Result<u32, String> {
-    if text.trim() == "0" { Ok(0) } else { millis(text) }
+    if matches!(text.trim(), "0" | "0ms" | "0s" | "0m" | "0h") { Ok(0) } else { millis(text) }
 }
 
 /// Parses a duration such as `500ms`, `0.5s`, `1m30s` or `500` (milliseconds), from 1 ms to 24 h.
@@ -116,7 +116,7 @@ mod tests {
         {
             assert!(millis(text).is_err(), "{text}");
         }
-        assert_eq!((pause("0"), pause("1s")), (Ok(0), Ok(1_000)));
+        assert_eq!((pause("0"), pause("0s"), pause("1s")), (Ok(0), Ok(0), Ok(1_000)));
     }
 
     #[test]
