@@ -55,9 +55,9 @@ const TAKEOVERS_MAX: usize = 64;
 /// Answer of the application to a question of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Verdict {
-    /// Apply the statement.
+    /// Admit the new member, or merge the peer's member list.
     Accept,
-    /// Drop the statement.
+    /// Discard the message that announced the new member, or the peer's member list.
     Refuse,
 }
 

@@ -136,8 +136,10 @@ impl Clock {
 
     /// Advances the clock to a peer's timestamp, even if that timestamp exceeds the allowed skew.
     ///
-    /// Later local writes then win over the peer's write. So a skewed peer cannot block a key, and its own writes are
-    /// still accepted. Returns `false` and changes nothing if the timestamp is more than a century ahead of `wall_ms`.
+    /// Later local writes then win over the peer's write. A peer whose clock runs ahead therefore cannot prevent others
+    /// from overwriting a key, and this node does not have to reject that peer's writes.
+    ///
+    /// Returns `false` and changes nothing if the timestamp is more than a century ahead of `wall_ms`.
     ///
     /// The limit is relative to the wall clock on purpose. With a fixed limit, a single message could push all clocks
     /// up to the limit, and every node would then reject the next writes of the others.

@@ -49,8 +49,10 @@ pub struct TlsFiles {
 /// Reason why the files cannot be used, in a line that names the fix.
 #[derive(Debug, Error)]
 pub enum TlsError {
-    /// A file does not exist. The error omits the name: some users pass the key itself instead, and errors stay in the
-    /// log of the service manager.
+    /// A file does not exist.
+    ///
+    /// The error omits the path on purpose. Some users pass the private key's text instead of its path, and the error
+    /// would then leak the key into the service manager's log.
     #[error("there is no such file for the {what}: name the file that has it, and not its text")]
     Missing {
         /// Expected content.

@@ -24,8 +24,10 @@ const WAIT_PART_MAX: Duration = Duration::from_secs(10);
 /// Timeout for the request that closes a session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// A session at a cell, the holder of locks. A background task renews the session: blocking all threads of the runtime
-/// for longer than the time to live loses the session.
+/// A session with a cell. Every lock is held by a session.
+///
+/// A background task renews the session. Do not block all threads of the runtime for longer than the session's time to
+/// live, or the task cannot run and the session expires.
 ///
 /// The session ends with [`close`](Self::close), or when it and all its [`Lock`](crate::Lock)s are dropped.
 #[derive(Debug)]
@@ -59,8 +61,10 @@ pub enum Mode {
 }
 
 impl Client {
-    /// Opens a session, the holder of locks. The session expires after `ttl` without renewal, from 2 s to 24 h, and
-    /// renews itself in a background task.
+    /// Opens a session, with which you can acquire locks.
+    ///
+    /// A background task renews the session. The session expires if it is not renewed for `ttl`, which must be between
+    /// 2 s and 24 h.
     ///
     /// # Errors
     ///
@@ -155,8 +159,10 @@ impl SessionState {
         }))
     }
 
-    /// Acquires a lock. Waits in the queue for up to `max_wait`; zero tries once. Returns the fencing token. `None` if
-    /// other sessions hold the lock, or if the wait was ended by a release.
+    /// Acquires a lock and returns its fencing token.
+    ///
+    /// Waits in the lock's queue for up to `max_wait`. If `max_wait` is zero, tries once without waiting. Returns
+    /// `None` if other sessions still hold the lock, or if this session cancelled the wait by releasing the key.
     ///
     /// # Errors
     ///
@@ -170,8 +176,8 @@ impl SessionState {
     ) -> Result<Option<u64>, ClientError> {
         let began = Instant::now();
         let mode = if mode == Mode::Read { "&mode=read" } else { "" };
-        // All requests of a wait share one ticket. A release that ended the wait thus also stops later requests from
-        // joining the queue again.
+        // A long wait consists of several requests, which all carry the same ticket (request ID). If a release cancels
+        // the wait, the cell recognises later requests by that ticket and does not queue them again.
         let query = format!("acquire={}{mode}&{ticket}", self.id);
         while self.standing() != Standing::Expired {
             let left = max_wait.saturating_sub(began.elapsed());
@@ -239,7 +245,9 @@ async fn renew_until_closed(client: Client, lease: Arc<watch::Sender<Lease>>, id
     }
 }
 
-/// Waits for `interval`, including suspended time, or until the session ends. That is the only change that `news` reports.
+/// Waits until `interval` has passed or the session has ended. Time during which the machine is suspended counts too.
+///
+/// `news` signals a change only when the session ends, so any signal ends the wait.
 async fn wait_for_renewal(interval: Duration, news: &mut watch::Receiver<Lease>) {
     let began = Moment::now();
     loop {

@@ -50,8 +50,11 @@ pub enum Need<'a> {
 
 /// The user of a connection, at a server that has more users than `default`.
 pub trait Identity {
-    /// Decides about `AUTH`, and becomes that user if the secret is right. `is_password` tells whether the secret is the
-    /// server's single password, and is `None` if the server has none. Returns `None` if clients need no secret.
+    /// Checks the credentials of an `AUTH` command. If they are valid, switches the connection to that user.
+    ///
+    /// `is_password` tells whether `secret` equals the server's password. It is `None` if the server has no password.
+    ///
+    /// Returns whether the credentials are valid, or `None` if the server does not require authentication.
     fn authenticate(
         &mut self,
         user: Option<&[u8]>,
@@ -121,8 +124,10 @@ pub fn only_need<'a, R>(command: &Command<R>, words: &'a [Bytes]) -> Option<Need
     }
 }
 
-/// Lists the permissions of a call for which the usage line does not suffice. Options are read by the command's own
-/// parser where they may come in any order, because a second parser could be made to overlook a key.
+/// Lists the permissions that a call needs, for commands whose keys cannot be found from the usage line alone.
+///
+/// If a command accepts its options in any order, this function uses the command's own parser. A second parser might
+/// read the options differently, and a client could exploit the difference to access a key unchecked.
 fn list_needs(rule: Rule, kind: CommandKind, words: &[Bytes]) -> Result<Vec<Need<'_>>, Fault> {
     let is_write = kind == CommandKind::Write;
     Ok(match rule {
@@ -188,8 +193,10 @@ pub fn changes<'a, R>(command: &Command<R>, words: &'a [Bytes]) -> Vec<Need<'a>>
     changes
 }
 
-/// Returns the permission without which a command must also be restricted while it runs: a list of keys must be
-/// filtered, and each command of a script must be checked. Returns `None` if [`check`] suffices for every client.
+/// Returns the permission that a client needs to run `command` without further checks during execution.
+///
+/// If the client lacks this permission, the caller must filter the keys that the command lists, or check each command
+/// that a script runs. Returns `None` if [`check`] suffices for every client.
 #[must_use]
 pub const fn unsupervised_need<R>(command: &Command<R>) -> Option<Need<'static>> {
     match command.rule {

@@ -10,9 +10,9 @@
 //! Suppose that A sends a digest with a rumour that B lacks. B answers at once that it lacks the rumour, which tells A
 //! to keep spreading the id. B requests the payload later, and only if the tree has not delivered it by then.
 //!
-//! A member that was unreachable must catch up quickly. If no whole digest has been answered for ten ticks, ticks
-//! therefore send whole digests too, until one is answered. After a period without any incoming datagram, the member
-//! sends them even if they are empty, because the answer lists the rumours that it has missed.
+//! A member that was unreachable must catch up quickly. So if none of its whole digests has been answered for ten
+//! ticks, the member also sends whole digests on every tick, until it gets an answer. If the member has received no
+//! datagram at all for a while, it even sends digests that are empty. The answer then lists the rumours that it missed.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -39,7 +39,7 @@ use crate::wire::packet::PART_OVERHEAD;
 /// Number of ticks without an answer to a whole digest, after which every tick sends a whole digest.
 const WHOLE_AFTER: u32 = 10;
 
-/// Maximum age of a rumour that is not under repair but is still listed in the answer to a hot digest.
+/// Time for which a rumour counts as new. The answer to a hot digest lists new rumours even if no loss is suspected.
 const NEW_FOR: Duration = Duration::from_secs(1);
 
 /// Maximum number of ids in a digest. This many fit a datagram of the default size. If there are more recent rumours,
@@ -264,8 +264,10 @@ impl Overlay {
         ids.iter().filter_map(|&id| Some((broadcasts.get(id)?.tree, id))).collect()
     }
 
-    /// Handles a received digest. If `wants` is set, replies with the ids that this node lacks, and with a digest of
-    /// that scope for the ids that the sender did not list.
+    /// Handles a received digest.
+    ///
+    /// If `wants` is set, the sender expects a reply with two parts. One part lists the digest's ids that this node
+    /// lacks. The other part is this node's own digest of the scope `wants`, without the ids that the sender listed.
     pub(super) fn on_digest(
         &mut self,
         cx: &mut Context,

@@ -57,7 +57,10 @@ impl Replica {
         }
     }
 
-    /// Returns the number of the origin's last write that we have and that is known not to have been broadcast.
+    /// Returns the sequence number of the origin's latest write that is known to have skipped the broadcast.
+    ///
+    /// Peers get such a write only by fetching it. The result is capped at the number up to which this node has
+    /// received all of the origin's writes.
     fn last_unbroadcast(&self, known: &OriginState) -> u64 {
         let number = if known.id == self.store.origins.get(Origins::OWN).id {
             self.summaries.own_unbroadcast.unwrap_or(u64::MAX)
@@ -104,7 +107,9 @@ impl Replica {
         arrivals.into_iter().take(LISTED_MAX).map(|(_, id)| id).collect()
     }
 
-    /// Returns the checksum of the writes beyond gaps, counting only origins from which nothing has arrived lately.
+    /// Returns the checksum of the writes that arrived out of order, while an earlier write is still missing.
+    ///
+    /// The checksum covers only origins from which nothing has arrived lately.
     ///
     /// The gaps of an active origin usually come from reordered broadcasts, and close without a repair.
     fn lasting_out_of_order_sum(&self, now: Now) -> u64 {

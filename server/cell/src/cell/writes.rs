@@ -14,7 +14,7 @@ use super::request::{CallId, Caller};
 use crate::command::request_numbers::{RequestNumbers, WINDOW};
 use crate::command::{Batch, BatchRequest, Command, Entry, RequestId, Ticket};
 
-/// Maximum number of pending changes.
+/// Maximum number of writes that this server has accepted from its clients and has not answered yet.
 const WRITES_MAX: usize = 16_384;
 /// Time after which an unanswered write is retransmitted to the leader.
 const RESEND_AFTER: Duration = Duration::from_millis(500);

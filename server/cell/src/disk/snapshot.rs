@@ -95,7 +95,8 @@ impl BackgroundSnapshot {
         Self { number: save.number, cut_before, snapshot, data_len: 0 }
     }
 
-    /// Estimates the size in bytes of the data that the database has when the last step is done.
+    /// Returns the estimated size in bytes of the live data in the database: the snapshot, plus the entries logged
+    /// during this task. Call this only after the task is complete.
     pub(super) const fn data_len(&self) -> usize {
         self.data_len
     }

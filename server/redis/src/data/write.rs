@@ -1,5 +1,7 @@
-//! Writes: small changes to a dataset, for replication. The result of a write depends on no clock, no random number and
-//! no arithmetic.
+//! Writes: the small changes to a dataset that are sent to its replicas.
+//!
+//! Every replica must get the same result. A write therefore carries final values, and applying it reads no clock,
+//! draws no random number and does no arithmetic. For example, `INCR` is replicated as the counter's new value.
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 
@@ -15,7 +17,8 @@ use crate::topics::TopicKind;
 pub enum Write {
     /// Changes a key.
     Key {
-        /// Number of the database, below [`DATABASES`]. That number itself stands for the libraries of functions.
+        /// Number of the database. Clients use the numbers below [`DATABASES`]. The number [`DATABASES`] selects an
+        /// internal database, which holds the libraries of Redis functions.
         db: u8,
         /// Name of the key.
         key: Bytes,
@@ -43,8 +46,9 @@ pub enum Write {
         /// Message.
         message: Bytes,
     },
-    /// Sets the number of writes so far, from which changed keys take new versions. The last write of
-    /// [`Dataset::to_writes`](super::Dataset::to_writes).
+    /// Sets the dataset's write counter. A key that changes later takes its new version from this counter.
+    ///
+    /// [`Dataset::to_writes`](super::Dataset::to_writes) emits this write last.
     Count(u64),
 }
 
@@ -123,8 +127,10 @@ pub const DATABASES: u8 = 16;
 pub(super) const LIBRARIES: u8 = DATABASES;
 
 impl Write {
-    /// Switches the dataset to the [second format](super::upgrade). A count that is never reached, since a new variant
-    /// would break programs that match on writes.
+    /// Switches the dataset to the [second format](super::upgrade).
+    ///
+    /// This write is represented as a `Count` with a value that the counter never reaches. A new enum variant would
+    /// break programs that match exhaustively on `Write`.
     pub const UPGRADE: Self = Self::Count(u64::MAX);
 
     /// Appends the encoded write.

@@ -26,9 +26,11 @@ pub(super) struct Probe {
     pub(super) interval: Duration,
     /// Timeout of one check.
     pub(super) timeout: Duration,
-    /// Numbers of equal results in a row after which the health changes.
+    /// Number of consecutive successes after which the service is passing.
     pub(super) successes_before_passing: u32,
+    /// Number of consecutive failures after which the service has the status warning.
     pub(super) failures_before_warning: u32,
+    /// Number of consecutive failures after which the service is critical.
     pub(super) failures_before_critical: u32,
     /// Time after which a critical service is removed. `None`: never.
     pub(super) remove_after: Option<Duration>,
@@ -69,7 +71,7 @@ pub(super) struct TcpProbe {
 }
 
 impl TcpProbe {
-    /// `addr` is `HOST:PORT`. Without a host it is the local one, as in Go.
+    /// Creates a probe for `addr`, which has the form `HOST:PORT`. An empty host means `localhost`, as in Go.
     pub(super) fn new(addr: &str, tls: Option<TlsOptions>) -> Result<Self, String> {
         let parts = addr.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let (host, port) =
