@@ -26,7 +26,6 @@ use crate::node::command::Command;
 use crate::node::leader::LeaderError;
 use crate::node::metrics;
 use crate::node::snapshot::NodeSnapshot;
-use crate::node::snapshot::NodeSnapshot;
 use crate::permit::{Permit, fold_service_name};
 use crate::services::{first_service_names, service_names, services_named};
 use rumormill_host::http_error::HttpError;
@@ -57,7 +56,12 @@ pub(super) fn routes() -> Router<HttpState> {
 }
 
 async fn members(State(handle): State<Handle<Command>>) -> Result<Response, HttpError> {
-    Ok(json(&read_node(&handle, NodeSnapshot::members).await?))
+    #[allow(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method is bound to one lifetime"
+    )]
+    let members = read_node(&handle, |snapshot| snapshot.members()).await?;
+    Ok(json(&members))
 }
 
 async fn services(
