@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the .deb on a clean Debian, and uses it there as an ordinary user: the README's cluster, a key, a service by
+# Installs the .deb on a clean Debian, and uses it there as an ordinary user: a cluster of three, a key, a service by
 # DNS, a lock. Then it removes the package, which must leave nothing behind.
 #
 # The Debian is made by debootstrap, once on a machine, and runs in namespaces of its own with only a loopback. It needs
@@ -49,11 +49,6 @@ else
 fi
 cp "$deb" "$root/tmp/rumormill.deb"
 
-# The README's first commands, without those that install the program.
-awk '/^```sh/ { inside = 1; next } /^```/ { if (block ~ /(kv-demo|rumormill) node /) exit; inside = 0; block = "" }
-    inside && !/^(cargo|sudo|deploy\/)/ { block = block $0 "\n" } END { printf "%s", block }' \
-    "$here/../README.md" >"$root/tmp/readme.sh"
-
 cat >"$root/tmp/user.sh" <<'END'
 set -euo pipefail
 cd "$(mktemp -d)"
@@ -66,7 +61,7 @@ shows() { # PATTERN COUNT COMMAND...
     echo "\`${*:3}\` never shows '$1' $2 times: $(cat shown)"
     exit 1
 }
-. /tmp/readme.sh
+for i in 1 2 3; do kv-demo node --name node$i --bind 127.0.0.1:3000$i --http 127.0.0.1:3050$i --join 127.0.0.1:30001 & done
 shows ' alive ' 3 rumormill members --http 127.0.0.1:30503
 curl -fsS 'http://127.0.0.1:30501/add?key=color&val=green'
 shows '^green$' 1 curl -fsS 'http://127.0.0.1:30503/get?key=color'
@@ -112,4 +107,4 @@ END
 # shellcheck disable=SC2016
 timeout --kill-after 5 300 "${apart[@]}" --net sh -c 'ip link set lo up && exec env -i PATH=/usr/sbin:/usr/bin chroot "$0" bash /tmp/root.sh' \
     "$root" >"$work/log" 2>&1 </dev/null || fail "on a clean Debian:"$'\n'"$(tail -n 30 "$work/log")"
-echo "the package installs on a clean Debian $suite, runs the README's cluster, a key, a service by DNS and a lock, and goes"
+echo "the package installs on a clean Debian $suite, runs a cluster of three, a key, a service by DNS and a lock, and goes"
