@@ -10,6 +10,7 @@ use crate::names;
 
 /// Failure to estimate a round-trip time. Each message is one line that names the fix.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[non_exhaustive]
 pub enum RttError {
     /// No member has this name.
     #[error("no member is called {0}: see kv-demo members")]
