@@ -21,4 +21,10 @@ class Worker:
 def main():
     loop = asyncio.new_event_loop()
     pool = loop.run_until_complete(create_pool(Worker.redis_settings))
-    work.produce(lambda job: loop.run_until_complete(pool.enqueue_job("run", job)))
+
+    def add(job):
+        # If the connection ends between WATCH and the reply to EXEC, arq returns None instead of raising an error.
+        if loop.run_until_complete(pool.enqueue_job("run", job)) is None:
+            raise ConnectionError("arq has not confirmed the job")
+
+    work.produce(add)
