@@ -222,7 +222,7 @@ impl Node {
 
     /// Stops retrying seeds that were passed to [`join`](Self::join) and have not answered.
     ///
-    /// An attempt that is already running is not cancelled.
+    /// A running attempt is not cancelled, and the node may still contact these addresses later to heal a partition.
     pub fn forget_seeds(&mut self, seeds: &[SocketAddr]) {
         for &seed in seeds {
             self.membership.forget_seed(seed);

@@ -26,7 +26,7 @@ const SYNC_EVERY: usize = 97;
 /// The simulated storage of a process, which determines the data that survives a crash.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Disk {
-    /// No disk is simulated, so a crash does not roll back the set of received messages.
+    /// No disk is simulated, so a crash loses all received messages, and they are not counted as lost.
     #[default]
     None,
     /// A crash rolls the set of received messages back to the last save.

@@ -276,11 +276,7 @@ impl Bench {
             End::Exit(status) if status.code() == Some(i32::from(EXIT_NO_CONVERGENCE)) => {
                 let rows: Value = serde_json::from_slice(&self.printed()?)
                     .map_err(|error| BenchError::Words(name.to_owned(), error))?;
-                let word = |key| rows[0][key].as_str().unwrap_or_default();
-                let (measure, ours, bar) = (word("measure"), word("ours"), word("bar"));
-                let [proof, times] = [0, 1].map(|index| &rows[0]["arose"][index]);
-                let proof = if *times == 0 { format!("; none of {proof}") } else { String::new() };
-                Ok(Some(format!("{measure}: {ours}, at most {bar}{proof}")))
+                Ok(Some(describe_miss(&rows[0])))
             }
             End::Exit(_) => Ok(Some(self.panic().unwrap_or_else(|| self.last_errors()))),
         }
@@ -352,6 +348,15 @@ fn set_process_group(command: &mut Command) {
 #[cfg(not(unix))]
 const fn set_process_group(_: &mut Command) {}
 
+/// Describes a row of `sim fields --format json` whose bar was missed.
+fn describe_miss(row: &Value) -> String {
+    let text = |path| row.pointer(path).and_then(Value::as_str).unwrap_or_default();
+    let (measure, ours, bar) = (text("/measure"), text("/ours/worst"), text("/bar"));
+    let [proof, times] = [0, 1].map(|index| &row["arose"][index]);
+    let proof = if *times == 0 { format!("; none of {proof}") } else { String::new() };
+    format!("{measure}: {ours}, at most {bar}{proof}")
+}
+
 #[cfg(unix)]
 fn end(child: &mut Child) -> io::Result<()> {
     // Kill the whole process group. Otherwise compilers would outlive cargo and write into the removed directory.
@@ -372,6 +377,17 @@ fn end(child: &mut Child) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missed_field_is_described_with_its_result() {
+        let row = serde_json::json!({
+            "measure": "false deaths",
+            "ours": { "median": "1", "worst": "3" },
+            "bar": "0",
+            "arose": ["pauses", 2],
+        });
+        assert_eq!(describe_miss(&row), "false deaths: 3, at most 0");
+    }
 
     #[test]
     fn outcomes_of_tests_are_read_from_what_cargo_prints() {
