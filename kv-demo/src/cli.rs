@@ -53,7 +53,7 @@ pub(crate) use leader::LeaderArgs;
 pub(crate) use lock::LockArgs;
 pub(crate) use node::{NodeArgs, SetupError, check_node};
 use node_addr::NodeAddrArgs;
-pub(crate) use node_addr::{choose_member, quick_client};
+pub(crate) use node_addr::{check_local_node, choose_member, quick_client};
 pub(crate) use operate::{ForgetArgs, JoinArgs, KeysArgs, LeaveArgs};
 pub(crate) use services::{RunArgs, ServiceArgs, ServicesArgs};
 pub(crate) use top::TopArgs;

@@ -91,6 +91,7 @@ fn read_command() -> Result<Command, Box<dyn Error>> {
     handled.map_err(refused)?;
     if let Some(client) = client {
         client.apply()?;
+        cli::check_local_node(&command)?;
     }
     Ok(command)
 }

@@ -20,6 +20,7 @@ use zeroize::Zeroizing;
 
 use crate::client::{NodeClient, RequestError};
 use crate::members::{MembersFormat, print_json};
+use crate::routing::is_live_node;
 
 /// Time for the request itself, added to the time that the node may take.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
@@ -135,7 +136,10 @@ pub fn join_as(
             escape_json(&serde_json::to_string(&view).map_err(io::Error::from)?)
         )?,
         MembersFormat::Table => {
-            print_join(&view, |addr| members.iter().any(|member| has(member, addr)), out)?;
+            // Through a server, the node also learns of the other nodes that the server knows.
+            let is_alone = members.iter().filter(|member| is_live_node(member)).count() <= 1;
+            let lacks_node = |addr| is_alone && members.iter().any(|member| has(member, addr));
+            print_join(&view, lacks_node, out)?;
         }
     }
     if view.joined == 0 { Err(OperateError::NobodyJoined) } else { Ok(()) }
@@ -148,10 +152,11 @@ fn is_unspecified(seed: &Seed) -> bool {
     host.parse().is_ok_and(|ip: IpAddr| ip.is_unspecified())
 }
 
-/// Prints the result for each address. `is_cell` returns whether a server of a cell has the address.
+/// Prints the result for each address. `lacks_node` returns whether the address is that of a cell's server, through
+/// which the node has found no other node.
 fn print_join(
     view: &JoinView,
-    is_cell: impl Fn(SocketAddr) -> bool,
+    lacks_node: impl Fn(SocketAddr) -> bool,
     out: &mut impl Write,
 ) -> io::Result<()> {
     for seed in &view.seeds {
@@ -163,7 +168,7 @@ fn print_join(
             let given =
                 if addr == seed.seed { addr } else { format!("{} ({addr})", escape(&seed.seed)) };
             let reached = match &address.reached {
-                JoinOutcome::Joined if is_cell(address.addr) => {
+                JoinOutcome::Joined if lacks_node(address.addr) => {
                     &format!("joined, but {CELL_JOINED}")
                 }
                 JoinOutcome::Joined => "joined",

@@ -20,31 +20,49 @@ pub(crate) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Explains that a command needs a node, although a cell's server answers at `addr`.
 #[must_use]
 pub fn needs_node(addr: &SeedAddr, why: &str) -> String {
+    format!("a server of a cell answers at {addr}, and {why}: {}", advise_node(addr))
+}
+
+/// Explains that a command needs a node, if `addr` is a node's default address and only a cell's server runs on this
+/// machine.
+#[must_use]
+pub fn explain_missing_node(addr: &SeedAddr) -> Option<String> {
+    let server = port_diagnosis::other_default(addr)?;
+    Some(format!(
+        "this command needs a node, but only a cell's server runs on this machine: {}",
+        advise_node(&server)
+    ))
+}
+
+/// Tells the user how to reach a node that the cell's server at `addr` knows.
+fn advise_node(addr: &SeedAddr) -> String {
     // Nodes do not announce their HTTP address, so the default port is the best guess.
     let flag = |host| http_flag(&SeedAddr { host, port: 30_500 });
-    let fix = match find_node(addr) {
+    match find_node(addr) {
         Some((name, host)) => format!(
             "run the command on the machine of a node, such as {name}, or give that node's address, such as {}",
             flag(host)
         ),
-        None => format!("give the address of a node, such as {}", flag(addr.host.clone())),
-    };
-    format!("a server of a cell answers at {addr}, and {why}: {fix}")
+        None => format!(
+            "start a node with `kv-demo node`, or give the address of a node, such as {}",
+            flag(addr.host.clone())
+        ),
+    }
 }
 
 /// Asks the server at `addr` for a live node, and returns the node's name and host. A node on the server's host is
 /// preferred.
 fn find_node(addr: &SeedAddr) -> Option<(String, String)> {
     let view = NodeClient::with_timeout(addr.clone(), LOOKUP_TIMEOUT).members().ok()?;
-    let is_node = |member: &&MemberView| {
-        member.state == "alive"
-            && !member_role::OTHERS.iter().any(|tag| member.tags.contains_key(*tag))
-    };
-    let nodes = view.members.iter().filter(is_node).filter_map(|member| {
+    let nodes = view.members.iter().filter(|member| is_live_node(member)).filter_map(|member| {
         let host = member.addr.parse::<SocketAddr>().ok()?.ip().to_string();
         Some((escape(&member.name).to_string(), host))
     });
     nodes.min_by_key(|(_, host)| *host != addr.host)
+}
+
+pub(crate) fn is_live_node(member: &MemberView) -> bool {
+    member.state == "alive" && !member_role::OTHERS.iter().any(|tag| member.tags.contains_key(*tag))
 }
 
 /// Explains the status 404 of a cell's server for `path`. Returns `None` if the server's own `reason` is the

@@ -149,8 +149,8 @@ pub fn backup(
             json!({ "file": file, "keys": keys, "redis_keys": redis_keys, "stale": is_stale });
         return Ok(destination::report(path, &escape_json(&summary.to_string()), out)?);
     }
-    let (redis_keys, file) = (describe_redis_keys(redis_keys), destination::describe(path));
-    destination::report(path, &format!("{keys} keys{redis_keys} are in {file}"), out)?;
+    let (saved, file) = (describe_keys(keys, redis_keys), destination::describe(path));
+    destination::report(path, &format!("{saved} {} in {file}", is_or_are(keys, redis_keys)), out)?;
     if is_without_leader {
         let warning = "the cell has no leader: these are the keys of one server, and others may have newer ones";
         destination::report(path, warning, out)?;
@@ -158,9 +158,18 @@ pub fn backup(
     Ok(())
 }
 
-/// Formats the number of Redis' keys, to follow the number of other keys.
-pub(crate) fn describe_redis_keys(keys: usize) -> String {
-    if keys == 0 { String::new() } else { format!(" and {keys} of Redis' clients") }
+/// Formats the numbers of keys in the cell's store and in its Redis data, such as "1 key and 3 Redis keys".
+pub(crate) fn describe_keys(keys: usize, redis_keys: usize) -> String {
+    let noun = |count| if count == 1 { "key" } else { "keys" };
+    match redis_keys {
+        0 => format!("{keys} {}", noun(keys)),
+        _ => format!("{keys} {} and {redis_keys} Redis {}", noun(keys), noun(redis_keys)),
+    }
+}
+
+/// Returns the verb that follows the text of [`describe_keys`].
+const fn is_or_are(keys: usize, redis_keys: usize) -> &'static str {
+    if keys == 1 && redis_keys == 0 { "is" } else { "are" }
 }
 
 fn read_text(path: &Path) -> Result<String, BackupError> {
@@ -305,7 +314,7 @@ pub fn restore(
         let summary = json!({ "keys": keys, "redis_keys": redis_keys, "held": held, "ended": ended, "free": free });
         return Ok(writeln!(out, "{}", escape_json(&summary.to_string()))?);
     }
-    writeln!(out, "{keys} keys{} are restored", describe_redis_keys(redis_keys))?;
+    writeln!(out, "{} {} restored", describe_keys(keys, redis_keys), is_or_are(keys, redis_keys))?;
     for key in held {
         writeln!(out, "{} is left as it is: a session holds it", escape(&key))?;
     }

@@ -8,7 +8,7 @@ use kv_config::terminal::escape;
 use rumormill_coord::serve::{Survivor, SurvivorError};
 use thiserror::Error;
 
-use crate::backup::describe_redis_keys;
+use crate::backup::describe_keys;
 
 /// Reason why no new cell was founded: one line that names the fix.
 #[derive(Debug, Error)]
@@ -21,8 +21,8 @@ pub enum RecoverError {
     Alone,
     /// The other servers were not declared lost.
     #[error(
-        "this server has {keys} keys{}, and its last entry is {index} of term {term}. It needs a majority of its cell, whose other servers are: {others}. If these are gone for good, or if you rename their --data-dir before they start again, \
-         then add --lost {others}", describe_redis_keys(*redis_keys)
+        "this server has {}, and its last entry is {index} of term {term}. It needs a majority of its cell, whose other servers are: {others}. If these are gone for good, or if you rename their --data-dir before they start again, \
+         then add --lost {others}", describe_keys(*keys, *redis_keys)
     )]
     NotLost {
         /// Number of keys on this server.
@@ -70,9 +70,9 @@ pub fn recover(folder: &Path, lost: &[String], out: &mut impl Write) -> Result<(
     let old = survivor.found()?;
     Ok(writeln!(
         out,
-        "a new cell has the {keys} keys{} and {sessions} sessions of this server: start it as before, and then others with an \
+        "a new cell has the {} and {sessions} sessions of this server: start it as before, and then others with an \
          empty --data-dir and --join\nthe old file is now {}",
-        describe_redis_keys(redis_keys),
+        describe_keys(keys, redis_keys),
         old.display()
     )?)
 }

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use clap::Args;
+use kv_admin::routing::explain_missing_node;
 use kv_demo::config::SeedAddr;
 use kv_demo::members::NodeClient;
 use kv_demo::stranger;
 use kv_demo::terminal::tell;
 
-use super::{HTTP_DEFAULT, client, values};
+use super::{Command, HTTP_DEFAULT, client, values};
 
 /// Timeout for an answer.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -55,6 +56,25 @@ fn choose(addrs: &[SeedAddr], is_suitable: fn(&SeedAddr) -> bool) -> SeedAddr {
 /// Chooses the address for a request that only a node answers.
 pub(super) fn choose_node(addrs: &[SeedAddr]) -> SeedAddr {
     choose(addrs, stranger::is_node)
+}
+
+/// Fails if a command needs a node, the user gave no address, and only a cell's server runs on this machine.
+///
+/// The usual error for a silent node names that server's address. For these commands, the server would only send the
+/// user back to a node.
+pub(crate) fn check_local_node(command: &Command) -> Result<(), String> {
+    let alternative = match command {
+        Command::Backup(_) => "; `kv-demo cell backup FILE` saves the cell's store",
+        Command::Leader(_) => "; `kv-demo cell status` shows Raft's leader",
+        Command::Forget(_) | Command::Leave(_) => {
+            "; `kv-demo cell remove NAME` removes a server for good"
+        }
+        Command::Join(_) | Command::Service(_) | Command::Services(_) => "",
+        Command::Run(args) if !args.is_helper() => "",
+        _ => return Ok(()),
+    };
+    let addr = values::http_addr(HTTP_DEFAULT).ok().filter(|_| client::has_default_addr());
+    addr.and_then(|addr| explain_missing_node(&addr)).map_or(Ok(()), |why| Err(why + alternative))
 }
 
 /// Chooses the address for a command that only shows members, which nodes and servers both know.

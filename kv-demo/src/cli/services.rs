@@ -176,6 +176,15 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
+    /// Returns whether this process is a helper that `run` has started.
+    pub(super) const fn is_helper(&self) -> bool {
+        #[cfg(target_os = "linux")]
+        if self.part.is_some() {
+            return true;
+        }
+        false
+    }
+
     pub(crate) fn run(&self) -> Result<ExitStatus, RunError> {
         let mut service = self.definition.definition();
         // The process id makes the id unique, since a node may run several.

@@ -100,7 +100,7 @@ fn a_cell_is_backed_up_and_restored_through_pipes() {
     let run = |words| command(words, cell.http).current_dir(dir.path()).output().unwrap();
     wait_for("the cell takes writes", || run("kv put color green").status.success().then_some(()));
     let backup = run("cell backup -");
-    assert_eq!(String::from_utf8_lossy(&backup.stderr), "1 keys are in standard output\n");
+    assert_eq!(String::from_utf8_lossy(&backup.stderr), "1 key is in standard output\n");
     assert!(backup.status.success() && !dir.path().join("-").exists());
     assert!(run("kv delete color").status.success());
 

@@ -105,9 +105,9 @@ fn a_new_cell_of_the_last_server_has_the_data_of_redis_clients() {
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
     let told = recover(&[]);
-    assert!(told.contains("0 keys and 2 of Redis' clients, and its last entry"), "{told}");
+    assert!(told.contains("0 keys and 2 Redis keys, and its last entry"), "{told}");
     let told = recover(&["--lost", "a,b"]);
-    assert!(told.contains("has the 0 keys and 2 of Redis' clients and 0 sessions"), "{told}");
+    assert!(told.contains("has the 0 keys and 2 Redis keys and 0 sessions"), "{told}");
     let _last = cell.start(2, None);
     let mut client = Client::served(cell.redis(2));
     assert_eq!(

@@ -56,7 +56,7 @@ const EXPECTATIONS: &[(&str, &str, Outcome, Outcome)] = &[
     ("cell remove", "nobody", Rejects("has no server"), Rejects("has no server")),
     ("cell backup", "backup.json", Prints("keys"), Prints("keys")),
     ("cell restore", "backup.json --overwrite", Prints("keys"), Prints("keys")),
-    ("backup", "backup.redb", Prints("bytes"), Rejects("such as 30500")),
+    ("backup", "backup.redb", Prints("bytes"), NamesNode),
     ("keys list", "", Prints("keys"), Prints("keys")),
     ("keys install", "spare.key", Prints("changed"), Prints("changed")),
     ("keys use", "PRIMARY", Prints("keys"), Prints("keys")),
@@ -123,7 +123,7 @@ impl Cluster {
         serde_json::from_str(&self.run(addr, &format!("{line} --format json"))[0]).unwrap()
     }
 
-    /// Starts another node, for a command that removes a node.
+    /// Starts another node, and waits until that node and `n` know each other.
     fn start_guest(&self, name: &str) -> Node {
         let key = self.dir.path().join("guest.key").display().to_string();
         let guest = Node::start(
@@ -131,7 +131,18 @@ impl Cluster {
             name,
             &["--encrypt-key-file", &key, "--join", &self.node.join()],
         );
-        wait_for("the guest joins", || (self.node.state_of(name)? == "alive").then_some(()));
+        wait_for("the guest joins", || {
+            (self.node.state_of(name)? == "alive" && guest.state_of("n")? == "alive").then_some(())
+        });
+        guest
+    }
+
+    /// Lets another node join and leave. A guest must not be killed before it has left: it would count as alive for some
+    /// seconds, and the few datagrams that announce the next guest's leave might all go to such members.
+    fn visit(&self, name: &str) -> Node {
+        let guest = self.start_guest(name);
+        guest.signal("TERM");
+        wait_for("the guest leaves", || (self.node.state_of(name)? == "left").then_some(()));
         guest
     }
 
@@ -163,11 +174,7 @@ impl Cluster {
                 arguments.to_owned()
             }
             "forget" if addr == self.node.http => {
-                guests.push(self.start_guest(&guest));
-                guests[guests.len() - 1].signal("TERM");
-                wait_for("the guest leaves", || {
-                    (self.node.state_of(&guest)? == "left").then_some(())
-                });
+                guests.push(self.visit(&guest));
                 guest
             }
             "leave" if addr == self.node.http => {
@@ -191,7 +198,7 @@ impl Cluster {
         wait_for("the command prints a line", || {
             // `watch` prints only changes, and may have missed the previous guest.
             if name == "watch" && !reader.is_finished() {
-                self.start_guest(&format!("seen{}", free_ports(1))).signal("TERM");
+                self.visit(&format!("seen{}", free_ports(1)));
             }
             reader.is_finished().then_some(())
         });
@@ -359,6 +366,20 @@ fn a_key_in_another_store_is_named_with_the_command_that_reaches_it() {
     assert_eq!(cluster.run(node, "kv get n/key")[0], "2");
 }
 
+#[test]
+fn a_node_that_joins_a_server_is_only_warned_if_it_finds_no_other_node() {
+    let cluster = Cluster::start();
+    let join = format!("join 127.0.0.1:{}", cluster.cell.http.port() - 1);
+    let [alone, _] = cluster.run(cluster.node.http, &join);
+    assert!(alone.contains("join a node, too"), "{alone}");
+    assert!(cluster.node.log().contains("join a node, too"));
+
+    let guest = cluster.start_guest("guest");
+    let [accompanied, _] = cluster.run(guest.http, &join);
+    assert!(accompanied.ends_with(": joined\n"), "{accompanied}");
+    assert!(!guest.log().contains("join a node, too"));
+}
+
 /// In a network namespace of its own, where the default ports are free.
 #[test]
 #[cfg(target_os = "linux")]
@@ -371,6 +392,9 @@ fn only_commands_that_show_members_switch_to_the_other_default_address() {
         "$0" top --http 127.0.0.1:30500; echo "explicit: $?"
         "$0" kv put a 1; echo "put: $?"
         "$0" kv list --http 127.0.0.1:8500 | wc -l
+        for line in "service add web" services "run web -- true" "backup file" leader leave; do
+            "$0" $line 2>&1
+        done | grep -c "this command needs a node, but only a cell's server runs"
         kill $server; wait $server
         "$0" node --bind 127.0.0.1:7947 >/dev/null 2>&1 &
         until "$0" members >/dev/null 2>&1; do sleep 0.1; done
@@ -381,7 +405,7 @@ fn only_commands_that_show_members_switch_to_the_other_default_address() {
     command.args(["60", "unshare", "-rn", "--pid", "--fork", "--kill-child", "sh", "-c", SCRIPT]);
     let [printed, errors] =
         texts(command.arg(binary().get_program()).current_dir(dir.path()).output().unwrap());
-    assert_eq!(printed, "top: 0\nexplicit: 1\nput: 1\n0\n", "{errors}");
+    assert_eq!(printed, "top: 0\nexplicit: 1\nput: 1\n0\n6\n", "{errors}");
     for words in [
         "the view of the cell's server",
         "answers with --http 127.0.0.1:8500",

@@ -56,7 +56,7 @@ fn a_backup_has_the_data_of_redis_clients() {
         old.say(line);
     }
     let said = old.operate(&["backup", &file]);
-    assert!(said.starts_with("0 keys and 3 of Redis' clients are in "), "{said}");
+    assert!(said.starts_with("0 keys and 3 Redis keys are in "), "{said}");
 
     let mut new = Served::start("backup-new", &[]);
     assert_eq!(new.say("set jobs other"), "+OK");
@@ -65,13 +65,13 @@ fn a_backup_has_the_data_of_redis_clients() {
     assert!(refused.contains("\"jobs\" exists with another value"), "{refused}");
     assert_eq!(new.say("dbsize"), ":1");
     let said = new.operate(&["restore", "--overwrite", &file]);
-    assert_eq!(said, "0 keys and 3 of Redis' clients are restored\n");
+    assert_eq!(said, "0 keys and 3 Redis keys are restored\n");
     assert_eq!((new.say("lrange jobs 0 -1"), new.say("get lock")), ("a b c".into(), "me".into()));
     let left: u64 = new.say("pttl lock")[1..].parse().unwrap();
     assert!((1..=600_000).contains(&left), "{left}");
     assert_eq!((new.say("select 3"), new.say("hget h a")), ("+OK".into(), "1".into()));
     let again = new.operate(&["restore", &file]);
-    assert!(again.contains("3 of Redis' clients are restored"), "{again}");
+    assert!(again.contains("3 Redis keys are restored"), "{again}");
 }
 
 #[test]

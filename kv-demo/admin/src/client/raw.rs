@@ -6,6 +6,8 @@ use kv_config::port_diagnosis;
 use ureq::http::StatusCode;
 
 use super::{ANSWER_LEN_MAX, NodeClient, RequestError};
+use crate::connection::http_flag;
+use crate::routing;
 
 /// Content type of a backup.
 const OCTETS: &str = "application/octet-stream";
@@ -32,8 +34,9 @@ impl NodeClient {
         let addr = &self.addr;
         if port_diagnosis::is_cell(addr) {
             return Err(RequestError::WrongPort(format!(
-                "a server of a cell answers at {addr}: `kv-demo cell backup FILE` saves the cell's store. For the nodes' \
-                 store, specify the HTTP port of a node, such as 30500"
+                "{}; `kv-demo cell backup FILE {}` saves the cell's store",
+                routing::needs_node(addr, "only nodes have the nodes' store"),
+                http_flag(addr)
             )));
         }
         match self.agent.get(self.url("backup")).call() {

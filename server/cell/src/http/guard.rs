@@ -84,8 +84,8 @@ pub(super) fn check(
     let is_safe_read = method == Method::GET && !is_cross_site(headers);
     let Some(secret) = request_secret(headers, is_safe_read) else {
         return refused(
-            "Permission denied: send the token of this server as X-Consul-Token or Authorization: Bearer \
-             (--token-file or KV_DEMO_HTTP_TOKEN for kv-demo, CONSUL_HTTP_TOKEN for Consul's clients)",
+            "Permission denied: this server requires its token. Give kv-demo --token-file FILE or KV_DEMO_HTTP_TOKEN, and \
+             Consul's clients CONSUL_HTTP_TOKEN. Other clients send X-Consul-Token or Authorization: Bearer",
         );
     };
     let why = if access.has_rules() {

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kv_config::answers::{Change, ChangeKind, HostFault, JoinOutcome};
+use kv_config::member_role::is_node;
 use kv_config::membership::{ChangeLog, subject};
 use kv_config::names;
 use kv_config::port_diagnosis::{CELL_JOINED, is_cell_at, why_not_joined};
@@ -398,7 +399,9 @@ impl KvApp {
     fn on_seed_reached(&mut self, ctl: &mut Ctl<'_>, seed: SocketAddr) {
         self.joins.record(seed, &JoinOutcome::Joined);
         self.startup.on_attempt_finished(seed);
-        if is_cell_at(ctl.node(self.key), seed) {
+        // Through a server, this node also learns of the other nodes that the server knows.
+        let node = ctl.node(self.key);
+        if is_cell_at(node, seed) && node.members().live().filter(is_node).count() <= 1 {
             tracing::warn!(%seed, "{CELL_JOINED}");
         }
         self.on_conflict_answer(ctl, seed);
