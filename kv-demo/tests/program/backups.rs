@@ -120,5 +120,6 @@ fn a_cell_is_backed_up_and_restored_through_pipes() {
     drop(reader);
     let error = refusal(command("cell backup -", cell.http).stdout(Stdio::from(writer)));
     assert!(error.contains("incomplete"), "{error}");
-    assert!(refusal(&mut command("backup -", cell.http)).contains("`kv-demo cell backup FILE`"));
+    let error = refusal(&mut command("backup -", cell.http));
+    assert!(error.contains(&format!("`kv-demo cell backup FILE --http {}`", cell.http)), "{error}");
 }

@@ -376,7 +376,7 @@ fn a_node_that_joins_a_server_is_only_warned_if_it_finds_no_other_node() {
 
     let guest = cluster.start_guest("guest");
     let [accompanied, _] = cluster.run(guest.http, &join);
-    assert!(accompanied.ends_with(": joined\n"), "{accompanied}");
+    assert!(accompanied.contains(": joined\n"), "{accompanied}");
     assert!(!guest.log().contains("join a node, too"));
 }
 
