@@ -3,6 +3,7 @@
 mod raw;
 
 use std::io;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use kv_config::answers::{
@@ -451,6 +452,9 @@ impl NodeClient {
                 "{error}; on this machine, {} answers with {}",
                 if other.port == 8_500 { "only a cell's server" } else { "only a node" },
                 http_flag(&other)
+            ),
+            None if self.addr.host.parse().is_ok_and(|ip: IpAddr| !ip.is_loopback()) => format!(
+                "{error}; a node answers other machines only if its own --http is not a loopback address"
             ),
             None => error.to_string(),
         };

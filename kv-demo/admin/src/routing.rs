@@ -36,17 +36,16 @@ pub fn explain_missing_node(addr: &SeedAddr) -> Option<String> {
 
 /// Tells the user how to reach a node that the cell's server at `addr` knows.
 fn advise_node(addr: &SeedAddr) -> String {
-    // Nodes do not announce their HTTP address, so the default port is the best guess.
-    let flag = |host| http_flag(&SeedAddr { host, port: 30_500 });
     match find_node(addr) {
+        // Nodes do not announce their HTTP address, so the default port is the best guess.
         Some((name, host)) => format!(
-            "run the command on the machine of a node, such as {name}, or give that node's address, such as {}",
-            flag(host)
+            "run the command on the machine of a node, such as {name}. If you can reach that node's HTTP API from here, \
+             give its address instead, such as {}",
+            http_flag(&SeedAddr { host, port: 30_500 })
         ),
-        None => format!(
-            "start a node with `kv-demo node`, or give the address of a node, such as {}",
-            flag(addr.host.clone())
-        ),
+        None => "run the command on the machine of a node, or start a node here, as `kv-demo node -h` shows. By default, \
+                 a node's HTTP API listens only on 127.0.0.1:30500"
+            .to_owned(),
     }
 }
 

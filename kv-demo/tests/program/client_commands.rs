@@ -414,3 +414,22 @@ fn only_commands_that_show_members_switch_to_the_other_default_address() {
         assert!(errors.contains(words), "{words}: {errors}");
     }
 }
+
+/// In a network namespace of its own, where the default ports are free.
+#[test]
+#[cfg(target_os = "linux")]
+#[ignore = "needs unshare and ip"]
+fn a_node_with_the_default_addresses_starts_without_a_warning_and_its_loopback_api_is_explained() {
+    const SCRIPT: &str = r#"ip link set lo up; ip link add a type veth peer name b
+        ip addr add 10.7.0.1/24 dev a; ip link set a up; ip link set b up
+        "$0" node >node.log 2>&1 &
+        until "$0" members >/dev/null 2>&1; do sleep 0.1; done
+        cat node.log; "$0" services --http 10.7.0.1:30500"#;
+    let dir = Dir::new("default-node");
+    let mut command = Command::new("timeout");
+    command.args(["60", "unshare", "-rn", "--pid", "--fork", "--kill-child", "sh", "-c", SCRIPT]);
+    let [log, error] =
+        texts(command.arg(binary().get_program()).current_dir(dir.path()).output().unwrap());
+    assert!(log.contains("gossip on 10.7.0.1:7946") && !log.contains("WARN"), "{log}");
+    assert!(error.contains("only if its own --http is not a loopback address"), "{error}");
+}

@@ -92,6 +92,7 @@ Create the secrets once, and copy them with the file to every machine:
   (umask 077; kv-demo keygen > keys; kv-demo keygen > token)
   kv-demo node --config cluster.toml --name node1      # on every machine
   kv-demo cell --config cluster.toml --name server1    # on three machines
+  export KV_DEMO_ADDR=127.0.0.1:30500     # commands use this machine's node
   kv-demo members
   kv-demo service add web --port 8080
   kv-demo lock --token-file token jobs/nightly -- ./nightly.sh

@@ -111,7 +111,8 @@ impl Storage {
 pub(super) fn check_tags(setup: &NodeSetup, params: Params) -> Result<(), NodeError> {
     let identity = Identity {
         name: NodeName::new(PLACEHOLDER_NAME)?,
-        addr: setup.bind,
+        // The bound address may be `0.0.0.0`, about which the core would log a warning.
+        addr: (Ipv4Addr::LOCALHOST, setup.bind.port()).into(),
         incarnation: Incarnation(1),
         boot_epoch: BootEpoch(1),
     };
