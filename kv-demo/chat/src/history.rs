@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
+use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_group::Peer;
 use rumormill_group::codec::{Malformed, Reader, Write as _};
 
@@ -136,7 +137,8 @@ impl History {
     /// Forgets absent senders above a total of [`PEERS_MAX`].
     pub(crate) fn forget(&mut self, live: &BTreeSet<Peer>) {
         if self.known.len() > PEERS_MAX {
-            let kept: BTreeSet<&Peer> = self.lines.iter().map(|line| &line.from).collect();
+            let kept: BTreeSet<&Peer> =
+                self.lines.iter().map(|line| &line.from).collect_by_insertion();
             self.known.retain(|peer, _| live.contains(peer) || kept.contains(peer));
         }
     }

@@ -5,6 +5,7 @@ use core::str::FromStr;
 use std::collections::BTreeMap;
 
 use rumormill::Member;
+use rumormill_basics::ordering::CollectByInsertion as _;
 use thiserror::Error;
 
 // Names in released versions.
@@ -47,7 +48,11 @@ pub type Tags = BTreeMap<String, String>;
 /// Returns the tags of a member.
 #[must_use]
 pub fn tags_of(member: &Member<'_>) -> Tags {
-    member.tags().iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
+    member
+        .tags()
+        .iter()
+        .map(|(key, value)| (key.to_owned(), value.to_owned()))
+        .collect_by_insertion()
 }
 
 /// Whether `tags` contain all of the `wanted` tags.

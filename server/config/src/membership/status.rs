@@ -1,6 +1,7 @@
 //! The part of the answer to `/status` that comes from gossip.
 
 use rumormill::{Instant, Node};
+use rumormill_basics::ordering::SharedSort as _;
 use serde::Serialize;
 
 use super::{ChangeLog, members_view, now_ms};
@@ -66,9 +67,9 @@ fn truncate_members(cluster: &mut MembersView, links: &[String]) -> usize {
         let is_plain = |member: &MemberView| {
             member.name != *own && member.state == "alive" && !links.contains(&member.name)
         };
-        cluster.members.sort_by_cached_key(|member| (member.name != *own, is_plain(member)));
+        cluster.members.shared_sort_by_key(|member| (member.name != *own, is_plain(member)));
         cluster.members.truncate(MEMBERS_SHOWN);
-        cluster.members.sort_by(|a, b| a.name.cmp(&b.name));
+        cluster.members.shared_sort_by(|a, b| a.name.cmp(&b.name));
     }
     left_out
 }
