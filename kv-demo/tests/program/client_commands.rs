@@ -335,7 +335,7 @@ fn a_key_in_another_store_is_named_with_the_command_that_reaches_it() {
             &format!("`redis-cli -h 127.0.0.1 -p {} type r/key`", cluster.redis.port()),
         );
     }
-    assert!(missing(cell, "service add web").contains("on the machine of a node, such as n,"));
+    hint(cell, "service add web", "on the machine of a node, such as n.");
     assert!(missing(node, "kv get none").ends_with("shows the keys of the nodes' store"));
     assert!(missing(cell, "kv get n/key").contains("The nodes' store was not searched"));
     assert_eq!(cluster.run(node, "kv delete none"), ["", ""]);
