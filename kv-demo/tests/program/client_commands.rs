@@ -380,7 +380,17 @@ fn a_node_that_joins_a_server_is_only_warned_if_it_finds_no_other_node() {
     assert!(!guest.log().contains("join a node, too"));
 }
 
-/// In a network namespace of its own, where the default ports are free.
+/// Runs a shell script in a network namespace of its own, where the default ports are free. `$0` is the program.
+#[cfg(target_os = "linux")]
+fn run_in_namespace(name: &str, script: &str) -> [String; 2] {
+    let dir = Dir::new(name);
+    let mut command = Command::new("timeout");
+    // `unshare` ignores SIGTERM while it waits for its child.
+    command.args(["--signal=KILL", "60", "unshare", "-rn", "--pid", "--fork", "--kill-child"]);
+    command.args(["sh", "-c", script]).arg(binary().get_program());
+    texts(command.current_dir(dir.path()).output().unwrap())
+}
+
 #[test]
 #[cfg(target_os = "linux")]
 #[ignore = "needs unshare and ip"]
@@ -400,11 +410,7 @@ fn only_commands_that_show_members_switch_to_the_other_default_address() {
         until "$0" members >/dev/null 2>&1; do sleep 0.1; done
         "$0" lock job -- true 2>&1 | head -n 1 >lock.log &
         until [ -s lock.log ]; do sleep 0.1; done; cat lock.log >&2"#;
-    let dir = Dir::new("default-address");
-    let mut command = Command::new("timeout");
-    command.args(["60", "unshare", "-rn", "--pid", "--fork", "--kill-child", "sh", "-c", SCRIPT]);
-    let [printed, errors] =
-        texts(command.arg(binary().get_program()).current_dir(dir.path()).output().unwrap());
+    let [printed, errors] = run_in_namespace("default-address", SCRIPT);
     assert_eq!(printed, "top: 0\nexplicit: 1\nput: 1\n0\n6\n", "{errors}");
     for words in [
         "the view of the cell's server",
@@ -415,21 +421,16 @@ fn only_commands_that_show_members_switch_to_the_other_default_address() {
     }
 }
 
-/// In a network namespace of its own, where the default ports are free.
 #[test]
 #[cfg(target_os = "linux")]
 #[ignore = "needs unshare and ip"]
 fn a_node_with_the_default_addresses_starts_without_a_warning_and_its_loopback_api_is_explained() {
-    const SCRIPT: &str = r#"ip link set lo up; ip link add a type veth peer name b
-        ip addr add 10.7.0.1/24 dev a; ip link set a up; ip link set b up
+    const SCRIPT: &str = r#"ip link set lo up; ip link add eth0 type veth peer name eth1
+        ip addr add 10.7.0.1/24 dev eth0; ip link set eth0 up; ip link set eth1 up
         "$0" node >node.log 2>&1 &
         until "$0" members >/dev/null 2>&1; do sleep 0.1; done
         cat node.log; "$0" services --http 10.7.0.1:30500"#;
-    let dir = Dir::new("default-node");
-    let mut command = Command::new("timeout");
-    command.args(["60", "unshare", "-rn", "--pid", "--fork", "--kill-child", "sh", "-c", SCRIPT]);
-    let [log, error] =
-        texts(command.arg(binary().get_program()).current_dir(dir.path()).output().unwrap());
+    let [log, error] = run_in_namespace("default-node", SCRIPT);
     assert!(log.contains("gossip on 10.7.0.1:7946") && !log.contains("WARN"), "{log}");
     assert!(error.contains("only if its own --http is not a loopback address"), "{error}");
 }
