@@ -67,7 +67,8 @@ fn truncate_members(cluster: &mut MembersView, links: &[String]) -> usize {
         let is_plain = |member: &MemberView| {
             member.name != *own && member.state == "alive" && !links.contains(&member.name)
         };
-        cluster.members.shared_sort_by_key(|member| (member.name != *own, is_plain(member)));
+        // The key is cached, because computing it searches all links.
+        cluster.members.sort_by_cached_key(|member| (member.name != *own, is_plain(member)));
         cluster.members.truncate(MEMBERS_SHOWN);
         cluster.members.shared_sort_by(|a, b| a.name.cmp(&b.name));
     }
