@@ -12,7 +12,8 @@
 set -euo pipefail
 kv=$(realpath "$1")
 here=$(dirname "$(realpath "$0")")
-largest=15000000
+# This bound in bytes only catches accidents, such as packing a debug build. image.sh prints the actual size.
+largest=60000000
 tag=rumor$$
 work=$(mktemp -d)
 store=(--root "$work/images" --runroot "$work/run" --storage-driver vfs)

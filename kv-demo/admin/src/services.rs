@@ -10,7 +10,6 @@ use kv_config::table::{Column, Sheet, width};
 use kv_config::tag::Tag;
 use kv_config::terminal::{escape, escape_json};
 use rumormill_basics::duration;
-use rumormill_basics::ordering::CollectByInsertion as _;
 use serde_json::{Value, json};
 
 use crate::client::{NodeClient, RequestError, encode_path};
@@ -94,7 +93,7 @@ impl ServiceDefinition {
             "address": self.address,
             "port": self.port,
             "tags": self.tags,
-            "meta": Value::Object(meta.collect_by_insertion()),
+            "meta": Value::Object(meta.collect()),
             "checks": checks.collect::<Vec<_>>(),
         })
     }

@@ -6,7 +6,6 @@ use kv_config::answers::{KeyView, MemberView, StatusView, StoreView, WriteView};
 use kv_config::table::{Column, NONE, Sheet};
 use kv_config::tag::format_tags;
 use kv_config::terminal::escape;
-use rumormill_basics::ordering::SharedSort as _;
 
 use crate::members::format_duration;
 use crate::services::{SERVICES, summary};
@@ -94,7 +93,7 @@ fn headline(view: &StatusView) -> String {
 fn members(view: &StatusView, room: usize, width: usize) -> String {
     let mut members: Vec<&MemberView> = view.cluster.members.iter().collect();
     // Members with trouble come first, so that they are never cut off.
-    members.shared_sort_by_key(|member| member.state == "alive");
+    members.sort_by_key(|member| member.state == "alive");
     let row = |member: &&MemberView| {
         let own = if member.name == view.cluster.node { " (asked)" } else { "" };
         let is_named = member.addr == member.name;

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use std::path::Path;
 
 use kv_config::terminal::escape;
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_coord::serve::{Survivor, SurvivorError};
 use thiserror::Error;
 
@@ -52,7 +51,7 @@ pub fn recover(folder: &Path, lost: &[String], out: &mut impl Write) -> Result<(
     let survivor = Survivor::open(folder)?;
     let remains = survivor.remains();
     let others: BTreeSet<_> =
-        remains.others().map(|(_, name)| escape(&name).into_owned()).collect_by_insertion();
+        remains.others().map(|(_, name)| escape(&name).into_owned()).collect();
     // A server that has lost a part of its log cannot serve alone.
     if others.is_empty() && !remains.has_loss() {
         return Err(RecoverError::Alone);
@@ -62,7 +61,7 @@ pub fn recover(folder: &Path, lost: &[String], out: &mut impl Write) -> Result<(
     }
     let keys = remains.state().keys(b"").count();
     let redis_keys = remains.redis_keys();
-    if !others.iter().eq(lost.iter().collect_by_insertion::<BTreeSet<_>>()) {
+    if !others.iter().eq(lost.iter().collect::<BTreeSet<_>>()) {
         let (term, index) = remains.last_entry();
         let others = others.into_iter().collect::<Vec<_>>().join(",");
         return Err(RecoverError::NotLost { keys, redis_keys, index, term, others });

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use kv_config::signals;
 use kv_config::terminal::{escape, escape_json};
-use rumormill_basics::ordering::SharedSort as _;
 use rumormill_lock::blocking::Client;
 use rumormill_lock::{ClientError, Entry, Tree};
 
@@ -134,7 +133,7 @@ impl PrintedLines {
         let is_first = self.last == 0;
         let mut news: Vec<Entry> =
             tree.entries.into_iter().filter(|entry| entry.created > self.last).collect();
-        news.shared_sort_by_key(|entry| entry.created);
+        news.sort_by_key(|entry| entry.created);
         let mut lines = Vec::new();
         for entry in &news {
             let Some((writer, number)) = writer_and_number(prefix, entry) else { continue };

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_group::Peer;
 use rumormill_group::codec::{Malformed, Reader, Write as _};
 
@@ -137,8 +136,7 @@ impl History {
     /// Forgets absent senders above a total of [`PEERS_MAX`].
     pub(crate) fn forget(&mut self, live: &BTreeSet<Peer>) {
         if self.known.len() > PEERS_MAX {
-            let kept: BTreeSet<&Peer> =
-                self.lines.iter().map(|line| &line.from).collect_by_insertion();
+            let kept: BTreeSet<&Peer> = self.lines.iter().map(|line| &line.from).collect();
             self.known.retain(|peer, _| live.contains(peer) || kept.contains(peer));
         }
     }

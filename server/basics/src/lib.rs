@@ -8,11 +8,9 @@
 //! | [`duration`] | durations in Go's format |
 //! | [`escape`] | escaping of untrusted text |
 //! | [`file_limit`] | limit of open files, and so of connections |
-//! | [`ordering`] | sorting and ordered collections with little machine code |
 //! | [`password`] | passwords and tokens |
 
 pub mod duration;
 pub mod escape;
 pub mod file_limit;
-pub mod ordering;
 pub mod password;

@@ -7,7 +7,6 @@ use axum::body::{Body, Bytes};
 use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse as _, Response};
 use rumormill::{Member, MemberState};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -92,7 +91,7 @@ pub fn agent_member(member: &Member<'_>) -> Value {
         "Name": name,
         "Addr": member.addr.ip().to_canonical(),
         "Port": member.addr.port(),
-        "Tags": member.tags().iter().collect_by_insertion::<BTreeMap<_, _>>(),
+        "Tags": member.tags().iter().collect::<BTreeMap<_, _>>(),
         "Status": status,
         "ProtocolMin": protocol[0],
         "ProtocolMax": protocol[1],

@@ -5,7 +5,6 @@ use core::str::FromStr;
 use std::collections::BTreeMap;
 
 use rumormill::Member;
-use rumormill_basics::ordering::CollectByInsertion as _;
 use thiserror::Error;
 
 // Names in released versions.
@@ -48,11 +47,7 @@ pub type Tags = BTreeMap<String, String>;
 /// Returns the tags of a member.
 #[must_use]
 pub fn tags_of(member: &Member<'_>) -> Tags {
-    member
-        .tags()
-        .iter()
-        .map(|(key, value)| (key.to_owned(), value.to_owned()))
-        .collect_by_insertion()
+    member.tags().iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect()
 }
 
 /// Whether `tags` contain all of the `wanted` tags.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use kv_config::answers::{Change, ChangeKind, MembersView};
 use kv_config::member_role::SERVED_CELL;
 use kv_config::port_diagnosis;
-use rumormill_basics::ordering::CollectByInsertion as _;
 
 use super::servers::CellReport;
 use crate::client::{NodeClient, RequestError};
@@ -158,7 +157,7 @@ pub(super) fn parse_metrics(text: &str) -> BTreeMap<String, u64> {
         let name = name.strip_prefix("rumormill_")?;
         Some((name.to_owned(), value.parse().ok()?))
     };
-    lines.filter_map(figure).collect_by_insertion()
+    lines.filter_map(figure).collect()
 }
 
 pub(super) const fn is_loopback(addr: SocketAddr) -> bool {

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 
 use kv_config::answers::{Change, ChangeKind, MemberView, MembersView};
 use kv_config::tag::{Tag, Tags, has_tags};
-use rumormill_basics::ordering::SharedSort as _;
 
 /// Address and tags of a member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -110,7 +109,7 @@ impl MemberTracker {
         // Members that the node no longer lists at all.
         let missing = |(member, info)| MemberEvent { event: FAILED, member, info };
         gone.extend(before.into_iter().map(missing));
-        gone.shared_sort_by_key(|happened| happened.event);
+        gone.sort_by_key(|happened| happened.event);
         [gone, came, changed].concat()
     }
 }

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill::Instant;
-use rumormill_basics::ordering::SharedSort as _;
 use rumormill_redis::data::{AwaitedItem, Context, Dataset, Wait, Write};
 
 use crate::command::{
@@ -150,7 +149,7 @@ impl BlockedClients {
     pub(super) fn most_awaited_keys(&self) -> Vec<KeyWaiters> {
         let clients = |at: &BTreeMap<ServerId, usize>| at.values().sum::<usize>();
         let mut all: Vec<_> = self.counts.iter().map(|(of, at)| (clients(at), of, at)).collect();
-        all.shared_sort_by_key(|(clients, ..)| Reverse(*clients));
+        all.sort_by_key(|(clients, ..)| Reverse(*clients));
         let most = all.into_iter().take(KEY_WAITERS_MAX);
         let keys = most.map(|(_, (db, key), at)| KeyWaiters {
             db: *db,

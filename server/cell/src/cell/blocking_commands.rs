@@ -8,7 +8,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rumormill::Instant;
-use rumormill_basics::ordering::SharedSort as _;
 
 use super::request::{CallId, Caller};
 use crate::command::request_numbers::RequestNumbers;
@@ -145,7 +144,7 @@ impl BlockingCommands {
             }
             requests.push((command.since, request));
         }
-        requests.shared_sort_by_key(|(since, _)| *since);
+        requests.sort_by_key(|(since, _)| *since);
         requests.into_iter().map(|(_, request)| request).collect()
     }
 

@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use rumormill::Instant;
-use rumormill_basics::ordering::CollectByInsertion as _;
 
 use super::{Cell, Health, Settings, encode_entry};
 use crate::codec::{Malformed, Reader, Write};
@@ -317,11 +316,8 @@ impl Cell {
         }
         let discovered = self.roster.discovered.keys().copied();
         let view = LeaderView {
-            healthy: servers
-                .into_iter()
-                .filter(|&server| self.is_healthy(server))
-                .collect_by_insertion(),
-            cleared: discovered.filter(|&server| self.is_cleared(server)).collect_by_insertion(),
+            healthy: servers.into_iter().filter(|&server| self.is_healthy(server)).collect(),
+            cleared: discovered.filter(|&server| self.is_cleared(server)).collect(),
         };
         let change = self.roster.next_change(self.now, cell, id, level, &self.consensus, &view);
         if let Some(change) = change {

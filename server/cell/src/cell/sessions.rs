@@ -7,7 +7,6 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use rumormill::Instant;
-use rumormill_basics::ordering::CollectByInsertion as _;
 
 use super::message::MessageBody;
 use super::reads::PendingRead;
@@ -111,7 +110,7 @@ impl Cell {
         let orphans = bound.filter(|(_, session)| !self.nodes.contains(&session.spec.node));
         let orphans: Vec<_> =
             orphans.map(|(id, session)| (id, session.spec.node.clone())).collect();
-        let gone: BTreeSet<_> = orphans.iter().map(|(_, node)| node).collect_by_insertion();
+        let gone: BTreeSet<_> = orphans.iter().map(|(_, node)| node).collect();
         self.missing_nodes.retain(|name, _| gone.contains(name));
         for (id, node) in orphans {
             let since = *self.missing_nodes.entry(node).or_insert(self.now);

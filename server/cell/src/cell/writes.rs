@@ -9,7 +9,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill::Instant;
-use rumormill_basics::ordering::CollectByInsertion as _;
 
 use super::request::{CallId, Caller};
 use crate::command::request_numbers::{RequestNumbers, WINDOW};
@@ -159,7 +158,7 @@ impl PendingWrites {
 
     /// Schedules all changes for retransmission, as they may have been lost with the previous leader.
     pub(super) fn send_all_again(&mut self) {
-        self.unsent = self.pending.keys().copied().collect_by_insertion();
+        self.unsent = self.pending.keys().copied().collect();
     }
 
     /// Schedules overdue writes for retransmission, and returns the callers that have timed out. A write is abandoned

@@ -21,7 +21,6 @@ use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng as _, SeedableRng as _};
 use raft::eraftpb::{ConfState, Entry, HardState, Message, MessageType, Snapshot};
 use raft::{RawNode, StateRole};
-use rumormill_basics::ordering::CollectByInsertion as _;
 
 use crate::codec::Malformed;
 pub(crate) use acks::{acknowledged_index, is_vote_request};
@@ -341,7 +340,7 @@ impl Consensus {
         let all = raft.prs().iter().map(|(&server, progress)| (server, progress.matched));
         // Uncommitted entries may still be replaced.
         let all: BTreeMap<_, _> =
-            all.map(|(server, index)| (server, index.min(committed))).collect_by_insertion();
+            all.map(|(server, index)| (server, index.min(committed))).collect();
         let acks = self.node.mut_store().acks_mut();
         all.iter().for_each(|(&server, &index)| acks.note(server, index));
         acks.write(|server| all.contains_key(&server))

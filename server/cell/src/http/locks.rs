@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::response::Response;
 use bytes::Bytes;
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_host::consul::json;
 use rumormill_host::http_error::HttpError;
 use serde::Serialize;
@@ -76,11 +75,8 @@ impl LockList {
             keys.extend(locked.filter(|key| client.may_read(key)));
         }
         let left_out = keys.len().saturating_sub(LOCKS_MAX);
-        let mut queues: BTreeMap<_, BTreeMap<u64, SessionId>> = keys
-            .into_iter()
-            .take(LOCKS_MAX)
-            .map(|key| (key, BTreeMap::new()))
-            .collect_by_insertion();
+        let mut queues: BTreeMap<_, BTreeMap<u64, SessionId>> =
+            keys.into_iter().take(LOCKS_MAX).map(|key| (key, BTreeMap::new())).collect();
         for (id, session) in state.sessions() {
             for (key, &queued_at) in &session.waits {
                 if let Some(queue) = queues.get_mut(key) {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use axum::response::Response;
 use bytes::Bytes;
-use rumormill_basics::ordering::SharedSort as _;
 use rumormill_host::consul::json;
 use rumormill_host::http_error::HttpError;
 use serde::Serialize;
@@ -79,11 +78,11 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
         .map(|((db, key), waiting)| (data.len(db, &key), db, key, waiting))
         .filter(|(len, .., waiting)| *len > 0 || !waiting.is_empty())
         .collect();
-    all.shared_sort_by_key(|(len, ..)| core::cmp::Reverse(*len));
+    all.sort_by_key(|(len, ..)| core::cmp::Reverse(*len));
     let left_out = all.len().saturating_sub(QUEUES_MAX);
     all.truncate(QUEUES_MAX);
     let queues = all.into_iter().map(|(length, db, key, mut waiting)| {
-        waiting.shared_sort_by(|a, b| a.node.cmp(&b.node));
+        waiting.sort_by(|a, b| a.node.cmp(&b.node));
         let age = (length > 0).then(|| api.list_ages.age(&mut data, db, &key)).flatten();
         QueueInfo { db, key: key_text(&key).into_owned(), length, age, waiting }
     });

@@ -3,7 +3,6 @@
 use core::sync::atomic::Ordering;
 
 use axum::response::Response;
-use rumormill_basics::ordering::SharedSort as _;
 use rumormill_host::consul::json;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::metrics::Metrics;
@@ -74,7 +73,7 @@ impl RedisStats {
         let others =
             limits.into_values().filter(|(_, other)| leader_limit.is_some_and(|it| it != *other));
         let mut slowest = stats.slow_commands();
-        slowest.shared_sort_by_key(|slow| core::cmp::Reverse(slow.duration));
+        slowest.sort_by_key(|slow| core::cmp::Reverse(slow.duration));
         Ok(Self {
             node: String::from_utf8_lossy(&api.node_name).into_owned(),
             keys: dataset.count(now_ms),

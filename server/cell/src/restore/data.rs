@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use rumormill_basics::ordering::{CollectByInsertion as _, SharedSort as _};
 use rumormill_redis::data::{Change, Dataset, KeyVersion, Write};
 
 use super::RestoreError;
@@ -126,12 +125,12 @@ impl DataRestore {
                 .backup
                 .missing_in(&now, now_ms)
                 .map(|version| (version.db, version.key))
-                .collect_by_insertion();
+                .collect();
             let is_ours =
                 |version: &&KeyVersion| !others.contains(&(version.db, version.key.clone()));
             let mut ours: Vec<_> = self.missing.iter().filter(is_ours).cloned().collect();
             // New keys are deleted first, to free memory for the others.
-            ours.shared_sort_by_key(|version| version.changed > 0);
+            ours.sort_by_key(|version| version.changed > 0);
             let put = KeyCopier { cell, current: &now, now_ms }.put_all(&self.before, &ours);
             match put.map_err(RestoreError::Silent)? {
                 Ok(()) => return Ok(()),

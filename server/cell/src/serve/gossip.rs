@@ -12,7 +12,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use rumormill::{BootEpoch, Fact, Member, MemberState, NodeName};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_host::throttle::Throttle;
 use rumormill_redis::data::Memory;
 use rumormill_tokio::{Cluster, Events};
@@ -206,7 +205,7 @@ pub(super) fn other_servers(cluster: &Cluster) -> BTreeSet<(NodeName, Option<Boo
         let others = others.filter(|member| member.tag(ID).is_some());
         others
             .map(|member| (member.name.clone(), member.advert.map(|advert| advert.epoch)))
-            .collect_by_insertion()
+            .collect()
     })
 }
 
@@ -221,7 +220,7 @@ pub(crate) fn memory_limits(cluster: &Cluster) -> BTreeMap<ServerId, (String, Me
             let memory = read_memory(&member).unwrap_or_default();
             Some((parse_server(&member)?.0, (member.name.to_string(), memory)))
         });
-        found.collect_by_insertion()
+        found.collect()
     })
 }
 
@@ -229,7 +228,7 @@ pub(crate) fn memory_limits(cluster: &Cluster) -> BTreeMap<ServerId, (String, Me
 pub(crate) fn peer_addresses(cluster: &Cluster) -> BTreeMap<ServerId, SocketAddr> {
     cluster.act(|node, _| {
         let live = node.members().live().filter_map(|member| parse_server(&member));
-        live.map(|(id, _, addr)| (id, addr)).collect_by_insertion()
+        live.map(|(id, _, addr)| (id, addr)).collect()
     })
 }
 
@@ -307,9 +306,7 @@ impl GossipView {
                 servers.entry(server).and_modify(|info| info.is_alive = false);
             }
             let live = node.members().live();
-            let nodes = live
-                .map(|member| Bytes::copy_from_slice(member.name.as_bytes()))
-                .collect_by_insertion();
+            let nodes = live.map(|member| Bytes::copy_from_slice(member.name.as_bytes())).collect();
             Self { servers, addresses, nodes, others }
         })
     }

@@ -7,7 +7,6 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use rumormill_basics::ordering::CollectByInsertion as _;
 use tokio::time::Instant;
 
 use crate::cell::{Cell, DiscoveredServer, Health};
@@ -51,15 +50,14 @@ impl CellStatus {
             followers.filter(|(server, ..)| cell.leads() && cell.leader() != Some(*server));
         let followers = followers.map(|(server, name, _)| (server, (name, cell.health_of(server))));
         Self {
-            followers: followers.collect_by_insertion(),
+            followers: followers.collect(),
             cell: cell.cell(),
             leader: cell.leader(),
             health: cell.health(),
             silent: cell.unresponsive_voters(),
             level: cell.state().level(),
             has_loss: cell.has_loss(),
-            voters: (cell.cell().is_some() && cell.has_applied_all())
-                .then(|| voters.collect_by_insertion()),
+            voters: (cell.cell().is_some() && cell.has_applied_all()).then(|| voters.collect()),
             other_cells: cell.other_cells(),
             forked: cell.forked_servers(),
             awaited: cell.awaited_servers(),

@@ -9,7 +9,6 @@ use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use rumormill::{Channel, Delivery, Fact, NodeName};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_redis::topics::{CountReporter, Counts, NAME_LEN_MAX, Topic, TopicKind, Topics};
 use rumormill_tokio::Cluster;
 use tokio::time::interval;
@@ -88,7 +87,7 @@ impl SubscriberReport {
         let topics = self.topics.into_iter();
         let pair =
             |TopicCount { kind, name, clients }| -> (Topic, usize) { ((kind, name), clients) };
-        topics.map(pair).collect_by_insertion()
+        topics.map(pair).collect()
     }
 }
 

@@ -7,7 +7,6 @@ use core::time::Duration;
 use std::net::SocketAddr;
 
 use rumormill::{Member, MemberState, NodeName};
-use rumormill_basics::ordering::SharedSort as _;
 pub use rumormill_lock::{Datacenter, NoDatacenter};
 use rumormill_tokio::{Cluster, NodeOptions};
 use tokio::net::TcpListener;
@@ -199,7 +198,7 @@ impl Pool {
                 .filter_map(|member| parse_server(&member, node.rtt(member.name.as_bytes())))
                 .collect()
         });
-        servers.shared_sort_by_key(|server| (server.rtt.is_none(), server.rtt));
+        servers.sort_by_key(|server| (server.rtt.is_none(), server.rtt));
         servers
     }
 }

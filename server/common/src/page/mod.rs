@@ -13,15 +13,11 @@
 //! | `network.js` | a node's links and recent writes |
 //! | `main.js` | the search box and the refresh loops |
 
-mod compact;
-
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::response::{Html, IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use sha2::{Digest as _, Sha256};
-
-use self::compact::include_compact;
 
 /// Header for responses that depend on `Accept`: the same path serves pages to browsers and text to programs.
 pub const VARY_ACCEPT: [(HeaderName, HeaderValue); 1] =
@@ -48,25 +44,25 @@ impl Page {
     }
 
     fn new(role: &str) -> Self {
-        let style = include_compact!("page.css");
-        let script = include_compact!(
-            "text.js",
-            "data.js",
-            "health.js",
-            "cards.js",
-            "keys.js",
-            "network.js",
-            "main.js"
+        let style = include_str!("page.css");
+        let script = concat!(
+            include_str!("text.js"),
+            include_str!("data.js"),
+            include_str!("health.js"),
+            include_str!("cards.js"),
+            include_str!("keys.js"),
+            include_str!("network.js"),
+            include_str!("main.js")
         );
         let text = include_str!("page.html").replacen("{role}", role, 1);
-        let text = text.replacen("{style}", &style, 1).replacen("{script}", &script, 1);
+        let text = text.replacen("{style}", style, 1).replacen("{script}", script, 1);
         // The page can run its own script, but none that a name or a key may inject, and can connect only to the same
         // server.
         let policy = format!(
             "default-src 'none'; script-src {}; style-src {}; connect-src 'self'; img-src data:; base-uri 'none'; \
              form-action 'none'; frame-ancestors 'none'",
-            hash_of(&script),
-            hash_of(&style),
+            hash_of(script),
+            hash_of(style),
         );
         let policy = HeaderValue::try_from(policy).expect("the words above and base64 are ASCII");
         Self { text, policy }

@@ -5,7 +5,6 @@ use std::net::SocketAddr;
 
 use rumormill::wire::tags::Advert;
 use rumormill::{Fact, Member, NodeName, Reach};
-use rumormill_basics::ordering::CollectByInsertion as _;
 
 use crate::answers::{Change, ChangeKind};
 use crate::names::text;
@@ -77,7 +76,7 @@ impl ChangeLog {
             let text_with_age = || format!("{} (last seen {} s ago)", change.cause, ago_ms / 1_000);
             (ago_ms <= within_ms).then(|| (change.member.clone(), text_with_age()))
         });
-        recent.collect_by_insertion()
+        recent.collect()
     }
 
     /// Returns the number of the last change.

@@ -1,7 +1,6 @@
 //! The part of the answer to `/status` that comes from gossip.
 
 use rumormill::{Instant, Node};
-use rumormill_basics::ordering::SharedSort as _;
 use serde::Serialize;
 
 use super::{ChangeLog, members_view, now_ms};
@@ -70,7 +69,7 @@ fn truncate_members(cluster: &mut MembersView, links: &[String]) -> usize {
         // The key is cached, because computing it searches all links.
         cluster.members.sort_by_cached_key(|member| (member.name != *own, is_plain(member)));
         cluster.members.truncate(MEMBERS_SHOWN);
-        cluster.members.shared_sort_by(|a, b| a.name.cmp(&b.name));
+        cluster.members.sort_by(|a, b| a.name.cmp(&b.name));
     }
     left_out
 }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use rumormill::{Instant, Member, Node};
-use rumormill_basics::ordering::SharedSort as _;
 
 use super::changes::ChangeLog;
 use super::now_ms;
@@ -27,7 +26,7 @@ pub fn members_view(node: &Node, now: Instant, changes: &ChangeLog) -> MembersVi
     };
     let shown = node.members().filter(is_shown);
     let mut members: Vec<MemberView> = shown.map(|member| member_view(&member, now)).collect();
-    members.shared_sort_by(|a, b| a.name.cmp(&b.name));
+    members.sort_by(|a, b| a.name.cmp(&b.name));
     MembersView {
         node: names::text(node.local().name),
         live: node.live_members(),

@@ -4,7 +4,6 @@ use core::net::SocketAddr;
 use core::ops::Range;
 use std::collections::BTreeMap;
 
-use rumormill_basics::ordering::SharedSort as _;
 use serde::de::{DeserializeOwned, IntoDeserializer as _};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
@@ -39,7 +38,7 @@ pub(super) fn read_file(text: &str) -> Result<Table<'_>, ConfigError> {
 pub(super) fn parse_all(text: &str) -> Result<Vec<NodeFile>, ConfigError> {
     let mut nodes = read_file(text)?.table("nodes")?.unwrap_or_default();
     let mut names: Vec<_> = nodes.entries.keys().cloned().collect();
-    names.shared_sort_by_key(|name| name.span().start);
+    names.sort_unstable_by_key(|name| name.span().start);
     let mut node = |name: &str| {
         let node = nodes.table(name)?.unwrap_or_default();
         // The flags are not known here, so other keys pass. Only misspelt links would be missed silently.

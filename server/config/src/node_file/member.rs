@@ -17,8 +17,6 @@
 
 use std::path::Path;
 
-use rumormill_basics::ordering::SharedSort as _;
-
 use super::from_toml::{Table, address, read_file, read_node};
 use super::{
     ConfigError, DNS_PORT, FileFlag, Format, Mode, NodeFile, NodeOptions, Overrides, Place, Preset,
@@ -284,7 +282,7 @@ fn take_own_table<'a>(
         return Err(malformed("it describes several servers: choose one with --name"));
     };
     let mut names: Vec<_> = tables.entries.keys().collect();
-    names.shared_sort_by_key(|name| name.span().start);
+    names.sort_unstable_by_key(|name| name.span().start);
     let mut error = Problem::no_such_node(name, names.iter().map(|name| name.get_ref().as_ref()));
     // Only a caller that knows the flags can start a member from an empty table.
     if let (Problem::NoSuchNode { there, .. }, [_, ..]) = (&mut error.problem, query.flags) {

@@ -13,7 +13,6 @@ use std::time::Duration;
 use std::{fs, io};
 
 use resolv_conf::ScopedIp;
-use rumormill_basics::ordering::SharedSort as _;
 use thiserror::Error;
 
 use crate::{DNS_PORT, SEED_PORT, Seed, SeedAddr, SeedPlace};
@@ -238,8 +237,7 @@ impl Resolver {
 
     async fn resolve_service(&self, name: &str) -> Result<Vec<SocketAddr>, ResolveError> {
         let mut services = self.lookup_services(name).await?;
-        services
-            .shared_sort_by_key(|service| (service.priority, core::cmp::Reverse(service.weight)));
+        services.sort_by_key(|service| (service.priority, core::cmp::Reverse(service.weight)));
         let mut addresses = Vec::new();
         let mut last = ResolveError::NoRecords { name: name.to_owned(), records: "SRV" };
         for service in services.into_iter().take(TARGETS_MAX) {

@@ -11,7 +11,6 @@ use kv_config::terminal::{escape, escape_json};
 use kv_config::wire::WireWishes;
 use kv_config::{NodeWishes, Overrides};
 use rumormill::{BootEpoch, Identity, Incarnation, Instant, NodeName, Params};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_mio::{NodeOptions, Runtime, StartError};
 use serde::Serialize;
 
@@ -162,13 +161,7 @@ fn node(setup: &NodeSetup) -> Node {
         join: setup.seeds.iter().map(ToString::to_string).collect(),
         neighbors: setup.settings.neighbors.iter().map(ToString::to_string).collect(),
         own: setup.settings.own.clone(),
-        tags: setup
-            .settings
-            .tags
-            .iter()
-            .cloned()
-            .map(|Tag { key, value }| (key, value))
-            .collect_by_insertion(),
+        tags: setup.settings.tags.iter().cloned().map(|Tag { key, value }| (key, value)).collect(),
     }
 }
 

@@ -15,7 +15,6 @@ use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use kv_config::member_role::is_node;
 use rumormill::wire::tags::{CAPABILITY_DIFFERENCES, capabilities};
 use rumormill::{BootEpoch, Member, Node, NodeName};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_redis::topics::{Counts, Topic, TopicKind};
 
 const END: u16 = u16::MAX;
@@ -128,7 +127,7 @@ pub(super) fn unpack(mut bytes: Bytes) -> Payload {
     bytes.advance(2);
     decoded.stamp = unpack_stamp(&mut bytes);
     if decoded.stamp.is_some() && decoded.messages.is_empty() && bytes.len() <= COUNTS_LEN_MAX {
-        decoded.counts = core::iter::from_fn(|| unpack_count(&mut bytes)).collect_by_insertion();
+        decoded.counts = core::iter::from_fn(|| unpack_count(&mut bytes)).collect();
     }
     decoded
 }

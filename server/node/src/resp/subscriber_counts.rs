@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill::{Delivery, Instant};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_mio::{Ctl, NodeKey};
 use rumormill_redis::topics::{CountReporter, Topics};
 
@@ -71,8 +70,7 @@ impl CountAnnouncer {
         let now = ctl.now();
         self.check_peers_at = now + PEER_CHECK_INTERVAL;
         let peers = fanout::other_nodes(ctl.node(node));
-        let names: BTreeSet<_> =
-            peers.iter().map(|(name, _)| name.as_bytes()).collect_by_insertion();
+        let names: BTreeSet<_> = peers.iter().map(|(name, _)| name.as_bytes()).collect();
         topics.elsewhere.keep(|name| names.contains(name));
         self.remind_new_peers(ctl, node, topics, &peers);
         if fanout::has_older_nodes(ctl.node(node)) {

@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use kv_catalog::record::NODE_CHECKS_ID;
 use kv_catalog::{Check, ExternalNode, Health, Record, Service};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_mio::Handle;
 use tokio::runtime;
 use tokio::sync::Mutex;
@@ -422,7 +421,7 @@ impl Agent {
                 let old = old_tasks.remove(&check).filter(|old| old.definition == start.definition);
                 (check, old.unwrap_or_else(|| self.start_check(&runtime, id, start)))
             });
-            let check_tasks: BTreeMap<_, _> = tasks.collect_by_insertion();
+            let check_tasks: BTreeMap<_, _> = tasks.collect();
             registration
                 .reports
                 .retain(|check, _| check_tasks.get(check).is_some_and(|it| it.ttl.is_some()));

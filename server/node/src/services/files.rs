@@ -8,7 +8,6 @@ use std::{fs, io};
 
 use kv_catalog::record::NODE_CHECKS_ID;
 use kv_config::text_file;
-use rumormill_basics::ordering::CollectByInsertion as _;
 
 use super::announce::check_definition_limits;
 use super::definition::Definition;
@@ -199,8 +198,7 @@ impl DefinitionFolder {
     /// Reads all files now, changed or not.
     pub(super) fn reload(&mut self) {
         if let Some(files) = self.list_or_warn() {
-            let all: BTreeSet<_> =
-                self.files.keys().chain(files.keys()).cloned().collect_by_insertion();
+            let all: BTreeSet<_> = self.files.keys().chain(files.keys()).cloned().collect();
             self.read_files(
                 all.into_iter().map(|file| (file.clone(), files.get(&file).copied())).collect(),
             );
@@ -257,7 +255,7 @@ impl DefinitionFolder {
     /// replaced or removed them.
     fn merge(&mut self, renewed: &BTreeSet<PathBuf>) {
         let before = core::mem::replace(&mut self.merged, MergedFiles::new(&self.contents));
-        let known: BTreeSet<_> = before.warnings().collect_by_insertion();
+        let known: BTreeSet<_> = before.warnings().collect();
         for warning in self.merged.warnings().filter(|it| !known.contains(it)) {
             tracing::warn!("{warning}");
         }
@@ -275,7 +273,7 @@ impl DefinitionFolder {
         &mut self,
         files: &BTreeMap<PathBuf, FileStamp>,
     ) -> Vec<(PathBuf, Option<FileStamp>)> {
-        let all: BTreeSet<&PathBuf> = self.files.keys().chain(files.keys()).collect_by_insertion();
+        let all: BTreeSet<&PathBuf> = self.files.keys().chain(files.keys()).collect();
         let changed = all.into_iter().filter(|file| self.files.get(*file) != files.get(*file));
         let unsettled = changed.map(|file| {
             let found = files.get(file).copied();

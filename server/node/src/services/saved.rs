@@ -14,7 +14,6 @@ use std::time::Duration;
 
 use kv_catalog::{ExternalNode, Health};
 use kv_config::fnv::Fnv1a;
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_host::storage::{self, WorkerThread};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -163,7 +162,7 @@ fn parse_without_sums(text: &[u8]) -> Result<BTreeMap<String, SavedEntry>, Strin
         let id = service["id"].as_str().unwrap_or_default().trim().to_owned();
         (id.clone(), SavedEntry { service: Some(service), ..SavedEntry::removal(&id) })
     });
-    Ok(entries.collect_by_insertion())
+    Ok(entries.collect())
 }
 
 /// Reads the services in a data folder. The file may be missing.
@@ -305,7 +304,7 @@ impl ServiceWriter {
     /// Starts the thread. `services` is the present content of the file.
     pub(super) fn start(data_dir: &Path, services: &[SavedEntry]) -> io::Result<Self> {
         let lines = services.iter().filter_map(|it| Some((it.id.clone(), to_line(it)?)));
-        let (path, lines) = (data_dir.join(FILE), lines.collect_by_insertion());
+        let (path, lines) = (data_dir.join(FILE), lines.collect());
         let file = ServiceFile { path, lines, file: None, appended_len: 0, is_failing: false };
         WorkerThread::start(|changes| file.run(changes)).map(Self)
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use kv_catalog::{Catalog, Health, Instance, Instances};
 use kv_config::answers::{NameView, ServiceView};
-use rumormill_basics::ordering::{CollectByInsertion as _, SharedSort as _};
 
 /// Maximum number of names in an overview.
 const NAMES_SHOWN: usize = 32;
@@ -33,8 +32,7 @@ pub(crate) fn services_named(catalog: &Catalog, name: &str) -> Vec<ServiceView> 
 /// Names of all services, each with a summary of its instances.
 pub(crate) fn service_names(catalog: &Catalog) -> Vec<NameView> {
     let view = |found: Instances<'_>| {
-        let tags: BTreeSet<&String> =
-            found.iter().flat_map(|it| &it.service.tags).collect_by_insertion();
+        let tags: BTreeSet<&String> = found.iter().flat_map(|it| &it.service.tags).collect();
         NameView {
             name: found.iter().next().map(|it| it.service.name.clone()).unwrap_or_default(),
             count: found.len(),
@@ -48,7 +46,7 @@ pub(crate) fn service_names(catalog: &Catalog) -> Vec<NameView> {
 /// Selects the names for an overview, unhealthy ones first. Also returns the number of names that are left out.
 pub(crate) fn first_service_names(names: Vec<NameView>) -> (Vec<NameView>, usize) {
     let mut all = names;
-    all.shared_sort_by_key(|it| it.healthy == it.count);
+    all.sort_by_key(|it| it.healthy == it.count);
     let left_out = all.len().saturating_sub(NAMES_SHOWN);
     all.truncate(NAMES_SHOWN);
     (all, left_out)

@@ -13,7 +13,6 @@ use std::time::Duration;
 use kv_catalog::{Catalog, Host};
 use kv_config::member_role::{DAMAGE, LOST_CELL, SERVED_CELL, cells, name_cells};
 use rumormill::Node;
-use rumormill_basics::ordering::SharedSort as _;
 use thiserror::Error;
 use tokio::time::Instant;
 
@@ -207,7 +206,7 @@ impl CellAccess {
         servers.retain(|server| seen.insert(*server));
         // A sick server comes last but stays in the list: it may still serve reads when no other server does.
         let is_sick = |addr| known.iter().any(|server| server.addr == addr && server.is_sick());
-        servers.shared_sort_by_key(|&server| (is_sick(server), Some(server) != state.server));
+        servers.sort_by_key(|&server| (is_sick(server), Some(server) != state.server));
         Ok(servers)
     }
 }

@@ -4,7 +4,6 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use kv_catalog::record::NODE_CHECKS_ID;
 use kv_catalog::{Health, Service};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use rumormill_host::consul::{
     REVISION, Staleness, VERSION, agent_member, agent_self, json, with_index,
 };
@@ -96,7 +95,7 @@ async fn get_services_and_checks(
 /// Turns a list of objects into a map, whose keys are the texts of one field.
 fn map_by(all: Vec<Value>, field: &str) -> Value {
     let name = |it: &Value| it[field].as_str().unwrap_or_default().to_owned();
-    Value::Object(all.into_iter().map(|it| (name(&it), it)).collect_by_insertion())
+    Value::Object(all.into_iter().map(|it| (name(&it), it)).collect())
 }
 
 fn checks_of(own: &str, service: &Service) -> Vec<Value> {

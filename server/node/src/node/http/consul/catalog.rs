@@ -7,7 +7,6 @@ use std::time::Duration;
 use axum::response::Response;
 use kv_catalog::{Catalog, Health, Host, Instance, Node, Resource};
 use kv_config::names;
-use rumormill_basics::ordering::{CollectByInsertion as _, SharedSort as _};
 use rumormill_host::blocking::BlockingParams;
 use rumormill_host::consul::{Staleness, json_text, no_path, to_json, with_index};
 use serde_json::{Value, json};
@@ -113,7 +112,7 @@ async fn distances(state: &HttpState, params: &QueryParams) -> Result<Distances,
             let coordinate = node.coordinate_of(member.name.as_bytes())?;
             Some((names::text(member.name), center.distance(coordinate)))
         });
-        Some(distances.collect_by_insertion())
+        Some(distances.collect())
     });
     distances.await
 }
@@ -135,7 +134,7 @@ impl CatalogRequest {
         match path {
             ["catalog", "datacenters"] => {
                 let others: BTreeSet<_> =
-                    self.datacenters().filter(|it| *it != self.datacenter).collect_by_insertion();
+                    self.datacenters().filter(|it| *it != self.datacenter).collect();
                 Ok(json!([&*self.datacenter].into_iter().chain(others).collect::<Vec<_>>()))
             }
             ["catalog", "nodes"] => list(self.nodes()),
@@ -195,9 +194,7 @@ impl CatalogRequest {
     /// Sorts by distance, if the request has `?near`.
     fn sort<T>(&self, all: &mut [T], host: impl Fn(&T) -> &Host) {
         if let Some(distances) = &self.distances {
-            all.shared_sort_by_key(|it| {
-                distances.get(&host(it).name).copied().unwrap_or(Duration::MAX)
-            });
+            all.sort_by_key(|it| distances.get(&host(it).name).copied().unwrap_or(Duration::MAX));
         }
     }
 
@@ -250,7 +247,7 @@ impl CatalogRequest {
         let services = self.filter.apply(services);
         let services = if is_by_id {
             let id = |it: &Value| it["ID"].as_str().unwrap_or_default().to_owned();
-            Value::Object(services.into_iter().map(|it| (id(&it), it)).collect_by_insertion())
+            Value::Object(services.into_iter().map(|it| (id(&it), it)).collect())
         } else {
             Value::Array(services)
         };

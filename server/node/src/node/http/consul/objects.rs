@@ -1,7 +1,6 @@
 //! JSON objects of Consul's API, made from the catalog.
 
 use kv_catalog::{Check, Health, Host, Instance, Node, Service};
-use rumormill_basics::ordering::CollectByInsertion as _;
 use serde_json::{Map, Value, json};
 use sha2::{Digest as _, Sha256};
 
@@ -42,7 +41,7 @@ fn addresses(host: &Host) -> Value {
     let family = if ip.is_ipv4() { "ipv4" } else { "ipv6" };
     let names =
         ["lan".to_owned(), format!("lan_{family}"), "wan".to_owned(), format!("wan_{family}")];
-    names.into_iter().map(|name| (name, json!(ip))).collect_by_insertion::<Map<_, _>>().into()
+    names.into_iter().map(|name| (name, json!(ip))).collect::<Map<_, _>>().into()
 }
 
 /// Further addresses of a service. Null if there are none, as in Consul: Nomad registers a service again if it finds
@@ -50,11 +49,7 @@ fn addresses(host: &Host) -> Value {
 fn service_addresses(service: &Service) -> Value {
     let all = service.tagged_addresses.iter();
     let all = all.map(|(tag, it)| (tag.clone(), json!({"Address": it.address, "Port": it.port})));
-    if service.tagged_addresses.is_empty() {
-        Value::Null
-    } else {
-        Value::Object(all.collect_by_insertion())
-    }
+    if service.tagged_addresses.is_empty() { Value::Null } else { Value::Object(all.collect()) }
 }
 
 /// `AgentService`: a service, without its node.
