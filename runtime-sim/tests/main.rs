@@ -9,6 +9,7 @@ mod faults;
 mod fields;
 mod known;
 mod mutants;
+mod paths;
 mod pipes;
 mod properties;
 mod relays;

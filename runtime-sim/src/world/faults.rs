@@ -1,15 +1,15 @@
 //! Fault injection for individual links and simulated processes.
 //!
-//! A *link* is the one-way path from one process to another. Tests can cut a link, limit bandwidth, add delay or loss,
+//! A *link* is the one-way path from one process to another. Tests can cut a link, add delay or loss,
 //! alter or forge messages, and pause a process. Unused faults cost only a few comparisons per datagram.
 
 use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::VecDeque;
 
+use rumormill::StreamId;
 use rumormill::wire::Sink;
 use rumormill::wire::packet::{self, CRC_OVERHEAD, Checksum, PacketWriter, split_label};
-use rumormill::{Instant, StreamId};
 
 use super::{StreamEvent, Watch, World, WorldEvent};
 use crate::chance::Ratio;
@@ -48,15 +48,6 @@ pub(super) struct ClosedLink {
     datagrams: usize,
 }
 
-/// A bandwidth limit that all traffic of a process in one direction shares.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Bandwidth {
-    /// Bytes per second, at least 1.
-    pub bytes_per_second: u64,
-    /// Maximum number of waiting bytes; datagrams beyond the limit are lost.
-    pub queue_bytes_max: u64,
-}
-
 /// A function that alters an encoded message in place. The first byte of the slice is the message type.
 pub type Distortion = fn(&mut [u8]);
 
@@ -77,15 +68,7 @@ pub(super) struct ProcessFaults {
     distortion: Option<Distortion>,
     /// Source address that receivers see instead of the process' own address, as behind NAT.
     source: Option<SocketAddr>,
-    uplink: Option<Uplink>,
     paused: Option<Paused>,
-}
-
-#[derive(Debug)]
-struct Uplink {
-    bandwidth: Bandwidth,
-    /// Time at which the queue will be empty.
-    busy_until: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -204,6 +187,8 @@ impl<A: App, W: Watch> World<A, W> {
     }
 
     /// Drops this fraction of the datagrams from and to a process, in addition to the network's losses.
+    ///
+    /// Streams are not affected, so [`Ratio::ONE`] models a firewall that blocks UDP and permits TCP.
     pub fn set_loss(&mut self, id: ProcessId, loss: Ratio) {
         self.processes[id.index()].faults.loss = loss;
     }
@@ -211,7 +196,10 @@ impl<A: App, W: Watch> World<A, W> {
     /// Decides at random whether a datagram is lost at its sender or its receiver.
     pub(super) fn loses(&mut self, from: ProcessId, to: ProcessId) -> bool {
         let [sender, receiver] = [from, to].map(|id| self.processes[id.index()].faults.loss);
-        self.fault_rng.happens(sender) || self.fault_rng.happens(receiver) || self.drops(from, to)
+        self.fault_rng.happens(sender)
+            || self.fault_rng.happens(receiver)
+            || self.drops(from, to)
+            || !self.burst_left(from, to).is_zero()
     }
 
     /// Drops these shares of all packets to and from a process, as a faulty interface or a firewall rule does.
@@ -236,8 +224,11 @@ impl<A: App, W: Watch> World<A, W> {
         to: ProcessId,
         timeout: Duration,
     ) -> Duration {
-        let losses = (0..RETRANSMISSIONS_MAX).take_while(|_| self.drops(from, to));
-        losses.map(|earlier| timeout * (1 << earlier)).sum()
+        let burst = self.burst_left(from, to);
+        let delay_after = |losses: u32| timeout * ((1 << losses) - 1);
+        let losses = (0..RETRANSMISSIONS_MAX)
+            .find(|&losses| delay_after(losses) >= burst && !self.drops(from, to));
+        delay_after(losses.unwrap_or(RETRANSMISSIONS_MAX))
     }
 
     /// Applies `distortion` to each message in the datagrams of a process, to simulate a member that lies.
@@ -264,38 +255,6 @@ impl<A: App, W: Watch> World<A, W> {
         said.truncate(len);
         self.stats.distorted += u64::from(is_changed);
         is_changed.then_some(said)
-    }
-
-    /// Limits the bandwidth at which a process sends; `None` removes the limit.
-    pub fn set_bandwidth(&mut self, id: ProcessId, bandwidth: Option<Bandwidth>) {
-        let now = self.now;
-        self.processes[id.index()].faults.uplink =
-            bandwidth.map(|bandwidth| Uplink { bandwidth, busy_until: now });
-    }
-
-    /// Queues `len` bytes on the sender's uplink. Returns the delay until they are sent, or `None` if they do not fit.
-    pub(super) fn queue_up(&mut self, from: ProcessId, len: usize) -> Option<Duration> {
-        let now = self.now;
-        let Some(uplink) = &mut self.processes[from.index()].faults.uplink else {
-            return Some(Duration::ZERO);
-        };
-        let Bandwidth { bytes_per_second, queue_bytes_max } = uplink.bandwidth;
-        let backlog = uplink.busy_until.saturating_since(now);
-        let takes = |bytes: u64| micros_for(bytes, bytes_per_second);
-        if backlog + takes(len as u64) > takes(queue_bytes_max) {
-            return None;
-        }
-        self.stats.queued += u64::from(!backlog.is_zero());
-        uplink.busy_until = uplink.busy_until.max(now) + takes(len as u64);
-        Some(uplink.busy_until.saturating_since(now))
-    }
-
-    /// Time needed to send the present queue.
-    pub(super) fn queue_len(&self, from: ProcessId) -> Duration {
-        let uplink = &self.processes[from.index()].faults.uplink;
-        uplink
-            .as_ref()
-            .map_or(Duration::ZERO, |uplink| uplink.busy_until.saturating_since(self.now))
     }
 
     // ── Addresses ───────────────────────────────────────────────────────────────────────────────
@@ -380,7 +339,7 @@ impl<A: App, W: Watch> World<A, W> {
 
     /// Returns the event if it happens now; `None` if it waits, or is lost, because its process is paused.
     pub(super) fn unless_paused(&mut self, event: WorldEvent) -> Option<WorldEvent> {
-        let id = event.to();
+        let Some(id) = event.to() else { return Some(event) };
         let Some(paused) = &mut self.processes[id.index()].faults.paused else {
             return Some(event);
         };
@@ -423,22 +382,4 @@ impl<A: App, W: Watch> World<A, W> {
         let stream_event = StreamEvent::Bytes(bytes.into());
         self.queue.plan(self.now, WorldEvent::Stream { to, boot, stream, stream_event });
     }
-}
-
-impl WorldEvent {
-    /// Returns the process that receives the event.
-    const fn to(&self) -> ProcessId {
-        match self {
-            Self::Wake { process: to, .. }
-            | Self::Packet { to, .. }
-            | Self::Dial { to, .. }
-            | Self::Stream { to, .. } => *to,
-        }
-    }
-}
-
-/// Returns the time needed to send `bytes` at the given rate, rounded up to microseconds.
-fn micros_for(bytes: u64, bytes_per_second: u64) -> Duration {
-    let micros = (u128::from(bytes) * 1_000_000).div_ceil(u128::from(bytes_per_second.max(1)));
-    Duration::from_micros(u64::try_from(micros).unwrap_or(u64::MAX))
 }

@@ -9,16 +9,20 @@
 //! | `mod` | processes, time, accessors |
 //! | `dispatch` | execution of scheduled events |
 //! | `transport` | datagrams and streams in flight |
-//! | `downlink` | limits on the bandwidth at which a process receives |
+//! | `bandwidth` | limits on the bandwidth at which a process sends and receives |
+//! | `bottleneck` | the queue of one such limit, which datagrams and streams share |
+//! | `paths` | path MTUs, jitter that keeps the order, bursts of loss |
 //! | `known` | processes that share one table of members |
 //! | `faults` | closed and slow links, distortion, pauses, forgeries |
 //! | `queue` | the event queue |
 //! | `watch` | hooks for observers |
 
+mod bandwidth;
+mod bottleneck;
 mod dispatch;
-mod downlink;
 mod faults;
 mod known;
+mod paths;
 mod queue;
 mod transport;
 mod watch;
@@ -29,9 +33,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill::{BootEpoch, Identity, Incarnation, Instant, Node, NodeName, Params, StreamId};
 
-use self::downlink::Downlink;
+use self::bottleneck::Bottleneck;
 use self::faults::{ClosedLink, ProcessFaults};
-use self::queue::{Queue, StreamEvent, WorldEvent};
+use self::paths::Paths;
+use self::queue::{Direction, Queue, StreamEvent, WorldEvent};
 use crate::chance::{Chance, Part, Ratio};
 use crate::network::Network;
 use crate::trace::{Hash, Step, Tracer};
@@ -39,7 +44,8 @@ use crate::trace::{Hash, Step, Tracer};
 // Re-exported because programs written for 0.1.0 import these names from this module.
 pub use crate::clock::{Clock, DRIFT_MAX};
 pub use crate::process::{App, Ctl, ProcessId, Silent, Spawn};
-pub use faults::{Bandwidth, Distortion, Link, PAUSED_MAX, WAITING_MAX};
+pub use bottleneck::Bandwidth;
+pub use faults::{Distortion, Link, PAUSED_MAX, WAITING_MAX};
 pub use watch::{Unwatched, Watch};
 
 /// Bytes of UDP and IPv4 headers around every datagram.
@@ -56,7 +62,7 @@ pub struct WorldStats {
     pub datagrams: u64,
     /// Total bytes of the sent datagrams, without headers.
     pub datagram_bytes: u64,
-    /// Datagrams that were lost at random.
+    /// Datagrams that were lost at random, or because they exceeded an MTU.
     pub lost: u64,
     /// Datagrams that were duplicated.
     pub duplicated: u64,
@@ -123,9 +129,19 @@ struct Process<A> {
     /// The earliest wake-up in the queue.
     armed: Option<Instant>,
     faults: ProcessFaults,
-    downlink: Option<Downlink>,
+    uplink: Option<Bottleneck>,
+    downlink: Option<Bottleneck>,
     /// Bytes received in datagrams and on streams, over all boots.
     bytes_received: u64,
+}
+
+impl<A> Process<A> {
+    const fn bottleneck(&mut self, direction: Direction) -> &mut Option<Bottleneck> {
+        match direction {
+            Direction::Up => &mut self.uplink,
+            Direction::Down => &mut self.downlink,
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -176,6 +192,7 @@ pub struct World<A, W = Unwatched> {
     distances: Vec<Vec<Duration>>,
     /// Maximum random delay that is added to a distance, as a fraction of that distance.
     distance_jitter: Ratio,
+    paths: Paths,
     tracer: Tracer,
     watch: W,
     stats: WorldStats,
@@ -211,6 +228,7 @@ impl<A: App, W: Watch> World<A, W> {
             bridges: BTreeSet::new(),
             distances: Vec::new(),
             distance_jitter: Ratio::ZERO,
+            paths: Paths::default(),
             tracer: Tracer::default(),
             watch,
             stats: WorldStats::default(),
@@ -253,6 +271,7 @@ impl<A: App, W: Watch> World<A, W> {
             wake: None,
             armed: None,
             faults: ProcessFaults::default(),
+            uplink: None,
             downlink: None,
             bytes_received: 0,
         });

@@ -15,6 +15,44 @@ pub(super) enum WorldEvent {
     Packet { from: SocketAddr, to: ProcessId, bytes: Box<[u8]> },
     Dial { from: ProcessId, boot: u32, stream: StreamId, to: ProcessId },
     Stream { to: ProcessId, boot: u32, stream: StreamId, stream_event: StreamEvent },
+    // A limited link serves its streams. `new` is a stream event that has just reached the link.
+    Link { process: ProcessId, direction: Direction, new: Option<Box<Self>> },
+}
+
+impl WorldEvent {
+    /// Returns the process that receives the event, or `None` for an event inside the network.
+    pub(super) const fn to(&self) -> Option<ProcessId> {
+        match self {
+            Self::Wake { process: to, .. }
+            | Self::Packet { to, .. }
+            | Self::Dial { to, .. }
+            | Self::Stream { to, .. } => Some(*to),
+            Self::Link { .. } => None,
+        }
+    }
+
+    /// Returns the process, its boot and the stream that receive a stream event.
+    pub(super) const fn stream(&self) -> Option<(ProcessId, u32, StreamId)> {
+        match *self {
+            Self::Stream { to, boot, stream, .. } => Some((to, boot, stream)),
+            _ => None,
+        }
+    }
+
+    /// Returns the number of bytes that a stream event carries.
+    pub(super) fn stream_len(&self) -> usize {
+        match self {
+            Self::Stream { stream_event: StreamEvent::Bytes(bytes), .. } => bytes.len(),
+            _ => 0,
+        }
+    }
+}
+
+/// The direction of traffic, as seen from a process: it sends up, and receives down.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Direction {
+    Up,
+    Down,
 }
 
 #[derive(Debug)]

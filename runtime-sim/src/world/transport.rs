@@ -6,6 +6,7 @@ use core::time::Duration;
 use rumormill::StreamId;
 
 use super::faults::{DATA_RTO, HANDSHAKE_RTO};
+use super::queue::Direction;
 use super::{Link, Pipe, PipeEnd, StreamEvent, Watch, World, WorldEvent};
 use crate::network::{Copies, PIECE_LEN, Path};
 use crate::process::{App, ProcessId};
@@ -38,10 +39,13 @@ impl<A: App, W: Watch> World<A, W> {
 
     fn launch(&mut self, from: ProcessId, to: ProcessId, bytes: &[u8]) -> Sent {
         let sender = self.source(from);
-        let Some(queued) = self.queue_up(from, bytes.len()) else {
-            self.stats.overflowed += 1;
+        let Some(queued) = self.queue_datagram(from, Direction::Up, bytes.len()) else {
             return Sent::Overflowed;
         };
+        if self.exceeds_mtu(from, to, bytes.len()) {
+            self.stats.lost += 1;
+            return Sent::Lost;
+        }
         match self.link(from, to) {
             Link::Open => {}
             Link::Cut => {
@@ -57,12 +61,12 @@ impl<A: App, W: Watch> World<A, W> {
             self.stats.lost += 1;
             return Sent::Lost;
         }
-        let late = queued + self.lag(from, to);
+        let leaves_at = self.hold_in_order((from, to), self.now + queued) + self.lag(from, to);
         let copies = self.network.draw_copies(from.index(), to.index(), &mut self.network_rng);
         let plan = |world: &mut Self, path: Path| {
             world.stats.held_back += u64::from(path.is_held_back);
             let bytes = world.maybe_corrupt(bytes);
-            let at = world.now + path.delay + late;
+            let at = leaves_at + path.delay;
             world.watch.travels(world.now, from, to, Some(at));
             world.queue.plan(at, WorldEvent::Packet { from: sender, to, bytes });
         };
@@ -181,19 +185,16 @@ impl<A: App, W: Watch> World<A, W> {
         if is_black_hole {
             return;
         }
-        let len = if let StreamEvent::Bytes(bytes) = &stream_event { bytes.len() } else { 0 };
+        let is_handshake = matches!(stream_event, StreamEvent::Connected);
         let boot = self.processes[peer.index()].boot;
         let event = WorldEvent::Stream { to: peer, boot, stream: theirs, stream_event };
+        let event = self.via_uplink(end.0, event);
         if self.link(end.0, peer) != Link::Open {
             self.wait(end.0, peer, event);
             return;
         }
-        // TCP applies backpressure instead of losing data, so a full queue only delays the write.
-        let queued = self.queue_up(end.0, len).unwrap_or_else(|| self.queue_len(end.0));
-        let is_handshake =
-            matches!(event, WorldEvent::Stream { stream_event: StreamEvent::Connected, .. });
         let timeout = if is_handshake { HANDSHAKE_RTO } else { DATA_RTO };
-        let late = queued + self.retransmission_delay(end.0, peer, timeout);
+        let late = self.retransmission_delay(end.0, peer, timeout);
         let at = last_arrival.max(self.now + late + self.stream_delay(end.0, peer));
         if let Some(pipe) = self.pipes.get_mut(&end) {
             pipe.last_arrival = at;
@@ -223,7 +224,7 @@ impl<A: App, W: Watch> World<A, W> {
     }
 
     pub(super) fn stream_delay(&mut self, from: ProcessId, to: ProcessId) -> Duration {
-        let lag = self.lag(from, to);
+        let lag = self.lag(from, to) + self.draw_jitter();
         lag + self.network.stream_delay(from.index(), to.index(), &mut self.network_rng)
     }
 }
