@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::{Dot, OriginId, OriginIndex, Origins};
 use crate::store::Store;
 use crate::vector::VersionVector;
@@ -35,8 +35,8 @@ impl Store {
         let own = self.origins.get(Origins::OWN);
         let mut parts = Vec::new();
         let mut records = RecordEncoder::default();
-        for (number, cell) in own.log.after(after) {
-            let Some(record) = self.record(cell, Origins::OWN, number) else {
+        for (number, row) in own.log.after(after) {
+            let Some(record) = self.record(row, Origins::OWN, number) else {
                 continue;
             };
             let mut next = RecordEncoder::default();
@@ -55,15 +55,15 @@ impl Store {
     /// Returns the keys of this node's writes with numbers above `after`, except for writes that have been superseded.
     pub fn keys_written(&self, after: u64) -> impl Iterator<Item = &[u8]> {
         let own = self.origins.get(Origins::OWN);
-        let is_current = |&(number, cell): &_| self.table.has_dot(cell, Origins::OWN, number);
-        own.log.after(after).filter(is_current).filter_map(|(_, cell)| self.table.key(cell))
+        let is_current = |&(number, row): &_| self.table.has_dot(row, Origins::OWN, number);
+        own.log.after(after).filter(is_current).filter_map(|(_, row)| self.table.key(row))
     }
 
-    fn record(&self, cell: CellId, writer: OriginIndex, number: u64) -> Option<Record> {
-        if !self.table.has_dot(cell, writer, number) {
+    fn record(&self, row: RowId, writer: OriginIndex, number: u64) -> Option<Record> {
+        if !self.table.has_dot(row, writer, number) {
             return None;
         }
-        Some((Bytes::copy_from_slice(self.table.key(cell)?), self.table.item(cell)?))
+        Some((Bytes::copy_from_slice(self.table.key(row)?), self.table.item(row)?))
     }
 
     /// Encodes the next batch that answers a request.
@@ -73,9 +73,9 @@ impl Store {
         let mut records = RecordEncoder::default();
         let mut sent = sent.clone();
         let mut added = BTreeSet::new();
-        let mut add = |records: &mut RecordEncoder, cell, writer, number| {
-            if let Some((key, item)) = self.record(cell, writer, number)
-                && added.insert(cell)
+        let mut add = |records: &mut RecordEncoder, row, writer, number| {
+            if let Some((key, item)) = self.record(row, writer, number)
+                && added.insert(row)
             {
                 records.add(&key, &item);
             }
@@ -84,7 +84,7 @@ impl Store {
         for (writer, known) in self.origins.iter() {
             let after = have.get(known.id).max(sent.get(known.id));
             let frontier = known.received.frontier();
-            for (number, cell) in known.log.after(after) {
+            for (number, row) in known.log.after(after) {
                 if number > frontier {
                     break;
                 }
@@ -99,7 +99,7 @@ impl Store {
                         None,
                     );
                 }
-                add(&mut records, cell, writer, number);
+                add(&mut records, row, writer, number);
             }
             sent.raise(known.id, frontier);
         }
@@ -113,7 +113,7 @@ impl Store {
             let sent_before = sent.get(known.id);
             is_in_parts |= sent_before > frontier;
             let after = frontier.max(sent_before).max(have.get(known.id));
-            for (number, cell) in known.log.after(after).filter(|_| !is_rest_known) {
+            for (number, row) in known.log.after(after).filter(|_| !is_rest_known) {
                 if records.len() >= 2 * room {
                     sent.raise(known.id, number - 1);
                     return wire::encode_batch(
@@ -125,7 +125,7 @@ impl Store {
                         None,
                     );
                 }
-                add(&mut records, cell, writer, number);
+                add(&mut records, row, writer, number);
             }
             if frontier > have.get(known.id) {
                 cover.push((writer, frontier));
@@ -145,10 +145,10 @@ impl Store {
     }
 
     /// Drops writes whose keys other nodes have deleted and whose tombstones they have already collected.
-    pub(crate) fn drop_missing(&mut self, missing: &[(CellId, Dot)]) {
-        for &(cell, dot) in missing {
-            if self.table.has_dot(cell, dot.writer, dot.number) {
-                self.drop_dot(cell, dot);
+    pub(crate) fn drop_missing(&mut self, missing: &[(RowId, Dot)]) {
+        for &(row, dot) in missing {
+            if self.table.has_dot(row, dot.writer, dot.number) {
+                self.drop_dot(row, dot);
             }
         }
     }
@@ -179,7 +179,7 @@ impl Store {
             let after = if id == origin { number } else { 0 };
             let frontier = known.received.frontier();
             let mut run = WriteRange { origin: id, after, last: frontier, numbers: Vec::new() };
-            for (number, cell) in known.log.after(after) {
+            for (number, row) in known.log.after(after) {
                 if number > frontier {
                     break;
                 }
@@ -188,7 +188,7 @@ impl Store {
                     left.next = Some((id, number - 1));
                     break;
                 }
-                if self.table.has_dot(cell, writer, number) {
+                if self.table.has_dot(row, writer, number) {
                     run.numbers.push(number);
                     room -= 1;
                 }
@@ -207,22 +207,22 @@ impl Store {
         run: &WriteRange,
         after: u64,
         count: usize,
-    ) -> Vec<(CellId, Dot)> {
+    ) -> Vec<(RowId, Dot)> {
         let Some(writer) = self.origins.find(run.origin) else { return Vec::new() };
         let noted = self.origins.get(writer).log.after(run.after.max(after));
         let noted = noted.take_while(|&(number, _)| number <= run.last).take(count);
-        noted.map(|(number, cell)| (cell, Dot { writer, number })).collect()
+        noted.map(|(number, row)| (row, Dot { writer, number })).collect()
     }
 
     /// Filters `noted` down to the writes that are current here but absent from the other node's list `run`.
     pub(crate) fn missing_from(
         &self,
         run: &WriteRange,
-        noted: Vec<(CellId, Dot)>,
-    ) -> impl Iterator<Item = (CellId, Dot)> {
-        noted.into_iter().filter(|&(cell, dot)| {
+        noted: Vec<(RowId, Dot)>,
+    ) -> impl Iterator<Item = (RowId, Dot)> {
+        noted.into_iter().filter(|&(row, dot)| {
             run.numbers.binary_search(&dot.number).is_err()
-                && self.table.has_dot(cell, dot.writer, dot.number)
+                && self.table.has_dot(row, dot.writer, dot.number)
         })
     }
 }

@@ -1,17 +1,17 @@
-//! Hash index that maps a key to its *cell*, the slot of the store's table that holds the key.
+//! Hash index that maps a key to its *row*, the slot of the store's table that holds the key.
 
 use hashbrown::HashTable;
 
-use crate::log::CellId;
+use crate::log::RowId;
 
 /// Number of high bits of a hash that select the shard.
 const SHARD_BITS: u32 = 6;
 
-/// Cell of a key, with the key's hash, so that the index can grow without reading all keys.
+/// Row of a key, with the key's hash, so that the index can grow without reading all keys.
 #[derive(Clone, Copy, Debug)]
 struct IndexEntry {
     hash: u32,
-    id: CellId,
+    id: RowId,
 }
 
 /// Hash table in shards that grow one at a time. A single table would be copied as a whole whenever it is full, which
@@ -31,20 +31,20 @@ impl Index {
         self.len
     }
 
-    /// Finds the cell with this hash that `has_key` accepts.
-    pub(crate) fn find(&self, hash: u32, has_key: impl Fn(CellId) -> bool) -> Option<CellId> {
+    /// Finds the row with this hash that `has_key` accepts.
+    pub(crate) fn find(&self, hash: u32, has_key: impl Fn(RowId) -> bool) -> Option<RowId> {
         let is_match = |entry: &IndexEntry| entry.hash == hash && has_key(entry.id);
         Some(self.shards[shard(hash)].find(spread(hash), is_match)?.id)
     }
 
-    /// Adds a cell that is not in the index yet.
-    pub(crate) fn insert(&mut self, hash: u32, id: CellId) {
+    /// Adds a row that is not in the index yet.
+    pub(crate) fn insert(&mut self, hash: u32, id: RowId) {
         let entry = IndexEntry { hash, id };
         self.shards[shard(hash)].insert_unique(spread(hash), entry, |entry| spread(entry.hash));
         self.len += 1;
     }
 
-    pub(crate) fn remove(&mut self, hash: u32, id: CellId) {
+    pub(crate) fn remove(&mut self, hash: u32, id: RowId) {
         let found = self.shards[shard(hash)].find_entry(spread(hash), |entry| entry.id == id);
         if let Ok(entry) = found {
             entry.remove();
@@ -67,17 +67,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cells_with_the_same_hash_are_found_and_removed_one_by_one() {
+    fn rows_with_the_same_hash_are_found_and_removed_one_by_one() {
         let mut index = Index::new();
         let hash_of = |number: u32| (number / 2).wrapping_mul(0x9e37_79b9);
-        (0..10_000).for_each(|number| index.insert(hash_of(number), CellId(number)));
+        (0..10_000).for_each(|number| index.insert(hash_of(number), RowId(number)));
         for number in (0..10_000).step_by(2).chain([0]) {
-            index.remove(hash_of(number), CellId(number));
+            index.remove(hash_of(number), RowId(number));
         }
         assert_eq!(index.len(), 5_000);
         for number in 0..10_000 {
-            let found = index.find(hash_of(number), |id| id == CellId(number));
-            assert_eq!(found, (number % 2 == 1).then_some(CellId(number)));
+            let found = index.find(hash_of(number), |id| id == RowId(number));
+            assert_eq!(found, (number % 2 == 1).then_some(RowId(number)));
         }
         assert!(index.shards.iter().all(|shard| shard.len() < 200), "no shard has much of it");
     }

@@ -381,7 +381,7 @@ impl Item {
     }
 
     /// Returns the expiry times of the parts. At these times the visible value may change without a write.
-    pub(crate) fn ends(&self) -> impl Iterator<Item = u64> {
+    pub(crate) fn expiries(&self) -> impl Iterator<Item = u64> {
         let set = self.set.iter().map(|set| set.end.expires);
         set.chain(self.slots.iter().map(|slot| slot.end.expires)).filter(|&expires| expires != 0)
     }

@@ -5,7 +5,7 @@
 //!
 //! - An *origin* is one incarnation of a node that writes. Each origin numbers its writes from 1.
 //! - A *version vector* holds, for each origin, the number up to which a node has received all writes.
-//! - An *item* is the replicated state of one key, and a *cell* is the slot of the table that holds an item.
+//! - An *item* is the replicated state of one key, and a *row* is the part of the table that holds an item.
 //! - A *collection* is a hash, a set or a sorted set. Each of its *elements* is a separate item.
 //!
 //! | module | contents |
@@ -28,7 +28,8 @@
 //! | `schedule` | lookup of items by expiry time |
 //! | `digest` | a hash of all visible values |
 //! | `batch`, `wire` | batches of missing writes, and the encoding of messages |
-//! | `cells` | sets of cells |
+//! | `row_set` | sets of rows |
+//! | `state` | the indexes and queues that a store keeps beside its table |
 //! | `store::limits` | limits, and the errors of writes |
 //! | `store::overflow` | detects that the store is too full for the writes of other nodes |
 //! | `store::bookkeeping` | updates counts and indexes when an item changes |
@@ -46,9 +47,9 @@
 //! | `former_names` | deprecated names of methods |
 
 mod batch;
-mod cells;
 mod describe;
 mod digest;
+mod row_set;
 // This module is public only for our own runtimes and programs, and its API may change with them.
 #[doc(hidden)]
 pub mod driver;
@@ -72,6 +73,7 @@ mod segments;
 // This module is public only for our own runtimes.
 #[doc(hidden)]
 pub mod snapshot;
+mod state;
 pub mod store;
 mod table;
 pub mod vector;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::store::Store;
 use crate::vector::VersionVector;
 
@@ -117,7 +117,7 @@ impl Store {
             if keys.len() >= count || index >= end {
                 return (keys, Some(index));
             }
-            let id = CellId(index);
+            let id = RowId(index);
             if let Some(key) =
                 self.table.key(id).filter(|_| !self.is_element(id) && self.is_live(id))
             {
@@ -139,9 +139,9 @@ impl Store {
         let numbered = self
             .origins
             .iter()
-            .flat_map(|(_, origin)| origin.log.after(listed.get(origin.id)).map(|(_, cell)| cell));
-        let cells = (0..plain).map(CellId).chain(numbered);
-        cells.filter(|&cell| !self.is_element(cell)).filter_map(|cell| self.table.key(cell))
+            .flat_map(|(_, origin)| origin.log.after(listed.get(origin.id)).map(|(_, row)| row));
+        let rows = (0..plain).map(RowId).chain(numbered);
+        rows.filter(|&row| !self.is_element(row)).filter_map(|row| self.table.key(row))
     }
 }
 

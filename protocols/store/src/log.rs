@@ -1,12 +1,12 @@
 //! Index from the sequence numbers of one writer's writes to the keys that they changed.
 //!
-//! Anti-entropy uses this log to find the writes that another node lacks. The log refers to a key by its *cell*, the
-//! slot of the table that holds the key's state. A write is *current* while it is part of that state, and *superseded*
+//! Anti-entropy uses this log to find the writes that another node lacks. The log refers to a key by its *row*, the
+//! part of the table that holds the key's state. A write is *current* while it is part of that state, and *superseded*
 //! afterwards. The log only needs the current writes.
 
-/// Index of a cell in the table.
+/// Index of a row in the table.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct CellId(pub(crate) u32);
+pub(crate) struct RowId(pub(crate) u32);
 
 /// Maximum number of entries in a page. This bounds the work of a single change to the log.
 const PAGE_LEN: usize = 1_024;
@@ -14,7 +14,7 @@ const PAGE_LEN: usize = 1_024;
 /// overwritten repeatedly would cause a compaction on almost every write.
 const SUPERSEDED_MIN: usize = 64;
 
-/// The cells that one writer's writes changed, in pages, sorted by sequence number.
+/// The rows that one writer's writes changed, in pages, sorted by sequence number.
 ///
 /// Superseded writes stay until they fill half of a page. So a reader must check in the table that a write is current.
 #[derive(Clone, Debug, Default)]
@@ -27,14 +27,14 @@ pub(crate) struct DotLog {
 struct LogPage {
     /// Number of the first entry, or a lower one.
     first: u64,
-    /// For each write, its number as an offset from `first`, and its cell. An offset takes half the memory of a number.
-    entries: Vec<(u32, CellId)>,
+    /// For each write, its number as an offset from `first`, and its row. An offset takes half the memory of a number.
+    entries: Vec<(u32, RowId)>,
     superseded: usize,
 }
 
 impl LogPage {
-    fn new(number: u64, cell: CellId) -> Self {
-        Self { first: number, entries: vec![(0, cell)], superseded: 0 }
+    fn new(number: u64, row: RowId) -> Self {
+        Self { first: number, entries: vec![(0, row)], superseded: 0 }
     }
 
     /// Position of a number, or the position at which it would be inserted. `None` if it is too far from `first`.
@@ -65,8 +65,8 @@ impl LogPage {
         Self { first: self.first + u64::from(less), entries, superseded: self.superseded }
     }
 
-    fn iter(&self) -> impl DoubleEndedIterator<Item = (u64, CellId)> + '_ {
-        self.entries.iter().map(|&(behind, cell)| (self.first + u64::from(behind), cell))
+    fn iter(&self) -> impl DoubleEndedIterator<Item = (u64, RowId)> + '_ {
+        self.entries.iter().map(|&(behind, row)| (self.first + u64::from(behind), row))
     }
 }
 
@@ -76,31 +76,31 @@ impl DotLog {
         self.pages.partition_point(|page| page.first <= number).saturating_sub(1)
     }
 
-    /// Cell of a write, if the log has it.
-    pub(crate) fn get(&self, number: u64) -> Option<CellId> {
+    /// Row of a write, if the log has it.
+    pub(crate) fn get(&self, number: u64) -> Option<RowId> {
         let page = self.pages.get(self.page(number))?;
         page.find(number)?.ok().map(|index| page.entries[index].1)
     }
 
-    /// Adds a write. Returns the cell that was logged for the number before.
-    pub(crate) fn insert(&mut self, number: u64, cell: CellId) -> Option<CellId> {
+    /// Adds a write. Returns the row that was logged for the number before.
+    pub(crate) fn insert(&mut self, number: u64, row: RowId) -> Option<RowId> {
         let at = self.page(number);
         let is_last = at + 1 == self.pages.len();
         let Some(page) = self.pages.get_mut(at) else {
-            self.pages.push(LogPage::new(number, cell));
+            self.pages.push(LogPage::new(number, row));
             return None;
         };
         let index = match page.find(number) {
-            Some(Ok(index)) => return Some(core::mem::replace(&mut page.entries[index].1, cell)),
+            Some(Ok(index)) => return Some(core::mem::replace(&mut page.entries[index].1, row)),
             Some(Err(index)) => index,
             None => {
-                self.pages.insert(at + 1, LogPage::new(number, cell));
+                self.pages.insert(at + 1, LogPage::new(number, row));
                 return None;
             }
         };
         if page.entries.len() < PAGE_LEN {
             if number < page.first && !page.begin_at(number) {
-                self.pages.insert(at, LogPage::new(number, cell));
+                self.pages.insert(at, LogPage::new(number, row));
                 return None;
             }
             if page.entries.len() == page.entries.capacity() {
@@ -108,24 +108,20 @@ impl DotLog {
                 page.entries.reserve_exact(page.entries.len() / 8 + 8);
             }
             let behind = u32::try_from(number - page.first).expect("it was found so");
-            page.entries.insert(index, (behind, cell));
+            page.entries.insert(index, (behind, row));
         } else if is_last && index == PAGE_LEN {
             // Writes mostly arrive in order. Starting a new page instead of splitting keeps the old pages full.
-            self.pages.push(LogPage::new(number, cell));
+            self.pages.push(LogPage::new(number, row));
         } else {
             let rest = page.split();
             self.pages.insert(at + 1, rest);
-            return self.insert(number, cell);
+            return self.insert(number, row);
         }
         None
     }
 
     /// Counts a write as superseded. Compacts its page once more than half of the page's entries are superseded.
-    pub(crate) fn note_superseded(
-        &mut self,
-        number: u64,
-        is_current: impl Fn(u64, CellId) -> bool,
-    ) {
+    pub(crate) fn note_superseded(&mut self, number: u64, is_current: impl Fn(u64, RowId) -> bool) {
         let at = self.page(number);
         let is_last = at + 1 == self.pages.len();
         let Some(page) = self.pages.get_mut(at) else { return };
@@ -135,7 +131,7 @@ impl DotLog {
             return;
         }
         let first = page.first;
-        page.entries.retain(|&(behind, cell)| is_current(first + u64::from(behind), cell));
+        page.entries.retain(|&(behind, row)| is_current(first + u64::from(behind), row));
         page.entries.shrink_to(page.entries.len() + page.entries.len() / 8);
         page.superseded = 0;
         let len = page.entries.len();
@@ -157,7 +153,7 @@ impl DotLog {
     }
 
     /// Entries with numbers above `after`, ascending.
-    pub(crate) fn after(&self, after: u64) -> impl Iterator<Item = (u64, CellId)> {
+    pub(crate) fn after(&self, after: u64) -> impl Iterator<Item = (u64, RowId)> {
         let pages = self.pages.get(self.page(after)..).unwrap_or_default();
         let skipped = pages.first().map_or(0, |page| {
             page.find(after.saturating_add(1))
@@ -186,23 +182,23 @@ mod tests {
         ) {
             let (mut log, mut model) = (DotLog::default(), BTreeMap::new());
             for number in (1..start).map(|number| number * 3 / 2) {
-                log.insert(number, CellId(1));
-                model.insert(number, CellId(1));
+                log.insert(number, RowId(1));
+                model.insert(number, RowId(1));
             }
-            for (is_new, number, cell) in steps {
+            for (is_new, number, row) in steps {
                 if is_new {
-                    let before = log.insert(number, CellId(cell));
-                    if let Some(known) = model.insert(number, CellId(cell)) {
+                    let before = log.insert(number, RowId(row));
+                    if let Some(known) = model.insert(number, RowId(row)) {
                         prop_assert_eq!(before, Some(known));
                     }
                 } else if model.remove(&number).is_some() {
                     log.note_superseded(number, |number, _| model.contains_key(&number));
                 }
-                let cell = log.get(number).filter(|_| model.contains_key(&number));
-                prop_assert_eq!(cell, model.get(&number).copied());
+                let row = log.get(number).filter(|_| model.contains_key(&number));
+                prop_assert_eq!(row, model.get(&number).copied());
             }
             let left = log.after(after).filter(|(number, _)| model.contains_key(number));
-            prop_assert!(left.eq(model.range(after + 1..).map(|(&number, &cell)| (number, cell))));
+            prop_assert!(left.eq(model.range(after + 1..).map(|(&number, &row)| (number, row))));
             let held = log.after(0).count();
             prop_assert!(held <= 2 * model.len() + PAGE_LEN, "{} of {}", held, model.len());
         }
@@ -212,7 +208,7 @@ mod tests {
     fn a_write_that_is_overtaken_costs_no_more_than_a_page() {
         let mut log = DotLog::default();
         for number in 1..100_000 {
-            log.insert(number, CellId(0));
+            log.insert(number, RowId(0));
         }
         let gone = RefCell::new(0);
         for number in 1..100_000 {

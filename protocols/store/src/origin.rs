@@ -72,7 +72,7 @@ pub(crate) struct OriginState {
     pub(crate) id: OriginId,
     /// Numbers of the writes that have arrived.
     pub(crate) received: ReceivedWrites,
-    /// Maps the sequence number of each write that has not been superseded to the table cell of its key.
+    /// Maps the sequence number of each write that has not been superseded to the table row of its key.
     pub(crate) log: DotLog,
     /// Checksum of the writes that have arrived although earlier ones are missing.
     pub(crate) out_of_order: OutOfOrderSum,

@@ -1,12 +1,12 @@
 //! A sorted list that supports lookup by sort key and by rank (position).
 //!
-//! Each entry refers to a *cell*, a slot of the store's table. The store uses these lists to order the elements of a
+//! Each entry refers to a *row*, a slot of the store's table. The store uses these lists to order the elements of a
 //! collection by the hash of their names, and the members of a sorted set by score.
 
 use core::cmp::Ordering;
 use core::ops::Range;
 
-use crate::log::CellId;
+use crate::log::RowId;
 
 /// Maximum number of entries of a page. No insertion moves more than that.
 const PAGE_LEN: usize = 512;
@@ -22,8 +22,8 @@ pub(crate) struct RankedList<K> {
 #[derive(Clone, Debug)]
 struct RankedPage<K> {
     /// Copy of the first entry, so that a search for the right page does not have to load each page's entries.
-    first: (K, CellId),
-    entries: Vec<(K, CellId)>,
+    first: (K, RowId),
+    entries: Vec<(K, RowId)>,
 }
 
 impl<K> Default for RankedList<K> {
@@ -33,7 +33,7 @@ impl<K> Default for RankedList<K> {
 }
 
 impl<K: Copy> RankedPage<K> {
-    fn new(entries: Vec<(K, CellId)>) -> Option<Self> {
+    fn new(entries: Vec<(K, RowId)>) -> Option<Self> {
         Some(Self { first: *entries.first()?, entries })
     }
 }
@@ -51,7 +51,7 @@ impl<K: Copy> RankedList<K> {
     /// Returns the page and position of the matching entry. `Err` holds the place where the entry would be inserted.
     fn find(
         &self,
-        order: impl Fn(&(K, CellId)) -> Ordering,
+        order: impl Fn(&(K, RowId)) -> Ordering,
     ) -> Result<(usize, usize), (usize, usize)> {
         let behind = self.pages.partition_point(|page| order(&page.first).is_le());
         let at = behind.saturating_sub(1);
@@ -63,7 +63,7 @@ impl<K: Copy> RankedList<K> {
     }
 
     /// Returns the rank of the matching entry. `Err` holds the rank at which the entry would be inserted.
-    pub(crate) fn rank(&self, order: impl Fn(&(K, CellId)) -> Ordering) -> Result<usize, usize> {
+    pub(crate) fn rank(&self, order: impl Fn(&(K, RowId)) -> Ordering) -> Result<usize, usize> {
         let before =
             |at: usize| self.pages[..at].iter().map(|page| page.entries.len()).sum::<usize>();
         let found = self.find(order);
@@ -72,12 +72,12 @@ impl<K: Copy> RankedList<K> {
             .map_err(|(at, position)| before(at) + position)
     }
 
-    /// Inserts an entry. If an equal one exists, replaces it and returns its cell.
+    /// Inserts an entry. If an equal one exists, replaces it and returns its row.
     pub(crate) fn insert(
         &mut self,
-        order: impl Fn(&(K, CellId)) -> Ordering,
-        entry: (K, CellId),
-    ) -> Option<CellId> {
+        order: impl Fn(&(K, RowId)) -> Ordering,
+        entry: (K, RowId),
+    ) -> Option<RowId> {
         let (at, position) = match self.find(order) {
             Ok((at, position)) => {
                 let page = &mut self.pages[at];
@@ -111,14 +111,10 @@ impl<K: Copy> RankedList<K> {
         None
     }
 
-    /// Removes the matching entry if it refers to `cell`. Returns whether an entry was removed.
-    pub(crate) fn remove(
-        &mut self,
-        order: impl Fn(&(K, CellId)) -> Ordering,
-        cell: CellId,
-    ) -> bool {
+    /// Removes the matching entry if it refers to `row`. Returns whether an entry was removed.
+    pub(crate) fn remove(&mut self, order: impl Fn(&(K, RowId)) -> Ordering, row: RowId) -> bool {
         let Ok((at, position)) = self.find(order) else { return false };
-        let is_it = self.pages[at].entries[position].1 == cell;
+        let is_it = self.pages[at].entries[position].1 == row;
         if is_it {
             self.remove_at(at, position);
         }
@@ -141,19 +137,19 @@ impl<K: Copy> RankedList<K> {
         }
     }
 
-    /// Removes the entry of a cell by a search through the whole list.
-    pub(crate) fn remove_cell(&mut self, cell: CellId) {
+    /// Removes the entry of a row by a search through the whole list.
+    pub(crate) fn remove_row(&mut self, row: RowId) {
         let found = self.pages.iter().enumerate().find_map(|(at, page)| {
-            Some((at, page.entries.iter().position(|&(_, held)| held == cell)?))
+            Some((at, page.entries.iter().position(|&(_, held)| held == row)?))
         });
         found.into_iter().for_each(|(at, position)| self.remove_at(at, position));
     }
 
-    /// Keeps only the entries for whose cell `is_kept` returns true.
-    pub(crate) fn retain(&mut self, is_kept: impl Fn(CellId) -> bool) {
+    /// Keeps only the entries for whose row `is_kept` returns true.
+    pub(crate) fn retain(&mut self, is_kept: impl Fn(RowId) -> bool) {
         self.len = 0;
         self.pages.retain_mut(|page| {
-            page.entries.retain(|&(_, cell)| is_kept(cell));
+            page.entries.retain(|&(_, row)| is_kept(row));
             self.len += page.entries.len();
             page.entries.first().map(|&first| page.first = first).is_some()
         });
@@ -163,7 +159,7 @@ impl<K: Copy> RankedList<K> {
     pub(crate) fn range(
         &self,
         ranks: Range<usize>,
-    ) -> impl DoubleEndedIterator<Item = (K, CellId)> + '_ {
+    ) -> impl DoubleEndedIterator<Item = (K, RowId)> + '_ {
         let (mut start, mut skipped) = (0, ranks.start.min(self.len));
         while let Some(page) = self.pages.get(start)
             && skipped >= page.entries.len()
@@ -189,7 +185,7 @@ impl<K: Copy> RankedList<K> {
 }
 
 impl<K: Copy> RankedPage<K> {
-    fn insert(&mut self, position: usize, entry: (K, CellId)) {
+    fn insert(&mut self, position: usize, entry: (K, RowId)) {
         if self.entries.len() == self.entries.capacity() {
             // Grow in small steps, since doubling would waste a quarter of the memory on average.
             self.entries.reserve_exact(self.entries.len() / 8 + 2);
@@ -218,26 +214,26 @@ mod tests {
         ) {
             let (mut ranked, mut model) = (RankedList::default(), BTreeMap::new());
             for key in (0..start).map(|number| number * 3 / 2) {
-                model.insert(key, CellId(key));
-                ranked.insert(|entry| entry.0.cmp(&key), (key, CellId(key)));
+                model.insert(key, RowId(key));
+                ranked.insert(|entry| entry.0.cmp(&key), (key, RowId(key)));
             }
-            for (step, key, cell) in steps {
-                let order = |entry: &(u32, CellId)| entry.0.cmp(&key);
+            for (step, key, row) in steps {
+                let order = |entry: &(u32, RowId)| entry.0.cmp(&key);
                 match step {
                     0..4 => {
-                        let before = ranked.insert(order, (key, CellId(cell)));
-                        prop_assert_eq!(before, model.insert(key, CellId(cell)));
+                        let before = ranked.insert(order, (key, RowId(row)));
+                        prop_assert_eq!(before, model.insert(key, RowId(row)));
                     }
                     4 | 5 => {
                         let held = model.get(&key).copied();
-                        prop_assert!(!ranked.remove(order, CellId(u32::MAX)));
-                        prop_assert_eq!(ranked.remove(order, held.unwrap_or(CellId(0))), held.is_some());
+                        prop_assert!(!ranked.remove(order, RowId(u32::MAX)));
+                        prop_assert_eq!(ranked.remove(order, held.unwrap_or(RowId(0))), held.is_some());
                         model.remove(&key);
                     }
-                    6 if cell % 64 == 0 => {
-                        let is_kept = |cell: CellId| cell.0 % 5 != key % 5;
+                    6 if row % 64 == 0 => {
+                        let is_kept = |row: RowId| row.0 % 5 != key % 5;
                         ranked.retain(is_kept);
-                        model.retain(|_, &mut cell| is_kept(cell));
+                        model.retain(|_, &mut row| is_kept(row));
                     }
                     _ => {
                         let rank = model.range(..key).count();

@@ -12,7 +12,7 @@ use crate::store::{Limits, Store};
 use crate::wire::{self, Message, RecordEncoder, WireError};
 
 /// Number of changed items that are prefetched into the CPU's cache together before they are encoded.
-const PREFETCHED_CELLS: usize = 64;
+const PREFETCHED_ROWS: usize = 64;
 
 /// Changes to a store that have not been saved yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -67,8 +67,7 @@ impl Store {
         changed.dedup();
         // All records share one allocation: an allocation for each would take longer than its encoding.
         let (mut all, mut ends, mut record) = (Vec::new(), Vec::new(), RecordEncoder::default());
-        let batches =
-            changed.chunks(PREFETCHED_CELLS).inspect(|ids| self.table.prefetch_cells(ids));
+        let batches = changed.chunks(PREFETCHED_ROWS).inspect(|ids| self.table.prefetch_rows(ids));
         for &id in batches.flatten() {
             let (Some(key), Some(item)) = (self.table.key(id), self.table.item(id)) else {
                 continue;

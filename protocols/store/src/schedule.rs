@@ -8,50 +8,50 @@
 
 use std::collections::BTreeSet;
 
-use crate::log::CellId;
+use crate::log::RowId;
 
-/// An expiry time in milliseconds since the Unix epoch, and the item's cell in the table. The cell breaks ties.
-type ScheduledExpiry = (u64, CellId);
+/// An expiry time in milliseconds since the Unix epoch, and the item's row in the table. The row breaks ties.
+type ScheduledExpiry = (u64, RowId);
 
 /// All expiry times in order, and the position that the totals have reached.
 #[derive(Clone, Debug)]
 pub(crate) struct Schedule {
-    ends: BTreeSet<ScheduledExpiry>,
+    expiries: BTreeSet<ScheduledExpiry>,
     /// The position. The totals count the entries before it as expired, and all others as live.
     reached: ScheduledExpiry,
 }
 
 impl Default for Schedule {
     fn default() -> Self {
-        Self { ends: BTreeSet::new(), reached: (0, CellId(0)) }
+        Self { expiries: BTreeSet::new(), reached: (0, RowId(0)) }
     }
 }
 
 impl Schedule {
-    pub(crate) fn add(&mut self, expires: u64, cell: CellId) {
-        self.ends.insert((expires, cell));
+    pub(crate) fn add(&mut self, expires: u64, row: RowId) {
+        self.expiries.insert((expires, row));
     }
 
-    pub(crate) fn remove(&mut self, expires: u64, cell: CellId) {
-        self.ends.remove(&(expires, cell));
+    pub(crate) fn remove(&mut self, expires: u64, row: RowId) {
+        self.expiries.remove(&(expires, row));
     }
 
     /// Returns the time at which the totals evaluate an item. It differs from the clock while the totals catch up.
-    pub(crate) fn clock_of(&self, cell: CellId) -> u64 {
+    pub(crate) fn clock_of(&self, row: RowId) -> u64 {
         let (ms, reached) = self.reached;
-        if cell < reached { ms } else { ms.saturating_sub(1) }
+        if row < reached { ms } else { ms.saturating_sub(1) }
     }
 
     /// Returns the next item whose expiry lies between the position and the clock, in either direction.
     ///
     /// The caller must update the totals for that item, and pass the returned position to [`reach`](Self::reach).
-    pub(crate) fn next_due(&mut self, clock_ms: u64) -> Option<(CellId, ScheduledExpiry)> {
-        let now = (clock_ms.saturating_add(1), CellId(0));
+    pub(crate) fn next_due(&mut self, clock_ms: u64) -> Option<(RowId, ScheduledExpiry)> {
+        let now = (clock_ms.saturating_add(1), RowId(0));
         let due = if self.reached <= now {
-            let next = self.ends.range(self.reached..now).next();
-            next.map(|&(ms, cell)| (cell, (ms, CellId(cell.0 + 1))))
+            let next = self.expiries.range(self.reached..now).next();
+            next.map(|&(ms, row)| (row, (ms, RowId(row.0 + 1))))
         } else {
-            self.ends.range(now..self.reached).next_back().map(|&end| (end.1, end))
+            self.expiries.range(now..self.reached).next_back().map(|&end| (end.1, end))
         };
         if due.is_none() {
             self.reached = now;
@@ -61,7 +61,7 @@ impl Schedule {
 
     /// Returns whether the position has yet to catch up with the clock.
     pub(crate) fn is_behind(&self, clock_ms: u64) -> bool {
-        self.reached != (clock_ms.saturating_add(1), CellId(0))
+        self.reached != (clock_ms.saturating_add(1), RowId(0))
     }
 
     /// Moves the position: all expiries before it are counted as expired.
@@ -71,11 +71,11 @@ impl Schedule {
 
     /// Earliest expiry that the totals do not count as expired yet.
     pub(crate) fn next_expiry_ms(&self) -> Option<u64> {
-        self.ends.range(self.reached..).next().map(|&(ms, _)| ms)
+        self.expiries.range(self.reached..).next().map(|&(ms, _)| ms)
     }
 
     /// Returns the items that expire after `clock_ms`, earliest first.
-    pub(crate) fn after(&self, clock_ms: u64) -> impl Iterator<Item = CellId> + '_ {
-        self.ends.range((clock_ms.saturating_add(1), CellId(0))..).map(|&(_, cell)| cell)
+    pub(crate) fn after(&self, clock_ms: u64) -> impl Iterator<Item = RowId> + '_ {
+        self.expiries.range((clock_ms.saturating_add(1), RowId(0))..).map(|&(_, row)| row)
     }
 }

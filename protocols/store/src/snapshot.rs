@@ -21,7 +21,7 @@ use rumormill::codec::{Malformed, Reader, Write as _};
 use siphasher::sip::SipHasher13;
 use thiserror::Error;
 
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::Origin;
 use crate::saved;
 use crate::store::{Limits, Store};
@@ -71,7 +71,7 @@ pub fn encode(store: &Store, label: &str) -> Vec<u8> {
     out.put_bytes(label.as_bytes());
     out.put_bytes(&store.known());
     let mut record = RecordEncoder::default();
-    for id in (0..store.table.capacity()).map(CellId) {
+    for id in (0..store.table.capacity()).map(RowId) {
         if let Some((key, item)) = store.table.key(id).zip(store.table.item(id)) {
             record.clear();
             record.add(key, &item);

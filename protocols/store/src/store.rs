@@ -1,6 +1,6 @@
 //! One node's copy of the key-value store: reads and writes of clients, and merges of other nodes' writes.
 //!
-//! The state of a key is an *item*, which lives in a *cell* of the table. An item without a visible value is a
+//! The state of a key is an *item*, which lives in a *row* of the table. An item without a visible value is a
 //! *tombstone*. Each element of a hash, set or sorted set is a separate item. The store also maintains *totals* over
 //! all items: the number of live items, their memory, and a digest.
 //!
@@ -23,17 +23,9 @@ mod requested_expiry;
 
 use bytes::Bytes;
 
-use bulk::BulkWrites;
-use collect::Collector;
-use collections::Collections;
-use ephemeral::EphemeralKeys;
-use latest::Latest;
-use overflow::RefusedWrite;
-use requested_expiry::RequestedExpiries;
-
+pub use crate::state::events::KeyEvent;
+pub use crate::state::latest::LATEST_MAX;
 pub use collections::Collection;
-pub use events::KeyEvent;
-pub use latest::LATEST_MAX;
 pub use limits::{
     ELEMENT_LEN_MAX, FullPolicy, KEY_LEN_MAX, Limits, VALUE_LEN_MAX, WriteError, check,
     check_element,
@@ -42,9 +34,16 @@ pub use limits::{
 use crate::digest::Digest;
 use crate::hlc::{Clock, Hlc};
 use crate::item::{Item, VisibleValue};
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::{Origin, Origins, Stamp};
 use crate::schedule::Schedule;
+use crate::state::bulk_writes::BulkWrites;
+use crate::state::collections::Collections;
+use crate::state::collector::Collector;
+use crate::state::ephemeral::EphemeralKeys;
+use crate::state::latest::Latest;
+use crate::state::overflow::RefusedWrite;
+use crate::state::requested_expiry::RequestedExpiries;
 use crate::table::{Dots, KEY_OVERHEAD, Table};
 use crate::vector::VersionVector;
 
@@ -103,12 +102,12 @@ pub struct Store {
     collections: Collections,
     bulk: BulkWrites,
     /// Items that changed since the last call of [`take_changes`](Store::take_changes), for the disk.
-    pub(crate) changed: Vec<CellId>,
+    pub(crate) changed: Vec<RowId>,
     /// Keys whose items were removed from the table since that call.
     pub(crate) removed: Vec<Bytes>,
     pub(crate) is_cover_raised: bool,
     /// True if changes are recorded for the disk.
-    is_kept: bool,
+    records_changes: bool,
     /// Events since the last call of [`take_events`](Store::take_events). `None` while nobody asks for events.
     events: Option<Vec<(Bytes, KeyEvent)>>,
     ephemeral: EphemeralKeys,
@@ -147,7 +146,7 @@ impl Store {
             changed: Vec::new(),
             removed: Vec::new(),
             is_cover_raised: false,
-            is_kept: false,
+            records_changes: false,
             events: None,
             ephemeral: EphemeralKeys::default(),
             requested_expiries: RequestedExpiries::default(),
@@ -177,11 +176,11 @@ impl Store {
     }
 
     /// Returns whether the key is hidden from readers because it is ephemeral and its writer has left.
-    pub(crate) fn is_hidden(&self, id: CellId) -> bool {
+    pub(crate) fn is_hidden(&self, id: RowId) -> bool {
         self.table.ephemeral_writer(id).is_some_and(|writer| self.ephemeral.is_away(writer))
     }
 
-    fn value_of(&self, id: CellId) -> Option<Bytes> {
+    fn value_of(&self, id: RowId) -> Option<Bytes> {
         if self.is_hidden(id) {
             return None;
         }
@@ -238,7 +237,7 @@ impl Store {
     }
 
     /// Returns whether a key has a value that readers see.
-    pub(crate) fn is_live(&self, id: CellId) -> bool {
+    pub(crate) fn is_live(&self, id: RowId) -> bool {
         self.visible_version(id).is_some()
     }
 
@@ -294,12 +293,12 @@ impl Store {
         Ok(WriteReceipt { number, at: stamp.at })
     }
 
-    pub(crate) fn delete_item(&mut self, id: CellId) -> WriteReceipt {
+    pub(crate) fn delete_item(&mut self, id: RowId) -> WriteReceipt {
         self.delete_item_as(id, self.is_element(id))
     }
 
     /// Deletes an item. If `is_only_known` is true, concurrent writes of other nodes survive the delete.
-    fn delete_item_as(&mut self, id: CellId, is_only_known: bool) -> WriteReceipt {
+    fn delete_item_as(&mut self, id: RowId, is_only_known: bool) -> WriteReceipt {
         let (stamp, number) = self.next();
         let mut item = self.table.item(id).unwrap_or_default();
         if is_only_known {
@@ -451,8 +450,8 @@ impl Store {
     }
 
     /// Returns the latest expiry in an item, past or future, in milliseconds since the Unix epoch. 0 if there is none.
-    pub(crate) fn ended(&self, id: CellId) -> u64 {
-        self.table.ends(id).into_iter().max().unwrap_or(0)
+    pub(crate) fn last_expiry(&self, id: RowId) -> u64 {
+        self.table.expiries(id).into_iter().max().unwrap_or(0)
     }
 
     /// The greatest timestamp that is known here.

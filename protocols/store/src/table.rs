@@ -1,8 +1,8 @@
 //! The table that stores all items by key.
 //!
 //! An *item* is the replicated state of one key: its last value, its last delete and each writer's increments. Each key
-//! occupies one *cell* of the table. There may be millions of keys, so the common kinds of items are packed into their
-//! cells, and only the other items are stored *separately* in their full form.
+//! occupies one *row* of the table. There may be millions of keys, so the common kinds of items are packed into their
+//! rows, and only the other items are stored *separately* in their full form.
 
 use core::hint;
 use core::ops::BitXor;
@@ -16,34 +16,34 @@ use crate::element::{CollectionKind, Element};
 use crate::hlc::Hlc;
 use crate::index::Index;
 use crate::item::{CounterSlot, Item, LastDelete, LastSet};
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::{Dot, OriginIndex, Origins, Stamp};
 use crate::segments::Segments;
 
 /// Memory overhead per key in bytes, in addition to the key and its value.
 ///
-/// This covers the cell, the entries in the hash index and in the writer's log, and the allocator's overhead.
+/// This covers the row, the entries in the hash index and in the writer's log, and the allocator's overhead.
 pub const KEY_OVERHEAD: usize = 88;
 
 /// The dots of an item, which identify its writes by writer and sequence number. Most items have one or two.
 pub(crate) type Dots = SmallVec<[Dot; 2]>;
 
-/// A key with its item. Most items are a single value or delete, and are packed into the cell. The others are stored
+/// A key with its item. Most items are a single value or delete, and are packed into the row. The others are stored
 /// separately.
 #[derive(Clone, Debug)]
-struct Cell {
+struct Row {
     at: Hlc,
     /// Number of the write, or the index of a separate item.
     number: u64,
     writer: OriginIndex,
     key_len: u16,
-    kind: CellKind,
+    kind: RowKind,
     /// The key, followed by the data of the packed item.
     data: Box<[u8]>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum CellKind {
+enum RowKind {
     /// A value without an expiry. Data: the value.
     Value,
     /// A delete of a key that had no value.
@@ -59,7 +59,7 @@ enum CellKind {
     Separate,
 }
 
-impl Cell {
+impl Row {
     fn key(&self) -> &[u8] {
         &self.data[..usize::from(self.key_len)]
     }
@@ -72,23 +72,21 @@ impl Cell {
         Stamp { at: self.at, writer: self.writer }
     }
 
-    /// Unpacks the counter slot of a `Member` or `Sum` cell. Returns `None` for other kinds.
+    /// Unpacks the counter slot of a `Member` or `Sum` row. Returns `None` for other kinds.
     fn slot(&self) -> Option<CounterSlot> {
         match self.kind {
-            CellKind::Member => Some(CounterSlot::new(self.stamp(), self.number, 0, 0)),
-            CellKind::Sum => {
+            RowKind::Member => Some(CounterSlot::new(self.stamp(), self.number, 0, 0)),
+            RowKind::Sum => {
                 let (sum, rest) = self.rest().split_first_chunk()?;
                 let before = rest.first_chunk()?;
                 let (sum, before) = (i64::from_ne_bytes(*sum), u64::from_ne_bytes(*before));
                 Some(CounterSlot::of_sum(self.stamp(), before, self.number, sum))
             }
-            CellKind::Value | CellKind::Delete | CellKind::DeletedKnown | CellKind::Separate => {
-                None
-            }
+            RowKind::Value | RowKind::Delete | RowKind::DeletedKnown | RowKind::Separate => None,
         }
     }
 
-    /// The item of a [`CellKind::DeletedKnown`].
+    /// The item of a [`RowKind::DeletedKnown`].
     fn deleted_known(&self) -> Item {
         let value = self.rest().split_first_chunk().and_then(|(at, rest)| {
             let (writer, rest) = rest.split_first_chunk()?;
@@ -100,10 +98,10 @@ impl Cell {
     }
 }
 
-/// Table of all items. A cell never moves, so that its index can serve as a cursor.
+/// Table of all items. A row never moves, so that its index can serve as a cursor.
 #[derive(Clone, Debug)]
 pub(crate) struct Table {
-    cells: Segments<Cell>,
+    rows: Segments<Row>,
     index: Index,
     /// Secret key of the hash: clients choose the keys, and could otherwise choose ones that collide.
     hash_key: [u8; 16],
@@ -114,7 +112,7 @@ pub(crate) struct Table {
 impl Table {
     pub(crate) fn new(hash_key: [u8; 16]) -> Self {
         Self {
-            cells: Segments::new(),
+            rows: Segments::new(),
             index: Index::new(),
             hash_key,
             separate: Segments::new(),
@@ -132,12 +130,12 @@ impl Table {
         self.bytes
     }
 
-    /// Number of cells, including free ones.
+    /// Number of rows, including free ones.
     pub(crate) fn capacity(&self) -> u32 {
-        self.cells.end()
+        self.rows.end()
     }
 
-    pub(crate) fn find(&self, key: &[u8]) -> Option<CellId> {
+    pub(crate) fn find(&self, key: &[u8]) -> Option<RowId> {
         self.index.find(self.hash(key), |id| self.key(id) == Some(key))
     }
 
@@ -145,70 +143,70 @@ impl Table {
     pub(crate) fn prefetch<'a>(&self, keys: impl Iterator<Item = &'a [u8]>) {
         let hashes: Vec<u32> = keys.map(|key| self.hash(key)).collect();
         let found = hashes.into_iter().filter_map(|hash| self.index.find(hash, |_| true));
-        self.prefetch_cells(&found.collect::<Vec<_>>());
+        self.prefetch_rows(&found.collect::<Vec<_>>());
     }
 
-    /// Prefetches these cells into the CPU's cache, like [`prefetch`](Self::prefetch).
-    pub(crate) fn prefetch_cells(&self, ids: &[CellId]) {
-        let cells = ids.iter().filter_map(|&id| self.cell(id));
-        let data: Vec<&[u8]> = cells.map(|cell| &*cell.data).collect();
+    /// Prefetches these rows into the CPU's cache, like [`prefetch`](Self::prefetch).
+    pub(crate) fn prefetch_rows(&self, ids: &[RowId]) {
+        let rows = ids.iter().filter_map(|&id| self.row(id));
+        let data: Vec<&[u8]> = rows.map(|row| &*row.data).collect();
         hint::black_box(data.into_iter().filter_map(|data| data.first()).fold(0, BitXor::bitxor));
     }
 
-    pub(crate) fn key(&self, id: CellId) -> Option<&[u8]> {
-        self.cell(id).map(Cell::key)
+    pub(crate) fn key(&self, id: RowId) -> Option<&[u8]> {
+        self.row(id).map(Row::key)
     }
 
     /// Returns the value without unpacking the item, if the item is just a value without an expiry.
-    pub(crate) fn plain_value(&self, id: CellId) -> Option<&[u8]> {
-        self.cell(id).filter(|cell| cell.kind == CellKind::Value).map(Cell::rest)
+    pub(crate) fn plain_value(&self, id: RowId) -> Option<&[u8]> {
+        self.row(id).filter(|row| row.kind == RowKind::Value).map(Row::rest)
     }
 
-    pub(crate) fn item(&self, id: CellId) -> Option<Item> {
-        let cell = self.cell(id)?;
-        Some(match cell.kind {
-            CellKind::Value => {
-                let bytes = Bytes::copy_from_slice(cell.rest());
-                Item::of_value(cell.stamp(), cell.number, bytes, 0, false)
+    pub(crate) fn item(&self, id: RowId) -> Option<Item> {
+        let row = self.row(id)?;
+        Some(match row.kind {
+            RowKind::Value => {
+                let bytes = Bytes::copy_from_slice(row.rest());
+                Item::of_value(row.stamp(), row.number, bytes, 0, false)
             }
-            CellKind::Delete => {
-                let del = LastDelete { stamp: cell.stamp(), number: cell.number };
+            RowKind::Delete => {
+                let del = LastDelete { stamp: row.stamp(), number: row.number };
                 Item { del: Some(del), ..Item::default() }
             }
-            CellKind::Member | CellKind::Sum => {
-                Item { slots: cell.slot().into_iter().collect(), ..Item::default() }
+            RowKind::Member | RowKind::Sum => {
+                Item { slots: row.slot().into_iter().collect(), ..Item::default() }
             }
-            CellKind::DeletedKnown => cell.deleted_known(),
-            CellKind::Separate => self.separate(id)?.clone(),
+            RowKind::DeletedKnown => row.deleted_known(),
+            RowKind::Separate => self.separate(id)?.clone(),
         })
     }
 
     /// Stamp and number of the write that added a member to a set, if the item has nothing else.
-    pub(crate) fn member(&self, id: CellId) -> Option<(Stamp, u64)> {
-        let cell = self.cell(id).filter(|cell| cell.kind == CellKind::Member)?;
-        Some((cell.stamp(), cell.number))
+    pub(crate) fn member(&self, id: RowId) -> Option<(Stamp, u64)> {
+        let row = self.row(id).filter(|row| row.kind == RowKind::Member)?;
+        Some((row.stamp(), row.number))
     }
 
     /// Returns the dots of the writes that are part of the item.
-    pub(crate) fn dots(&self, id: CellId) -> Dots {
-        let Some(cell) = self.cell(id) else { return Dots::new() };
-        match cell.kind {
-            CellKind::Separate => self.separate(id).into_iter().flat_map(Item::dots).collect(),
-            CellKind::DeletedKnown => cell.deleted_known().dots().collect(),
-            CellKind::Value | CellKind::Delete | CellKind::Member | CellKind::Sum => {
-                let dot = Dot { writer: cell.writer, number: cell.number };
+    pub(crate) fn dots(&self, id: RowId) -> Dots {
+        let Some(row) = self.row(id) else { return Dots::new() };
+        match row.kind {
+            RowKind::Separate => self.separate(id).into_iter().flat_map(Item::dots).collect(),
+            RowKind::DeletedKnown => row.deleted_known().dots().collect(),
+            RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => {
+                let dot = Dot { writer: row.writer, number: row.number };
                 Some(dot).filter(|dot| dot.number > 0).into_iter().collect()
             }
         }
     }
 
     /// Time of the last write to an item. `None` for counters.
-    pub(crate) fn written_at(&self, id: CellId, origins: &Origins) -> Option<Hlc> {
-        let cell = self.cell(id)?;
-        match cell.kind {
-            CellKind::Value | CellKind::Delete | CellKind::Member => Some(cell.at),
-            CellKind::Sum | CellKind::DeletedKnown => None,
-            CellKind::Separate => {
+    pub(crate) fn written_at(&self, id: RowId, origins: &Origins) -> Option<Hlc> {
+        let row = self.row(id)?;
+        match row.kind {
+            RowKind::Value | RowKind::Delete | RowKind::Member => Some(row.at),
+            RowKind::Sum | RowKind::DeletedKnown => None,
+            RowKind::Separate => {
                 let item = self.separate(id).filter(|item| item.slots.is_empty())?;
                 item.last_stamp(origins).map(|stamp| stamp.at)
             }
@@ -218,90 +216,90 @@ impl Table {
     /// Version of the visible value at a time: see [`Item::visible_version`].
     pub(crate) fn visible_version(
         &self,
-        id: CellId,
+        id: RowId,
         clock_ms: u64,
         origins: &Origins,
     ) -> Option<VisibleVersion> {
-        let cell = self.cell(id)?;
-        match cell.kind {
-            CellKind::Separate => self.separate(id)?.visible_version(clock_ms, origins),
-            CellKind::Delete | CellKind::DeletedKnown => None,
-            CellKind::Member | CellKind::Sum => {
-                let added = cell.slot()?.visible_version(origins);
+        let row = self.row(id)?;
+        match row.kind {
+            RowKind::Separate => self.separate(id)?.visible_version(clock_ms, origins),
+            RowKind::Delete | RowKind::DeletedKnown => None,
+            RowKind::Member | RowKind::Sum => {
+                let added = row.slot()?.visible_version(origins);
                 Some(VisibleVersion { at: 0, writer: 0, added, expires: 0 })
             }
-            CellKind::Value => {
-                let writer = origins.get(cell.writer).id.0;
-                Some(VisibleVersion { at: cell.at.bits(), writer, added: 0, expires: 0 })
+            RowKind::Value => {
+                let writer = origins.get(row.writer).id.0;
+                Some(VisibleVersion { at: row.at.bits(), writer, added: 0, expires: 0 })
             }
         }
     }
 
-    /// Returns the expiry times of the item's parts: see [`Item::ends`].
-    pub(crate) fn ends(&self, id: CellId) -> Vec<u64> {
-        self.separate(id).into_iter().flat_map(Item::ends).collect()
+    /// Returns the expiry times of the item's parts: see [`Item::expiries`].
+    pub(crate) fn expiries(&self, id: RowId) -> Vec<u64> {
+        self.separate(id).into_iter().flat_map(Item::expiries).collect()
     }
 
     /// Expiry of the last visible part, in milliseconds since the Unix epoch. 0: never.
-    pub(crate) fn expires(&self, id: CellId, clock_ms: u64) -> u64 {
+    pub(crate) fn expires(&self, id: RowId, clock_ms: u64) -> u64 {
         self.separate(id).map_or(0, |item| item.expires(clock_ms))
     }
 
     /// Writer of an ephemeral value.
-    pub(crate) fn ephemeral_writer(&self, id: CellId) -> Option<OriginIndex> {
+    pub(crate) fn ephemeral_writer(&self, id: RowId) -> Option<OriginIndex> {
         let set = self.separate(id)?.set.as_ref()?;
         set.is_ephemeral.then_some(set.stamp.writer)
     }
 
     /// Returns whether the given write is part of the item.
-    pub(crate) fn has_dot(&self, id: CellId, writer: OriginIndex, number: u64) -> bool {
-        let Some(cell) = self.cell(id) else { return false };
-        match cell.kind {
-            CellKind::Value | CellKind::Delete | CellKind::Member | CellKind::Sum => {
-                (cell.writer, cell.number) == (writer, number)
+    pub(crate) fn has_dot(&self, id: RowId, writer: OriginIndex, number: u64) -> bool {
+        let Some(row) = self.row(id) else { return false };
+        match row.kind {
+            RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => {
+                (row.writer, row.number) == (writer, number)
             }
-            CellKind::DeletedKnown | CellKind::Separate => {
+            RowKind::DeletedKnown | RowKind::Separate => {
                 let mut dots = self.dots(id).into_iter();
                 dots.any(|dot| (dot.writer, dot.number) == (writer, number))
             }
         }
     }
 
-    /// Stores an item under a key. `held` must be the cell of the key's existing item, if there is one.
+    /// Stores an item under a key. `held` must be the row of the key's existing item, if there is one.
     ///
-    /// Returns the cell, and `true` if the visible value is known to be unchanged.
-    pub(crate) fn put(&mut self, held: Option<CellId>, key: &[u8], item: Item) -> (CellId, bool) {
+    /// Returns the row, and `true` if the visible value is known to be unchanged.
+    pub(crate) fn put(&mut self, held: Option<RowId>, key: &[u8], item: Item) -> (RowId, bool) {
         let old = held.and_then(|id| {
             self.forget_cost(id);
             self.free_separate(id);
-            self.cells.take(id.0)
+            self.rows.take(id.0)
         });
-        let (mut cell, is_same) = pack(old, key, &item);
-        if cell.kind == CellKind::Separate {
-            cell.number = self.separate.insert(item).into();
+        let (mut row, is_same) = pack(old, key, &item);
+        if row.kind == RowKind::Separate {
+            row.number = self.separate.insert(item).into();
         }
         let id = match held {
             Some(id) => {
-                self.cells.put(id.0, cell);
+                self.rows.put(id.0, row);
                 id
             }
-            None => self.add(key, cell),
+            None => self.add(key, row),
         };
         self.bytes += self.cost(id);
         (id, is_same)
     }
 
     /// Removes a key and the item.
-    pub(crate) fn remove(&mut self, id: CellId) {
+    pub(crate) fn remove(&mut self, id: RowId) {
         let Some(hash) = self.key(id).map(|key| self.hash(key)) else { return };
         self.forget_cost(id);
         self.index.remove(hash, id);
         self.free_separate(id);
-        self.cells.remove(id.0);
+        self.rows.remove(id.0);
     }
 
-    fn add(&mut self, key: &[u8], cell: Cell) -> CellId {
-        let id = CellId(self.cells.insert(cell));
+    fn add(&mut self, key: &[u8], row: Row) -> RowId {
+        let id = RowId(self.rows.insert(row));
         self.index.insert(self.hash(key), id);
         id
     }
@@ -325,74 +323,74 @@ impl Table {
         Element::of(item_key).map(|element| self.owner(element.kind, element.key))
     }
 
-    fn cell(&self, id: CellId) -> Option<&Cell> {
-        self.cells.get(id.0)
+    fn row(&self, id: RowId) -> Option<&Row> {
+        self.rows.get(id.0)
     }
 
-    /// The separate item of a cell, if any.
-    fn separate(&self, id: CellId) -> Option<&Item> {
-        let cell = self.cell(id).filter(|cell| cell.kind == CellKind::Separate)?;
-        self.separate.get(u32::try_from(cell.number).ok()?)
+    /// The separate item of a row, if any.
+    fn separate(&self, id: RowId) -> Option<&Item> {
+        let row = self.row(id).filter(|row| row.kind == RowKind::Separate)?;
+        self.separate.get(u32::try_from(row.number).ok()?)
     }
 
-    fn free_separate(&mut self, id: CellId) {
-        let separate = self.cell(id).filter(|cell| cell.kind == CellKind::Separate);
-        if let Some(position) = separate.and_then(|cell| u32::try_from(cell.number).ok()) {
+    fn free_separate(&mut self, id: RowId) {
+        let separate = self.row(id).filter(|row| row.kind == RowKind::Separate);
+        if let Some(position) = separate.and_then(|row| u32::try_from(row.number).ok()) {
             self.separate.remove(position);
         }
     }
 
-    fn forget_cost(&mut self, id: CellId) {
-        if self.cell(id).is_some() {
+    fn forget_cost(&mut self, id: RowId) {
+        if self.row(id).is_some() {
             self.bytes -= self.cost(id);
         }
     }
 
     /// Memory of an item in bytes.
-    pub(crate) fn cost(&self, id: CellId) -> usize {
+    pub(crate) fn cost(&self, id: RowId) -> usize {
         let beside = self.separate(id).map_or(0, |item| {
             let value = item.set.as_ref().and_then(|set| set.bytes.as_ref()).map_or(0, Bytes::len);
             size_of::<Item>() + value + item.slots.len() * size_of::<CounterSlot>()
         });
-        self.cell(id).map_or(0, |cell| KEY_OVERHEAD + cell.data.len()) + beside
+        self.row(id).map_or(0, |row| KEY_OVERHEAD + row.data.len()) + beside
     }
 }
 
-/// Packs an item into a cell, reusing the allocation of the old cell if the length is the same.
+/// Packs an item into a row, reusing the allocation of the old row if the length is the same.
 ///
-/// Returns the cell, and `true` if the visible value is known to be unchanged.
-fn pack(old: Option<Cell>, key: &[u8], item: &Item) -> (Cell, bool) {
+/// Returns the row, and `true` if the visible value is known to be unchanged.
+fn pack(old: Option<Row>, key: &[u8], item: &Item) -> (Row, bool) {
     let key_len = u16::try_from(key.len()).expect("keys are checked before they are stored");
-    let cell = |stamp: Stamp, number, kind, rest: &[u8]| {
-        let is_like = |old: &Cell| old.kind == kind && old.rest() == rest;
+    let row = |stamp: Stamp, number, kind, rest: &[u8]| {
+        let is_like = |old: &Row| old.kind == kind && old.rest() == rest;
         let is_same =
-            matches!(kind, CellKind::Value | CellKind::Member) && old.as_ref().is_some_and(is_like);
+            matches!(kind, RowKind::Value | RowKind::Member) && old.as_ref().is_some_and(is_like);
         let data = match old {
-            Some(Cell { mut data, .. }) if data.len() == key.len() + rest.len() => {
+            Some(Row { mut data, .. }) if data.len() == key.len() + rest.len() => {
                 data[key.len()..].copy_from_slice(rest);
                 data
             }
             _ => [key, rest].concat().into_boxed_slice(),
         };
-        (Cell { at: stamp.at, number, writer: stamp.writer, key_len, kind, data }, is_same)
+        (Row { at: stamp.at, number, writer: stamp.writer, key_len, kind, data }, is_same)
     };
     let value = item.set.as_ref().map(|set| (set.stamp, set.number));
     match item {
         Item { set: Some(set), del: None, slots } if slots.is_empty() && is_plain(set) => {
-            cell(set.stamp, set.number, CellKind::Value, set.bytes.as_deref().unwrap_or_default())
+            row(set.stamp, set.number, RowKind::Value, set.bytes.as_deref().unwrap_or_default())
         }
         Item { set: None, del: Some(del), slots } if slots.is_empty() => {
-            cell(del.stamp, del.number, CellKind::Delete, &[])
+            row(del.stamp, del.number, RowKind::Delete, &[])
         }
         Item { set: None, del: None, slots } if slots.len() == 1 && slots[0].is_sum() => {
             let slot = &slots[0];
             let sum = [slot.sum.to_ne_bytes(), slot.deleted_number.to_ne_bytes()];
             let (kind, rest) = if slot.is_member() {
-                (CellKind::Member, &[][..])
+                (RowKind::Member, &[][..])
             } else {
-                (CellKind::Sum, sum.as_flattened())
+                (RowKind::Sum, sum.as_flattened())
             };
-            cell(slot.since, slot.number, kind, rest)
+            row(slot.since, slot.number, kind, rest)
         }
         Item { slots, .. }
             if slots.len() == 1
@@ -404,11 +402,11 @@ fn pack(old: Option<Cell>, key: &[u8], item: &Item) -> (Cell, bool) {
                 let writer = stamp.writer.0.to_ne_bytes();
                 [&stamp.at.bits().to_ne_bytes()[..], &writer, &number.to_ne_bytes()].concat()
             });
-            cell(slot.since, slot.number, CellKind::DeletedKnown, &value.unwrap_or_default())
+            row(slot.since, slot.number, RowKind::DeletedKnown, &value.unwrap_or_default())
         }
         _ => {
             let nobody = Stamp { at: Hlc::ZERO, writer: Origins::OWN };
-            cell(nobody, 0, CellKind::Separate, &[])
+            row(nobody, 0, RowKind::Separate, &[])
         }
     }
 }

@@ -9,7 +9,7 @@
 //! drop the local writes that are missing from that list.
 
 use super::{BATCH_LEN, Replica, STREAM_REPLY_TIMEOUT_MS, reply_timeout_ms};
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::{Dot, OriginId, OriginIndex};
 use crate::recency::OVERDUE_AFTER_MS;
 use crate::store::{Now, VALUE_LEN_MAX};
@@ -39,7 +39,7 @@ pub(super) struct Fetch {
     checked: VersionVector,
     /// Local writes that are missing from the member's list of current writes. They are dropped at the end of the
     /// fetch.
-    missing: Vec<(CellId, Dot)>,
+    missing: Vec<(RowId, Dot)>,
     /// The list of current writes that is being compared with the store, if any.
     list: Option<ListComparison>,
     /// Records of the last batch that are still to be merged.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 
 use crate::hlc::Hlc;
 use crate::item::{Item, LastDelete, VisibleValue};
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::{Origin, Origins, Stamp};
 use crate::store::{Now, Store, WriteError, check};
 
@@ -65,12 +65,12 @@ impl Store {
 
     /// Plain entries of all keys.
     pub fn plain_entries(&self) -> impl Iterator<Item = (&[u8], Entry)> {
-        let ids = (0..self.table.capacity()).map(CellId);
+        let ids = (0..self.table.capacity()).map(RowId);
         ids.filter_map(|id| Some((self.table.key(id)?, self.plain_at(id)?)))
     }
 
-    /// Returns the plain entry of a cell, or `None` for an element of a collection, which has no plain form.
-    fn plain_at(&self, id: CellId) -> Option<Entry> {
+    /// Returns the plain entry of a row, or `None` for an element of a collection, which has no plain form.
+    fn plain_at(&self, id: RowId) -> Option<Entry> {
         if self.is_element(id) {
             return None;
         }
@@ -92,7 +92,7 @@ impl Store {
         if !core::mem::take(&mut self.has_plain) {
             return;
         }
-        for id in (0..self.table.capacity()).map(CellId) {
+        for id in (0..self.table.capacity()).map(RowId) {
             let Some(item) = self.table.item(id).filter(|item| item.dots().next().is_none()) else {
                 continue;
             };

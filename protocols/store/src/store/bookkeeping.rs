@@ -7,30 +7,22 @@
 use bytes::Bytes;
 
 use super::Store;
-use super::collect::Tombstone;
-use super::events::KeyEvent;
 use crate::digest::VisibleVersion;
 use crate::item::Item;
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::Dot;
+use crate::state::collections::CountedItem;
+use crate::state::collector::Tombstone;
+use crate::state::events::KeyEvent;
 use crate::table::Dots;
 
-/// The expiry and score with which a live item is counted in the totals and in the index of its collection.
-#[derive(Clone, Copy, Debug, PartialEq)]
-pub(super) struct CountedItem {
-    /// Milliseconds since the Unix epoch. 0: never.
-    pub(super) expires: u64,
-    /// Score of a sorted set's member, otherwise 0.
-    pub(super) score: f64,
-}
-
 impl Store {
-    pub(crate) fn put(&mut self, key: &[u8], item: Item) -> CellId {
+    pub(crate) fn put(&mut self, key: &[u8], item: Item) -> RowId {
         self.replace(self.table.find(key), key, item)
     }
 
-    /// Stores an item under a key. `held` must be the cell of the key's existing item, if there is one.
-    pub(super) fn replace(&mut self, held: Option<CellId>, key: &[u8], item: Item) -> CellId {
+    /// Stores an item under a key. `held` must be the row of the key's existing item, if there is one.
+    pub(super) fn replace(&mut self, held: Option<RowId>, key: &[u8], item: Item) -> RowId {
         let dots_before = held.map_or_else(Dots::new, |id| self.sorted_dots(id));
         let version = held.and_then(|id| self.version_before(id));
         let before = held.and_then(|id| {
@@ -46,7 +38,7 @@ impl Store {
         for dot in dots_before.iter().filter(|dot| dots.binary_search(dot).is_err()) {
             self.note_superseded(*dot, id);
         }
-        for end in self.table.ends(id) {
+        for end in self.table.expiries(id) {
             self.schedule.add(end, id);
         }
         if let Some(writer) = self.table.ephemeral_writer(id) {
@@ -60,43 +52,43 @@ impl Store {
 
     /// Returns an item's dots, sorted and deduplicated. Sorting allows a binary search, as a counter may have
     /// thousands.
-    fn sorted_dots(&self, id: CellId) -> Dots {
+    fn sorted_dots(&self, id: RowId) -> Dots {
         let mut dots = self.table.dots(id);
         dots.sort_unstable();
         dots.dedup();
         dots
     }
 
-    fn note_changed(&mut self, id: CellId) {
-        if self.is_kept {
+    fn note_changed(&mut self, id: RowId) {
+        if self.records_changes {
             self.changed.push(id);
         }
     }
 
     /// Starts to record changes for [`take_changes`](Self::take_changes).
     pub const fn keep_changes(&mut self) {
-        self.is_kept = true;
+        self.records_changes = true;
     }
 
     /// Adds a live item to the totals, or queues a tombstone for garbage collection.
     ///
     /// `before` is the result of [`remove_from_totals`](Self::remove_from_totals). `is_same` is true if the visible
     /// value has not changed.
-    fn add_to_totals(&mut self, id: CellId, before: Option<CountedItem>, is_same: bool) {
-        let mark = self.counted_version(id);
-        if let Some(mark) = mark {
+    fn add_to_totals(&mut self, id: RowId, before: Option<CountedItem>, is_same: bool) {
+        let version = self.counted_version(id);
+        if let Some(version) = version {
             self.live += 1;
             self.live_bytes += self.table.cost(id);
-            self.digest.add(self.table.key(id).unwrap_or_default(), mark);
+            self.digest.add(self.table.key(id).unwrap_or_default(), version);
         } else {
-            self.collector.add_tombstone(Tombstone { cell: id, since: self.now.steady_ms });
+            self.collector.add_tombstone(Tombstone { row: id, since: self.now.steady_ms });
         }
-        let entry = mark.map(|_| self.counted(id));
+        let entry = version.map(|_| self.counted(id));
         self.count_element(id, before, entry, is_same);
     }
 
     /// Expiry and score of a live item in the totals.
-    pub(super) fn counted(&self, id: CellId) -> CountedItem {
+    pub(super) fn counted(&self, id: RowId) -> CountedItem {
         let clock_ms = self.schedule.clock_of(id);
         CountedItem {
             expires: self.table.expires(id, clock_ms),
@@ -109,7 +101,7 @@ impl Store {
     /// `gone` is the event to record for keys that disappear.
     pub(crate) fn change_visibility(
         &mut self,
-        ids: &[CellId],
+        ids: &[RowId],
         gone: KeyEvent,
         change: impl FnOnce(&mut Self),
     ) {
@@ -145,7 +137,7 @@ impl Store {
     }
 
     /// Drops the parts of an item that the given write created, because other nodes have garbage-collected them.
-    pub(crate) fn drop_dot(&mut self, id: CellId, dot: Dot) {
+    pub(crate) fn drop_dot(&mut self, id: RowId, dot: Dot) {
         let key = Bytes::copy_from_slice(self.table.key(id).unwrap_or_default());
         self.settle(&key);
         let Some(mut item) = self.table.item(id) else { return };
@@ -158,20 +150,20 @@ impl Store {
     }
 
     /// Removes a key without a tombstone.
-    pub(crate) fn forget(&mut self, id: CellId) {
+    pub(crate) fn forget(&mut self, id: RowId) {
         self.note_forgotten(id);
         let before = self.remove_from_totals(id);
         self.count_element(id, before, None, false);
         self.unschedule(id);
         let dots = self.sorted_dots(id);
-        let key = self.table.key(id).filter(|_| self.is_kept);
+        let key = self.table.key(id).filter(|_| self.records_changes);
         self.removed.extend(key.map(Bytes::copy_from_slice));
         self.table.remove(id);
         dots.into_iter().for_each(|dot| self.note_superseded(dot, id));
     }
 
-    fn unschedule(&mut self, id: CellId) {
-        for end in self.table.ends(id) {
+    fn unschedule(&mut self, id: RowId) {
+        for end in self.table.expiries(id) {
             self.schedule.remove(end, id);
         }
         if let Some(writer) = self.table.ephemeral_writer(id) {
@@ -180,11 +172,11 @@ impl Store {
     }
 
     /// Returns the version of an item's value as the totals count it. The totals may lag behind an expiry.
-    pub(crate) fn counted_version(&self, id: CellId) -> Option<VisibleVersion> {
+    pub(crate) fn counted_version(&self, id: RowId) -> Option<VisibleVersion> {
         self.version_at(id, self.schedule.clock_of(id))
     }
 
-    fn version_at(&self, id: CellId, clock_ms: u64) -> Option<VisibleVersion> {
+    fn version_at(&self, id: RowId, clock_ms: u64) -> Option<VisibleVersion> {
         if self.is_hidden(id) {
             return None;
         }
@@ -192,17 +184,17 @@ impl Store {
     }
 
     /// Version of the visible value. `None` if there is none.
-    pub(crate) fn visible_version(&self, id: CellId) -> Option<VisibleVersion> {
+    pub(crate) fn visible_version(&self, id: RowId) -> Option<VisibleVersion> {
         self.version_at(id, self.now.wall_ms)
     }
 
     /// Removes an item from the totals. Returns the expiry and score that were counted. The caller must pass that to
     /// [`add_to_totals`](Self::add_to_totals) or to [`count_element`](Self::count_element).
-    fn remove_from_totals(&mut self, id: CellId) -> Option<CountedItem> {
-        let mark = self.counted_version(id)?;
+    fn remove_from_totals(&mut self, id: RowId) -> Option<CountedItem> {
+        let version = self.counted_version(id)?;
         self.live -= 1;
         self.live_bytes -= self.table.cost(id);
-        self.digest.remove(self.table.key(id).unwrap_or_default(), mark);
+        self.digest.remove(self.table.key(id).unwrap_or_default(), version);
         Some(self.counted(id))
     }
 }

@@ -13,23 +13,20 @@
 //! source element. In this module, `owner` is the [id of a collection](crate::table::Table::owner).
 
 mod pending;
-mod queue;
 
 use core::ops::Range;
 
 use bytes::Bytes;
 
-pub(super) use queue::BulkWrites;
-use queue::{Action, BulkWrite, ElementCopy};
-
-use super::collections::Cause;
-use super::events::KeyEvent;
 use super::{Now, Store, WriteError, check};
-use crate::cells::CellSet;
 use crate::element::{CollectionKind, Content, Element};
 use crate::item::{Item, VisibleValue, score_bits};
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::{Origins, Stamp};
+use crate::row_set::RowSet;
+use crate::state::bulk_writes::{Action, BulkWrite, ElementCopy};
+use crate::state::collections::Cause;
+use crate::state::events::KeyEvent;
 use crate::store::ELEMENT_LEN_MAX;
 
 /// Sample size for estimates of memory.
@@ -57,15 +54,15 @@ impl Store {
         self.has_bulk_writes() && !self.bulk.is_paused
     }
 
-    /// Returns the cells of a collection's elements, leaving out placeholders.
-    fn own_cells(&mut self, owner: u64) -> CellSet {
-        let mut cells = self.collections.cells(owner);
+    /// Returns the rows of a collection's elements, leaving out placeholders.
+    fn own_rows(&mut self, owner: u64) -> RowSet {
+        let mut rows = self.collections.rows(owner);
         for (_, coming) in self.bulk.copies_to(owner) {
-            for cell in coming.iter() {
-                cells.remove(cell);
+            for row in coming.iter() {
+                rows.remove(row);
             }
         }
-        cells
+        rows
     }
 
     /// Cancels pending copies to a collection that have already expired, so that no later write revives them.
@@ -80,15 +77,15 @@ impl Store {
         self.pass_time(now);
         for kind in CollectionKind::ALL {
             let owner = self.table.owner(kind, key);
-            let cells = self.own_cells(owner);
+            let rows = self.own_rows(owner);
             let mut are_coming = false;
-            for (_, cells) in self.bulk.copies_to(owner) {
-                (*cells, are_coming) = (CellSet::default(), true);
+            for (_, rows) in self.bulk.copies_to(owner) {
+                (*rows, are_coming) = (RowSet::default(), true);
             }
             self.collections.remove(owner);
-            if are_coming || !cells.is_empty() {
+            if are_coming || !rows.is_empty() {
                 self.note_bulk(key, KeyEvent::Deleted);
-                self.begin_bulk(owner, cells, Action::Delete);
+                self.begin_bulk(owner, rows, Action::Delete);
             }
         }
     }
@@ -104,18 +101,18 @@ impl Store {
         self.pass_time(now);
         let prefix = prefix(kind, key);
         let owner = self.table.owner(kind, key);
-        let mut cells = CellSet::default();
+        let mut rows = RowSet::default();
         for name in names {
             let item_key = [&prefix[..], name].concat();
             // The element may still wait to be copied here.
             self.settle(&item_key);
             if let Some(id) = self.table.find(&item_key).filter(|&id| self.is_live(id)) {
                 self.discount(owner, id);
-                cells.insert(id);
+                rows.insert(id);
             }
         }
         self.note_bulk(key, KeyEvent::Set);
-        self.begin_bulk(owner, cells, Action::Delete);
+        self.begin_bulk(owner, rows, Action::Delete);
     }
 
     /// Deletes the members of a sorted set in a range of ranks.
@@ -129,9 +126,9 @@ impl Store {
             self.remove_some(now, CollectionKind::Sorted, key, names.iter().map(AsRef::as_ref));
             return;
         }
-        let cells = self.discount_ranks(owner, ranks);
+        let rows = self.discount_ranks(owner, ranks);
         self.note_bulk(key, KeyEvent::Set);
-        self.begin_bulk(owner, cells, Action::Delete);
+        self.begin_bulk(owner, rows, Action::Delete);
     }
 
     /// Sets the expiry of all elements of a key in milliseconds since the Unix epoch, or removes it with `None`.
@@ -145,11 +142,11 @@ impl Store {
             for (copy, _) in self.bulk.copies_to(owner) {
                 (copy.expires, are_coming) = (end, true);
             }
-            let cells = self.own_cells(owner);
-            if are_coming || !cells.is_empty() {
-                self.collections.end_all(owner, end);
+            let rows = self.own_rows(owner);
+            if are_coming || !rows.is_empty() {
+                self.collections.expire_all(owner, end);
                 self.note_bulk(key, KeyEvent::Set);
-                self.begin_bulk(owner, cells, Action::Expire(end));
+                self.begin_bulk(owner, rows, Action::Expire(end));
             }
         }
     }
@@ -176,15 +173,15 @@ impl Store {
             self.run_bulk_step(Some(target));
         }
         self.drop_expired_copies(owner);
-        let cells = self.own_cells(owner);
+        let rows = self.own_rows(owner);
         if self.collections.name_len_max(owner) + to.len() > ELEMENT_LEN_MAX {
-            let lens = cells.iter().filter_map(|id| Some(self.table.key(id)?.len() - old.len()));
+            let lens = rows.iter().filter_map(|id| Some(self.table.key(id)?.len() - old.len()));
             let len = lens.max().unwrap_or(0) + to.len();
             if len > ELEMENT_LEN_MAX {
                 return Err(WriteError::NameTooLong { len });
             }
         }
-        self.check_room(cells.len() * self.cost_of(&cells))?;
+        self.check_room(rows.len() * self.cost_of(&rows))?;
         self.remove_elements(now, to);
         self.note_bulk(to, KeyEvent::Set);
         let expires = end.unwrap_or(0);
@@ -194,7 +191,7 @@ impl Store {
         let at = self.clock.tick(self.now.wall_ms);
         self.bulk.forward(owner, &copy, at);
         self.bulk.note_sources();
-        self.begin_bulk(owner, cells, Action::Copy(copy));
+        self.begin_bulk(owner, rows, Action::Copy(copy));
         Ok(())
     }
 
@@ -205,17 +202,17 @@ impl Store {
     }
 
     /// Estimated memory of each item, in bytes.
-    fn cost_of(&self, cells: &CellSet) -> usize {
-        let sample = cells.iter().take(SAMPLE).map(|id| self.table.cost(id));
-        sample.sum::<usize>() / cells.len().clamp(1, SAMPLE)
+    fn cost_of(&self, rows: &RowSet) -> usize {
+        let sample = rows.iter().take(SAMPLE).map(|id| self.table.cost(id));
+        sample.sum::<usize>() / rows.len().clamp(1, SAMPLE)
     }
 
-    fn begin_bulk(&mut self, owner: u64, cells: CellSet, action: Action) {
-        let (at, cost) = (self.clock.tick(self.now.wall_ms), self.cost_of(&cells));
-        let mut write = BulkWrite { cells, action, at, clock_ms: self.now.wall_ms, cost };
-        if write.cells.len() <= self.bulk.pace {
+    fn begin_bulk(&mut self, owner: u64, rows: RowSet, action: Action) {
+        let (at, cost) = (self.clock.tick(self.now.wall_ms), self.cost_of(&rows));
+        let mut write = BulkWrite { rows, action, at, clock_ms: self.now.wall_ms, cost };
+        if write.rows.len() <= self.bulk.pace {
             write.cost = 0;
-            for id in core::mem::take(&mut write.cells).iter() {
+            for id in core::mem::take(&mut write.rows).iter() {
                 self.finish(owner, id);
                 self.write_one(owner, id, &write);
             }
@@ -224,7 +221,7 @@ impl Store {
         let is_copy = matches!(write.action, Action::Copy(_));
         let writes = self.bulk.writes.entry(owner).or_default();
         match write.action {
-            Action::Delete => self.bulk.pending_delete_bytes += write.cells.len() * cost,
+            Action::Delete => self.bulk.pending_delete_bytes += write.rows.len() * cost,
             // Update the earlier expiry writes that are still pending, or their elements could expire before the new
             // write reaches them. Each write keeps its `clock_ms`, which decides which elements were live when it
             // began.
@@ -236,7 +233,7 @@ impl Store {
                 };
                 for earlier in writes.iter_mut().rev().take_while(is_running) {
                     (earlier.action, earlier.at) = (Action::Expire(new_end), at);
-                    write.cells.remove_all(&earlier.cells);
+                    write.rows.remove_all(&earlier.rows);
                 }
             }
             Action::Copy(_) => {}
@@ -285,7 +282,7 @@ impl Store {
 
     /// Returns the source elements that may be waiting to be copied to the element `name`, each with its collection's
     /// id.
-    fn sources_of(&self, owner: u64, name: &[u8]) -> Vec<(u64, CellId)> {
+    fn sources_of(&self, owner: u64, name: &[u8]) -> Vec<(u64, RowId)> {
         let sources = self.bulk.sources.get(&owner).into_iter().flatten();
         let found = sources.filter_map(|source| {
             let id = self.table.find(&[source, name].concat())?;
@@ -294,20 +291,20 @@ impl Store {
         found.collect()
     }
 
-    fn finish(&mut self, owner: u64, id: CellId) {
+    fn finish(&mut self, owner: u64, id: RowId) {
         for index in 0.. {
             let writes = self.bulk.writes.get_mut(&owner);
             let Some(write) = writes.and_then(|writes| writes.get_mut(index)) else { return };
-            if write.cells.remove(id) {
+            if write.rows.remove(id) {
                 let write =
-                    BulkWrite { cells: CellSet::default(), action: write.action.clone(), ..*write };
+                    BulkWrite { rows: RowSet::default(), action: write.action.clone(), ..*write };
                 self.write_one(owner, id, &write);
             }
         }
     }
 
-    fn write_one(&mut self, owner: u64, id: CellId, write: &BulkWrite) {
-        // The item may have been garbage-collected in the meantime, and its cell reused for another key.
+    fn write_one(&mut self, owner: u64, id: RowId, write: &BulkWrite) {
+        // The item may have been garbage-collected in the meantime, and its row reused for another key.
         let is_it = |key: &&[u8]| self.table.owner_of(key) == Some(owner);
         let key = self.table.key(id).filter(is_it).map(Bytes::copy_from_slice);
         let (Some(key), Some(mut item)) = (key, self.table.item(id)) else {
@@ -351,7 +348,7 @@ impl Store {
     }
 
     /// Removes the placeholder of an element that will not be copied.
-    fn drop_copy(&mut self, write: &BulkWrite, source: CellId) {
+    fn drop_copy(&mut self, write: &BulkWrite, source: RowId) {
         if let Action::Copy(copy) = &write.action {
             self.collections.drop_copies(copy.target, &[source].into_iter().collect());
         }

@@ -1,259 +1,27 @@
-//! Index of collections: hashes, sets and sorted sets.
+//! Reads and maintains the index of collections: hashes, sets and sorted sets.
 //!
-//! Each element of a collection is stored in its own *cell* of the table, like an ordinary key. The index lists the
-//! cells of each collection in iteration order, at a few bytes per element.
+//! Each element of a collection is stored in its own *row* of the table, like an ordinary key. The index lists the
+//! rows of each collection in iteration order, at a few bytes per element.
 //!
 //! A *bulk write* deletes, expires or copies the elements of a large collection in small steps, but updates the index
-//! at once. Until an element has been copied, the target's index holds the cell of the source element as a
+//! at once. Until an element has been copied, the target's index holds the row of the source element as a
 //! *placeholder*.
 //!
-//! In this module, `owner` is the [id of a collection](Table::owner), and an `end` is an expiry time.
+//! In this module, `owner` is the [id of a collection](crate::table::Table::owner), and an `end` is an expiry time.
 
 use core::cmp::Ordering;
 use core::ops::Range;
-use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
 use super::Store;
-use super::bookkeeping::CountedItem;
-use crate::cells::CellSet;
 use crate::element::{CollectionKind, Content, Element};
 use crate::item::score_of;
-use crate::log::CellId;
-use crate::ranked::RankedList;
-use crate::table::Table;
-
-/// Index of all collections.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Collections {
-    /// Number of elements that the store's totals count as live.
-    pub(super) live: usize,
-    /// The index of each collection, by id. Collections of different types under the same key have adjacent ids.
-    owners: BTreeMap<u64, CollectionIndex>,
-    /// Number of changes so far.
-    changes: u64,
-    cause: Cause,
-    /// Item keys of the elements that changed since the last call of `take_elements`. `None` before the first call.
-    pub(super) changed_keys: Option<Vec<Bytes>>,
-}
-
-/// The kind of write that is currently changing elements.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// A write to this element alone.
-    #[default]
-    Own,
-    /// A bulk write that copies or deletes all elements. Readers have seen its result since it began.
-    Bulk,
-    /// A bulk write that sets the collection's expiry. The index already shows the new expiry for all elements.
-    Expiry,
-}
-
-/// Index of a hash, set or sorted set.
-#[derive(Clone, Debug)]
-struct CollectionIndex {
-    kind: CollectionKind,
-    key: Box<[u8]>,
-    /// Cells of the elements, including placeholders. They are ordered by the hash of the element's name, so that an
-    /// insertion does not reorder the other elements.
-    by_name: RankedList<u32>,
-    /// Cells of a sorted set's members, ordered by score.
-    by_score: RankedList<f64>,
-    /// Number of elements for each expiry, in milliseconds since the Unix epoch. Elements without an expiry are left
-    /// out.
-    ends: BTreeMap<u64, usize>,
-    ending: usize,
-    /// Expiry that the last bulk write gave to all elements, or 0 for never. In `ends`, the elements that the write has
-    /// not reached yet are already counted under this expiry.
-    said_end: u64,
-    /// Length of the longest name that an element has had.
-    name_len_max: usize,
-    /// Value of the counter `Collections::changes` when this collection last changed.
-    changed: u64,
-}
-
-/// Search for an element in a [`CollectionIndex`] by its name.
-#[derive(Clone, Copy)]
-struct NameQuery<'a> {
-    table: &'a Table,
-    hash: u32,
-    name: &'a [u8],
-}
-
-impl<'a> NameQuery<'a> {
-    fn new(table: &'a Table, name: &'a [u8]) -> Self {
-        Self { table, hash: table.hash(name), name }
-    }
-
-    fn by_name(&self, &(hash, cell): &(u32, CellId)) -> Ordering {
-        hash.cmp(&self.hash).then_with(|| name_of(self.table, cell).cmp(self.name))
-    }
-
-    fn by_score(&self, score: f64) -> impl Fn(&(f64, CellId)) -> Ordering {
-        move |&(other, cell)| {
-            let order = other.partial_cmp(&score).unwrap_or(Ordering::Equal);
-            order.then_with(|| name_of(self.table, cell).cmp(self.name))
-        }
-    }
-}
-
-fn name_of(table: &Table, cell: CellId) -> &[u8] {
-    table.key(cell).and_then(Element::of).map_or(&[], |element| element.name)
-}
-
-impl CollectionIndex {
-    fn new(kind: CollectionKind, key: &[u8]) -> Self {
-        Self {
-            kind,
-            key: key.into(),
-            by_name: RankedList::default(),
-            by_score: RankedList::default(),
-            ends: BTreeMap::new(),
-            ending: 0,
-            said_end: 0,
-            name_len_max: 0,
-            changed: 0,
-        }
-    }
-
-    /// Returns the latest expiry of any element, in milliseconds since the Unix epoch. `None` if an element never
-    /// expires.
-    fn end(&self) -> Option<u64> {
-        let (&last, _) = self.ends.last_key_value()?;
-        (self.ending == self.by_name.len()).then_some(last)
-    }
-
-    /// Adds an element, or replaces the element of the same name.
-    fn add(
-        &mut self,
-        query: &NameQuery<'_>,
-        cell: CellId,
-        before: Option<CountedItem>,
-        after: CountedItem,
-    ) {
-        let held = self.by_name.insert(|entry| query.by_name(entry), (query.hash, cell));
-        self.name_len_max = self.name_len_max.max(query.name.len());
-        // If the element replaces its placeholder, `ends` already counts it under the right expiry.
-        let copied = held.filter(|&held| held != cell);
-        let before = before.filter(|_| held == Some(cell));
-        if copied.is_none() && before.map(|it| it.expires) != Some(after.expires) {
-            before.into_iter().for_each(|before| self.forget_ends(before.expires, 1));
-            self.note_ends(after.expires, 1);
-        }
-        if self.kind == CollectionKind::Sorted && before != Some(after) {
-            if let Some(before) = before {
-                self.by_score.remove(query.by_score(before.score), cell);
-            }
-            let same = self.by_score.insert(query.by_score(after.score), (after.score, cell));
-            if let Some(copied) = copied.filter(|_| same != copied) {
-                self.by_score.remove_cell(copied);
-            }
-        }
-    }
-
-    fn remove(&mut self, query: &NameQuery<'_>, cell: CellId, before: CountedItem) {
-        if self.by_name.remove(|entry| query.by_name(entry), cell) {
-            self.forget_ends(before.expires, 1);
-            if self.kind == CollectionKind::Sorted {
-                self.by_score.remove(query.by_score(before.score), cell);
-            }
-        }
-    }
-
-    /// Removes many elements with the same expiry.
-    fn remove_all(&mut self, cells: &CellSet, expires: u64) {
-        let before = self.by_name.len();
-        self.by_name.retain(|cell| !cells.contains(cell));
-        self.by_score.retain(|cell| !cells.contains(cell));
-        self.forget_ends(expires, before - self.by_name.len());
-    }
-
-    fn note_ends(&mut self, expires: u64, count: usize) {
-        if expires != 0 && count > 0 {
-            *self.ends.entry(expires).or_default() += count;
-            self.ending += count;
-        }
-    }
-
-    fn forget_ends(&mut self, expires: u64, count: usize) {
-        if let Some(held) = self.ends.get_mut(&expires) {
-            let count = count.min(*held);
-            *held -= count;
-            self.ending -= count;
-            if *held == 0 {
-                self.ends.remove(&expires);
-            }
-        }
-    }
-
-    /// Records that all elements now have the given expiry. An expiry of 0 means never.
-    fn end_all(&mut self, expires: u64) {
-        self.ends.clear();
-        (self.ending, self.said_end) = (0, expires);
-        self.note_ends(expires, self.by_name.len());
-    }
-}
-
-impl Collections {
-    /// Cells of a collection's elements, including placeholders.
-    pub(super) fn cells(&self, owner: u64) -> CellSet {
-        let owner = self.owners.get(&owner).into_iter();
-        owner.flat_map(|owner| owner.by_name.range(0..usize::MAX)).map(|(_, cell)| cell).collect()
-    }
-
-    /// Upper bound of the length of the elements' names.
-    pub(super) fn name_len_max(&self, owner: u64) -> usize {
-        self.owners.get(&owner).map_or(0, |owner| owner.name_len_max)
-    }
-
-    /// Removes a collection from the index, so that readers find no elements any more.
-    pub(super) fn remove(&mut self, owner: u64) {
-        self.owners.remove(&owner);
-    }
-
-    /// Creates the index of the collection `to`, with a placeholder for each element of `from`.
-    ///
-    /// The copies expire at `expires`, or never if that is 0.
-    pub(super) fn copy(&mut self, from: u64, to: u64, key: &[u8], expires: u64) {
-        let Some(from) = self.owners.get(&from) else { return };
-        let mut copy = CollectionIndex {
-            by_name: from.by_name.clone(),
-            by_score: from.by_score.clone(),
-            name_len_max: from.name_len_max,
-            ..CollectionIndex::new(from.kind, key)
-        };
-        copy.end_all(expires);
-        self.changes += 1;
-        copy.changed = self.changes;
-        self.owners.insert(to, copy);
-    }
-
-    /// Removes the placeholders of elements that will not be copied.
-    pub(super) fn drop_copies(&mut self, owner: u64, sources: &CellSet) {
-        self.change(owner, |owner| owner.remove_all(sources, owner.said_end));
-    }
-
-    /// Records in the index that all elements of a collection have the given expiry. An expiry of 0 means never.
-    pub(super) fn end_all(&mut self, owner: u64, expires: u64) {
-        self.change(owner, |owner| owner.end_all(expires));
-    }
-
-    fn change(&mut self, number: u64, change: impl FnOnce(&mut CollectionIndex)) {
-        let Some(owner) = self.owners.get_mut(&number) else { return };
-        change(owner);
-        self.changes += 1;
-        owner.changed = self.changes;
-        if owner.by_name.is_empty() {
-            self.owners.remove(&number);
-        }
-    }
-
-    /// Sets the reason for the next changes of elements. Returns the previous reason.
-    pub(super) const fn set_cause(&mut self, cause: Cause) -> Cause {
-        core::mem::replace(&mut self.cause, cause)
-    }
-}
+use crate::log::RowId;
+use crate::row_set::RowSet;
+use crate::state::collections::{
+    Cause, CollectionIndex, Collections, CountedItem, NameQuery, name_of,
+};
 
 impl Store {
     /// Number of hashes, sets and sorted sets.
@@ -262,12 +30,12 @@ impl Store {
     }
 
     /// Returns whether an item is an element of a collection.
-    pub(crate) fn is_element(&self, id: CellId) -> bool {
+    pub(crate) fn is_element(&self, id: RowId) -> bool {
         self.table.key(id).is_some_and(|key| Element::of(key).is_some())
     }
 
     /// Returns an item's score at the given time, or 0 if the item is not a member of a sorted set.
-    pub(super) fn score_at(&self, id: CellId, clock_ms: u64) -> f64 {
+    pub(super) fn score_at(&self, id: RowId, clock_ms: u64) -> f64 {
         let element = self.table.key(id).and_then(Element::of);
         if element.is_none_or(|element| element.kind != CollectionKind::Sorted) {
             return 0.0;
@@ -283,7 +51,7 @@ impl Store {
     /// has not changed.
     pub(super) fn count_element(
         &mut self,
-        id: CellId,
+        id: RowId,
         before: Option<CountedItem>,
         after: Option<CountedItem>,
         is_same: bool,
@@ -319,7 +87,7 @@ impl Store {
             (_, Some(_)) if *cause == Cause::Expiry => {}
             (before, Some(after)) => owner.add(&query, id, before, after),
             (Some(before), None) if *cause == Cause::Expiry => {
-                owner.remove(&query, id, CountedItem { expires: owner.said_end, ..before });
+                owner.remove(&query, id, CountedItem { expires: owner.bulk_expiry, ..before });
             }
             (Some(before), None) => owner.remove(&query, id, before),
             (None, None) => {}
@@ -334,19 +102,20 @@ impl Store {
     }
 
     /// Removes an element from the index, although its item is still to be deleted.
-    pub(super) fn discount(&mut self, owner: u64, id: CellId) {
+    pub(super) fn discount(&mut self, owner: u64, id: RowId) {
         let (before, table) = (self.counted(id), &self.table);
         let query = NameQuery::new(table, name_of(table, id));
         self.collections.change(owner, |owner| owner.remove(&query, id, before));
     }
 
-    /// Removes the members of a sorted set in a range of ranks from the index. Returns the cells.
-    pub(super) fn discount_ranks(&mut self, owner: u64, ranks: Range<usize>) -> CellSet {
-        let Some(found) = self.collections.owners.get(&owner) else { return CellSet::default() };
-        let gone: CellSet = found.by_score.range(ranks).map(|(_, cell)| cell).collect();
+    /// Removes the members of a sorted set in a range of ranks from the index. Returns the rows.
+    pub(super) fn discount_ranks(&mut self, owner: u64, ranks: Range<usize>) -> RowSet {
+        let Some(found) = self.collections.owners.get(&owner) else { return RowSet::default() };
+        let gone: RowSet = found.by_score.range(ranks).map(|(_, row)| row).collect();
         // One pass over the index is cheaper than many lookups, but works only if all elements have the same expiry.
-        let (len, same_end) = (found.by_name.len(), found.end().filter(|_| found.ends.len() == 1));
-        if gone.len() > len / 64 && (found.ending == 0 || same_end.is_some()) {
+        let (len, same_end) =
+            (found.by_name.len(), found.end().filter(|_| found.expiries.len() == 1));
+        if gone.len() > len / 64 && (found.expiring == 0 || same_end.is_some()) {
             let expires = same_end.unwrap_or(0);
             self.collections.change(owner, |owner| owner.remove_all(&gone, expires));
         } else {
@@ -449,21 +218,21 @@ impl<'a> Collection<'a> {
         self.store.element(&Element { kind: self.kind(), key: self.key(), name })
     }
 
-    /// Name and value of the element in a cell.
-    fn read(&self, cell: CellId) -> Option<(&'a [u8], Content)> {
+    /// Name and value of the element in a row.
+    fn read(&self, row: RowId) -> Option<(&'a [u8], Content)> {
         let (table, kind) = (&self.store.table, self.kind());
-        let key = table.key(cell)?;
+        let key = table.key(row)?;
         let name = Element::of(key)?.name;
         if self.store.has_bulk_writes() {
             return Some((name, self.get(name)?));
         }
-        if kind == CollectionKind::Set && self.owner.ending == 0 {
+        if kind == CollectionKind::Set && self.owner.expiring == 0 {
             return Some((name, Content::Nothing));
         }
-        if let Some(value) = table.plain_value(cell).filter(|_| kind == CollectionKind::Hash) {
+        if let Some(value) = table.plain_value(row).filter(|_| kind == CollectionKind::Hash) {
             return Some((name, Content::Text(Bytes::copy_from_slice(value))));
         }
-        Some((name, self.store.content(key, &table.item(cell)?, self.store.now.wall_ms)?))
+        Some((name, self.store.content(key, &table.item(row)?, self.store.now.wall_ms)?))
     }
 
     /// Elements in a range of positions. The order has no meaning, and an insertion does not reorder others.
@@ -472,7 +241,7 @@ impl<'a> Collection<'a> {
         positions: Range<usize>,
     ) -> impl Iterator<Item = (&'a [u8], Content)> + use<'a> {
         let this = *self;
-        self.owner.by_name.range(positions).filter_map(move |(_, cell)| this.read(cell))
+        self.owner.by_name.range(positions).filter_map(move |(_, row)| this.read(row))
     }
 
     /// Returns all elements, ordered by the time at which they were last set. The order is the same on all nodes.
@@ -481,9 +250,8 @@ impl<'a> Collection<'a> {
     #[must_use]
     pub fn elements_by_age(&self) -> Vec<(&'a [u8], Content)> {
         let clock_ms = self.store.now.wall_ms;
-        let with_age = |(_, cell)| {
-            Some((self.store.table.item(cell)?.visible_since(clock_ms), self.read(cell)?))
-        };
+        let with_age =
+            |(_, row)| Some((self.store.table.item(row)?.visible_since(clock_ms), self.read(row)?));
         let mut all: Vec<_> =
             self.owner.by_name.range(0..usize::MAX).filter_map(with_age).collect();
         all.sort_unstable_by_key(|(since, (name, _))| (*since, *name));
@@ -499,13 +267,13 @@ impl<'a> Collection<'a> {
         let Ok(first) = u32::try_from(cursor) else { return (Vec::new(), 0) };
         let start = all.rank(|entry| entry.0.cmp(&first).then(Ordering::Greater));
         let (mut found, mut last) = (Vec::new(), None);
-        for (hash, cell) in all.range(start.unwrap_or_else(|rank| rank)..usize::MAX) {
+        for (hash, row) in all.range(start.unwrap_or_else(|rank| rank)..usize::MAX) {
             // A cursor is a hash, so elements with the same hash are returned together.
             if found.len() >= count && last != Some(hash) {
                 return (found, hash.into());
             }
             last = Some(hash);
-            found.extend(self.read(cell));
+            found.extend(self.read(row));
         }
         (found, 0)
     }
@@ -523,7 +291,7 @@ impl<'a> Collection<'a> {
     /// Number of members of a sorted set that come before a bound. `order` compares a score and a name with the bound.
     pub fn count_before(&self, order: impl Fn(f64, &[u8]) -> Ordering) -> usize {
         let table = &self.store.table;
-        let found = self.owner.by_score.rank(|&(score, cell)| order(score, name_of(table, cell)));
+        let found = self.owner.by_score.rank(|&(score, row)| order(score, name_of(table, row)));
         found.unwrap_or_else(|rank| rank)
     }
 
@@ -533,6 +301,6 @@ impl<'a> Collection<'a> {
         ranks: Range<usize>,
     ) -> impl DoubleEndedIterator<Item = (&'a [u8], f64)> + use<'a> {
         let table = &self.store.table;
-        self.owner.by_score.range(ranks).map(|(score, cell)| (name_of(table, cell), score))
+        self.owner.by_score.range(ranks).map(|(score, row)| (name_of(table, row), score))
     }
 }

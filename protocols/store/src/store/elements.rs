@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{Now, Store, WriteError, WriteReceipt, check_element};
 use crate::element::{CollectionKind, Content, Element, ElementUpdate};
 use crate::item::{Item, VisibleValue, raise, score_bits};
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::Origins;
 use crate::table::KEY_OVERHEAD;
 
@@ -98,7 +98,7 @@ impl Store {
     ///
     /// Adding a member again normally needs a new write, to survive a concurrent delete. But no other node can delete a
     /// member that it has not received, so in this case the caller can skip the write.
-    fn unpublished_member(&self, id: CellId) -> Option<WriteReceipt> {
+    fn unpublished_member(&self, id: RowId) -> Option<WriteReceipt> {
         let (stamp, number) = self.table.member(id)?;
         let is_unpublished = stamp.writer == Origins::OWN && number > self.published;
         is_unpublished.then_some(WriteReceipt { number, at: stamp.at })
@@ -132,7 +132,7 @@ impl Store {
     pub fn take_elements(&mut self) -> Vec<Bytes> {
         self.finish_bulk_writes();
         self.collections.changed_keys.replace(Vec::new()).unwrap_or_else(|| {
-            let ids = (0..self.table.capacity()).map(CellId);
+            let ids = (0..self.table.capacity()).map(RowId);
             let elements = ids.filter(|&id| self.is_element(id) && self.is_live(id));
             elements.filter_map(|id| self.table.key(id)).map(Bytes::copy_from_slice).collect()
         })

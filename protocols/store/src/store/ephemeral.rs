@@ -3,57 +3,15 @@
 //! While the writer is not a live member, its ephemeral keys are hidden from readers. After a timeout, by default a
 //! minute, the member with the lowest name deletes the keys on all nodes.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use super::Store;
-use super::events::KeyEvent;
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::{Origin, OriginIndex, Origins};
+use crate::state::events::KeyEvent;
 
 /// Default time after which the keys of an absent writer are deleted.
 const AWAY_MAX_MS: u64 = 60_000;
-
-/// Ephemeral keys, and absent writers.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct EphemeralKeys {
-    keys: BTreeSet<(OriginIndex, CellId)>,
-    /// Absent writers, and the time since which each is absent, on the steady clock.
-    away: BTreeMap<OriginIndex, u64>,
-    /// Time after which the keys of an absent writer are deleted, in milliseconds. `None`: [`AWAY_MAX_MS`].
-    timeout_ms: Option<u64>,
-    /// Current generation of each member that has announced one. A generation identifies one incarnation of a node.
-    generations: BTreeMap<Box<[u8]>, u64>,
-    /// Writers that the last check for absent writers included.
-    checked: BTreeSet<OriginIndex>,
-    /// True if the keys of a writer may be visible although the writer is absent, or the reverse.
-    is_check_due: bool,
-}
-
-impl EphemeralKeys {
-    pub(crate) fn add(&mut self, writer: OriginIndex, cell: CellId) {
-        self.keys.insert((writer, cell));
-        self.is_check_due |= !self.checked.contains(&writer);
-    }
-
-    pub(crate) fn remove(&mut self, writer: OriginIndex, cell: CellId) {
-        self.keys.remove(&(writer, cell));
-    }
-
-    pub(crate) fn is_away(&self, writer: OriginIndex) -> bool {
-        self.away.contains_key(&writer)
-    }
-
-    fn of(&self, writer: OriginIndex) -> Vec<CellId> {
-        let keys = self.keys.range((writer, CellId(0))..=(writer, CellId(u32::MAX)));
-        keys.map(|&(_, cell)| cell).collect()
-    }
-
-    fn writers(&self) -> BTreeSet<OriginIndex> {
-        let first_from = |writer| Some(self.keys.range((writer, CellId(0))..).next()?.0);
-        let next = |writer: &OriginIndex| first_from(OriginIndex(writer.0 + 1));
-        core::iter::successors(first_from(Origins::OWN), next).collect()
-    }
-}
 
 impl Store {
     /// Returns the writer of an ephemeral key. Returns `None` if the key has no visible value or is not ephemeral.
@@ -126,7 +84,7 @@ impl Store {
         let (now, timeout_ms) =
             (self.now.steady_ms, self.ephemeral.timeout_ms.unwrap_or(AWAY_MAX_MS));
         let away = self.ephemeral.away.iter().filter(|&(_, &since)| now >= since + timeout_ms);
-        let keys: Vec<CellId> = away.flat_map(|(&writer, _)| self.ephemeral.of(writer)).collect();
+        let keys: Vec<RowId> = away.flat_map(|(&writer, _)| self.ephemeral.of(writer)).collect();
         for id in keys {
             self.delete_item(id);
         }

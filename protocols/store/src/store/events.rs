@@ -5,18 +5,8 @@ use bytes::Bytes;
 use super::Store;
 use crate::digest::{VisibleVersion, hash_numbers};
 use crate::element::Element;
-use crate::log::CellId;
-
-/// Event of a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KeyEvent {
-    /// The key has a new value or a new expiry.
-    Set,
-    /// The key was deleted.
-    Deleted,
-    /// The key expired.
-    Expired,
-}
+use crate::log::RowId;
+use crate::state::events::KeyEvent;
 
 impl Store {
     /// Starts or stops recording events for [`take_events`](Self::take_events).
@@ -36,20 +26,20 @@ impl Store {
     /// A number that changes with the value and the expiry that readers see. 0 if the key does not exist.
     #[must_use]
     pub fn version(&self, key: &[u8]) -> u64 {
-        let mark = self.table.find(key).and_then(|id| self.visible_version(id));
-        let own = mark.map_or(0, |mark| {
-            hash_numbers([mark.at, mark.writer, mark.added, mark.expires]).max(1)
+        let version = self.table.find(key).and_then(|id| self.visible_version(id));
+        let own = version.map_or(0, |version| {
+            hash_numbers([version.at, version.writer, version.added, version.expires]).max(1)
         });
         own.wrapping_add(self.collections_version(key))
     }
 
     /// Version of an item's value before a change, if events are recorded.
-    pub(crate) fn version_before(&self, id: CellId) -> Option<VisibleVersion> {
+    pub(crate) fn version_before(&self, id: RowId) -> Option<VisibleVersion> {
         self.events.as_ref().and_then(|_| self.counted_version(id))
     }
 
     /// Records the delete of a key that is about to be removed without a tombstone.
-    pub(crate) fn note_forgotten(&mut self, id: CellId) {
+    pub(crate) fn note_forgotten(&mut self, id: RowId) {
         if self.version_before(id).is_some()
             && let Some(events) = &mut self.events
             && let Some(key) = self.table.key(id)
@@ -59,12 +49,7 @@ impl Store {
     }
 
     /// Records the event of a change. `gone` is the event if the key has no value any more.
-    pub(crate) fn note_event(
-        &mut self,
-        id: CellId,
-        before: Option<VisibleVersion>,
-        gone: KeyEvent,
-    ) {
+    pub(crate) fn note_event(&mut self, id: RowId, before: Option<VisibleVersion>, gone: KeyEvent) {
         if self.events.is_none() {
             return;
         }

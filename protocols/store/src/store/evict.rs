@@ -8,9 +8,9 @@ use super::{FullPolicy, Now, Store, WriteReceipt};
 use crate::digest::hash_numbers;
 use crate::element::Element;
 use crate::hlc::Hlc;
-use crate::log::CellId;
+use crate::log::RowId;
 
-/// Number of consecutive table cells that are searched for a live key from each of `STARTS` random positions.
+/// Number of consecutive table rows that are searched for a live key from each of `STARTS` random positions.
 const SEARCHED: usize = 100;
 const STARTS: u64 = 10;
 
@@ -41,14 +41,14 @@ impl Store {
     pub fn random_key(&self, random: u64, must_end: bool) -> Option<(Bytes, u64)> {
         let capacity = u64::from(self.table.capacity().max(1));
         let is_it =
-            |&id: &CellId| self.is_live(id) && !(must_end && self.table.ends(id).is_empty());
+            |&id: &RowId| self.is_live(id) && !(must_end && self.table.expiries(id).is_empty());
         // Try several starting points, because the table may contain long runs of tombstones.
         let found = (0..STARTS).find_map(|start| {
             let first = u32::try_from(hash_numbers([random, start, 0, 0]) % capacity).unwrap_or(0);
-            (first..self.table.capacity()).take(SEARCHED).map(CellId).find(is_it)
+            (first..self.table.capacity()).take(SEARCHED).map(RowId).find(is_it)
         });
         let id = found.or_else(|| {
-            let any = || (0..self.table.capacity()).map(CellId).find(is_it);
+            let any = || (0..self.table.capacity()).map(RowId).find(is_it);
             if must_end { self.next_end() } else { any() }
         })?;
         let written_at = self.table.written_at(id, &self.origins);
@@ -61,12 +61,12 @@ impl Store {
         self.owner(self.next_end()?)
     }
 
-    fn next_end(&self) -> Option<CellId> {
+    fn next_end(&self) -> Option<RowId> {
         // Tombstones may still have parts with an expiry.
         self.schedule.after(self.now.wall_ms).find(|&id| self.is_live(id))
     }
 
-    fn owner(&self, id: CellId) -> Option<Bytes> {
+    fn owner(&self, id: RowId) -> Option<Bytes> {
         self.table.key(id).map(|key| Bytes::copy_from_slice(Element::owner(key)))
     }
 

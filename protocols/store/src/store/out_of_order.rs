@@ -4,7 +4,7 @@
 //! number is *beyond a gap*. The checksum covers the writes beyond a gap that have not been superseded.
 
 use super::Store;
-use crate::log::CellId;
+use crate::log::RowId;
 use crate::origin::{Dot, OriginIndex, OriginState};
 use crate::out_of_order::OutOfOrderSum;
 use crate::received::ReceivedWrites;
@@ -16,16 +16,16 @@ impl Store {
         self.origins.iter().fold(0, |sum, (_, known)| sum.wrapping_add(known.out_of_order.sum()))
     }
 
-    /// Records that a write has become part of the item in `cell`.
-    pub(crate) fn index_dot(&mut self, dot: Dot, cell: CellId) {
+    /// Records that a write has become part of the item in `row`.
+    pub(crate) fn index_dot(&mut self, dot: Dot, row: RowId) {
         let OriginState { id, received, log, out_of_order, recency, .. } =
             self.origins.get_mut(dot.writer);
-        let before = log.insert(dot.number, cell);
+        let before = log.insert(dot.number, row);
         if dot.number > received.frontier() {
             recency.on_reordered(self.now.steady_ms);
             // A faulty peer may use one sequence number for two keys. The checksum must count that number only once.
-            let is_elsewhere = |&before: &CellId| {
-                before != cell && self.table.has_dot(before, dot.writer, dot.number)
+            let is_elsewhere = |&before: &RowId| {
+                before != row && self.table.has_dot(before, dot.writer, dot.number)
             };
             if before.filter(is_elsewhere).is_none() {
                 out_of_order.add(id.0, dot.number);
@@ -33,14 +33,14 @@ impl Store {
         }
     }
 
-    /// Records that a write is no longer part of the item in `cell`.
-    pub(crate) fn note_superseded(&mut self, dot: Dot, cell: CellId) {
+    /// Records that a write is no longer part of the item in `row`.
+    pub(crate) fn note_superseded(&mut self, dot: Dot, row: RowId) {
         let OriginState { id, received, log, out_of_order, .. } = self.origins.get_mut(dot.writer);
-        if dot.number > received.frontier() && log.get(dot.number) == Some(cell) {
+        if dot.number > received.frontier() && log.get(dot.number) == Some(row) {
             out_of_order.remove(id.0, dot.number);
         }
         let table = &self.table;
-        log.note_superseded(dot.number, |number, cell| table.has_dot(cell, dot.writer, number));
+        log.note_superseded(dot.number, |number, row| table.has_dot(row, dot.writer, number));
     }
 
     /// Lets `learn` update a writer's received numbers, and removes from the checksum the writes that the frontier
@@ -57,7 +57,7 @@ impl Store {
             return;
         }
         let known = self.origins.get(writer);
-        let is_held = |&(number, cell): &_| self.table.has_dot(cell, writer, number);
+        let is_held = |&(number, row): &_| self.table.has_dot(row, writer, number);
         // The frontier may pass a million writes at once. So we either subtract the passed writes or sum up the
         // remaining writes again, whichever is less work.
         let are_fewer_left = known.log.last().saturating_sub(after) < after - before;

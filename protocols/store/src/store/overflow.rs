@@ -5,20 +5,13 @@
 
 use super::Store;
 use crate::origin::Dot;
+use crate::state::overflow::RefusedWrite;
 
 /// Time for which a rejected write marks the store as overfull, in milliseconds.
 ///
 /// While any member has the write, a fetch rejects it again every ten seconds. If no fetch has offered the write for
 /// this long, the members that had it are presumably gone.
 const REFUSAL_COUNTS_MS: u64 = 30_000;
-
-/// Write of another node for which there was no room.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct RefusedWrite {
-    dot: Dot,
-    /// Time of the refusal, on the steady clock.
-    at: u64,
-}
 
 impl Store {
     /// Returns whether the store lacks writes of other nodes because it had no room for them.

@@ -3,35 +3,15 @@
 //! For example, a client sets a key on A, and then sets the key's expiry on B before the value has reached B. When the
 //! value arrives, B sees that the value is older than the expiry command, and applies the expiry to the value.
 
-use std::collections::BTreeMap;
-
 use bytes::Bytes;
 
 use super::{Now, Store, check};
 use crate::element::Element;
-use crate::hlc::Hlc;
 use crate::item::Item;
+use crate::state::requested_expiry::{RequestedExpiries, RequestedExpiry};
 
 /// Minimum number of expiries that are remembered. The maximum is twice as many.
 const KEPT_MIN: usize = 4_096;
-
-/// Expiry of a key, and the time of the command.
-#[derive(Clone, Copy, Debug)]
-struct RequestedExpiry {
-    at: Hlc,
-    /// Milliseconds since the Unix epoch. 0: the key never expires.
-    expires: u64,
-    /// True if the expiry applies only to a value without one.
-    is_default: bool,
-}
-
-/// The last expiries that clients have set at this node, by key.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct RequestedExpiries {
-    new: BTreeMap<Bytes, RequestedExpiry>,
-    /// The previous contents of `new`. When `new` is full, it replaces this map.
-    old: BTreeMap<Bytes, RequestedExpiry>,
-}
 
 impl Store {
     /// Sets the expiry of a key that has no value here, in milliseconds since the Unix epoch. It applies to values that
@@ -46,12 +26,14 @@ impl Store {
         if check(key, &[]).is_err() {
             return;
         }
-        let ends = &mut self.requested_expiries;
-        if ends.new.len() >= KEPT_MIN {
-            ends.old = core::mem::take(&mut ends.new);
+        let expiries = &mut self.requested_expiries;
+        if expiries.new.len() >= KEPT_MIN {
+            expiries.old = core::mem::take(&mut expiries.new);
         }
         let at = self.clock.tick(self.now.wall_ms);
-        ends.new.insert(Bytes::copy_from_slice(key), RequestedExpiry { at, expires, is_default });
+        expiries
+            .new
+            .insert(Bytes::copy_from_slice(key), RequestedExpiry { at, expires, is_default });
     }
 
     /// Sets the expiry again on an item that was written before the command and has arrived after it.

@@ -3,10 +3,10 @@
 //! A bulk write deletes, expires or copies the elements of a large collection in small steps. Readers must see the
 //! result at once, so this module computes the value that an element will have after its pending writes.
 
-use super::queue::{Action, BulkWrite};
 use crate::element::{Content, Element};
 use crate::item::VisibleValue;
-use crate::log::CellId;
+use crate::log::RowId;
+use crate::state::bulk_writes::{Action, BulkWrite};
 use crate::store::Store;
 
 impl Store {
@@ -30,7 +30,7 @@ impl Store {
         for (source, id) in self.sources_of(owner, name) {
             let writes = self.bulk.writes.get(&source)?;
             let copy = writes.iter().enumerate().find_map(|(index, write)| match &write.action {
-                Action::Copy(copy) if copy.target == owner && write.cells.contains(id) => {
+                Action::Copy(copy) if copy.target == owner && write.rows.contains(id) => {
                     Some((copy.expires, &writes[..index], write.clock_ms))
                 }
                 _ => None,
@@ -41,18 +41,18 @@ impl Store {
             }
         }
         let (id, writes) = (self.table.find(item_key)?, self.bulk.writes.get(&owner)?);
-        let waits = writes.iter().any(|write| write.cells.contains(id));
+        let waits = writes.iter().any(|write| write.rows.contains(id));
         waits.then(|| self.after(id, writes, self.now.wall_ms))
     }
 
     /// Returns the value and expiry that an item has at `clock_ms` once `writes` have been applied to it.
-    fn after(&self, id: CellId, writes: &[BulkWrite], clock_ms: u64) -> Option<(Content, u64)> {
+    fn after(&self, id: RowId, writes: &[BulkWrite], clock_ms: u64) -> Option<(Content, u64)> {
         let (item, mut said) = (self.table.item(id)?, None);
         let is_there = |said: Option<(u64, u64)>, clock_ms| match said {
             Some((_, expires)) => expires == 0 || expires > clock_ms,
             None => item.value_at(clock_ms) != VisibleValue::Nothing,
         };
-        for write in writes.iter().filter(|write| write.cells.contains(id)) {
+        for write in writes.iter().filter(|write| write.rows.contains(id)) {
             match write.action {
                 Action::Copy(_) => {}
                 Action::Expire(expires) if is_there(said, write.clock_ms) => {

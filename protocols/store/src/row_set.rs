@@ -1,29 +1,29 @@
-//! A compact set of cell ids. A *cell* is the slot of the store's table that holds one key.
+//! A compact set of row ids. A *row* is the part of the store's table that holds one key.
 //!
-//! The set is a bitmap, because the cells of one collection mostly have neighbouring ids. The bitmap is split into
+//! The set is a bitmap, because the rows of one collection mostly have neighbouring ids. The bitmap is split into
 //! *pieces* of a fixed size, and empty pieces take no memory.
 
-use crate::log::CellId;
+use crate::log::RowId;
 
 /// Number of 64-bit words in a piece.
 const WORDS: usize = 64;
-/// Number of neighbouring cells that share a piece.
+/// Number of neighbouring rows that share a piece.
 const PIECE_LEN: usize = WORDS * 64;
 
-/// Bitmap in pieces, allocated only where the set has cells. A million insertions take some milliseconds.
+/// Bitmap in pieces, allocated only where the set has rows. A million insertions take some milliseconds.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct CellSet {
+pub(crate) struct RowSet {
     pieces: Vec<Option<Box<[u64; WORDS]>>>,
     len: usize,
 }
 
-/// Returns the index of a cell's piece, the index of the word in that piece, and the bit mask.
-const fn position(cell: CellId) -> (usize, usize, u64) {
-    let at = cell.0 as usize;
+/// Returns the index of a row's piece, the index of the word in that piece, and the bit mask.
+const fn position(row: RowId) -> (usize, usize, u64) {
+    let at = row.0 as usize;
     (at / PIECE_LEN, at % PIECE_LEN / 64, 1 << (at % 64))
 }
 
-impl CellSet {
+impl RowSet {
     pub(crate) const fn len(&self) -> usize {
         self.len
     }
@@ -32,8 +32,8 @@ impl CellSet {
         self.len == 0
     }
 
-    pub(crate) fn insert(&mut self, cell: CellId) {
-        let (piece, word, bit) = position(cell);
+    pub(crate) fn insert(&mut self, row: RowId) {
+        let (piece, word, bit) = position(row);
         if piece >= self.pieces.len() {
             self.pieces.resize(piece + 1, None);
         }
@@ -42,15 +42,15 @@ impl CellSet {
         *word |= bit;
     }
 
-    pub(crate) fn contains(&self, cell: CellId) -> bool {
-        let (piece, word, bit) = position(cell);
+    pub(crate) fn contains(&self, row: RowId) -> bool {
+        let (piece, word, bit) = position(row);
         let words = self.pieces.get(piece).and_then(Option::as_ref);
         words.is_some_and(|words| words[word] & bit != 0)
     }
 
-    /// Removes a cell. Returns whether the set contained the cell.
-    pub(crate) fn remove(&mut self, cell: CellId) -> bool {
-        let (piece, word, bit) = position(cell);
+    /// Removes a row. Returns whether the set contained the row.
+    pub(crate) fn remove(&mut self, row: RowId) -> bool {
+        let (piece, word, bit) = position(row);
         let Some(held) = self.pieces.get_mut(piece) else { return false };
         let Some(words) = held.as_mut().filter(|words| words[word] & bit != 0) else {
             return false;
@@ -63,7 +63,7 @@ impl CellSet {
         true
     }
 
-    /// Removes the cells of another set.
+    /// Removes the rows of another set.
     pub(crate) fn remove_all(&mut self, other: &Self) {
         for (piece, removed) in self.pieces.iter_mut().zip(&other.pieces) {
             let (Some(words), Some(removed)) = (piece.as_mut(), removed) else { continue };
@@ -75,8 +75,8 @@ impl CellSet {
         }
     }
 
-    /// Returns the lowest cell in the set that is not below `from`.
-    pub(crate) fn next(&self, from: CellId) -> Option<CellId> {
+    /// Returns the lowest row in the set that is not below `from`.
+    pub(crate) fn next(&self, from: RowId) -> Option<RowId> {
         let (first, start, bit) = position(from);
         let pieces = self.pieces.iter().enumerate().skip(first);
         pieces.filter_map(|(piece, words)| Some((piece, words.as_ref()?))).find_map(
@@ -86,22 +86,22 @@ impl CellSet {
                     let is_first = (piece, word) == (first, start);
                     let bits = if is_first { bits & !(bit - 1) } else { bits };
                     let at = piece * PIECE_LEN + word * 64 + bits.trailing_zeros() as usize;
-                    (bits != 0).then_some(CellId(u32::try_from(at).ok()?))
+                    (bits != 0).then_some(RowId(u32::try_from(at).ok()?))
                 })
             },
         )
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = CellId> + '_ {
-        let after = |cell: &CellId| self.next(CellId(cell.0.checked_add(1)?));
-        core::iter::successors(self.next(CellId(0)), after)
+    pub(crate) fn iter(&self) -> impl Iterator<Item = RowId> + '_ {
+        let after = |row: &RowId| self.next(RowId(row.0.checked_add(1)?));
+        core::iter::successors(self.next(RowId(0)), after)
     }
 }
 
-impl FromIterator<CellId> for CellSet {
-    fn from_iter<I: IntoIterator<Item = CellId>>(cells: I) -> Self {
+impl FromIterator<RowId> for RowSet {
+    fn from_iter<I: IntoIterator<Item = RowId>>(rows: I) -> Self {
         let mut set = Self::default();
-        cells.into_iter().for_each(|cell| set.insert(cell));
+        rows.into_iter().for_each(|row| set.insert(row));
         set
     }
 }
@@ -121,21 +121,21 @@ mod tests {
             steps in vec((any::<bool>(), prop_oneof![0..200_u32, 9_000..9_100_u32]), 0..300),
             from in 0..10_000_u32,
         ) {
-            let (mut set, mut model) = (CellSet::default(), BTreeSet::new());
-            for (is_new, cell) in steps {
-                let cell = CellId(cell);
+            let (mut set, mut model) = (RowSet::default(), BTreeSet::new());
+            for (is_new, row) in steps {
+                let row = RowId(row);
                 if is_new {
-                    set.insert(cell);
-                    model.insert(cell);
+                    set.insert(row);
+                    model.insert(row);
                 } else {
-                    prop_assert_eq!(set.remove(cell), model.remove(&cell));
+                    prop_assert_eq!(set.remove(row), model.remove(&row));
                 }
-                prop_assert_eq!((set.len(), set.contains(cell)), (model.len(), is_new));
+                prop_assert_eq!((set.len(), set.contains(row)), (model.len(), is_new));
             }
             prop_assert!(set.iter().eq(model.iter().copied()));
-            prop_assert_eq!(set.next(CellId(from)), model.range(CellId(from)..).next().copied());
-            set.remove_all(&(0..from).map(CellId).collect());
-            prop_assert!(set.iter().eq(model.range(CellId(from)..).copied()));
+            prop_assert_eq!(set.next(RowId(from)), model.range(RowId(from)..).next().copied());
+            set.remove_all(&(0..from).map(RowId).collect());
+            prop_assert!(set.iter().eq(model.range(RowId(from)..).copied()));
             prop_assert_eq!(set.len(), set.iter().count());
         }
     }
