@@ -349,8 +349,8 @@ impl Cluster {
     /// [`EventKind::Rumor`](rumormill::EventKind::Rumor) from [`events`](Self::events).
     ///
     /// The call waits while too many earlier broadcasts are queued, so a loop sends as fast as the network allows.
-    /// Concurrent tasks are served in the order of their calls. The call is cancel safe: a cancelled call has sent
-    /// nothing. Call [`leave`](Self::leave) before the program exits, or the last messages may be lost.
+    /// Concurrent tasks are served in the order of their calls. Call [`leave`](Self::leave) before the program exits,
+    /// or the last messages may be lost.
     ///
     /// `Ok` means that the message is queued, even if there is no other member. With [`NodeOptions::quick`], delivery
     /// depends on the state of the recipient:
@@ -367,6 +367,12 @@ impl Cluster {
     /// With [`NodeOptions::lan`], gossip may miss a reachable member, especially in a burst. Such losses are neither
     /// repaired nor reported. [The core's documentation](rumormill#who-receives-a-broadcast) has the details. Use a
     /// [`map`](Self::map) for information that new and returning members need.
+    ///
+    /// # Cancel safety
+    ///
+    /// The call is safe in `select!`. It queues the message only in the poll that completes it, so a cancelled call has
+    /// sent nothing. If a waiting call stays alive but is not polled when its turn comes, later calls overtake it after
+    /// 10 ms.
     ///
     /// # Errors
     ///

@@ -57,7 +57,6 @@ impl Drop for EndGuard {
     fn drop(&mut self) {
         self.shared.lock().end();
         self.shared.changed.notify_waiters();
-        self.shared.polled.notify_waiters();
         self.shared.dequeued.notify_waiters();
     }
 }
@@ -208,13 +207,13 @@ impl DriverLoop<'_> {
     /// Schedules the next wake-up, and notifies tasks that wait for queue space or for a change of the member list.
     fn on_drained(&mut self, state: &mut State, node_wakes_at: Option<Instant>) {
         let shared = &self.driver.shared;
-        let recheck_at = self.are_messages_paused.then(|| shared.now() + PAUSE_INTERVAL);
-        self.wake_at =
-            [node_wakes_at, state.machines.wake_at(), recheck_at].into_iter().flatten().min();
-        state.has_unpolled_broadcast = false;
-        if state.may_broadcast() {
-            shared.polled.notify_waiters();
-        }
+        let now = shared.now();
+        let recheck_at = self.are_messages_paused.then(|| now + PAUSE_INTERVAL);
+        state.batch_bytes = 0;
+        let deadlines =
+            [node_wakes_at, state.machines.wake_at(), recheck_at, state.admit_broadcast(now)];
+        self.wake_at = deadlines.into_iter().flatten().min();
+        shared.polled.notify_waiters();
         if state.receipts.settle(&state.node) {
             shared.dequeued.notify_waiters();
         }
@@ -274,12 +273,12 @@ impl DriverLoop<'_> {
     }
 }
 
-/// Flushes the last broadcast, because a program may drop its member as soon as `broadcast` has returned.
+/// Flushes the last broadcasts, because a program may drop its member as soon as `broadcast` has returned.
 impl Drop for DriverLoop<'_> {
     fn drop(&mut self) {
         while !std::thread::panicking() && self.retained.is_none() {
             let mut state = self.driver.shared.lock();
-            if !state.has_unpolled_broadcast {
+            if state.batch_bytes == 0 {
                 return;
             }
             let output = state.node.poll_output(&mut self.out);

@@ -95,6 +95,7 @@ mod subscription;
 mod sync;
 mod transport;
 pub mod tutorial;
+mod waitlist;
 mod watch;
 
 /// Former name of [`GroupEvent`].

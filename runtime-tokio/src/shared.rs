@@ -7,7 +7,6 @@ pub(crate) mod machines;
 pub(crate) mod tags;
 
 use std::collections::BTreeMap;
-use std::panic::AssertUnwindSafe;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::thread::{self, ThreadId};
@@ -24,6 +23,7 @@ use crate::receipts::Receipts;
 use crate::request::exchange::Exchange;
 use crate::seeds::Seeds;
 use crate::sync::lock;
+use crate::waitlist::Waitlist;
 use machines::Machines;
 
 #[derive(Debug)]
@@ -35,13 +35,10 @@ pub(crate) struct Shared {
     pub(crate) called: Notify,
     /// Notified when the member list has changed, or this member has ended.
     pub(crate) changed: Arc<Notify>,
-    /// Notified when the node has room for another broadcast, or when this member has stopped.
+    /// Notified when the driver has executed all of the node's output.
     pub(crate) polled: Notify,
     /// Notified when reliable messages have left the node's queues, or this member has ended.
     pub(crate) dequeued: Notify,
-    /// Makes broadcasting tasks wait in line. `AssertUnwindSafe` keeps the public handles unwind safe, and is correct
-    /// because this mutex guards no data.
-    pub(crate) broadcast_turn: AssertUnwindSafe<tokio::sync::Mutex<()>>,
     /// Number of datagrams that were dropped before they reached the network.
     pub(crate) datagrams_shed: AtomicU64,
     start: Clock,
@@ -61,9 +58,10 @@ pub(crate) struct State {
     pub(crate) receipts: Receipts,
     pub(crate) requests: Exchange,
     pub(crate) machines: Machines,
-    /// Whether a broadcast was started since the driver last drained the node's output. The next broadcast waits for
-    /// the driver, because the node buffers only a limited number of datagrams.
-    pub(crate) has_unpolled_broadcast: bool,
+    /// Size of the broadcasts that were started since the driver last drained the node's output.
+    pub(crate) batch_bytes: usize,
+    /// Calls of `broadcast` that wait for room in the node.
+    pub(crate) broadcasters: Waitlist,
     /// Task that looks up the host names of the seeds again.
     pub(crate) lookups: Option<AbortHandle>,
     pub(crate) seeds: Seeds,
@@ -94,7 +92,8 @@ impl Shared {
             listeners: EventQueues::default(),
             receipts: Receipts::default(),
             machines: Machines::default(),
-            has_unpolled_broadcast: false,
+            batch_bytes: 0,
+            broadcasters: Waitlist::default(),
             lookups: None,
             seeds: Seeds::default(),
         };
@@ -106,7 +105,6 @@ impl Shared {
             changed,
             polled: Notify::new(),
             dequeued: Notify::new(),
-            broadcast_turn: AssertUnwindSafe::default(),
             datagrams_shed: AtomicU64::new(0),
             start,
             host_clock: start_host_clock(),
@@ -167,6 +165,7 @@ impl State {
     /// Shuts down all subscriptions, receipts, requests, machines and streams, after the driver has exited.
     pub(crate) fn end(&mut self) {
         self.listeners.end();
+        self.broadcasters.wake_all();
         self.receipts.end(&self.node);
         self.requests.end();
         self.machines.end();

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 
 use rumormill::{Channel, EventKind};
 use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{EVENTS_MAX, NodeOptions};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::*;
 
@@ -69,6 +70,41 @@ fn a_burst_reaches_each_subscription_once_although_packets_are_lost() {
         }
         assert_eq!(logs[3].numbers(false), [0; 0], "the origin receives nothing");
         Ok(())
+    });
+}
+
+#[test]
+fn calls_that_are_no_longer_polled_block_no_other_broadcast_and_can_continue() {
+    simulate(0..2, async |sim| {
+        let [ada, bob, _eve] = start_joined(&sim, HOSTS).await;
+        let log = EventLog::start(&bob);
+        // The first loop fills a batch, so all of these futures wait, as in branches that `select!` has set aside.
+        let ranges = std::iter::once(0..500).chain((500..999).map(|number| number..number + 1));
+        let mut parked: Vec<_> = ranges.map(|range| Box::pin(broadcast_all(&ada, range))).collect();
+        for call in &mut parked {
+            assert!(call.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
+        }
+        timeout(SECOND, broadcast_all(&ada, 999..1_000)).await?;
+        sleep(SECOND).await;
+        assert!(!log.numbers(false).iter().any(|number| (500..999).contains(number)));
+        for call in parked.into_iter().rev() {
+            timeout(SECOND, call).await?;
+        }
+        sleep(SECOND).await;
+        assert_eq!(log.numbers(false), Vec::from_iter(0..1_000));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_loop_of_broadcasts_does_not_starve_another_call() {
+    simulate(0..1, async |sim| {
+        let [ada, _bob, _eve] = start_joined(&sim, HOSTS).await;
+        tokio::select! {
+            biased;
+            () = broadcast_all(&ada, 0..1_000) => panic!("the loop has taken every turn"),
+            () = broadcast_all(&ada, 1_000..1_010) => Ok(()),
+        }
     });
 }
 
