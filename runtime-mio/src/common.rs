@@ -15,7 +15,7 @@ pub(crate) struct Common {
     pub(crate) clock: Clock,
     pub(crate) poller: Poller,
     pub(crate) stats: RuntimeStats,
-    /// The last received datagram or chunk of a stream.
+    /// The last received chunk of a stream.
     pub(crate) receive_buffer: Vec<u8>,
     /// Output of a node that is about to be sent.
     pub(crate) send_buffer: Vec<u8>,
@@ -45,7 +45,7 @@ pub struct RuntimeStats {
     /// Datagrams dropped because too many are delayed by [`Runtime::set_delay`](crate::Runtime::set_delay).
     pub datagrams_dropped: u64,
     /// Datagrams dropped to keep the socket usable, because their destination did not answer ARP, or because the socket
-    /// buffer had been full for 100 ms.
+    /// buffer had been full for too long.
     pub datagrams_shed: u64,
     /// Errors while receiving datagrams.
     pub receive_errors: u64,

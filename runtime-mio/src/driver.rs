@@ -21,6 +21,7 @@ use crate::node_io::NodeIo;
 use crate::nodes::Nodes;
 use crate::options::{ExtraOptions, NodeOptions};
 use crate::poller::{NodeKey, Target};
+use crate::receive_queue::RECEIVE_BATCH_MAX;
 
 /// Maximum number of readiness events per turn.
 const EVENTS_MAX: usize = 1_024;
@@ -275,11 +276,12 @@ impl<A: App> Runtime<A> {
         self.nodes.has_leftover_work = true;
     }
 
-    /// Reads a bounded number of datagrams, and sends the answers to each before reading the next.
+    /// Reads a bounded number of datagrams, and sends the answers to each batch before reading the next.
     fn receive_datagrams(&mut self, key: NodeKey) {
-        for _ in 0..READS_MAX {
+        for _ in 0..READS_MAX / RECEIVE_BATCH_MAX {
             let Nodes { all, common, .. } = &mut self.nodes;
-            if !all[key.0].receive(common) {
+            let batch = (0..RECEIVE_BATCH_MAX).take_while(|_| all[key.0].receive(common));
+            if batch.count() == 0 {
                 return;
             }
             self.drain(key);
@@ -302,7 +304,7 @@ impl<A: App> Runtime<A> {
     }
 
     fn drain(&mut self, key: NodeKey) {
-        for _ in 0..OUTPUTS_MAX {
+        for outputs in 1..=OUTPUTS_MAX {
             let Self { app, nodes, .. } = self;
             let on_datagram =
                 |to, len, datagram: &Datagram| app.on_datagram(key, to, len, datagram);
@@ -312,6 +314,7 @@ impl<A: App> Runtime<A> {
                     nodes.all[key.0].has_left |= matches!(event.fact, EventKind::LeaveDone);
                     app.on_event(&mut Ctl(nodes), key, event);
                 }
+                Some(_) if outputs == OUTPUTS_MAX => nodes.all[key.0].flush(&mut nodes.common),
                 Some(_) => {}
             }
         }

@@ -34,7 +34,7 @@
 //!
 //! # A full socket buffer
 //!
-//! If the UDP send buffer is full, the runtime keeps the datagram and retries it when there is space. Until then the
+//! If the UDP send buffer is full, the runtime keeps its datagrams and retries when there is space. Until then the
 //! runtime takes no further output from that node, although the node still handles input. Unsent messages stay in the
 //! node's queues, and do not use up their retransmissions.
 //!
@@ -85,10 +85,13 @@ mod loop_status;
 mod neighbors;
 mod node_io;
 mod nodes;
+mod offload;
 mod options;
 mod poller;
+mod receive_queue;
 mod resolve;
 mod send_guard;
+mod send_queue;
 mod socket;
 mod tcp;
 mod udp;
@@ -106,7 +109,12 @@ pub use resolve::{resolve, resolve_for};
 pub use rumormill;
 // For the other runtime and the DNS server of this project.
 #[doc(hidden)]
-pub use send_guard::{RETRY_AFTER, SendGuard, SendOutcome};
+pub use self::{
+    offload::{ReceivedRun, enable_receive_offload, receive_run},
+    receive_queue::{RECEIVE_BATCH_MAX, ReceiveQueue, has_room_for_input},
+    send_guard::{RETRY_AFTER, SendGuard, SendOutcome},
+    send_queue::SendQueue,
+};
 pub use socket::{address_by, canonical, everywhere, for_family};
 
 /// Compiles the README.

@@ -17,8 +17,10 @@ use self::streams::AcceptPause;
 use crate::common::Common;
 use crate::delay::DelayQueue;
 use crate::error::StartError;
+use crate::offload::enable_receive_offload;
 use crate::poller::{NodeKey, Target};
-use crate::send_guard::{RETRY_AFTER, SendOutcome};
+use crate::receive_queue::has_room_for_input;
+use crate::send_guard::RETRY_AFTER;
 use crate::tcp::Connection;
 use crate::udp::{DatagramSocket, ReceiveOutcome, UdpPort};
 
@@ -59,6 +61,7 @@ impl NodeIo {
         let (local, is_addr_guessed) = (bound.local, bound.is_addr_guessed);
         let (node, udp, listener) = bound.into_node(common.clock.now());
         let (mut udp, mut listener) = (UdpSocket::from_std(udp), TcpListener::from_std(listener));
+        enable_receive_offload(&udp);
         let poller = &mut common.poller;
         poller
             .add(&mut udp, Target::Udp(key), Interest::READABLE)
@@ -120,10 +123,14 @@ impl<S: DatagramSocket> NodeIo<S> {
         now: Instant,
         call: impl FnOnce(&mut Node, Instant) -> R,
     ) -> R {
-        self.is_dirty = true;
         let result = call(&mut self.node, now);
-        self.was_backlogged |= self.node.is_backlogged();
+        self.on_called();
         result
+    }
+
+    fn on_called(&mut self) {
+        self.is_dirty = true;
+        self.was_backlogged |= self.node.is_backlogged();
     }
 
     /// Returns `true` once after each backlog of the node, when the backlog has cleared.
@@ -140,6 +147,8 @@ impl<S: DatagramSocket> NodeIo<S> {
 
     /// Polls the node's next output, performs its socket I/O, and returns the output. Returns `None` while a datagram
     /// is retained.
+    ///
+    /// Consecutive datagrams are sent together. Call [`flush`](Self::flush) if you stop polling after a datagram.
     pub(crate) fn next_output(
         &mut self,
         common: &mut Common,
@@ -149,6 +158,9 @@ impl<S: DatagramSocket> NodeIo<S> {
             return None;
         }
         let output = self.node.poll_output(&mut common.send_buffer);
+        if !matches!(output, Output::Send { .. }) {
+            self.flush(common);
+        }
         match output {
             Output::Send { to, len } => {
                 on_datagram(to, len, self.node.last_datagram());
@@ -162,11 +174,21 @@ impl<S: DatagramSocket> NodeIo<S> {
             Output::Close { stream } => self.close(common, stream),
             Output::Timer(wake_at) => {
                 self.wake_at = wake_at;
-                self.is_dirty = false;
+                self.is_dirty = self.udp.is_blocked();
             }
             Output::Event(_) => {}
         }
         Some(output)
+    }
+
+    /// Sends the queued datagrams, as far as the socket buffer has space.
+    pub(crate) fn flush(&mut self, common: &mut Common) {
+        self.udp.flush(&common.clock, &mut common.stats);
+    }
+
+    /// Returns whether the node has left its cluster, and its last datagrams have been sent.
+    pub(crate) const fn is_finished(&self) -> bool {
+        self.has_left && !self.udp.is_blocked()
     }
 
     /// Sets the latency towards an address.
@@ -174,10 +196,10 @@ impl<S: DatagramSocket> NodeIo<S> {
         self.delayed.set_delay(to, delay);
     }
 
-    /// Sends the first `len` bytes of the send buffer, or delays them.
+    /// Queues the first `len` bytes of the send buffer, or delays them.
     fn send(&mut self, common: &mut Common, to: SocketAddr, len: usize) {
         if !self.delayed.has_delay(to) {
-            common.stats.count(self.udp.send(common.clock.now(), to, &common.send_buffer[..len]));
+            self.udp.push(&common.clock, &mut common.stats, to, &common.send_buffer[..len]);
             return;
         }
         if !self.delayed.push(common.clock.now(), to, &common.send_buffer[..len]) {
@@ -201,23 +223,28 @@ impl<S: DatagramSocket> NodeIo<S> {
         while !self.udp.is_blocked()
             && let Some((to, bytes)) = self.delayed.pop_due(now)
         {
-            common.stats.count(self.udp.send(now, to, &bytes));
+            self.udp.push(&common.clock, &mut common.stats, to, &bytes);
+            self.flush(common);
         }
     }
 
-    /// Reads a datagram and passes it to the node; `false` if there is none.
+    /// Returns whether datagrams may be waiting, and the node has room for their events.
+    fn can_receive(&self) -> bool {
+        self.udp.is_readable() && has_room_for_input(&self.node)
+    }
+
+    /// Reads a datagram and passes it to the node. Returns `false` if there is none, or the node must be polled first.
     pub(crate) fn receive(&mut self, common: &mut Common) -> bool {
-        if !self.udp.is_readable() {
+        if !self.can_receive() {
             return false;
         }
-        match self.udp.receive(&mut common.receive_buffer) {
+        match self.udp.receive() {
             None => return false,
             Some(ReceiveOutcome::Error) => common.stats.receive_errors += 1,
-            Some(ReceiveOutcome::Datagram { len, from }) => {
-                let packet = &common.receive_buffer[..len];
+            Some(ReceiveOutcome::Datagram { packet, from }) => {
                 // The node counts invalid packets itself, so the error can be ignored.
-                let _ = self
-                    .call(common.clock.now(), |node, now| node.handle_packet(now, from, packet));
+                let _ = self.node.handle_packet(common.clock.now(), from, packet);
+                self.on_called();
             }
         }
         true
@@ -233,13 +260,11 @@ impl<S: DatagramSocket> NodeIo<S> {
         }
     }
 
-    /// Retries the retained datagram.
+    /// Retries the retained datagrams.
     fn on_writable(&mut self, common: &mut Common) {
-        if self.udp.is_blocked()
-            && let Some(outcome) = self.udp.retry(common.clock.now())
-        {
-            common.stats.count(outcome);
-            self.is_dirty |= outcome != SendOutcome::Retained;
+        if self.udp.is_blocked() {
+            self.flush(common);
+            self.is_dirty |= !self.udp.is_blocked();
         }
     }
 
@@ -258,7 +283,7 @@ impl<S: DatagramSocket> NodeIo<S> {
 
     /// Returns whether a turn could make progress with this node without waiting.
     pub(crate) fn has_work(&self) -> bool {
-        self.udp.is_readable() || self.wants_drain() || self.has_work_on_streams()
+        self.can_receive() || self.wants_drain() || self.has_work_on_streams()
     }
 
     /// Time at which this node needs the next turn.
@@ -283,6 +308,7 @@ mod tests {
 
     use rumormill::{BootEpoch, Channel, Config, Identity, Incarnation, Mode, NodeName, Params};
 
+    use crate::offload::ReceivedRun;
     use crate::send_guard::SendSocket;
 
     /// A socket whose buffer takes `room` datagrams and then is full.
@@ -312,7 +338,7 @@ mod tests {
     }
 
     impl DatagramSocket for FullSocket {
-        fn receive(&self, _: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+        fn receive(&self, _: &mut [u8]) -> io::Result<ReceivedRun> {
             Err(io::ErrorKind::WouldBlock.into())
         }
     }

@@ -61,7 +61,7 @@ impl Nodes {
     }
 
     pub(crate) fn stop_if_left(&mut self) {
-        self.is_stopped |= self.is_leaving && self.all.iter().all(|node_io| node_io.has_left);
+        self.is_stopped |= self.is_leaving && self.all.iter().all(NodeIo::is_finished);
     }
 
     pub(crate) fn node(&self, key: NodeKey) -> &Node {

@@ -21,16 +21,22 @@ use std::time::Duration;
 use rumormill::Instant;
 use socket2::SockRef;
 
+use crate::offload;
+
 /// Interval at which a retained datagram is retried, unless the socket becomes writable earlier.
 pub const RETRY_AFTER: Duration = Duration::from_millis(5);
 /// Maximum time to wait for a full socket before dropping datagrams. Even a link of 128 kbit/s sends a full-sized
 /// datagram within this time.
 const WAIT_MAX: Duration = Duration::from_millis(100);
+/// Replaces [`WAIT_MAX`] once the socket has sent a [run](offload). A run may overfill the buffer by 64 kB, and a slow
+/// link must carry all of that before the socket accepts another datagram.
+const WAIT_MAX_WITH_RUNS: Duration = Duration::from_secs(1);
 /// Age at which the list of unresolved hosts is read again.
 const LOOKUP_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of datagrams sent between two reads of the neighbour table while shedding. This many fit into the
-/// added half of the buffer, even if all of them go to hosts that have vanished since the last read.
-const SENDS_PER_LOOKUP: u32 = 64;
+/// added half of the buffer, even if all of them go to hosts that have vanished since the last read, and a run
+/// has overfilled the other half.
+const SENDS_PER_LOOKUP: u32 = 48;
 /// Time after the last shed datagram at which shedding ends. It exceeds the three seconds for which Linux queues
 /// datagrams, so the buffer is empty when it shrinks.
 const SHEDDING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -52,6 +58,16 @@ pub enum SendOutcome {
 pub(crate) trait SendSocket {
     fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize>;
 
+    /// Returns whether [`send_run`](Self::send_run) may be called.
+    fn can_send_runs(&self) -> bool {
+        false
+    }
+
+    /// Sends a [run](offload) of datagrams with one system call.
+    fn send_run(&self, _bytes: &[u8], _segment_len: usize, _to: SocketAddr) -> io::Result<usize> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
     /// Returns the size of the send buffer in bytes.
     fn buffer_size(&self) -> io::Result<usize>;
 
@@ -70,6 +86,14 @@ pub(crate) trait SendSocket {
 impl SendSocket for SockRef<'_> {
     fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
         self.send_to(bytes, &to.into())
+    }
+
+    fn can_send_runs(&self) -> bool {
+        offload::can_send_runs(self)
+    }
+
+    fn send_run(&self, bytes: &[u8], segment_len: usize, to: SocketAddr) -> io::Result<usize> {
+        offload::send_run(self, bytes, segment_len, to)
     }
 
     fn buffer_size(&self) -> io::Result<usize> {
@@ -109,6 +133,7 @@ pub struct SendGuard {
     full_since: Option<Instant>,
     looked_up_at: Option<Instant>,
     shedding: Option<Shedding>,
+    has_sent_run: bool,
 }
 
 /// State of the guard while hosts are unresolved.
@@ -148,6 +173,22 @@ impl SendGuard {
         self.send_through(&CustomSocket { socket: socket.into(), send }, now, to, bytes)
     }
 
+    /// Tries to send a [run](offload). If the result is `false`, nothing was sent, and the caller must send the
+    /// datagrams singly. That is always so while the guard is shedding, because it must then count each datagram.
+    pub(crate) fn try_send_run(
+        &mut self,
+        socket: &impl SendSocket,
+        to: SocketAddr,
+        bytes: &[u8],
+        segment_len: usize,
+    ) -> bool {
+        let is_sent = self.shedding.is_none() && socket.send_run(bytes, segment_len, to).is_ok();
+        if is_sent {
+            (self.full_since, self.has_sent_run) = (None, true);
+        }
+        is_sent
+    }
+
     pub(crate) fn send_through(
         &mut self,
         socket: &impl SendSocket,
@@ -173,7 +214,8 @@ impl SendGuard {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                     if !self.start_shedding(socket, now) {
                         let waited = now.saturating_since(*self.full_since.get_or_insert(now));
-                        let may_wait = waited < WAIT_MAX;
+                        let limit = if self.has_sent_run { WAIT_MAX_WITH_RUNS } else { WAIT_MAX };
+                        let may_wait = waited < limit;
                         return if may_wait { SendOutcome::Retained } else { SendOutcome::Shed };
                     }
                 }

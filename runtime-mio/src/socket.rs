@@ -8,8 +8,11 @@ use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::error::StartError;
 
-/// Requested UDP receive buffer in bytes, as in memberlist. Halved until the system grants the size.
-const RECEIVE_BUFFER: usize = 2 << 20;
+/// Requested UDP receive buffer in bytes, which holds the bursts that arrive while the process is busy. Linux silently
+/// limits the size to `net.core.rmem_max`. Other systems refuse a size that is too large, and we then halve it.
+///
+/// The send buffer keeps the system's default size. On a slow link, a larger one would only delay the probes.
+const RECEIVE_BUFFER: usize = 8 << 20;
 /// Smallest receive buffer to request, in bytes.
 const RECEIVE_BUFFER_MIN: usize = 64 << 10;
 /// Maximum number of connections that wait to be accepted. There are many after a partition or at a start, when many

@@ -1,30 +1,35 @@
-//! The UDP socket of a node.
-//!
-//! If the send buffer is full, the datagram is *retained*: we keep it, and send it first when there is space. Until
-//! then the loop takes no output from the node, because further datagrams would be lost. The [`SendGuard`] limits this
-//! wait.
+//! The UDP socket of a node, with its queues of incoming and outgoing datagrams.
 
 use std::io;
 use std::net::SocketAddr;
 
 use mio::net::UdpSocket;
-use rumormill::Instant;
 use socket2::SockRef;
 
-use crate::send_guard::{SendGuard, SendOutcome, SendSocket};
-use crate::socket::{canonical, for_family};
+use crate::clock::Clock;
+use crate::common::RuntimeStats;
+use crate::offload::{ReceivedRun, receive_run};
+use crate::receive_queue::ReceiveQueue;
+use crate::send_guard::SendSocket;
+use crate::send_queue::SendQueue;
+use crate::socket::for_family;
 
 /// Operations of a UDP socket, as a trait so that tests can provide a full socket buffer.
-///
-/// We make one system call per datagram. Batching with `recvmmsg` and `sendmmsg` saves little even when dozens of
-/// datagrams are waiting, and is slower in the usual case of a single datagram.
 pub(crate) trait DatagramSocket: SendSocket {
-    fn receive(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
+    fn receive(&self, buf: &mut [u8]) -> io::Result<ReceivedRun>;
 }
 
 impl SendSocket for UdpSocket {
     fn send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize> {
         self.send_to(bytes, to)
+    }
+
+    fn can_send_runs(&self) -> bool {
+        SockRef::from(self).can_send_runs()
+    }
+
+    fn send_run(&self, bytes: &[u8], segment_len: usize, to: SocketAddr) -> io::Result<usize> {
+        SockRef::from(self).send_run(bytes, segment_len, to)
     }
 
     fn buffer_size(&self) -> io::Result<usize> {
@@ -37,18 +42,18 @@ impl SendSocket for UdpSocket {
 }
 
 impl DatagramSocket for UdpSocket {
-    fn receive(&self, buf: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
-        self.recv_from(buf)
+    fn receive(&self, buf: &mut [u8]) -> io::Result<ReceivedRun> {
+        receive_run(self, buf, |buf| self.recv_from(buf))
     }
 }
 
-/// A UDP socket with at most one retained datagram.
+/// A UDP socket with the datagrams that wait on either side of it.
 #[derive(Debug)]
 pub(crate) struct UdpPort<S> {
     socket: S,
     local: SocketAddr,
-    guard: SendGuard,
-    retained: Option<(SocketAddr, Vec<u8>)>,
+    outgoing: SendQueue,
+    incoming: ReceiveQueue,
     /// Whether datagrams may be waiting. Readiness is edge-triggered, so we must remember this until a read returns
     /// `WouldBlock`.
     is_readable: bool,
@@ -56,7 +61,13 @@ pub(crate) struct UdpPort<S> {
 
 impl<S: DatagramSocket> UdpPort<S> {
     pub(crate) fn new(socket: S, local: SocketAddr) -> Self {
-        Self { socket, local, guard: SendGuard::default(), retained: None, is_readable: false }
+        Self {
+            socket,
+            local,
+            outgoing: SendQueue::default(),
+            incoming: ReceiveQueue::default(),
+            is_readable: false,
+        }
     }
 
     pub(crate) const fn socket_mut(&mut self) -> &mut S {
@@ -68,7 +79,7 @@ impl<S: DatagramSocket> UdpPort<S> {
     }
 
     pub(crate) const fn is_blocked(&self) -> bool {
-        self.retained.is_some()
+        self.outgoing.is_blocked()
     }
 
     pub(crate) const fn is_readable(&self) -> bool {
@@ -79,35 +90,33 @@ impl<S: DatagramSocket> UdpPort<S> {
         self.is_readable = true;
     }
 
-    /// Sends a datagram. Must not be called while one is retained.
-    pub(crate) fn send(&mut self, now: Instant, to: SocketAddr, bytes: &[u8]) -> SendOutcome {
-        debug_assert!(!self.is_blocked(), "at most one datagram is retained");
-        let outcome = self.try_send(now, to, bytes);
-        if outcome == SendOutcome::Retained {
-            self.retained = Some((to, bytes.to_vec()));
+    /// Queues a datagram for the next [`flush`](Self::flush). Must not be called while the socket is blocked.
+    pub(crate) fn push(
+        &mut self,
+        clock: &Clock,
+        stats: &mut RuntimeStats,
+        to: SocketAddr,
+        bytes: &[u8],
+    ) {
+        debug_assert!(!self.is_blocked(), "a blocked queue must not grow");
+        self.outgoing.push(for_family(to, self.local), bytes);
+        if self.outgoing.is_full() {
+            self.flush(clock, stats);
         }
-        outcome
     }
 
-    /// Sends the retained datagram again; `None` if there is none.
-    pub(crate) fn retry(&mut self, now: Instant) -> Option<SendOutcome> {
-        let (to, bytes) = self.retained.take()?;
-        let outcome = self.try_send(now, to, &bytes);
-        if outcome == SendOutcome::Retained {
-            self.retained = Some((to, bytes));
+    /// Sends the queued datagrams, as far as the socket buffer has space.
+    pub(crate) fn flush(&mut self, clock: &Clock, stats: &mut RuntimeStats) {
+        if !self.outgoing.is_empty() {
+            self.outgoing.flush_through(&self.socket, clock.now(), |outcome| stats.count(outcome));
         }
-        Some(outcome)
-    }
-
-    fn try_send(&mut self, now: Instant, to: SocketAddr, bytes: &[u8]) -> SendOutcome {
-        self.guard.send_through(&self.socket, now, for_family(to, self.local), bytes)
     }
 
     /// Reads the next datagram; `None` if there is none. An error that the socket reports usually belongs to a datagram
     /// sent earlier.
-    pub(crate) fn receive(&mut self, buf: &mut [u8]) -> Option<ReceiveOutcome> {
-        match self.socket.receive(buf) {
-            Ok((len, from)) => Some(ReceiveOutcome::Datagram { len, from: canonical(from) }),
+    pub(crate) fn receive(&mut self) -> Option<ReceiveOutcome<'_>> {
+        match self.incoming.pop(|buffer| self.socket.receive(buffer)) {
+            Ok((from, packet)) => Some(ReceiveOutcome::Datagram { packet, from }),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
                 self.is_readable = false;
                 None
@@ -122,7 +131,7 @@ impl<S: DatagramSocket> UdpPort<S> {
 
 /// Result of reading the socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ReceiveOutcome {
-    Datagram { len: usize, from: SocketAddr },
+pub(crate) enum ReceiveOutcome<'a> {
+    Datagram { packet: &'a [u8], from: SocketAddr },
     Error,
 }

@@ -71,6 +71,7 @@ impl Cluster {
         let system = |source| StartError::System { what: "watch a socket", source };
         let socket = UdpSocket::from_std(udp).map_err(system)?;
         let tcp = TcpListener::from_std(tcp).map_err(system)?;
+        rumormill_mio::enable_receive_offload(&socket);
         let port = Port::Udp { socket, local, is_addr_guessed };
         Ok(Self::spawn(node, local, port, |shared| {
             Box::pin(async move { streams::accept(&shared, &tcp).await })
@@ -178,6 +179,7 @@ impl Cluster {
     /// Subscribes to all future events of the cluster, including the broadcasts of other members.
     ///
     /// Each subscription gets every event, unless it falls more than [`EVENTS_MAX`](crate::EVENTS_MAX) events behind.
+    /// During a burst, the member waits for a subscriber that reads at full speed, also on another thread.
     /// After joining, a member also receives [replays](Self::is_replayed) of recent broadcasts. Subscribe once, before
     /// your loop and before [`join`](Self::join):
     ///

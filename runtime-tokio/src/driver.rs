@@ -6,30 +6,28 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use std::{io, mem};
 
 use rumormill::{EventKind, Instant, Node, Output};
-use rumormill_mio::{SendGuard, SendOutcome, canonical};
+use rumormill_mio::{RECEIVE_BATCH_MAX, ReceiveQueue, SendQueue, has_room_for_input};
 use tokio::sync::mpsc;
 use tokio::task::coop::consume_budget;
 use tokio::task::yield_now;
-use tokio::time::sleep_until;
+use tokio::time::{sleep, sleep_until};
 
-use crate::events::{EVENTS_MAX, is_pausable};
+use crate::events::{EVENTS_MAX, is_pausable, weight_of};
 use crate::receipts::is_internal_failure;
 use crate::shared::{Shared, State};
 use crate::transport::{InputTask, Port};
 
-/// Size of the buffers in bytes: the largest datagram, and the largest chunk written to a stream.
+/// Size of the output buffer in bytes: the largest datagram, and the largest chunk written to a stream.
 const BUFFER_LEN: usize = 65_536;
-/// Maximum number of datagrams read at once, so that other tasks of the runtime are not starved.
-const READS_MAX: usize = 256;
-/// Number of events after which the driver yields to other tasks. A subscriber on the same thread can read only while
-/// the driver yields, so a burst of events would otherwise overflow its queue.
-const EVENTS_PER_YIELD: usize = EVENTS_MAX / 8;
-/// Interval at which the driver checks whether a slow subscriber has caught up, so that reliable messages can resume.
+/// Amount of work after which the driver yields to other tasks, counted in datagrams and in the
+/// [weights](weight_of) of events. A subscriber on the same thread can read only while the driver yields, so a burst of
+/// events would otherwise overflow its queue. The same holds for the tasks that send through a custom transport.
+const WORK_PER_YIELD: usize = EVENTS_MAX / 8;
+/// Interval at which the driver checks whether a slow subscriber has caught up.
 const PAUSE_INTERVAL: Duration = Duration::from_millis(1);
 /// Time for which the driver sleeps if the node has no timer set.
 const DAY: Duration = Duration::from_secs(86_400);
@@ -84,36 +82,49 @@ impl Driver {
     async fn drive(self) {
         let mut driver_loop = DriverLoop {
             driver: &self,
-            guard: SendGuard::default(),
-            retained: None,
+            outgoing: SendQueue::default(),
+            incoming: ReceiveQueue::default(),
             wake_at: None,
             members_version: 0,
-            unyielded_events: 0,
+            unyielded_work: 0,
             are_messages_paused: false,
             out: vec![0; BUFFER_LEN],
-            packet: vec![0; BUFFER_LEN],
         };
         while driver_loop.drain() == MemberStatus::Running {
             if driver_loop.must_yield() {
-                yield_now().await;
-                driver_loop.unyielded_events = 0;
+                self.yield_to_subscribers().await;
+                driver_loop.unyielded_work = 0;
                 driver_loop.tick();
                 continue;
             }
             let wake_at = driver_loop.wake_at.unwrap_or_else(|| self.shared.now() + DAY);
-            let is_retained = driver_loop.retained.is_some();
-            let status = crate::environment::select! {
-                () = self.port.readable() => driver_loop.receive(),
-                () = self.port.writable(), if is_retained => MemberStatus::Running,
-                () = self.shared.called.notified() => MemberStatus::Running,
-                () = sleep_until(self.shared.clock_at(wake_at)) => MemberStatus::Running,
-            };
-            if status == MemberStatus::Left {
-                return;
+            let is_blocked = driver_loop.outgoing.is_blocked();
+            // A blocked driver takes no events from the node, so it must stop reading before they overflow.
+            let may_read = !is_blocked || has_room_for_input(&self.shared.lock().node);
+            crate::environment::select! {
+                () = self.port.readable(), if may_read => driver_loop.receive(),
+                () = self.port.writable(), if is_blocked => {}
+                () = self.shared.called.notified() => {}
+                () = sleep_until(self.shared.clock_at(wake_at)) => {}
             }
-            driver_loop.retry();
+            driver_loop.flush();
             driver_loop.tick();
             consume_budget().await;
+        }
+        // The leave messages may still wait for space in the socket buffer.
+        while driver_loop.outgoing.is_blocked() {
+            self.port.writable().await;
+            driver_loop.flush();
+        }
+    }
+
+    /// Lets other tasks run, and then waits for subscribers that lag behind. The member answers no probe meanwhile, so
+    /// a subscriber gets only a fraction of the probe timeout to catch up.
+    async fn yield_to_subscribers(&self) {
+        yield_now().await;
+        let timeout = self.shared.lock().node.params().probe_timeout / 4;
+        while self.shared.lock().listeners.has_lagging_reader(timeout) {
+            sleep(PAUSE_INTERVAL).await;
         }
     }
 }
@@ -121,24 +132,23 @@ impl Driver {
 /// State of the driver's loop.
 struct DriverLoop<'a> {
     driver: &'a Driver,
-    guard: SendGuard,
-    /// A datagram that could not be sent because the socket buffer was full. Until it is sent, we do not poll the node,
-    /// because further datagrams would be lost. `guard` limits how long this may take.
-    retained: Option<(SocketAddr, Vec<u8>)>,
+    /// Datagrams that are not sent yet. While a full socket buffer blocks this queue, we do not poll the node, because
+    /// further datagrams would be lost. The queue limits how long this may take.
+    outgoing: SendQueue,
+    incoming: ReceiveQueue,
     wake_at: Option<Instant>,
     /// Version of the member list when its watchers were last woken.
     members_version: u64,
-    /// Number of events for the application since the driver last yielded for them.
-    unyielded_events: usize,
+    /// Work since the driver last yielded; see [`WORK_PER_YIELD`].
+    unyielded_work: usize,
     /// Whether the node has paused incoming reliable messages, because a subscriber has too many unread ones.
     are_messages_paused: bool,
     out: Vec<u8>,
-    packet: Vec<u8>,
 }
 
 impl DriverLoop<'_> {
     const fn must_yield(&self) -> bool {
-        self.unyielded_events >= EVENTS_PER_YIELD
+        self.unyielded_work >= WORK_PER_YIELD
     }
 
     /// Pauses incoming reliable messages while a subscriber lags. The senders then wait, and no message is dropped.
@@ -153,10 +163,20 @@ impl DriverLoop<'_> {
         if self.are_messages_paused {
             self.pace_messages(&mut self.driver.shared.lock());
         }
-        while self.retained.is_none() && !self.must_yield() {
+        while !self.outgoing.is_blocked() && !self.must_yield() {
             let mut locked = self.driver.shared.lock();
+            let output = locked.node.poll_output(&mut self.out);
+            if !matches!(output, Output::Send { .. }) && !self.outgoing.is_empty() {
+                drop(locked);
+                self.flush();
+                if matches!(output, Output::Timer(_)) {
+                    // Another thread may have called the node meanwhile, so the deadline may be out of date.
+                    continue;
+                }
+                locked = self.driver.shared.lock();
+            }
             let state = &mut *locked;
-            match state.node.poll_output(&mut self.out) {
+            match output {
                 Output::Send { to, len } => {
                     drop(locked);
                     self.send(to, len);
@@ -175,7 +195,7 @@ impl DriverLoop<'_> {
                     let now = self.driver.shared.now();
                     state.receipts.on_event(&event.fact);
                     if state.requests.on_event(&mut state.node, now, &event) {
-                        self.unyielded_events += 1;
+                        self.unyielded_work += 1;
                     } else if !state.machines.on_event(&mut state.node, now, &event)
                         && !is_internal_failure(&event.fact)
                     {
@@ -183,7 +203,7 @@ impl DriverLoop<'_> {
                         if is_pausable(&event) {
                             self.pace_messages(state);
                         }
-                        self.unyielded_events += 1;
+                        self.unyielded_work += weight_of(&event);
                     }
                     if matches!(event.fact, EventKind::LeaveDone) {
                         return MemberStatus::Left;
@@ -223,44 +243,39 @@ impl DriverLoop<'_> {
         }
     }
 
+    /// Sends the first `len` bytes of the output buffer, at the latest with the next [`flush`](Self::flush).
     fn send(&mut self, to: SocketAddr, len: usize) {
-        let (Driver { shared, port }, datagram) = (self.driver, &self.out[..len]);
-        match port.try_send(&mut self.guard, shared.now(), to, datagram) {
-            SendOutcome::Sent | SendOutcome::Refused => {}
-            SendOutcome::Retained => self.retained = Some((to, datagram.to_vec())),
-            SendOutcome::Shed => _ = shared.datagrams_shed.fetch_add(1, Ordering::Relaxed),
+        if let Some(outcome) = self.driver.port.push(&mut self.outgoing, to, &self.out[..len]) {
+            self.driver.shared.count_datagram(outcome);
+            self.unyielded_work += 1;
+        } else if self.outgoing.is_full() {
+            self.flush();
         }
     }
 
-    fn retry(&mut self) {
-        if let Some((to, datagram)) = self.retained.take() {
-            self.out[..datagram.len()].copy_from_slice(&datagram);
-            self.send(to, datagram.len());
-        }
+    fn flush(&mut self) {
+        self.driver.port.flush(&mut self.outgoing, &self.driver.shared);
     }
 
-    /// Passes a bounded number of datagrams to the node, and sends the answers to each before reading the next.
-    fn receive(&mut self) -> MemberStatus {
-        for _ in 0..READS_MAX {
-            match self.driver.port.try_receive(&mut self.packet) {
-                Ok((len, from)) => {
-                    let mut state = self.driver.shared.lock();
-                    let now = self.driver.shared.now();
+    /// Passes a batch of datagrams to the node.
+    fn receive(&mut self) {
+        let Driver { shared, port } = self.driver;
+        for _ in 0..RECEIVE_BATCH_MAX {
+            match self.incoming.pop(|buffer| port.try_receive(buffer)) {
+                Ok((from, packet)) => {
+                    let mut state = shared.lock();
                     // The node counts invalid packets itself, so the error can be ignored.
-                    let _ = state.node.handle_packet(now, canonical(from), &self.packet[..len]);
+                    let _ = state.node.handle_packet(shared.now(), from, packet);
+                    self.unyielded_work += 1;
+                    if !has_room_for_input(&state.node) {
+                        return;
+                    }
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => break,
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
                 // UDP reports errors about previously sent datagrams here, such as an ICMP "port unreachable".
                 Err(error) => tracing::trace!(%error, "failed to receive a datagram"),
             }
-            if self.drain() == MemberStatus::Left {
-                return MemberStatus::Left;
-            }
-            if self.must_yield() {
-                break;
-            }
         }
-        MemberStatus::Running
     }
 
     /// Wakes the node if its deadline has passed.
@@ -276,18 +291,19 @@ impl DriverLoop<'_> {
 /// Flushes the last broadcasts, because a program may drop its member as soon as `broadcast` has returned.
 impl Drop for DriverLoop<'_> {
     fn drop(&mut self) {
-        while !std::thread::panicking() && self.retained.is_none() {
+        while !std::thread::panicking() && !self.outgoing.is_blocked() {
             let mut state = self.driver.shared.lock();
             if state.batch_bytes == 0 {
-                return;
+                break;
             }
             let output = state.node.poll_output(&mut self.out);
             drop(state);
             match output {
                 Output::Send { to, len } => self.send(to, len),
-                Output::Timer(_) => return,
+                Output::Timer(_) => break,
                 _ => {}
             }
         }
+        self.flush();
     }
 }

@@ -3,6 +3,9 @@
 //! Each subscription has its own bounded queue, and the member's task copies every event into all queues. A full queue
 //! drops its oldest events. Reliable messages are protected by backpressure: when they fill half of a queue, the node
 //! pauses their delivery until the subscriber catches up or is considered stalled.
+//!
+//! The node cannot pause other events, such as broadcasts. When those fill half of a queue, the subscriber *lags*, and
+//! the whole member waits briefly. A subscriber that does not catch up in that time is too slow to be waited for.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
@@ -25,6 +28,10 @@ const RESUME_WITHIN: Duration = Duration::from_secs(1);
 ///
 /// When unread reliable messages reach half of this limit, their senders wait, provided that the subscription is still
 /// being read. See [`Cluster::send`](crate::Cluster::send).
+///
+/// When other events reach half of this limit, the member waits for the subscriber, for at most a quarter of the
+/// [probe timeout](rumormill::Config::probe_timeout). With a timeout of 500 ms, a subscriber that reads 20 000 events a
+/// second thus loses none, however fast they arrive.
 pub const EVENTS_MAX: usize = 4_096;
 
 /// Maximum total size in bytes of the payloads of unread events, per [`Events`].
@@ -48,6 +55,8 @@ struct Queue {
     pausable_bytes: usize,
     /// Time at which we first found the queue congested. Each read resets it to `None`.
     stalled_since: Option<Clock>,
+    /// Time at which the reader began to lag, unless it has caught up since.
+    lagging_since: Option<Clock>,
     /// Number of events dropped since the last read.
     dropped: u64,
     has_ended: bool,
@@ -116,9 +125,26 @@ impl Queue {
         is_congested && self.stalled_since.get_or_insert_with(Clock::now).elapsed() < stall_timeout
     }
 
+    /// Returns whether the events that cannot be paused fill at least the fraction `1 / divisor` of the queue.
+    fn is_filled_to(&self, divisor: usize) -> bool {
+        self.events.len() - self.pausable >= EVENTS_MAX / divisor
+            || self.bytes - self.pausable_bytes >= EVENT_BYTES_MAX / divisor
+    }
+
+    /// Returns whether the reader lags, and has done so for less than `timeout`.
+    fn has_lagging_reader(&mut self, timeout: Duration) -> bool {
+        if self.is_filled_to(2) {
+            self.lagging_since.get_or_insert_with(Clock::now);
+        }
+        self.lagging_since.is_some_and(|since| since.elapsed() < timeout)
+    }
+
     /// Removes the oldest event. If events were dropped, a [`EventKind::Resync`] comes first.
     fn pop(&mut self) -> Option<Event> {
         self.stalled_since = None;
+        if !self.is_filled_to(8) {
+            self.lagging_since = None;
+        }
         if self.dropped > 0
             && let Some(next) = self.events.front()
         {
@@ -136,6 +162,11 @@ pub(crate) const fn is_pausable(event: &Event) -> bool {
         EventKind::Message { from: Sender::Member(_), delivery: Delivery::Reliable, .. }
             | EventKind::MessageFailed { .. }
     )
+}
+
+/// Returns the share of a queue that an event takes, in units of one short event.
+pub(crate) fn weight_of(event: &Event) -> usize {
+    1 + bytes_of(event) / (EVENT_BYTES_MAX / EVENTS_MAX)
 }
 
 /// Length of the payload or the state in an event.
@@ -190,9 +221,18 @@ impl EventQueues {
 
     /// Returns whether a subscription has many unread reliable messages, and is still being read.
     pub(crate) fn has_slow_reader(&self, stall_timeout: Duration) -> bool {
-        // Unlike `any`, `count` visits every queue. This starts the stall timers of all congested queues together.
+        self.any_queue(|queue| queue.has_slow_reader(stall_timeout))
+    }
+
+    /// Returns whether the member should wait for a subscriber that has lagged for less than `timeout`.
+    pub(crate) fn has_lagging_reader(&self, timeout: Duration) -> bool {
+        self.any_queue(|queue| queue.has_lagging_reader(timeout))
+    }
+
+    fn any_queue(&self, check: impl Fn(&mut Queue) -> bool) -> bool {
+        // Unlike `any`, `count` visits every queue. This starts the timers of all congested queues together.
         let queues = self.queues.iter().filter_map(Weak::upgrade);
-        queues.filter(|queue| lock(queue).has_slow_reader(stall_timeout)).count() > 0
+        queues.filter(|queue| check(&mut lock(queue))).count() > 0
     }
 
     pub(crate) const fn has_ended(&self) -> bool {

@@ -13,6 +13,7 @@ use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use rumormill::{Instant, Node, StreamId};
+use rumormill_mio::SendOutcome;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::AbortHandle;
 use tokio::time::Instant as Clock;
@@ -137,6 +138,13 @@ impl Shared {
         };
         self.called.notify_one();
         result
+    }
+
+    /// Updates the counters after an attempt to send a datagram.
+    pub(crate) fn count_datagram(&self, outcome: SendOutcome) {
+        if outcome == SendOutcome::Shed {
+            self.datagrams_shed.fetch_add(1, Ordering::Relaxed);
+        }
     }
 
     fn caller(&self) -> MutexGuard<'_, Option<ThreadId>> {

@@ -7,8 +7,10 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
 
-use rumormill::{Instant, StreamId};
-use rumormill_mio::{RETRY_AFTER, SendGuard, SendOutcome, for_family};
+use rumormill::StreamId;
+use rumormill_mio::{
+    RETRY_AFTER, ReceivedRun, SendOutcome, SendQueue, for_family, has_room_for_input, receive_run,
+};
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::timeout;
@@ -150,31 +152,43 @@ impl Port {
         }
     }
 
-    pub(crate) fn try_send(
+    /// Adds a datagram to `queue` for the next [`flush`](Self::flush). A custom transport gets the datagram at once
+    /// instead, and only then is there an outcome.
+    pub(crate) fn push(
         &self,
-        guard: &mut SendGuard,
-        now: Instant,
+        queue: &mut SendQueue,
         to: SocketAddr,
         datagram: &[u8],
-    ) -> SendOutcome {
+    ) -> Option<SendOutcome> {
         match self {
-            Self::Udp { socket, local, .. } => {
-                let outcome = guard.send(socket, now, for_family(to, *local), datagram);
-                if outcome == SendOutcome::Retained {
-                    // `guard` made the system call itself, so tokio still considers the socket writable. Clear that
-                    // readiness, or `writable` would return at once.
-                    let full = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
-                    let _ = socket.try_io(Interest::WRITABLE, full);
-                }
-                outcome
+            Self::Udp { local, .. } => {
+                queue.push(for_family(to, *local), datagram);
+                None
             }
-            Self::Other(sender) => sender.send(to, datagram),
+            Self::Other(sender) => Some(sender.send(to, datagram)),
         }
     }
 
-    pub(crate) fn try_receive(&self, packet: &mut [u8]) -> io::Result<(usize, SocketAddr)> {
+    /// Sends the queued datagrams, as far as the socket buffer has space.
+    pub(crate) fn flush(&self, queue: &mut SendQueue, shared: &Shared) {
+        if let Self::Udp { socket, .. } = self
+            && !queue.is_empty()
+        {
+            queue.flush(socket, shared.now(), |outcome| shared.count_datagram(outcome));
+            if queue.is_blocked() {
+                // The queue made the system call itself, so tokio still considers the socket writable. Clear that
+                // readiness, or `writable` would return at once.
+                let full = || Err::<(), _>(io::ErrorKind::WouldBlock.into());
+                let _ = socket.try_io(Interest::WRITABLE, full);
+            }
+        }
+    }
+
+    pub(crate) fn try_receive(&self, buffer: &mut [u8]) -> io::Result<ReceivedRun> {
         match self {
-            Self::Udp { socket, .. } => socket.try_recv_from(packet),
+            Self::Udp { socket, .. } => socket.try_io(Interest::READABLE, || {
+                receive_run(socket, buffer, |buffer| socket.try_recv_from(buffer))
+            }),
             Self::Other(_) => Err(io::ErrorKind::WouldBlock.into()),
         }
     }
@@ -210,10 +224,15 @@ pub(crate) async fn receive_all<T: Transport>(shared: &Arc<Shared>, transport: &
     let datagrams = async {
         loop {
             let (from, datagram) = transport.receive().await;
-            // The node counts invalid packets itself, so the error can be ignored.
-            shared.call(|state, now| {
+            let polled = shared.polled.notified();
+            let has_room = shared.call(|state, now| {
+                // The node counts invalid packets itself, so the error can be ignored.
                 let _ = state.node.handle_packet(now, from, &datagram);
+                has_room_for_input(&state.node)
             });
+            if !has_room {
+                polled.await;
+            }
         }
     };
     let streams = async {
@@ -257,10 +276,10 @@ mod tests {
 
     #[tokio::test]
     async fn sends_that_hang_leave_room_for_other_members() {
-        let (port, mut guard) = (Port::new(&Arc::new(HangingTransport)), SendGuard::default());
+        let (port, mut queue) = (Port::new(&Arc::new(HangingTransport)), SendQueue::default());
         let mut is_sent = |member: u16| {
             let to = SocketAddr::from(([192, 0, 2, 1], member));
-            port.try_send(&mut guard, Instant::ZERO, to, b"news") == SendOutcome::Sent
+            port.push(&mut queue, to, b"news") == Some(SendOutcome::Sent)
         };
         assert_eq!((0..5_000).filter(|_| is_sent(1)).count(), SHARED_IN_FLIGHT);
         assert_eq!((0..5_000).filter(|_| is_sent(2)).count(), RESERVED_IN_FLIGHT);

@@ -109,6 +109,30 @@ fn a_loop_of_broadcasts_does_not_starve_another_call() {
 }
 
 #[test]
+fn a_subscriber_that_is_briefly_held_up_during_a_burst_loses_nothing() {
+    const COUNT: u32 = 20_000;
+    simulate(0..1, async |sim| {
+        let [ada, bob, _eve] = start_joined(&sim, HOSTS).await;
+        let (mut events, _never_read) = (bob.events(), bob.events());
+        let read = async {
+            let mut received = 0;
+            while received < COUNT {
+                match events.next().await.unwrap().fact {
+                    EventKind::Rumor { .. } => received += 1,
+                    fact @ EventKind::Resync { .. } => panic!("{fact:?} after {received} events"),
+                    _ => continue,
+                }
+                if received % 1_000 == 0 {
+                    sleep(SECOND / 30).await;
+                }
+            }
+        };
+        timeout(MINUTE, async { tokio::join!(broadcast_all(&ada, 0..COUNT), read) }).await?;
+        Ok(())
+    });
+}
+
+#[test]
 fn gossip_brings_nearly_all_of_a_burst_and_nothing_twice() {
     simulate(0..2, async |sim| {
         let mut members = Vec::new();
