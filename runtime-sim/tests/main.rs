@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "this is test code")]
 
 mod check;
+mod direct;
 mod faults;
 mod fields;
 mod known;

@@ -64,6 +64,10 @@ const MESSAGE_OVERHEAD: usize = 128;
 /// a recipient needs while its application is paused.
 const WINDOW: usize = 2 << 20;
 
+/// Bytes of an unfinished frame that count as progress, and restart the timeouts of both ends. A peer cannot keep a
+/// stream open by sending a byte now and then.
+const PROGRESS_LEN: usize = 4 << 10;
+
 /// Number of events after which pending batches and acknowledgements are written, even if more events are waiting.
 const EVENTS_PER_FLUSH: usize = 1_024;
 
@@ -193,9 +197,7 @@ impl Direct {
         id: StreamId,
         mut bytes: &[u8],
     ) -> Result<Option<SocketAddr>, StreamError> {
-        if streams.is_between_frames(id) {
-            self.sessions.on_frame_begun(cx, id);
-        }
+        self.sessions.on_bytes(cx, id, bytes.len(), streams.is_between_frames(id));
         let mut answered = None;
         while let Some(inbox) = streams.read_frame(cx, id, &mut bytes)? {
             let message = inbox.message().ok_or(StreamError::Unfinished)?;

@@ -27,7 +27,11 @@ use crate::time::Instant;
 use crate::wire::session::Batch;
 
 /// Maximum length of a batch in bytes. A longer message is sent in a batch of its own.
-const BATCH_LEN_MAX: usize = 60_000;
+pub(super) const BATCH_LEN_MAX: usize = 60_000;
+
+/// The window in bytes after a stream has broken. With the default limits, a recipient has room for such a window on
+/// each of its streams.
+const RESTART_WINDOW: usize = 128 << 10;
 
 #[derive(Debug)]
 pub(super) struct QueuedMessage {
@@ -88,12 +92,23 @@ pub(super) struct MessageQueue {
     /// Number of unacknowledged messages written on the current stream. `in_flight_bytes` is their cost.
     in_flight: usize,
     in_flight_bytes: usize,
+    /// Value of `in_flight_bytes` at which writing stops. It is at most `WINDOW`.
+    window: usize,
 }
 
 impl MessageQueue {
     pub(super) const fn new(to: NodeName) -> Self {
         let messages = VecDeque::new();
-        Self { to, messages, bytes: 0, first: 0, attempted: 0, in_flight: 0, in_flight_bytes: 0 }
+        Self {
+            to,
+            messages,
+            bytes: 0,
+            first: 0,
+            attempted: 0,
+            in_flight: 0,
+            in_flight_bytes: 0,
+            window: WINDOW,
+        }
     }
 
     pub(super) const fn bytes(&self) -> usize {
@@ -136,7 +151,7 @@ impl MessageQueue {
         let (mut len, mut cost) = (0, self.in_flight_bytes);
         let fitting = unwritten.clone().take_while(|message| {
             let is_open =
-                cost < WINDOW && (len == 0 || len + message.record_len() <= BATCH_LEN_MAX);
+                cost < self.window && (len == 0 || len + message.record_len() <= BATCH_LEN_MAX);
             len += message.record_len();
             cost += message.cost();
             is_open && len <= room
@@ -157,6 +172,12 @@ impl MessageQueue {
         (self.in_flight, self.in_flight_bytes) = (0, 0);
     }
 
+    /// Shrinks the window after a stream has broken, as TCP does after a loss. The recipient may have run out of
+    /// memory, and would then discard a second full window too.
+    pub(super) const fn shrink_window(&mut self) {
+        self.window = RESTART_WINDOW;
+    }
+
     /// Resets the sequence numbers for a new session. Messages that were already written fail, because the recipient
     /// could not detect them as duplicates if they were sent again.
     pub(super) fn restart(&mut self, cx: &mut Context, ledger: &mut Ledger) {
@@ -175,7 +196,10 @@ impl MessageQueue {
         let count = usize::try_from(next.checked_sub(self.first)?).ok();
         let count = count.filter(|&count| count <= self.attempted)?;
         for _ in 0..count {
-            ledger.bytes -= self.pop()?.cost();
+            let cost = self.pop()?.cost();
+            ledger.bytes -= cost;
+            // A broken stream wastes at most one window, so slow growth keeps the waste small beside the useful bytes.
+            self.window = (self.window + cost / 4).min(WINDOW);
             cx.stats.messages_acknowledged += 1;
         }
         Some(count)

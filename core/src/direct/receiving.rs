@@ -3,7 +3,11 @@
 //! Each sender numbers its messages within a *session*, and sends them in batches over a stream (a TCP connection).
 //!
 //! This node acknowledges a message when the application polls it, not when it arrives. This provides backpressure: if
-//! the application pauses, the sender fills its window of unacknowledged bytes and then waits.
+//! the application pauses, the sender fills its window of unacknowledged bytes and then waits. If the windows of
+//! many senders together exceed this node's memory, their streams are closed. They can reconnect once there is room.
+//!
+//! A long message on a slow link may take longer than the stream timeout. While its bytes arrive, this node repeats its
+//! last acknowledgement, which tells the sender to keep waiting.
 //!
 //! A session outlives its stream, so a sender that reconnects can learn which messages were delivered. Every frame
 //! contains the session's id. The id is unpredictable, so a recorded stream cannot be replayed into another session.
@@ -15,7 +19,7 @@ use core::time::Duration;
 
 use bytes::{Buf as _, Bytes};
 
-use super::{OUT_OF_SEQUENCE, WINDOW, batch_room};
+use super::{OUT_OF_SEQUENCE, PROGRESS_LEN, WINDOW, batch_room};
 use crate::context::Context;
 use crate::event::{Delivery, EventKind, Sender, StreamFailure};
 use crate::hash::Keyed;
@@ -42,6 +46,12 @@ struct Attachment {
     /// Whether a message from this stream has been delivered. Only then may the stream be evicted. Otherwise, senders
     /// that compete for streams could evict each other forever without delivering anything.
     has_delivered: bool,
+    /// Bytes that have arrived and have not yet been counted as progress.
+    uncounted: usize,
+    /// Time of the last acknowledgement, or of the handshake.
+    acknowledged_at: Instant,
+    /// Whether an acknowledgement is due even if no further message has been delivered.
+    owes_progress: bool,
 }
 
 #[derive(Debug)]
@@ -96,6 +106,15 @@ impl Sessions {
         hello: Hello,
     ) -> Result<(), StreamError> {
         let known = self.by_id.get(&hello.session).filter(|session| session.sender == sender);
+        // Without room, a welcome would only make the sender write bytes that must be discarded. The exception is a
+        // sender whose messages have been delivered meanwhile, because it would time out without that news.
+        let max = undelivered_max(cx);
+        if streams.undelivered() >= max && known.is_none_or(|it| it.delivered <= hello.first) {
+            let error = StreamError::BuffersFull { max };
+            cx.stats.stream_buffers_full += 1;
+            streams.fail(cx, stream, StreamFailure::Answer(error), Ending::Close);
+            return Err(error);
+        }
         // The sender has abandoned the messages before `first`. It retransmits all later undelivered messages.
         let resumed_at = known.map(|session| session.delivered.max(hello.first));
         let id = if resumed_at.is_some() { hello.session } else { self.draw_id(cx, streams) };
@@ -103,7 +122,14 @@ impl Sessions {
         let next = resumed_at.unwrap_or(0);
         let session = Session {
             sender,
-            attachment: Some(Attachment { stream, ip: peer.ip(), has_delivered: false }),
+            attachment: Some(Attachment {
+                stream,
+                ip: peer.ip(),
+                has_delivered: false,
+                uncounted: 0,
+                acknowledged_at: cx.now,
+                owes_progress: false,
+            }),
             received: next,
             delivered: next,
             acknowledged: next,
@@ -178,9 +204,29 @@ impl Sessions {
         sessions.filter_map(|session| Some((session, session.attachment?)))
     }
 
-    /// Restarts the stream timeout at the start of a frame, so that earlier idle time does not count against the frame.
-    pub(super) fn on_frame_begun(&mut self, cx: &Context, stream: StreamId) {
-        if let Some(session) = self.by_stream.get(&stream).and_then(|id| self.by_id.get_mut(id)) {
+    /// Restarts the stream timeout if `len` further bytes amount to progress. The start of a frame restarts it too, so
+    /// that earlier idle time does not count against the frame.
+    pub(super) fn on_bytes(
+        &mut self,
+        cx: &Context,
+        stream: StreamId,
+        len: usize,
+        begins_frame: bool,
+    ) {
+        let Some(&id) = self.by_stream.get(&stream) else { return };
+        let Some(session) = self.by_id.get_mut(&id) else { return };
+        let Some(attachment) = &mut session.attachment else { return };
+        attachment.uncounted += len;
+        if attachment.uncounted >= PROGRESS_LEN {
+            (attachment.uncounted, session.active_at) = (0, cx.now);
+            // If earlier messages are waiting, the application is the obstacle, and the sender's timeout must run.
+            if session.batches.is_empty()
+                && attachment.acknowledged_at + cx.params.stream_timeout / 8 <= cx.now
+            {
+                attachment.owes_progress = true;
+                self.unacknowledged.insert(id);
+            }
+        } else if begins_frame {
             session.active_at = cx.now;
         }
     }
@@ -202,11 +248,7 @@ impl Sessions {
             self.by_id.get_mut(&batch.session).filter(|it| is_own && it.received == batch.first);
         let session = session.ok_or(OUT_OF_SEQUENCE)?;
         let received = batch.first.checked_add(batch.count).ok_or(OUT_OF_SEQUENCE)?;
-        // Undelivered messages may fill only half of the stream buffers, so a paused application cannot block
-        // push/pulls.
-        for (held, max) in
-            [(session.bytes, WINDOW), (streams.undelivered(), cx.params.stream_buffers_max / 2)]
-        {
+        for (held, max) in [(session.bytes, WINDOW), (streams.undelivered(), undelivered_max(cx))] {
             if held >= max {
                 cx.stats.stream_buffers_full += 1;
                 return Err(StreamError::BuffersFull { max });
@@ -266,10 +308,13 @@ impl Sessions {
     pub(super) fn write_acks(&mut self, cx: &mut Context, streams: &mut Streams) {
         while let Some(id) = self.unacknowledged.pop_first() {
             let Some(session) = self.by_id.get_mut(&id) else { continue };
-            let Some(Attachment { stream, .. }) = session.attachment else { continue };
-            if session.acknowledged == session.delivered || streams.is_writing(stream) {
+            let Some(attachment) = &mut session.attachment else { continue };
+            let stream = attachment.stream;
+            let is_due = attachment.owes_progress || session.acknowledged != session.delivered;
+            if !is_due || streams.is_writing(stream) {
                 continue;
             }
+            (attachment.owes_progress, attachment.acknowledged_at) = (false, cx.now);
             session.acknowledged = session.delivered;
             let ack =
                 encoded(|bytes| BatchAck { session: id, next: session.delivered }.encode(bytes));
@@ -292,8 +337,8 @@ impl Sessions {
         self.attached().map(|(session, _)| session.active_at + cx.params.stream_timeout).min()
     }
 
-    /// Closes the streams that have been idle for the stream timeout. Receiving a frame or delivering a message counts
-    /// as activity.
+    /// Closes the streams that have been idle for the stream timeout. Receiving a frame, receiving `PROGRESS_LEN`
+    /// bytes of a frame, and delivering a message count as activity.
     pub(super) fn close_silent_streams(&mut self, cx: &mut Context, streams: &mut Streams) {
         let silent =
             self.attached().filter(|(it, _)| it.active_at + cx.params.stream_timeout <= cx.now);
@@ -317,4 +362,10 @@ impl Sessions {
             "the bytes of waiting batches are counted"
         );
     }
+}
+
+/// Returns the limit in bytes on the undelivered messages of all sessions. It is half of the stream buffers, so that a
+/// paused application cannot block push/pulls.
+fn undelivered_max(cx: &Context) -> usize {
+    cx.params.stream_buffers_max / 2
 }

@@ -16,8 +16,8 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
-use super::OUT_OF_SEQUENCE;
-use super::queue::{Ledger, MessageQueue, QueuedMessage};
+use super::queue::{BATCH_LEN_MAX, Ledger, MessageQueue, QueuedMessage};
+use super::{OUT_OF_SEQUENCE, PROGRESS_LEN};
 use crate::context::Context;
 use crate::delivery::MessageFailure;
 use crate::event::StreamFailure;
@@ -35,6 +35,9 @@ use crate::wire::stream::{StreamError, StreamMessage, put_user_message};
 /// Initial pause before a recipient is dialled again. The pause doubles with each failure, up to a sixteenth of the
 /// stream timeout.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
+
+/// Number of [turns](turn) in one stream timeout.
+const TURNS_PER_TIMEOUT: u32 = 8;
 
 /// Minimum length in bytes of a message that is compressed. For shorter messages, latency matters more than bandwidth.
 const COMPRESSED_LEN_MIN: usize = 16 << 10;
@@ -69,7 +72,8 @@ enum LinkStage {
 struct Link {
     stream: StreamId,
     stage: LinkStage,
-    dialled_at: Instant,
+    /// The time at which the stream was dialled, or at which it connected once it has done so.
+    since: Instant,
 }
 
 /// The fields of the member table that identify the recipient's current process.
@@ -101,8 +105,16 @@ pub(super) struct Recipient {
     dialect: Dialect,
     session: SessionId,
     link: Option<Link>,
-    /// The last time at which a message was acknowledged, or at which the oldest message was first written.
+    /// The last time at which the oldest message came closer to its delivery, or at which a message was acknowledged.
     progress_at: Instant,
+    /// Number of further repeated acknowledgements that count as progress. The limit keeps a recipient from holding a
+    /// message forever.
+    progress_reports_left: usize,
+    /// Whether a stream has failed since the last acknowledgement.
+    has_failed: bool,
+    /// Number of turns that a round trip of the handshake may take while other recipients wait. It doubles whenever it
+    /// was too small, because a distant recipient would otherwise never finish a handshake.
+    handshake_turns: u32,
     /// End of the pause after a failure.
     retry_at: Option<Instant>,
     backoff: Duration,
@@ -119,6 +131,9 @@ impl Recipient {
             session: SessionId::default(),
             link: None,
             progress_at: now,
+            progress_reports_left: 0,
+            has_failed: false,
+            handshake_turns: 1,
             retry_at: None,
             backoff: BACKOFF_MIN,
         }
@@ -159,8 +174,8 @@ impl Recipient {
 
     pub(super) fn dial(&mut self, cx: &mut Context, streams: &mut Streams) {
         let stream = streams.dial_duplex(cx, self.addr());
-        let (stage, dialled_at) = (LinkStage::Connecting, cx.now);
-        self.link = stream.map(|stream| Link { stream, stage, dialled_at });
+        let (stage, since) = (LinkStage::Connecting, cx.now);
+        self.link = stream.map(|stream| Link { stream, stage, since });
     }
 
     pub(super) fn close_stream(&mut self, cx: &mut Context, streams: &mut Streams) {
@@ -180,8 +195,11 @@ impl Recipient {
         let Some(link) = self.link else { return };
         streams.fail(cx, link.stream, StreamFailure::Connection, Ending::Close);
         self.close_stream(cx, streams);
-        if link.stage == LinkStage::Single {
-            self.queue.fail_attempted(cx, ledger, MessageFailure::Interrupted);
+        self.has_failed = true;
+        match link.stage {
+            LinkStage::Single => self.queue.fail_attempted(cx, ledger, MessageFailure::Interrupted),
+            LinkStage::Session { .. } => self.queue.shrink_window(),
+            LinkStage::Connecting | LinkStage::Greeting => {}
         }
         if !self.queue.is_empty() {
             self.retry_at = Some(cx.now + self.backoff);
@@ -229,7 +247,7 @@ impl Recipient {
         if streams.write_all(cx, link.stream, request).is_err() {
             return self.on_broken(cx, streams, ledger);
         }
-        self.link = Some(Link { stage, ..link });
+        self.link = Some(Link { stage, since: cx.now, ..link });
         if stage == LinkStage::Single {
             self.mark_written(cx, 1);
         }
@@ -278,8 +296,14 @@ impl Recipient {
             }
             (LinkStage::Session { .. }, StreamMessage::User(bytes)) => {
                 match BatchAck::decode(bytes)? {
-                    ack if ack.session == self.session => self.acknowledge(cx, ledger, ack.next),
-                    _ => Err(OUT_OF_SEQUENCE),
+                    ack if ack.session != self.session => Err(OUT_OF_SEQUENCE),
+                    // A repeated acknowledgement reports that the bytes of the oldest message are still arriving.
+                    ack if ack.next == self.queue.first() && self.progress_reports_left > 0 => {
+                        self.progress_reports_left -= 1;
+                        self.progress_at = cx.now;
+                        Ok(())
+                    }
+                    ack => self.acknowledge(cx, ledger, ack.next),
                 }
             }
             (_, StreamMessage::Refusal(_)) => Err(StreamError::Refused),
@@ -294,7 +318,8 @@ impl Recipient {
         next: u64,
     ) -> Result<(), StreamError> {
         if self.queue.acknowledge(cx, ledger, next).ok_or(OUT_OF_SEQUENCE)? > 0 {
-            (self.progress_at, self.backoff) = (cx.now, BACKOFF_MIN);
+            self.restart_timeout(cx);
+            (self.backoff, self.has_failed) = (BACKOFF_MIN, false);
         }
         Ok(())
     }
@@ -338,12 +363,27 @@ impl Recipient {
     /// for a stream does not count against the acknowledgement.
     fn mark_written(&mut self, cx: &Context, count: usize) {
         if !self.queue.has_attempted() {
-            self.progress_at = cx.now;
+            self.restart_timeout(cx);
         }
         self.queue.mark_written(count);
     }
 
     // ── Time ────────────────────────────────────────────────────────────────────────────────────
+
+    /// Starts the timeout for a new oldest message. The recipient may extend it as often as the longest possible batch
+    /// with that message justifies.
+    fn restart_timeout(&mut self, cx: &Context) {
+        let len = self.queue.oldest().map_or(0, |it| it.record_len().max(BATCH_LEN_MAX));
+        (self.progress_at, self.progress_reports_left) = (cx.now, len.div_ceil(PROGRESS_LEN));
+    }
+
+    /// Restarts the timeout, because this recipient has moved up in the queue for streams. A message to many recipients
+    /// thus reaches the last of them too. A recipient whose stream has failed gets no extra time.
+    pub(super) const fn on_moved_up(&mut self, now: Instant) {
+        if !self.has_failed {
+            self.progress_at = now;
+        }
+    }
 
     /// Returns the time at which the oldest message fails. With an empty queue, returns the time at which this state
     /// is discarded.
@@ -355,19 +395,20 @@ impl Recipient {
         }
     }
 
-    /// Returns the deadline of an unfinished handshake. If other recipients wait for a stream (`is_contended`), the
-    /// handshake gets only the shorter time of `turn`.
+    /// Returns the deadline for the current round trip of an unfinished handshake. If other recipients wait for a
+    /// stream (`is_contended`), the round trip gets only `handshake_turns`.
     fn handshake_ends_at(&self, cx: &Context, is_contended: bool) -> Option<Instant> {
         let link = self.link?;
-        let timeout = if is_contended { turn(cx) } else { cx.params.stream_timeout };
+        let timeout =
+            if is_contended { turn(cx) * self.handshake_turns } else { cx.params.stream_timeout };
         matches!(link.stage, LinkStage::Connecting | LinkStage::Greeting)
-            .then(|| link.dialled_at + timeout)
+            .then(|| link.since + timeout)
     }
 
     /// Returns whether the stream has been open for a full `turn` and has made progress since. It should then be closed
     /// in favour of waiting recipients.
     pub(super) fn has_had_turn(&self, cx: &Context) -> bool {
-        self.link.is_some_and(|link| link.dialled_at + turn(cx) <= self.progress_at)
+        self.link.is_some_and(|link| link.since + turn(cx) <= self.progress_at)
     }
 
     pub(super) fn is_forgettable(&self, cx: &Context) -> bool {
@@ -391,10 +432,14 @@ impl Recipient {
         let is_retrying = self.retry_at.is_some();
         self.retry_at.take_if(|at| *at <= now);
         let is_expired = !self.queue.is_empty() && self.expires_at(cx) <= now;
+        let is_handshake_late =
+            self.handshake_ends_at(cx, is_contended).is_some_and(|at| at <= now);
+        if is_handshake_late {
+            self.handshake_turns = (self.handshake_turns * 2).min(TURNS_PER_TIMEOUT / 2);
+        }
         // The timeout of an unwritten message does not mean that the stream is dead. The stream may be new, and can
         // still carry the later messages.
-        let is_stream_silent = is_expired && self.queue.has_attempted()
-            || self.handshake_ends_at(cx, is_contended).is_some_and(|at| at <= now);
+        let is_stream_silent = is_expired && self.queue.has_attempted() || is_handshake_late;
         let has_tried = is_retrying || self.link.is_some();
         if is_expired {
             self.queue.fail_attempted(cx, ledger, MessageFailure::TimedOut);
@@ -411,12 +456,12 @@ impl Recipient {
         let queued_at = self.queue.oldest().map_or(Instant::ZERO, |oldest| oldest.queued_at);
         self.progress_at = self.progress_at.max(queued_at) + by;
         if let Some(link) = &mut self.link {
-            link.dialled_at += by;
+            link.since += by;
         }
     }
 }
 
 /// Returns the time for which a recipient may keep its stream while other recipients wait for a stream.
 fn turn(cx: &Context) -> Duration {
-    cx.params.stream_timeout / 8
+    cx.params.stream_timeout / TURNS_PER_TIMEOUT
 }

@@ -5,7 +5,7 @@
 //!
 //! **Streams.** At most half of `streams_max` streams (TCP connections) go to recipients. Further recipients wait in
 //! FIFO order. A waiting recipient takes over an idle stream at once. A busy or unresponsive recipient must give up its
-//! stream after an eighth of the stream timeout.
+//! stream after an eighth of the stream timeout. A recipient whose handshake was cut short gets more time next time.
 
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
@@ -160,9 +160,12 @@ impl Recipients {
     ) -> Result<Option<SocketAddr>, StreamError> {
         let (is_contended, mut result) = (!self.waiting.is_empty(), Ok(None));
         self.update_at(id, &mut |recipient, ledger| {
+            let first = recipient.queue.first();
             result =
                 recipient.on_frame(cx, streams, ledger, message).map(|()| Some(recipient.addr()));
-            if result.is_ok() && is_contended && recipient.has_had_turn(cx) {
+            // A turn ends only with an acknowledgement, or a long message would start from its beginning each time.
+            let has_advanced = result.is_ok() && recipient.queue.first() > first;
+            if has_advanced && is_contended && recipient.has_had_turn(cx) {
                 recipient.close_stream(cx, streams);
             }
         });
@@ -245,6 +248,7 @@ impl Recipients {
         streams: &mut Streams,
         sessions: &mut Sessions,
     ) {
+        let mut has_dialled = false;
         while let Some(name) = self.waiting.front().cloned() {
             if self.by_name.get(&name).is_some_and(Recipient::needs_stream) {
                 let has_share = self.by_stream.len() < cx.params.streams_max / 2;
@@ -252,11 +256,19 @@ impl Recipients {
                     || self.close_idle_stream(cx, streams)
                     || has_share && sessions.evict_stream(cx, streams, None);
                 if !has_room {
-                    return;
+                    break;
                 }
                 self.update(&name, &mut |recipient, _| recipient.dial(cx, streams));
+                has_dialled = true;
             }
             self.waiting.pop_front();
+        }
+        if has_dialled {
+            for name in &self.waiting {
+                if let Some(recipient) = self.by_name.get_mut(name) {
+                    recipient.on_moved_up(cx.now);
+                }
+            }
         }
     }
 

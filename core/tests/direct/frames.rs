@@ -224,3 +224,18 @@ fn an_acknowledgement_counts_only_for_written_messages_of_its_session() {
         assert_eq!(script.node.stats().messages_acknowledged, acknowledged);
     }
 }
+
+#[test]
+fn repeated_acknowledgements_extend_the_timeout_but_not_forever() {
+    let mut script = Script::sending(0..1);
+    let (stream, _) = script.connect();
+    let payload = blob(&[&head(1, 5, 0)[..], b"\0\x01\0\0\0"].concat());
+    let welcome = encoded(&Message::Ack(Ack { seq: SeqNo(0), payload }));
+    script.input(stream, StreamInput::Bytes(&welcome)).unwrap();
+    let failed_after = (1..60).find(|_| {
+        script.wait(SECOND);
+        script.input(stream, StreamInput::Bytes(&framed(&head(3, 5, 0)))).is_err()
+    });
+    // A full batch justifies 15 reports of progress, and then the timeout of 10 s runs.
+    assert_eq!((failed_after, script.node.stats().messages_failed), (Some(25), 1));
+}
