@@ -334,6 +334,9 @@ pub struct Config {
     /// Number of rumour ids remembered to detect duplicates. Memory holds up to twice as many ids, of 16 bytes each.
     pub seen_max: usize,
     /// Minimum time for which a rumour id is remembered, unless `seen_max` is reached earlier.
+    ///
+    /// To prevent duplicates, gossip drops a rumour that has waited in queues for half of this time. A node also
+    /// ignores a rumour that is older than the ids that it remembers. The thesis modes do neither.
     #[cfg_attr(feature = "serde", serde(with = "duration"))]
     pub seen_for: Duration,
     /// Maximum bytes of recent payloads that are cached for members that request them along trees. One broadcast along

@@ -4,6 +4,7 @@
 
 #![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "this is test code")]
 
+mod bursts;
 mod check;
 mod direct;
 mod faults;

@@ -67,7 +67,11 @@ impl Broadcast {
     ) -> Option<NewRumor> {
         self.reconcile_if_stale(cx, membership, streams);
         let path = self.overlay.arrival_path(&cx.params, &arrival);
-        let first = if cx.params.mode().has_envelopes {
+        let first = if self.rumors.may_have_forgotten(cx.now, &arrival) {
+            // Losing a very late rumour is better than delivering it twice, and starting its spread anew.
+            self.overlay.missing.remove(arrival.key.short());
+            false
+        } else if cx.params.mode().has_envelopes {
             self.rumors.observe_in_either_form(cx.now, &arrival)
         } else {
             self.rumors.observe(cx.now, arrival.key)
@@ -257,6 +261,7 @@ impl Broadcast {
         if strategy != Strategy::Relay && cx.params.has_overlay() {
             self.overlay.track_broadcast(cx, &rumor, ArrivalPath::default());
         }
+        self.enter_window(cx, membership, strategy, &rumor);
         self.forward(cx, membership, streams, (strategy, rumor), Some(membership.me().id));
         Ok(id)
     }

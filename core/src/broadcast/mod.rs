@@ -21,6 +21,7 @@
 //! | `replays` | the detection of rumours that were started before this node joined |
 //! | `strategy` | the recipients of a payload |
 //! | `piggyback` | queued rumours in the datagrams of ticks and probes |
+//! | `window` | backpressure on trees and for gossip |
 //! | `epidemic` | stopping rules of rumour mongering |
 
 pub(crate) mod epidemic;
@@ -36,6 +37,7 @@ mod rumors;
 mod seen;
 pub(crate) mod strategy;
 pub(crate) mod unlinked;
+mod window;
 
 use alloc::boxed::Box;
 use core::net::SocketAddr;
@@ -54,12 +56,15 @@ use relay::RelayRoute;
 use replays::Replays;
 use rumor::RumorId;
 use rumors::Rumors;
+use strategy::Strategy;
+use window::Window;
 
 /// The rumours of a node, and the links along which they travel.
 #[derive(Debug)]
 pub(crate) struct Broadcast {
     rumors: Rumors,
     replays: Replays,
+    window: Window,
     overlay: Overlay,
     /// The relay route. It is created when the configuration first enables it, and is kept from then on.
     relay: Option<Box<RelayRoute>>,
@@ -97,6 +102,7 @@ impl Broadcast {
         Self {
             rumors: Rumors::new(rng_seed, params),
             replays: Replays::default(),
+            window: Window::default(),
             overlay: Overlay::new(params),
             relay: params.relays().then(|| Box::new(RelayRoute::new(relay_seed, params))),
             relay_seed,
@@ -107,6 +113,9 @@ impl Broadcast {
     /// Applies new parameters, without dropping broadcasts that are in progress.
     pub(crate) fn set_params(&mut self, old: &Params, new: &Params) {
         self.overlay.set_params(old, new);
+        if Strategy::of_node(old) != Strategy::of_node(new) || new.gossip_interval.is_none() {
+            self.window = Window::default();
+        }
         if new.relays() && self.relay.is_none() {
             self.relay = Some(Box::new(RelayRoute::new(self.relay_seed, new)));
         }
@@ -127,6 +136,7 @@ impl Broadcast {
         self.repeat_to_clients(cx, membership);
         self.maintain_relays(cx, membership);
         self.overlay.repair(cx, membership.table(), membership.me().id);
+        self.advance_window(cx, membership);
     }
 
     /// Records that the application has started a join. Broadcasts that predate the first join are reported as
@@ -158,6 +168,7 @@ impl Broadcast {
             route.retain_waiting(|_| false);
         }
         self.overlay.requests.take();
+        self.window = Window::default();
     }
 
     /// Extends all timeouts after a pause of the local process.
@@ -188,6 +199,11 @@ impl Broadcast {
 
     /// Returns whether the application should pause broadcasting, because too much unsent data is queued.
     pub(crate) fn is_backlogged(&self) -> bool {
+        self.window.is_full() || self.is_congested()
+    }
+
+    /// Returns whether even writers that have a repair of their own should pause.
+    pub(crate) fn is_congested(&self) -> bool {
         self.relay.as_ref().is_some_and(|route| route.is_backlogged())
     }
 

@@ -4,6 +4,7 @@
 //! other.
 
 use super::Broadcast;
+use super::rumors::is_stale;
 use crate::config::Params;
 use crate::context::Context;
 use crate::datagram::Cause;
@@ -77,8 +78,8 @@ impl Broadcast {
         let (budget, account) = (writer.budget(), recipient.account);
         self.rumors.queue.collect(budget, PART_OVERHEAD, rumor_limit, account, |rumor| {
             let age = now.saturating_since(rumor.received_at);
-            if has_trees && age > keep {
-                // The rumour has expired while there was no recipient for it.
+            if has_trees && age > keep || is_stale(rumor, now, &cx.params) {
+                // The rumour has expired while there was no recipient for it, or no room in the datagrams.
                 unsent += 1;
                 return Offer::Drop;
             }

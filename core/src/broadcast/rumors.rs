@@ -13,6 +13,7 @@ use super::rumor::{
 };
 use super::seen::SeenCache;
 use crate::config::Params;
+use crate::context::Context;
 use crate::identity::{BootEpoch, Channel, NodeName};
 use crate::time::Instant;
 use crate::transmit_queue::TransmitQueue;
@@ -97,6 +98,11 @@ impl Rumors {
         self.seen.contains(key)
     }
 
+    /// Returns whether a rumour is so old that this node may have received it before, and forgotten its id since.
+    pub(super) fn may_have_forgotten(&self, now: Instant, arrival: &Arrival<'_>) -> bool {
+        now.before(Duration::from_millis(arrival.age_ms.into())) < self.seen.complete_since()
+    }
+
     /// Marks a received rumour as seen. Returns `true` if it is new.
     ///
     /// A rumour on channel 0 can arrive twice with different ids. One copy has our header with a sequence number. The
@@ -151,6 +157,14 @@ impl Rumors {
     /// Bytes of all rumours that wait for a tick, delayed or not.
     pub(crate) fn bytes_waiting(&self) -> usize {
         self.queue.bytes() + self.delayed_bytes
+    }
+
+    /// Bytes of the rumours of one origin that wait for a tick and may still be sent. Scans the whole queue.
+    pub(super) fn bytes_waiting_from(&self, cx: &Context, origin: &NodeName) -> usize {
+        let all = self.queue.iter().chain(self.delayed.iter().map(|delayed| &delayed.rumor));
+        all.filter(|it| it.id.origin() == Some(origin) && !is_stale(it, cx.now, &cx.params))
+            .map(|rumor| rumor.message_len())
+            .sum()
     }
 
     /// Bytes of the payloads in the cache.
@@ -249,6 +263,15 @@ impl Rumors {
         let bytes: usize = self.delayed.iter().map(|r| r.rumor.message_len()).sum();
         assert_eq!(bytes, self.delayed_bytes, "the resting bytes are counted");
     }
+}
+
+/// Returns whether a rumour is too old to be gossiped.
+///
+/// A member that has forgotten the id would deliver the rumour again, and queue it again, so a burst would echo. The
+/// age includes the queues of earlier hops. The other half of `seen_for` is a margin for the time on the network.
+pub(super) fn is_stale(rumor: &Rumor, now: Instant, params: &Params) -> bool {
+    let age = Duration::from_millis(rumor.age_ms.into()) + now.saturating_since(rumor.received_at);
+    age > params.seen_for / 2 && !params.mode().gossips_as_original
 }
 
 #[cfg(test)]

@@ -66,6 +66,11 @@ impl SeenCache {
         }
     }
 
+    /// Returns the time since which no observed id has been displaced by newer ids.
+    pub(super) const fn complete_since(&self) -> Instant {
+        self.old_since
+    }
+
     /// Forgets an id. Returns `true` if it was known.
     pub(crate) fn forget(&mut self, key: RumorKey) -> bool {
         let hash = hash_of(&self.hash, key.short());

@@ -29,7 +29,7 @@ pub enum Mode {
     /// - [`floor`](crate::Config::floor) adds backup links in case the static links fail.
     ///
     /// Members that [find their own links](crate::Config::find_links) use relays instead of trees, with congestion
-    /// control and [backpressure](crate::Node::is_backlogged).
+    /// control and end-to-end [backpressure](crate::Node::is_backlogged).
     Matching,
 }
 

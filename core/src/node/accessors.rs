@@ -213,12 +213,24 @@ impl Node {
     /// [`ExtraConfig::relay_bytes_max`](crate::ExtraConfig::relay_bytes_max) bytes, and drops further payloads. The
     /// other members report the dropped payloads as [missed](crate::EventKind::RumorsMissed).
     ///
-    /// This backpressure needs acknowledgements, which only the relay route has. The result is therefore always `false`
-    /// in the modes that gossip at ticks, with a configured list of links, and while a member of an earlier release is
-    /// present.
+    /// That describes the relay route. Elsewhere the backpressure is weaker, and losses are not reported:
+    ///
+    /// - On trees, the result is `true` while the neighbours have yet to confirm broadcasts that fill an eighth of
+    ///   [`payload_cache_bytes_max`](crate::Config::payload_cache_bytes_max).
+    /// - In mode `classic`, it is `true` while this node's queued broadcasts would fill 20 gossip ticks.
+    /// - It is always `false` in the thesis modes, when flooding, and without gossip ticks.
     #[must_use]
     pub fn is_backlogged(&self) -> bool {
         self.broadcast.is_backlogged()
+    }
+
+    /// Returns whether this node is [backlogged](Self::is_backlogged) because the network itself is the limit.
+    ///
+    /// Use this method for writes that have a repair of their own, such as those to a replicated store. Gossip carries
+    /// only kilobytes per second, so such writes should not wait for it. Only the relay route detects congestion.
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
+        self.broadcast.is_congested()
     }
 
     /// Bytes of the payloads that the relay route holds; see

@@ -135,6 +135,12 @@ impl BroadcastState {
         Self { since, tree, ..Self::default() }
     }
 
+    /// Returns whether the rumour has been passed on, and all neighbours that owe a confirmation have given it.
+    pub(crate) fn is_confirmed(&self) -> bool {
+        let owing = self.awaited.union(self.requested_by).difference(self.known_by);
+        owing.is_empty() && !self.sent.union(self.known_by).is_empty()
+    }
+
     /// Returns whether a confirmation on `link` is a valid sample of the round-trip time.
     ///
     /// It is not valid if the confirmation was requested a second time, because it may answer either attempt. Nor is it

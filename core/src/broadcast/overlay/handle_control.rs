@@ -48,6 +48,7 @@ impl Broadcast {
                 for entry in entries.iter() {
                     self.overlay.on_announced(cx, &self.rumors, source, entry);
                 }
+                self.release_confirmed(cx);
             }
             Control::Graft { send, entries } => {
                 self.on_graft(cx, membership, streams, from, send, entries);

@@ -129,7 +129,7 @@ impl KvApp {
 
     /// Applies an HTTP write, unless it has to wait for the network or behind other writes that do.
     fn on_write(&mut self, ctl: &mut Ctl<'_>, write: WriteRequest) {
-        if ctl.node(self.key).is_backlogged() || self.throttled_writes.deadline().is_some() {
+        if ctl.node(self.key).is_congested() || self.throttled_writes.deadline().is_some() {
             self.throttled_writes.push(ctl.now(), write);
         } else {
             self.apply_write(ctl, write);
@@ -151,8 +151,8 @@ impl KvApp {
 
     /// Applies some of the throttled HTTP writes if the network has caught up, and rejects those that have timed out.
     fn resume_writes(&mut self, ctl: &mut Ctl<'_>) {
-        let (is_backlogged, mut bytes) = (ctl.node(self.key).is_backlogged(), 0);
-        while !is_backlogged
+        let (is_congested, mut bytes) = (ctl.node(self.key).is_congested(), 0);
+        while !is_congested
             && bytes < RESUMED_BYTES_MAX
             && let Some(write) = self.throttled_writes.pop()
         {
@@ -160,7 +160,7 @@ impl KvApp {
             self.apply_write(ctl, write);
         }
         self.throttled_writes.expire(ctl.now());
-        self.has_resumable_writes = !is_backlogged && self.throttled_writes.deadline().is_some();
+        self.has_resumable_writes = !is_congested && self.throttled_writes.deadline().is_some();
     }
 
     /// Answers HTTP writes that have reached the disk, and executes the commands of Redis clients.
@@ -186,7 +186,7 @@ impl KvApp {
 
     /// Sends this turn's writes and published messages to the other nodes.
     fn replicate(&mut self, ctl: &mut Ctl<'_>) {
-        let was_backlogged = ctl.node(self.key).is_backlogged();
+        let was_congested = ctl.node(self.key).is_congested();
         for (rumor, message) in self.store_service.on_turn(ctl, self.key) {
             if let Some(observer) = &mut self.observer {
                 observer.on_created(wall(), &rumor, &message);
@@ -195,7 +195,7 @@ impl KvApp {
         if let Some(clients) = &mut self.clients {
             // Use the current time, not the turn's start: clients that subscribed earlier in this turn must get the
             // messages.
-            clients.forward_messages(ctl, self.key, wall().ms(), was_backlogged);
+            clients.forward_messages(ctl, self.key, wall().ms(), was_congested);
         }
         // A node that has left broadcasts nothing, so acknowledged messages go first.
         let has_unsent = self.clients.as_ref().is_some_and(Clients::has_unsent_messages);

@@ -83,9 +83,9 @@ impl Outbox {
 
     /// Broadcasts a payload. Returns `false` if it has to wait.
     fn broadcast(&mut self, node: &mut Node, now: Instant, payload: &[u8], has_turn: bool) -> bool {
-        // Without the relay route, a node has no backlog, and drops rumours when their queue is full.
+        // Without the relay route, a node detects no congestion, and drops rumours when their queue is full.
         let is_queue_long = node.rumor_bytes_waiting() > node.params().rumor_queue_bytes_max / 2;
-        let must_wait = if node.is_backlogged() { !has_turn } else { is_queue_long };
+        let must_wait = if node.is_congested() { !has_turn } else { is_queue_long };
         if must_wait {
             return false;
         }

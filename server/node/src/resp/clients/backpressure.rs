@@ -19,25 +19,25 @@ const PUBLISHED_PER_TURN_MAX: usize = 1 << 20;
 pub(super) fn must_wait(words: &[Bytes], node: &Node, shared: &SharedState) -> bool {
     let are_messages_waiting =
         !shared.outbox.is_empty() || shared.published_len >= PUBLISHED_PER_TURN_MAX;
-    if !node.is_backlogged() && !are_messages_waiting {
+    if !node.is_congested() && !are_messages_waiting {
         return false;
     }
     match commands::traffic(words) {
         Traffic::None => false,
-        Traffic::Writes => node.is_backlogged(),
+        Traffic::Writes => node.is_congested(),
         Traffic::Messages => true,
     }
 }
 
 impl Clients {
-    /// Passes this turn's published messages and the subscriber counts to the node. `was_backlogged` is the node's state
+    /// Passes this turn's published messages and the subscriber counts to the node. `was_congested` is the node's state
     /// before this turn's writes were broadcast.
     pub(crate) fn forward_messages(
         &mut self,
         ctl: &mut Ctl<'_>,
         node: NodeKey,
         wall_ms: u64,
-        was_backlogged: bool,
+        was_congested: bool,
     ) {
         let SharedState { topics, outbox, published_len, .. } = &mut self.shared;
         self.announcer.on_turn(ctl, node, topics, wall_ms);
@@ -51,7 +51,7 @@ impl Clients {
             }
         }
         if !outbox.is_empty() {
-            ctl.call(node, |node, now| outbox.flush(node, now, !was_backlogged));
+            ctl.call(node, |node, now| outbox.flush(node, now, !was_congested));
         }
         self.resume_throttled(ctl.node(node));
     }
