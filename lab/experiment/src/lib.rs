@@ -4,7 +4,7 @@
 //! | module | contents |
 //! |---|---|
 //! | [`topology`] | links between nodes, and their placement on hosts |
-//! | `conditions`, `world` | load and faults; the runtime of a cluster |
+//! | `conditions`, `quantities`, `world` | load and faults; payload sizes and bandwidths; the runtime of a cluster |
 //! | [`replica`], [`peer`] | a measured member: its store, and its trace |
 //! | `node_params` | parameters of a measured member in each phase of a run |
 //! | [`trace`] | events recorded by members |
@@ -36,6 +36,7 @@ pub mod page;
 pub mod peer;
 pub mod plot;
 pub mod plumtree;
+mod quantities;
 pub mod replica;
 pub mod report;
 pub mod sim_node;

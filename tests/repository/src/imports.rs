@@ -31,6 +31,14 @@ fn no_crate_has_a_large_circle_of_imports() {
     assert!(large.is_empty(), "these need each other: {large:#?}");
 }
 
+/// A circle that passes through a parent module escapes the test above.
+#[test]
+fn no_part_of_the_experiment_needs_the_module_that_runs_it() {
+    let imports = Imports::read(&root().join("lab/experiment"));
+    assert!(imports.way("experiment", "report").is_some());
+    assert_eq!(imports.way("experiment", "experiment"), None);
+}
+
 #[test]
 fn a_circle_of_imports_is_one_module_with_its_children() {
     let imports = Imports::of_the_core();

@@ -11,12 +11,15 @@ use kv_config::terminal::tell;
 
 use super::cluster::ProcessHosts;
 use super::cluster_error::ClusterError;
+use super::error::ExperimentError;
+use super::extra_options::ExtraOptions;
+use super::options::Continue;
 use super::plans::label;
 use super::processes::Processes;
 use super::run::{self, Keep, RunError, RunPlan, Stage};
+use super::run_driver;
 use super::simulated_nodes::SimulatedNodes;
 use super::udp_check::check_udp;
-use super::{Continue, ExperimentError, ExtraOptions, run_driver};
 use crate::metrics::{Run, RunFigures};
 use crate::report::Flood;
 use crate::summary::Statistics;

@@ -13,6 +13,7 @@ pub mod flood;
 mod folder;
 mod hosts;
 mod interrupt;
+mod options;
 mod page;
 mod plans;
 mod processes;
@@ -21,27 +22,26 @@ mod run_driver;
 mod simulated_nodes;
 mod udp_check;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use indicatif::ProgressBar;
-use kv_config::{Mode, Overrides, Preset};
-
-use crate::trace::TraceFormat;
 
 pub use crate::conditions::{
     BadChurn, BadKill, Churn, Conditions, Kill, KillError, MESSAGES_MAX, RATE_MAX,
 };
+pub use crate::quantities::{Bandwidth, ExtraOptionError, Payload};
 pub use crate::world::{BadDelay, Delay, WorldPlan};
 pub use agent_link::{HostError, HostTrouble};
 pub use agent_pool::AgentPool;
 pub use cluster::{Cluster, ProcessHosts};
 pub use cluster_error::{ClusterError, FileError};
 pub use error::ExperimentError;
-pub use extra_options::{Bandwidth, ExtraOptionError, ExtraOptions, Payload};
+pub use extra_options::ExtraOptions;
 pub use folder::{create, report_again};
 pub use hosts::{HostSpec, HostsError, HostsPlan, LAUNCHER_DEFAULT};
 pub use interrupt::{EXIT_INTERRUPTED, catch_interrupts, is_interrupted};
+pub use options::{Continue, Options, Place};
 pub use page::write_page;
 pub use run::{Keep, Start};
 
@@ -50,102 +50,12 @@ pub use agent_pool::AgentPool as Crew;
 pub use cluster::ProcessHosts as Site;
 
 use crate::agent::temp_dir::TempDir;
-use crate::metrics::Runtime;
 use crate::report::{Flood, Results, Setup};
 use crate::topology::{self, Graph, RoundTrips};
 use batch::{Batch, progress_bar};
 use flood::Calibration;
 use folder::CreatedFolders;
 use run::RunPlan;
-
-/// Options of an experiment.
-#[derive(Clone, Debug)]
-pub struct Options {
-    /// Topologies.
-    pub graphs: Vec<Arc<Graph>>,
-    /// Seed of random topologies, already applied to `graphs`, and of the choice of killed nodes.
-    pub seed: u64,
-    /// Modes of broadcast to compare.
-    pub modes: Vec<Mode>,
-    /// Number of runs per topology and mode.
-    pub repeats: u32,
-    /// Preset of protocol parameters.
-    pub preset: Preset,
-    /// Parameters that replace those of the preset.
-    pub overrides: Overrides,
-    /// The same parameters as command-line flags, for the results.
-    pub override_words: Vec<String>,
-    /// Load and faults.
-    pub conditions: Conditions,
-    /// Time for which copies are counted after each message, in milliseconds. `None`: the default of the preset.
-    pub window_ms: Option<u64>,
-    /// Maximum wait for the last receipt, in milliseconds.
-    pub horizon_ms: u64,
-    /// Initial knowledge of the nodes about each other. Processes always join.
-    pub start: Start,
-    /// Time between the starts of two nodes, in milliseconds.
-    pub spacing_ms: u64,
-    /// Minimum time from the first start to the first message, in milliseconds.
-    pub warm_up_ms: u64,
-    /// Number of rounds of the calibration. 0 skips it.
-    pub calibrate_rounds: u32,
-    /// Format of the traces.
-    pub trace_format: TraceFormat,
-    /// Runtime of the nodes.
-    pub place: Place,
-    /// Files to keep of each run.
-    pub keep: Keep,
-    /// Treatment of earlier runs in the folder.
-    pub go_on: Continue,
-    /// Folder for all results.
-    pub out: PathBuf,
-    /// Hosts that share the nodes. `None`: all nodes run on this host.
-    pub hosts: Option<HostsPlan>,
-}
-
-/// Runtime of the nodes of a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
-    /// Processes with sockets.
-    Processes,
-    /// Processes with sockets that delay their datagrams.
-    Delayed(Delay),
-    /// The simulator.
-    World(WorldPlan),
-}
-
-impl Place {
-    const fn runtime(self) -> Runtime {
-        match self {
-            Self::Processes | Self::Delayed(_) => Runtime::Udp,
-            Self::World(_) => Runtime::Sim,
-        }
-    }
-
-    const fn world(self) -> Option<WorldPlan> {
-        match self {
-            Self::Processes | Self::Delayed(_) => None,
-            Self::World(world) => Some(world),
-        }
-    }
-
-    /// Simulated delay of processes.
-    const fn delay(self) -> Option<Delay> {
-        match self {
-            Self::Processes | Self::World(_) => None,
-            Self::Delayed(delay) => Some(delay),
-        }
-    }
-}
-
-/// Treatment of earlier runs in the folder.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Continue {
-    /// Refuse to run, because another experiment would be overwritten.
-    Never,
-    /// Keep finished runs with the same parameters, and run only the rest.
-    Finished,
-}
 
 /// Runs the experiment and writes its results.
 ///
@@ -203,7 +113,8 @@ fn run_plans(
     extra: &ExtraOptions,
     plans: &[RunPlan],
 ) -> Result<Results, ExperimentError> {
-    folder::write_setup(&options.out, &Setup::of(extra))?;
+    let setup = Setup::new(extra.payload, extra.bandwidth, extra.round_trips.as_deref());
+    folder::write_setup(&options.out, &setup)?;
     folder::write_graphs(&options.out, &options.graphs)?;
     let bar = progress_bar(plans.len());
     let figures;

@@ -5,8 +5,11 @@ use std::sync::Arc;
 use kv_config::settings::Settings;
 use kv_config::{Mode, Phase};
 
+use super::cluster_error::ClusterError;
+use super::error::ExperimentError;
+use super::hosts::HostsPlan;
+use super::options::Options;
 use super::run::{RunFile, RunPlan};
-use super::{ClusterError, ExperimentError, HostsPlan, Options};
 use crate::metrics::{self, Overlay, Run, window_ms};
 use crate::report::Barrier;
 use crate::topology::{self, Graph};

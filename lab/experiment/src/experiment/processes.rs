@@ -9,13 +9,13 @@ use rumormill_mio::Clock;
 
 use super::cluster::{Cluster, ProcessHosts};
 use super::cluster_error::ClusterError;
-use super::extra_options::Payload;
 use super::run::{KEY_AND_VALUE, RunError, RunPlan};
 use super::run_driver::{Coverage, Nodes, RunEnd};
 use crate::agent::job::{Job, Task};
 use crate::conditions::ORIGIN;
 use crate::control::{DELAYS_MAX, NodeCommand, NodeReport};
 use crate::metrics::Outage;
+use crate::quantities::Payload;
 use crate::trace::RumorTag;
 
 /// Timeout for the reports of all warm-up messages and of all counters.

@@ -22,8 +22,7 @@ use crate::topology::Graph;
 use crate::trace::{self, Event, Trace, TraceError, TraceFormat};
 use crate::world::{Delay, WorldPlan};
 
-/// Key and value of the original experiment, which make the message 53 bytes long.
-pub const KEY_AND_VALUE: (&str, &str) = ("mgossip", "better");
+pub use crate::quantities::KEY_AND_VALUE;
 
 /// Maximum length of a settings or results file, in bytes.
 const JSON_LEN_MAX: u64 = 1 << 30;

@@ -12,7 +12,7 @@ use rumormill_sim::chance::{Chance, Part, named_seed};
 use rumormill_sim::{ProcessId, Spawn, Tracer, World};
 
 use super::cluster_error::{ClusterError, FileError};
-use super::extra_options::{Bandwidth, ExtraOptions, Payload};
+use super::extra_options::ExtraOptions;
 use super::interrupt::is_interrupted;
 use super::plans::label;
 use super::run::{KEY_AND_VALUE, RunError, RunFile, RunPlan, Start, trace_paths};
@@ -22,6 +22,7 @@ use crate::conditions::ORIGIN;
 use crate::metrics::Outage;
 use crate::node_params::Phase;
 use crate::peer::Peer;
+use crate::quantities::{Bandwidth, Payload};
 use crate::report::Barrier;
 use crate::sim_node::{SimNode, wall};
 use crate::trace::{RumorTag, TraceWriter};

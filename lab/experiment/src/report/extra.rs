@@ -6,9 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::ReportError;
 use super::placement::Placement;
-use crate::experiment::{Bandwidth, ExtraOptions, Payload};
+use crate::quantities::{Bandwidth, Payload};
+use crate::topology::RoundTrips;
 
-/// Further results of an experiment: its [`ExtraOptions`], and the placement of its nodes on several hosts. They are
+/// Further results of an experiment: its extra options, and the placement of its nodes on several hosts. They are
 /// stored in `results.json` beside the [`Results`](super::Results).
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct ExtraResults {
@@ -19,7 +20,7 @@ pub struct ExtraResults {
     pub(crate) placements: Vec<Placement>,
 }
 
-/// Record of the [`ExtraOptions`] of an experiment.
+/// Record of the extra options of an experiment.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Setup {
     payload_bytes: Option<Payload>,
@@ -48,11 +49,14 @@ impl ExtraResults {
 }
 
 impl Setup {
-    pub(crate) fn of(extra: &ExtraOptions) -> Self {
-        let matrix = extra.round_trips.as_deref();
+    pub(crate) fn new(
+        payload: Option<Payload>,
+        bandwidth: Option<Bandwidth>,
+        matrix: Option<&RoundTrips>,
+    ) -> Self {
         Self {
-            payload_bytes: extra.payload,
-            bandwidth_bits_per_second: extra.bandwidth,
+            payload_bytes: payload,
+            bandwidth_bits_per_second: bandwidth,
             round_trips: matrix.map(|it| MatrixSource { file: it.file_name(), hosts: it.hosts() }),
         }
     }
