@@ -12,7 +12,7 @@ mod environment;
 mod help;
 mod import;
 mod kv;
-pub(crate) mod leader;
+mod leader;
 mod lock;
 mod node;
 mod node_addr;
@@ -33,13 +33,10 @@ use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::{Args, CommandFactory as _, Parser, Subcommand};
-use kv_demo::config::{ConfigError, SeedAddr, program};
-use kv_demo::members::MembersFormat;
-use kv_demo::tag::Tag;
-use kv_demo::terminal::escape;
-
-#[cfg(feature = "lab")]
-use crate::lab;
+use kv_admin::members::MembersFormat;
+use kv_config::tag::Tag;
+use kv_config::terminal::escape;
+use kv_config::{ConfigError, SeedAddr, program};
 
 use access::TokenArgs;
 use backup::BackupArgs;
@@ -163,7 +160,7 @@ pub(crate) enum Command {
     Completion(CompletionArgs),
     #[cfg(feature = "lab")]
     #[command(flatten)]
-    Lab(lab::LabCommand),
+    Lab(kv_lab::commands::LabCommand),
 }
 
 #[derive(Debug, Args)]
@@ -287,6 +284,23 @@ mod tests {
         for flag in words(&text).iter().filter_map(|word| word.strip_prefix("--")) {
             let mut flags = servers.iter().flat_map(|server| server.get_arguments());
             assert!(flags.any(|known| known.get_long() == Some(flag)), "--{flag}");
+        }
+    }
+
+    #[test]
+    fn a_node_accepts_the_overrides_that_an_experiment_records_for_its_mode() {
+        #[derive(Parser)]
+        struct Flags {
+            #[command(flatten)]
+            overrides: kv_config::Overrides,
+        }
+        let line = "experiment --interval 0.1s --fanout 2 --retransmit 3 --piggyback off --dedup on \
+                    --phase random --overlay static --immediate on --prune off --repair off --floor off";
+        let Flags { overrides } = Flags::try_parse_from(line.split_whitespace()).unwrap();
+        for mode in kv_config::Mode::ALL {
+            let obeyed = overrides.obeyed_by(mode);
+            let node = setup(&format!("kv-demo node --mode {mode} {}", obeyed.words().join(" ")));
+            assert_eq!(node.settings.overrides, obeyed);
         }
     }
 

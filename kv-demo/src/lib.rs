@@ -23,7 +23,8 @@ pub use kv_lab::{
     agent, child, election, experiment, metrics, multicast, page, peer, plot, plumtree, replica,
     sim_node, summary, topology, trace,
 };
-pub use kv_node::{disk, resp, thesis};
+pub use kv_node::{disk, resp};
+pub use kv_node_shared::thesis;
 pub use kv_store::{self as store, hlc};
 
 /// A running node of the store, and the responses of its HTTP API.

@@ -3,8 +3,8 @@
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use kv_demo::config::program::Renaming;
-use kv_demo::config::server_options::{LogFormat, LogLevel};
+use kv_config::program::Renaming;
+use kv_config::server_options::{LogFormat, LogLevel};
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;

@@ -1,8 +1,6 @@
 //! The `kv-demo` binary: reads the command line, calls the library, prints errors in one line.
 
 mod cli;
-#[cfg(feature = "lab")]
-mod lab;
 mod log;
 mod run;
 mod screen;
@@ -11,14 +9,15 @@ use std::error::Error;
 use std::io::{self, Write as _};
 use std::process::{ExitCode, ExitStatus};
 
-use kv_demo::config::program::Renaming;
-use kv_demo::config::server_options::{LogLevel, ServerOptions};
-use kv_demo::doctor;
-use kv_demo::keys;
-use kv_demo::members::{self, NodeClient};
-use kv_demo::node;
-use kv_demo::signals;
-use kv_demo::terminal::{escape, tell};
+use kv_admin::doctor;
+use kv_admin::members::{self, NodeClient};
+use kv_config::exit::{EXIT_USAGE, Outcome, is_broken_pipe};
+use kv_config::keys;
+use kv_config::program::Renaming;
+use kv_config::server_options::{LogLevel, ServerOptions};
+use kv_config::signals;
+use kv_config::terminal::{escape, tell};
+use kv_node::node;
 
 use cli::{Cli, Command, DoctorArgs, MembersArgs, RttArgs, SetupError, variable_warnings};
 
@@ -59,7 +58,12 @@ fn main() -> ExitCode {
         Command::Keygen => print_key(),
         Command::Completion(args) => args.run().map_err(Into::into),
         #[cfg(feature = "lab")]
-        Command::Lab(command) => command.run(),
+        Command::Lab(command) => {
+            if matches!(command, kv_lab::commands::LabCommand::Child(_)) {
+                log::init(None, LogLevel::Warn, None);
+            }
+            command.run()
+        }
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -96,9 +100,6 @@ fn read_command() -> Result<Command, Box<dyn Error>> {
     Ok(command)
 }
 
-/// Exit code for invalid arguments, as clap uses it.
-const EXIT_USAGE: u8 = 2;
-
 /// Prints an error and returns its exit code.
 fn fail(error: &(dyn Error + 'static)) -> ExitCode {
     if log::takes_errors() {
@@ -108,25 +109,11 @@ fn fail(error: &(dyn Error + 'static)) -> ExitCode {
         tell(format!("kv-demo: {error}"));
     }
     #[cfg(feature = "lab")]
-    if let Some(code) = lab::exit_code(error) {
+    if let Some(code) = kv_lab::commands::exit_code(error) {
         return code;
     }
     let is_usage = error.downcast_ref().is_some_and(SetupError::is_usage);
     if is_usage { ExitCode::from(EXIT_USAGE) } else { ExitCode::FAILURE }
-}
-
-type Outcome = Result<(), Box<dyn Error>>;
-
-fn is_broken_pipe(error: &(dyn Error + 'static)) -> bool {
-    let mut cause = Some(error);
-    while let Some(error) = cause {
-        if error.downcast_ref::<io::Error>().map(io::Error::kind) == Some(io::ErrorKind::BrokenPipe)
-        {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
 }
 
 fn run_node(args: cli::NodeArgs) -> Outcome {

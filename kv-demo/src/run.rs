@@ -10,9 +10,9 @@ use std::process::Command;
 use std::process::{Child, ExitStatus};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kv_demo::members::{NodeClient, RequestError};
-use kv_demo::services::ask::{self, RENEW_EVERY, ServiceDefinition};
-use kv_demo::terminal::tell;
+use kv_admin::members::{NodeClient, RequestError};
+use kv_admin::services::{self, RENEW_EVERY, ServiceDefinition};
+use kv_config::terminal::tell;
 #[cfg(target_os = "linux")]
 use nix::unistd::Pid;
 use thiserror::Error;
@@ -63,11 +63,11 @@ impl Run {
     /// [`RunError`]
     pub(crate) fn run(self) -> Result<ExitStatus, RunError> {
         let signals = Signals::block()?;
-        ask::renew(&self.client, &self.service)?;
+        services::renew(&self.client, &self.service)?;
         let ended = self.run_registered(&signals);
         // The node may have stopped, or may have removed the service already.
         if let Err(RequestError::Refused { reason }) =
-            ask::release(&self.client, self.service.id(), std::process::id())
+            services::release(&self.client, self.service.id(), std::process::id())
         {
             tell(format!("kv-demo: the service was not deregistered: {reason}"));
         }
@@ -77,7 +77,7 @@ impl Run {
     fn run_registered(&self, signals: &Signals) -> Result<ExitStatus, RunError> {
         let mut child = self.start(signals)?;
         #[cfg(target_os = "linux")]
-        let _cleanup = kv_demo::parts::CleanupProcess::start(&self.cleanup(&child)?)?;
+        let _cleanup = kv_config::parts::CleanupProcess::start(&self.cleanup(&child)?)?;
         let has_ended = self.keep_registered()?;
         let ended = signals.wait(&mut child);
         *lock(&has_ended) = true;
@@ -88,7 +88,7 @@ impl Run {
         // The helper process unblocks the signals before it becomes the command.
         #[cfg(target_os = "linux")]
         let (_, child) =
-            (signals, kv_demo::parts::helper_process(&Part::Command(Pid::this())).spawn());
+            (signals, kv_config::parts::helper_process(&Part::Command(Pid::this())).spawn());
         #[cfg(not(target_os = "linux"))]
         let child =
             signals.free_for(|| Command::new(&self.command[0]).args(&self.command[1..]).spawn());
@@ -116,7 +116,7 @@ impl Run {
                 if *has_ended {
                     return;
                 }
-                match ask::renew(&client, &service) {
+                match services::renew(&client, &service) {
                     Ok(()) => last_refusal = None,
                     Err(RequestError::Refused { reason })
                         if last_refusal.as_ref() != Some(&reason) =>
@@ -211,8 +211,8 @@ mod parts {
     use std::process::ExitStatus;
     use std::time::Duration;
 
-    use kv_demo::parts;
-    use kv_demo::services::ask;
+    use kv_admin::services;
+    use kv_config::parts;
     use nix::sys::signal::{Signal, kill};
     use nix::unistd::Pid;
 
@@ -267,7 +267,7 @@ mod parts {
                 }
                 Self::Closer(parent, command, id) => {
                     parts::wait_for_parent(*parent)?;
-                    let _ = ask::release(&run.client, id, parent.as_raw().cast_unsigned());
+                    let _ = services::release(&run.client, id, parent.as_raw().cast_unsigned());
                     std::thread::sleep(KILL_AFTER);
                     let _ = kill(*command, Signal::SIGKILL);
                     Ok(ExitStatus::default())

@@ -6,8 +6,8 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args, Subcommand};
-use kv_demo::config::server_options::LogFormat;
-use kv_demo::config::text_file::{self, expand_home};
+use kv_config::server_options::LogFormat;
+use kv_config::text_file::{self, expand_home};
 use rumormill_host::access::{
     Access, AccessFile, AuditFormat, AuditLog, NewToken, Prefixes, Rules,
 };

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use kv_admin::members::{MembersFormat, NodeClient};
 use kv_cell::backup::{self, is_standard_stream};
-use kv_demo::config::SeedAddr;
-use kv_demo::members::{MembersFormat, NodeClient};
-use kv_demo::terminal::notify_if_slow;
+use kv_config::SeedAddr;
+use kv_config::terminal::notify_if_slow;
 
 use super::{HTTP_DEFAULT, values};
 

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
+use kv_admin::members::MembersFormat;
 use kv_cell::chubbygo::{self, ChubbyGoError};
 use kv_cell::serve::{CellSetup, ExtraSettings};
 use kv_cell::{backup, operate, recover};
-use kv_demo::config::{self, Mode, Overrides, Preset, SeedAddr};
-use kv_demo::keys::KeyFile;
-use kv_demo::members::MembersFormat;
-use kv_demo::resolve::Resolver;
-use kv_demo::settings::Settings;
-use kv_demo::wire::{WireError, WireOptions};
+use kv_config::keys::KeyFile;
+use kv_config::resolve::Resolver;
+use kv_config::settings::Settings;
+use kv_config::wire::{WireError, WireOptions};
+use kv_config::{Mode, Overrides, Preset, SeedAddr};
 use rumormill_coord::disk::Fsync;
 use rumormill_coord::serve::Datacenter;
 use rumormill_lock::blocking::Client;
@@ -286,7 +286,7 @@ impl CellArgs {
         self.tls().open()?;
         self.access().check()?;
         let hints =
-            setup.hints.iter().map(|hint| format!("# {}\n", kv_demo::terminal::escape(hint)));
+            setup.hints.iter().map(|hint| format!("# {}\n", kv_config::terminal::escape(hint)));
         let mut text = hints.collect::<String>() + &self.server.given_as_table();
         let tuning = self.overrides();
         for (key, value) in [
@@ -358,7 +358,7 @@ impl CellArgs {
                 .server
                 .bind
                 .or(file.map(|file| file.bind))
-                .unwrap_or_else(|| config::everywhere(&self.server.seeds())),
+                .unwrap_or_else(|| kv_config::everywhere(&self.server.seeds())),
             advertise: self.server.advertise,
             peers: self.peers,
             http: self.http.or(file.map(|file| file.http)).unwrap_or(HTTP_DEFAULT),

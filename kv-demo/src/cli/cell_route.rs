@@ -2,9 +2,9 @@
 
 use kv_admin::connection::http_flag;
 use kv_admin::routing::{explain_missing_cell, explain_missing_redis};
-use kv_demo::config::SeedAddr;
-use kv_demo::stranger;
-use kv_demo::terminal::tell;
+use kv_config::SeedAddr;
+use kv_config::port_diagnosis;
+use kv_config::terminal::tell;
 
 /// Explains why a command fails, if none of the addresses can lead to a cell. A silent address may be a server that is
 /// restarting, so the command keeps trying it.
@@ -12,7 +12,7 @@ pub(super) fn check(addrs: &[SeedAddr]) -> Option<String> {
     // The command does not switch to the node by itself. The node may belong to another cell, which has other locks.
     if let [addr] = addrs
         && addr.port == 8_500
-        && let Some(node) = stranger::other_default(addr)
+        && let Some(node) = port_diagnosis::other_default(addr)
     {
         tell(format!(
             "kv-demo: nothing listens at {addr}, but a node answers at {node}: to use the cell of that node, add {} or \
@@ -22,8 +22,8 @@ pub(super) fn check(addrs: &[SeedAddr]) -> Option<String> {
     }
     let mut last = None;
     for addr in addrs {
-        let why = stranger::diagnose_cell_port(addr)?;
-        last = Some(if stranger::is_node(addr) { explain_missing_cell(addr)? } else { why });
+        let why = port_diagnosis::diagnose_cell_port(addr)?;
+        last = Some(if port_diagnosis::is_node(addr) { explain_missing_cell(addr)? } else { why });
     }
     last
 }

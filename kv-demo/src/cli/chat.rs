@@ -10,10 +10,10 @@ use clap::builder::{
 };
 use kv_chat::rough::Roughness;
 use kv_chat::{ChatError, ChatSetup};
-use kv_demo::config::{Mode, Overrides, Preset, Seed, SeedAddr};
-use kv_demo::settings::Settings;
-use kv_demo::terminal::tell;
-use kv_demo::wire::{WireError, WireOptions};
+use kv_config::settings::Settings;
+use kv_config::terminal::tell;
+use kv_config::wire::{WireError, WireOptions};
+use kv_config::{Mode, Overrides, Preset, Seed, SeedAddr};
 use rumormill_group::multicast::Order;
 use rumormill_group::multicast::total::Way;
 use rumormill_group::seat::GROUP_LEN_MAX;
@@ -71,7 +71,7 @@ pub(crate) struct ChatArgs {
     #[arg(long, value_name = "FILE")]
     encrypt_key_file: Option<PathBuf>,
     /// Whether broadcasts of other memberlist programs are forwarded, as by `kv-demo node` [default: on]
-    #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = kv_demo::config::switch())]
+    #[arg(long, value_name = "on|off", hide_possible_values = true, value_parser = kv_config::switch())]
     forward_foreign: Option<bool>,
 }
 

@@ -13,10 +13,10 @@ use std::sync::OnceLock;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use kv_admin::connection;
-use kv_demo::config::text_file::expand_home;
-use kv_demo::config::{HTTP_TOKEN, SeedAddr, read_switch};
-use kv_demo::members::MembersFormat;
-use kv_demo::secret::Secret;
+use kv_admin::members::MembersFormat;
+use kv_config::secret::Secret;
+use kv_config::text_file::expand_home;
+use kv_config::{HTTP_TOKEN, SeedAddr, read_switch};
 use rumormill_lock::Tls;
 
 use super::values::{self, Scheme};

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use clap::Args;
-use kv_demo::node::{DnsConfig, Domain};
+use kv_node::node::{DnsConfig, Domain};
 
 use super::values;
 

@@ -15,10 +15,10 @@ use clap::builder::Resettable;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error, FromArgMatches as _, ValueHint};
-use kv_demo::config::program::{self, VARIABLE_PREFIX};
-use kv_demo::config::text_file::{expand_home, unquoted};
-use kv_demo::config::{
-    self, ConfigError, FileFlag, MemberFile, MemberKind, MemberQuery, Place, Problem, read_switch,
+use kv_config::program::{self, VARIABLE_PREFIX};
+use kv_config::text_file::{expand_home, unquoted};
+use kv_config::{
+    ConfigError, FileFlag, MemberFile, MemberKind, MemberQuery, Place, Problem, read_switch,
 };
 
 use super::client::{ADDR, ClientSettings};
@@ -190,7 +190,7 @@ fn load_file(
     });
     let name = select("name").map(|name| name.to_string_lossy().into_owned());
     let query = MemberQuery::new(kind, name.as_deref(), &flags, &other_flags);
-    let Some(mut file) = config::load_member(path.as_ref(), &query)? else { return Ok(None) };
+    let Some(mut file) = kv_config::load_member(path.as_ref(), &query)? else { return Ok(None) };
     for (_, key, needed) in MEANT_FOR_OTHERS.into_iter().filter(|(reader, ..)| *reader == kind) {
         let is_on = |text: &str| !text.is_empty() && read_switch(text) != Some(false);
         let in_file = file.keys.iter().find(|key| key.flag == needed);
@@ -301,7 +301,7 @@ fn as_keys(server: &Command, all: &ArgMatches) -> Vec<FileFlag> {
         };
         let values = all.get_raw(id)?.map(text).collect();
         // A node prints some settings itself, with their defaults.
-        let is_printed = server.get_name() == "node" && config::has_own_key(id);
+        let is_printed = server.get_name() == "node" && kv_config::has_own_key(id);
         let is_key = is_given(all, flag) && !SELECTORS.contains(&long) && !is_printed;
         is_key.then(|| FileFlag { flag: long.to_owned(), values, place: Place::default() })
     };

@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 
 use clap::builder::StyledStr;
 use clap::{Arg, Command, CommandFactory as _};
-use kv_demo::config::program;
-use kv_demo::table;
+use kv_config::program;
+use kv_config::table;
 
 use super::{Cli, client};
 

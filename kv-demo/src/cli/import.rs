@@ -11,9 +11,9 @@ use std::thread;
 use clap::Args;
 use clap::builder::TypedValueParser;
 use clap::error::ErrorKind;
-use kv_demo::config::{RESP_PASSWORD, SeedAddr};
-use kv_demo::signals;
-use kv_demo::terminal::escape;
+use kv_config::signals;
+use kv_config::terminal::escape;
+use kv_config::{RESP_PASSWORD, SeedAddr};
 use kv_import::{DatabaseChoice, Endpoint, Import, Intent, Missing, Outcome};
 
 use super::server::secret;

@@ -8,13 +8,13 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use kv_admin::connection::http_flag;
 use kv_admin::kv::{OtherStore, Store, StoreKind, find_elsewhere, json};
+use kv_admin::members::NodeClient;
 use kv_admin::routing::needs_node;
-use kv_demo::config::SeedAddr;
-use kv_demo::config::names::readable;
-use kv_demo::members::NodeClient;
-use kv_demo::store::VALUE_LEN_MAX;
-use kv_demo::stranger;
-use kv_demo::terminal::{escape, tell};
+use kv_config::SeedAddr;
+use kv_config::names::readable;
+use kv_config::port_diagnosis;
+use kv_config::terminal::{escape, tell};
+use kv_store::VALUE_LEN_MAX;
 
 use super::chat::quoted;
 use super::client::{has_default_addr, is_json};
@@ -152,7 +152,7 @@ impl KvArgs {
     /// Opens the store that `--store` selects, or else the store of the server that answers.
     fn open_store(&self) -> Result<Store, String> {
         let addrs = self.http.as_slice();
-        let server = addrs.iter().find(|addr| stranger::is_cell(addr));
+        let server = addrs.iter().find(|addr| port_diagnosis::is_cell(addr));
         let node_store = || Store::Node(NodeClient::new(choose_node(addrs)));
         match (self.store, server) {
             (None | Some(StoreKind::Cell), Some(_)) => Ok(Store::Cell(cell::client(addrs))),
@@ -160,7 +160,7 @@ impl KvArgs {
                 // On a machine that has only a cell's server, this error names the address of that server.
                 if let [addr] = addrs
                     && addr.port != 8_500
-                    && let Some(server) = stranger::other_default(addr)
+                    && let Some(server) = port_diagnosis::other_default(addr)
                 {
                     return Err(format!(
                         "no node answers at {addr}, but a server of a cell does at {server}: add {}",
@@ -169,18 +169,18 @@ impl KvArgs {
                 }
                 cell_route::check(addrs).map_or_else(|| Ok(Store::Cell(cell::client(addrs))), Err)
             }
-            (Some(StoreKind::Node), Some(server)) if !addrs.iter().any(stranger::is_node) => {
+            (Some(StoreKind::Node), Some(server)) if !addrs.iter().any(port_diagnosis::is_node) => {
                 Err(needs_node(server, "only nodes have the nodes' store"))
             }
             (Some(StoreKind::Node), _) => Ok(node_store()),
             // A silent address may be a cell's server. Its failure must not move the user's keys to the nodes' store.
-            (None, None) if addrs.len() == 1 || addrs.iter().all(stranger::is_node) => {
+            (None, None) if addrs.len() == 1 || addrs.iter().all(port_diagnosis::is_node) => {
                 Ok(node_store())
             }
             (None, None) => {
                 const NO_CELL: &str = "no server of a cell answers at these addresses";
-                let is_node = addrs.iter().any(stranger::is_node);
-                Err(match addrs.iter().find_map(stranger::diagnose_cell_port) {
+                let is_node = addrs.iter().any(port_diagnosis::is_node);
+                Err(match addrs.iter().find_map(port_diagnosis::diagnose_cell_port) {
                     _ if is_node => format!(
                         "{NO_CELL}, but a node does: choose with --store node or --store cell"
                     ),
@@ -198,7 +198,7 @@ impl KvArgs {
             return format!("there is no key `{key}` in {title}, but {}", others.join("; "));
         }
         let flag = self.store.map(|store| format!(" --store {}", store.name())).unwrap_or_default();
-        let has_no_node = used == StoreKind::Cell && !self.http.iter().any(stranger::is_node);
+        let has_no_node = used == StoreKind::Cell && !self.http.iter().any(port_diagnosis::is_node);
         let unsearched = if has_no_node {
             ". The nodes' store was not searched, because --http names no node"
         } else {
@@ -217,8 +217,9 @@ impl KvArgs {
         key: &str,
         is_prefix: bool,
     ) -> Vec<String> {
-        let node = self.http.iter().find(|addr| stranger::is_node(addr));
-        let Some(addr) = node.or_else(|| self.http.iter().find(|addr| stranger::is_cell(addr)))
+        let node = self.http.iter().find(|addr| port_diagnosis::is_node(addr));
+        let Some(addr) =
+            node.or_else(|| self.http.iter().find(|addr| port_diagnosis::is_cell(addr)))
         else {
             return Vec::new();
         };

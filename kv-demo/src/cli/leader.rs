@@ -3,12 +3,13 @@
 use std::io;
 
 use clap::Args;
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
-use kv_demo::leader;
-use kv_demo::members::{MembersFormat, NodeClient, RequestError};
-use kv_demo::node::{Algorithm, LeaderQuery};
+use kv_admin::leader;
+use kv_admin::members::{MembersFormat, NodeClient, RequestError};
+use kv_config::answers::LeaderQuery;
+use kv_node::node::Algorithm;
 
 use super::node_addr::{NodeAddrArgs, choose_node, quick_client};
+use super::values::algorithm;
 
 #[derive(Debug, Args)]
 pub(crate) struct LeaderArgs {
@@ -28,33 +29,6 @@ pub(crate) struct LeaderArgs {
     /// Output format
     #[arg(long, default_value = "table")]
     format: MembersFormat,
-}
-
-/// Returns a parser for names of algorithms, with a help text for each.
-pub(crate) fn algorithm() -> impl TypedValueParser<Value = Algorithm> {
-    let names = Algorithm::ALL
-        .map(|algorithm| PossibleValue::new(algorithm.name()).help(about(&algorithm)));
-    PossibleValuesParser::new(names)
-        .try_map(|name| Algorithm::named(&name).ok_or("there is no such algorithm"))
-}
-
-const fn about(algorithm: &Algorithm) -> &'static str {
-    match algorithm {
-        Algorithm::Highest => "The member with the highest name leads. Costs no message",
-        Algorithm::Rendezvous { .. } => {
-            "Each key has a leader of its own, which all members compute. Costs no message"
-        }
-        Algorithm::Bully => {
-            "A member that misses the leader asks all with higher names, and becomes the leader if none answers"
-        }
-        Algorithm::Ring => {
-            "A message collects names along a ring, and the highest becomes the leader"
-        }
-        Algorithm::Votes => "A majority agrees: each has one vote per epoch, as in Raft",
-        Algorithm::ZooKeeper => {
-            "A majority agrees, by ZooKeeper's algorithm: all first choose the same candidate"
-        }
-    }
 }
 
 impl LeaderArgs {

@@ -4,21 +4,19 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_demo::config::{
-    self, HTTP_PORT, HTTP_TOKEN, Mode, NodeFile, Overrides, Preset, RESP_PASSWORD,
-};
-use kv_demo::disk::Fsync;
-use kv_demo::node::{self, Algorithm, Candidacy, ExtraSettings, NodeError, NodeSetup, Storage};
-use kv_demo::resolve::Resolver;
-use kv_demo::resp::RespConfig;
-use kv_demo::secret::Secret;
-use kv_demo::settings::{
+use kv_config::resolve::Resolver;
+use kv_config::secret::Secret;
+use kv_config::settings::{
     self, IneffectiveSetting, NEIGHBOR, Settings, Source, core_mode, default_compression,
     default_mode,
 };
-use kv_demo::tag::Tag;
-use kv_demo::terminal::escape;
-use kv_demo::wire::{WireError, WireOptions};
+use kv_config::tag::Tag;
+use kv_config::terminal::escape;
+use kv_config::wire::{WireError, WireOptions};
+use kv_config::{HTTP_PORT, HTTP_TOKEN, Mode, NodeFile, Overrides, Preset, RESP_PASSWORD};
+use kv_node::disk::Fsync;
+use kv_node::node::{self, Algorithm, Candidacy, ExtraSettings, NodeError, NodeSetup, Storage};
+use kv_node::resp::RespConfig;
 use rumormill_coord::serve::Datacenter;
 
 use super::access::AccessArgs;
@@ -79,7 +77,7 @@ pub(crate) struct NodeArgs {
     fsync: Option<Fsync>,
     /// Take part in a leader election among all nodes that use the same algorithm. The thesis modes do not support
     /// elections
-    #[arg(long, value_name = "ALGORITHM", value_parser = super::leader::algorithm())]
+    #[arg(long, value_name = "ALGORITHM", value_parser = values::algorithm())]
     election: Option<Algorithm>,
     /// With --election: maximum number of nodes that take part. Electing a leader needs more than half of this number.
     /// With votes and zookeeper, this prevents a split brain during a network partition
@@ -107,7 +105,7 @@ pub(crate) struct NodeArgs {
     overrides: Overrides,
     #[cfg(feature = "lab")]
     #[command(flatten)]
-    pub(crate) trace: crate::lab::TraceArgs,
+    pub(crate) trace: kv_lab::commands::TraceArgs,
 }
 
 /// Error for flags and files that do not describe a node: one line that names the fix.
@@ -186,7 +184,7 @@ impl NodeArgs {
         let advertise = if is_replaced { Some(bind) } else { file.advertise };
         let mut neighbors = unlisted(&self.neighbor);
         for neighbor in neighbors.iter_mut().filter(|neighbor| neighbor.port() == 0) {
-            neighbor.set_port(config::own_port(bind));
+            neighbor.set_port(kv_config::own_port(bind));
         }
         let settings = Settings {
             preset,
@@ -237,7 +235,7 @@ impl NodeArgs {
             let name = node.wire_name.clone();
             return Ok((node, Some(name)));
         }
-        let bind = config::everywhere(&self.server.seeds());
+        let bind = kv_config::everywhere(&self.server.seeds());
         let usual = NodeFile::new(self.name.as_deref().unwrap_or_default(), bind);
         let overrides = file.map(|file| file.overrides).unwrap_or_default();
         Ok((NodeFile { http: Some(HTTP_BIND_DEFAULT), overrides, ..usual }, self.name.clone()))
@@ -377,7 +375,7 @@ pub(crate) fn check_node(
 fn secret_source(secret: &Secret, variable: &str) -> Option<String> {
     match secret {
         Secret::None => None,
-        Secret::Text(_) => Some(config::program::variable_name(variable).into_owned()),
+        Secret::Text(_) => Some(kv_config::program::variable_name(variable).into_owned()),
         Secret::File(path) => Some(path.display().to_string()),
     }
 }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use kv_admin::members::NodeClient;
 use kv_admin::routing::explain_missing_node;
-use kv_demo::config::SeedAddr;
-use kv_demo::members::NodeClient;
-use kv_demo::stranger;
-use kv_demo::terminal::tell;
+use kv_config::SeedAddr;
+use kv_config::port_diagnosis;
+use kv_config::terminal::tell;
 
 use super::{Command, HTTP_DEFAULT, client, values};
 
@@ -33,7 +33,7 @@ impl NodeAddrArgs {
 
     /// Returns the first address that answers.
     pub(crate) fn addr(&self) -> SeedAddr {
-        choose(self.addrs(), stranger::is_listening)
+        choose(self.addrs(), port_diagnosis::is_listening)
     }
 
     /// Returns the addresses as the user gave them.
@@ -55,7 +55,7 @@ fn choose(addrs: &[SeedAddr], is_suitable: fn(&SeedAddr) -> bool) -> SeedAddr {
 
 /// Chooses the address for a request that only a node answers.
 pub(super) fn choose_node(addrs: &[SeedAddr]) -> SeedAddr {
-    choose(addrs, stranger::is_node)
+    choose(addrs, port_diagnosis::is_node)
 }
 
 /// Fails if a command needs a node, the user gave no address, and only a cell's server runs on this machine.
@@ -82,8 +82,9 @@ pub(crate) fn check_local_node(command: &Command) -> Result<(), String> {
 /// If the user gave no address and no node runs on this machine, the command uses a local server of a cell. No other
 /// command may switch like this: a write would end up in another store whenever the node is restarting.
 pub(crate) fn choose_member(addrs: &[SeedAddr]) -> SeedAddr {
-    let addr = choose(addrs, stranger::is_listening);
-    let Some(server) = client::has_default_addr().then(|| stranger::other_default(&addr)).flatten()
+    let addr = choose(addrs, port_diagnosis::is_listening);
+    let Some(server) =
+        client::has_default_addr().then(|| port_diagnosis::other_default(&addr)).flatten()
     else {
         return addr;
     };

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kv_demo::config::SeedAddr;
-use kv_demo::operate::{self, OperateError};
+use kv_admin::operate::{self, OperateError};
+use kv_config::SeedAddr;
 
 use super::client::format;
 use super::{HTTP_DEFAULT, values};

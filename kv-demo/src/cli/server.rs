@@ -5,12 +5,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_demo::config::server_options::ServerOptions;
-use kv_demo::config::{FileFlag, HTTP_TOKEN, MemberFile, NodeOptions, RESP_PASSWORD, Seed};
-use kv_demo::resp::{Memory, Policy, TlsFiles};
-use kv_demo::secret::{Secret, in_environment};
-use kv_demo::tag::Tag;
-use kv_demo::terminal::escape_json;
+use kv_config::secret::{Secret, in_environment};
+use kv_config::server_options::ServerOptions;
+use kv_config::tag::Tag;
+use kv_config::terminal::escape_json;
+use kv_config::{FileFlag, HTTP_TOKEN, MemberFile, NodeOptions, RESP_PASSWORD, Seed};
+use kv_node::resp::{Memory, Policy, TlsFiles};
 
 use super::access::AccessArgs;
 use super::tls::HttpTlsArgs;
@@ -54,7 +54,7 @@ pub(super) struct ServerArgs {
     pub(super) access: AccessArgs,
     #[command(flatten)]
     pub(super) tls: HttpTlsArgs,
-    /// This member's settings in the file of `--config`, if [`load_member`](kv_demo::config::load_member) found any.
+    /// This member's settings in the file of `--config`, if [`load_member`](kv_config::load_member) found any.
     #[arg(skip)]
     pub(super) file: Option<MemberFile>,
     /// The flags that `--check` prints as keys, from all sources.

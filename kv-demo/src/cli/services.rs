@@ -7,11 +7,11 @@ use std::time::Duration;
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
-use kv_demo::config::SeedAddr;
-use kv_demo::members::{MembersFormat, NodeClient, RequestError};
-use kv_demo::services::ServicesConfig;
-use kv_demo::services::ask::{self, HealthCheck, ServiceDefinition};
-use kv_demo::tag::Tag;
+use kv_admin::members::{MembersFormat, NodeClient, RequestError};
+use kv_admin::services::{self, HealthCheck, ServiceDefinition};
+use kv_config::SeedAddr;
+use kv_config::tag::Tag;
+use kv_node::services::ServicesConfig;
 
 use super::HTTP_DEFAULT;
 use super::client::format;
@@ -130,15 +130,15 @@ impl ServiceArgs {
     pub(crate) fn run(&self) -> Result<(), RequestError> {
         let (change, id) = match &self.command {
             ServiceCommand::Add(args) => {
-                ask::register(&args.client(), &args.definition())?;
+                services::register(&args.client(), &args.definition())?;
                 ("registered", args.id.as_ref().unwrap_or(&args.name))
             }
             ServiceCommand::Remove { id, http } => {
-                ask::deregister(&quick_client(http.clone()), id)?;
+                services::deregister(&quick_client(http.clone()), id)?;
                 ("deregistered", id)
             }
         };
-        Ok(ask::print_change(change, id, format(), &mut io::stdout().lock())?)
+        Ok(services::print_change(change, id, format(), &mut io::stdout().lock())?)
     }
 }
 
@@ -158,7 +158,7 @@ pub(crate) struct ServicesArgs {
 impl ServicesArgs {
     pub(crate) fn run(&self) -> Result<(), RequestError> {
         let client = quick_client(choose_node(&self.http));
-        ask::print(&client, self.name.as_deref(), self.format, &mut io::stdout().lock())
+        services::print(&client, self.name.as_deref(), self.format, &mut io::stdout().lock())
     }
 }
 

@@ -5,11 +5,12 @@ use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use clap::Args;
+use kv_admin::members::NodeClient;
+use kv_admin::top;
 use kv_cell::operate::{self, Format};
-use kv_demo::config::program::rename;
-use kv_demo::members::NodeClient;
-use kv_demo::terminal::{escape, escape_json};
-use kv_demo::{stranger, table, top};
+use kv_config::program::rename;
+use kv_config::terminal::{escape, escape_json};
+use kv_config::{port_diagnosis, table};
 
 use super::cell::client;
 use super::client::is_json;
@@ -30,7 +31,7 @@ pub(crate) struct TopArgs {
 impl TopArgs {
     pub(crate) fn run(&self) -> Result<(), Box<dyn Error>> {
         let addr = choose_member(self.node.addrs());
-        if stranger::is_cell(&addr) {
+        if port_diagnosis::is_cell(&addr) {
             // Any other output would damage the screen.
             let client = client(core::slice::from_ref(&addr)).on_silence(|_| {});
             if is_json() {
@@ -38,7 +39,7 @@ impl TopArgs {
             }
             let look = || {
                 // The client itself would retry for long before reporting that no server answers.
-                if !stranger::is_cell(&addr) {
+                if !port_diagnosis::is_cell(&addr) {
                     return Err(format!("no server of the cell answers at {addr}").into());
                 }
                 let mut text = Vec::new();

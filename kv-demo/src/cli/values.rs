@@ -1,29 +1,12 @@
 //! Parsers for values on the command line: addresses, sizes, lists.
 
-use core::fmt::Display;
 use std::net::SocketAddr;
 
-use kv_demo::config::{self, DNS_PORT, NODE_DNS_PORT, RESP_PORT, SEED_PORT, Seed, SeedAddr};
-use kv_demo::tag::Tag;
+use kv_config::tag::Tag;
+use kv_config::{DNS_PORT, NODE_DNS_PORT, RESP_PORT, SEED_PORT, Seed, SeedAddr};
 
-pub(crate) use kv_demo::config::{millis, pause};
-
-/// List of values in one argument, separated by commas and optional blanks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Listed<T>(pub(crate) Vec<T>);
-
-impl<T> Listed<T> {
-    fn read<E: Display>(text: &str, read: impl Fn(&str) -> Result<T, E>) -> Result<Self, String> {
-        let items = text.split(',').map(str::trim).filter(|item| !item.is_empty());
-        let items = items.map(|item| read(item).map_err(|error| error.to_string()));
-        items.collect::<Result<_, _>>().map(Self)
-    }
-}
-
-/// Concatenates the values of several lists.
-pub(crate) fn unlisted<T: Clone>(lists: &[Listed<T>]) -> Vec<T> {
-    lists.iter().flat_map(|list| &list.0).cloned().collect()
-}
+pub(crate) use kv_config::flag_values::{Listed, algorithm, unlisted};
+pub(crate) use kv_config::{millis, pause};
 
 /// Parses members to join.
 pub(crate) fn seeds(text: &str) -> Result<Listed<Seed>, String> {
@@ -64,49 +47,40 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
         .ok_or_else(|| "give a size of at least 1mb, such as 512mb or 2gb".to_owned())
 }
 
-/// Parses a list of modes; `all` stands for all modes.
-#[cfg(any(feature = "lab", test))]
-pub(crate) fn modes(text: &str) -> Result<Listed<config::Mode>, String> {
-    if text.trim().eq_ignore_ascii_case("all") {
-        return Ok(Listed(config::Mode::ALL.to_vec()));
-    }
-    Listed::read(text, str::parse)
-}
-
 /// Parses addresses of neighbours. Without a port, the port is 0, which stands for the node's own.
 pub(crate) fn neighbors(text: &str) -> Result<Listed<SocketAddr>, String> {
-    let read = |item: &str| config::read_addr(item, 0).map_err(|fix| format!("`{item}`: {fix}"));
+    let read = |item: &str| kv_config::read_addr(item, 0).map_err(|fix| format!("`{item}`: {fix}"));
     Listed::read(text, read)
 }
 
 /// Parses the address on which to listen for gossip.
 pub(crate) fn gossip_addr(text: &str) -> Result<SocketAddr, String> {
-    config::read_addr(text, SEED_PORT).map_err(|fix| fix.to_string())
+    kv_config::read_addr(text, SEED_PORT).map_err(|fix| fix.to_string())
 }
 
 /// Parses an address whose port may be 0, for the bound port.
 pub(crate) fn public_addr(text: &str) -> Result<SocketAddr, String> {
-    config::read_addr(text, 0).map_err(|fix| fix.to_string())
+    kv_config::read_addr(text, 0).map_err(|fix| fix.to_string())
 }
 
 /// Parses the address of a DNS server.
 pub(crate) fn dns_addr(text: &str) -> Result<SocketAddr, String> {
-    config::read_addr(text, DNS_PORT).map_err(|fix| fix.to_string())
+    kv_config::read_addr(text, DNS_PORT).map_err(|fix| fix.to_string())
 }
 
 /// Parses the address of a node's own DNS server.
 pub(crate) fn dns_bind(text: &str) -> Result<SocketAddr, String> {
-    config::read_addr(text, NODE_DNS_PORT).map_err(|fix| fix.to_string())
+    kv_config::read_addr(text, NODE_DNS_PORT).map_err(|fix| fix.to_string())
 }
 
 /// Parses the address of a Redis port.
 pub(crate) fn resp_addr(text: &str) -> Result<SocketAddr, String> {
-    config::read_addr(text, RESP_PORT).map_err(|fix| fix.to_string())
+    kv_config::read_addr(text, RESP_PORT).map_err(|fix| fix.to_string())
 }
 
 /// Parses the address of a node's own HTTP API.
 pub(crate) fn http_bind(text: &str) -> Result<SocketAddr, String> {
-    config::read_http_bind(text).map_err(|fix| fix.to_string())
+    kv_config::read_http_bind(text).map_err(|fix| fix.to_string())
 }
 
 /// The scheme in front of an HTTP address.
@@ -131,7 +105,7 @@ impl Scheme {
 /// Parses the HTTP address of another node. The result lacks the scheme, which `ClientSettings` reads for all addresses
 /// of a command together.
 pub(crate) fn http_addr(text: &str) -> Result<SeedAddr, String> {
-    config::read_http_addr(Scheme::split(text).1).map_err(|fix| fix.to_string())
+    kv_config::read_http_addr(Scheme::split(text).1).map_err(|fix| fix.to_string())
 }
 
 /// Parses the HTTP address for a command that changes one particular member. A list is rejected, because the command
@@ -154,7 +128,6 @@ pub(crate) fn http_url(text: &str) -> Result<(Option<Scheme>, SeedAddr), String>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kv_demo::config::Mode;
 
     #[test]
     fn sizes_are_read_as_in_redis() {
@@ -185,8 +158,6 @@ mod tests {
         );
         assert_eq!(listed(" "), Ok(vec![]));
         assert!(listed("a,:1").unwrap_err().contains("`:1` is not a seed"));
-        assert_eq!(modes("all"), Ok(Listed(Mode::ALL.to_vec())));
-        assert_eq!(modes("Matching, classic"), Ok(Listed(vec![Mode::Matching, Mode::Classic])));
         assert!(neighbors("10.0.0.1:1,b").unwrap_err().starts_with("`b`: write ip:port"));
     }
 }

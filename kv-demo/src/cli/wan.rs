@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use clap::Args;
 use kv_cell::serve::WanSetup;
-use kv_demo::config::{self, Seed};
+use kv_config::Seed;
 use rumormill_coord::serve::Datacenter;
 
 use super::values::{self, Listed, unlisted};
@@ -35,7 +35,7 @@ pub(crate) struct WanArgs {
 }
 
 fn wan_addr(text: &str) -> Result<SocketAddr, String> {
-    config::read_addr(text, WAN_PORT).map_err(|fix| fix.to_string())
+    kv_config::read_addr(text, WAN_PORT).map_err(|fix| fix.to_string())
 }
 
 impl WanArgs {

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use kv_demo::members::{MembersFormat, NodeClient, RequestError};
-use kv_demo::tag::Tag;
-use kv_demo::watch::{Handler, TIME_LIMIT, Watch};
+use kv_admin::members::{MembersFormat, NodeClient, RequestError};
+use kv_admin::watch::{Handler, TIME_LIMIT, Watch};
+use kv_config::tag::Tag;
 
 use super::node_addr::{NodeAddrArgs, choose_member};
 use super::values::{self, Listed, unlisted};

@@ -18,10 +18,12 @@
 //! | [`election`] | comparison of leader elections in virtual time |
 //! | [`multicast`] | comparison of delivery orders in virtual time |
 //! | [`plumtree`] | reproduction of published curves of broadcast trees in virtual time |
+//! | [`commands`] | the command line of all these experiments |
 
 pub mod agent;
 pub mod child;
 mod columns;
+pub mod commands;
 pub mod compare;
 mod conditions;
 pub mod control;

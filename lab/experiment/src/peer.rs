@@ -7,7 +7,7 @@ use std::io::Write;
 
 use bytes::Bytes;
 use kv_config::Mode;
-use kv_node::node::{Arrival, Observer as _, Wall};
+use kv_node_shared::{Arrival, Observer as _, Wall};
 use kv_store::plain::Version;
 use rumormill::{BroadcastError, Instant, Node};
 

@@ -3,8 +3,8 @@
 
 use bytes::Bytes;
 use kv_config::{Mode, core_mode};
-use kv_node::node::CHANNEL;
-use kv_node::thesis::{self, Snowflake, ThesisError};
+use kv_node_shared::CHANNEL;
+use kv_node_shared::thesis::{self, Snowflake, ThesisError};
 use kv_store::hlc::{Clock, FarFuture};
 use kv_store::plain::{
     CodecError, Entry, InvalidEntry, StateReader, TooLarge, Version, decode_write, encode_state,

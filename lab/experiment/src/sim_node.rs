@@ -4,7 +4,7 @@ use core::net::SocketAddr;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use kv_node::node::{Arrival, CHANNEL, Observer as _, Wall};
+use kv_node_shared::{Arrival, CHANNEL, Observer as _, Wall};
 use kv_store::plain::Version;
 use rumormill::{Datagram, Event, Fact, Instant};
 use rumormill_sim::{App, Ctl};

@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`settings`], [`wire`] | a node's parameters, built from a preset, a mode and overrides |
 //! | [`server_options`] | flags that nodes and cells share |
+//! | [`flag_values`] | parsers for lists, modes and election algorithms |
 //! | [`answers`] | response bodies of a node's HTTP API |
 //! | [`membership`] | the member list, its changes and round trips, as nodes and cells report them |
 //! | [`keys`], [`secret`] | key files, tokens, passwords |
@@ -13,12 +14,15 @@
 //! | [`tag`], [`member_role`] | member tags, and the role of a member according to its tags |
 //! | [`port_diagnosis`] | recognises the server behind a port that turned out to be the wrong kind |
 //! | [`program`] | the name by which the program calls itself, and its environment variables |
+//! | [`exit`] | the result of a command, and exit codes |
 //! | [`signals`], `parts` | termination signals, and helper processes that survive a killed parent |
 //! | [`names`], [`table`], [`terminal`] | readable names, tables, and escaping of untrusted text on a
 //! terminal |
 //! | [`text_file`] | text files in any encoding and with any line ends |
 
 pub mod answers;
+pub mod exit;
+pub mod flag_values;
 pub mod fnv;
 pub mod keys;
 pub mod member_role;

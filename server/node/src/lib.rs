@@ -3,7 +3,6 @@
 //! | module | contents |
 //! |---|---|
 //! | [`disk`] | persistence of the store |
-//! | [`thesis`] | the original experiment's messages, byte for byte |
 //! | [`resp`] | the Redis port |
 //! | [`node`] | a running node: event loop, HTTP API, signals |
 //! | [`services`] | services registered at the node, and their health checks |
@@ -14,4 +13,3 @@ pub mod node;
 mod permit;
 pub mod resp;
 pub mod services;
-pub mod thesis;

@@ -105,6 +105,17 @@ fn settings_need_neither_the_http_server_nor_the_database() {
     }
 }
 
+/// The README's first command builds the lab, so a newcomer waits for everything that the lab depends on.
+#[test]
+fn the_lab_needs_no_server() {
+    let of_lab = reachable_crates("kv-lab");
+    let of_program = reachable_crates("kv-demo");
+    for name in ["kv-node", "rumormill-coord", "rumormill-host", "mimalloc", "mlua", "rustls"] {
+        assert!(of_program.contains(name), "kv-demo no longer uses {name}: update this list");
+        assert!(!of_lab.contains(name), "kv-lab depends on {name}");
+    }
+}
+
 /// The cell still gets that crate through the tokio runtime, which offers elections.
 #[test]
 fn the_cell_does_not_use_the_groups() {

@@ -14,7 +14,7 @@ fn read_words(words: &[&str], variables: &[(&str, &str)]) -> Result<Subcommand, 
     Ok(cli.map_err(|error| error.to_string())?.command)
 }
 
-fn setup(line: &str, variables: &[(&str, &str)]) -> Result<kv_demo::node::NodeSetup, String> {
+fn setup(line: &str, variables: &[(&str, &str)]) -> Result<kv_node::node::NodeSetup, String> {
     let words: Vec<_> = line.split_whitespace().collect();
     let Subcommand::Node(args) = read_words(&words, variables)? else { panic!("a node") };
     args.setup().map_err(|error| error.to_string())

@@ -10,8 +10,8 @@ use std::fmt::Write as _;
 use clap::builder::PossibleValue;
 use clap::error::ErrorKind;
 use clap::{Arg, Command, Error};
-use kv_demo::config::program;
-use kv_demo::table;
+use kv_config::program;
+use kv_config::table;
 
 /// Maximum number of lines at [`table::WIDTH`] columns.
 const LINES_MAX: usize = 45;

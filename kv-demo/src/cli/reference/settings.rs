@@ -1,8 +1,8 @@
 //! `docs/reference/configuration.md`.
 
 use clap::{Arg, Command};
-use kv_demo::config::{Mode, Overrides, Preset};
-use kv_demo::settings::Settings;
+use kv_config::settings::Settings;
+use kv_config::{Mode, Overrides, Preset};
 
 use super::markdown::{GENERATED, inline, is_connection_flag, item};
 use super::text::{self, FlagText};

@@ -26,7 +26,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::time::Duration;
 
 use kv_config::signals;
-use kv_node::node::wall;
+use kv_node_shared::wall;
 use thiserror::Error;
 
 use activity::ActivityTimer;

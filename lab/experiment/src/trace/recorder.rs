@@ -8,8 +8,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use kv_config::Mode;
-use kv_node::node::{Arrival, Observer, Wall};
-use kv_node::thesis;
+use kv_node_shared::thesis;
+use kv_node_shared::{Arrival, Observer, Wall};
 use rumormill::{Cause, Channel, Datagram, Node, RumorId, ShortId, TreeControl};
 use thiserror::Error;
 

@@ -3,14 +3,13 @@
 
 use std::net::SocketAddr;
 
+use kv_node_shared::{Observer, wall};
 use mio::Token;
 use rumormill::{Datagram, Event, Instant};
 use rumormill_mio::{App, Ctl, NodeKey};
 
 use super::app::KvApp;
 use super::command::Command;
-use super::observer::Observer;
-use super::wall::wall;
 
 /// Holds the application. Filled before the event loop runs.
 #[derive(Debug, Default)]

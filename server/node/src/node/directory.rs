@@ -14,13 +14,13 @@ use kv_catalog::{Catalog, CatalogBuilder, Host, Record, Service};
 use kv_config::member_role::is_node;
 use kv_config::names;
 use kv_config::tag::tags_of;
+use kv_node_shared::wall;
 use rumormill::{Channel, Delivery, Event, Fact, Instant, Member, Node, NodeName, SendError};
 use rumormill_host::throttle::Throttle;
 use rumormill_mio::{Ctl, NodeKey};
 use tokio::sync::watch;
 
 use self::cells::CellChoice;
-use super::wall::wall;
 use crate::channels::{INDEXES, SERVICES};
 
 /// Timeout for the service lists of other nodes at startup, from the arrival of the store. The other nodes may have

@@ -13,7 +13,6 @@ mod large_rumors;
 mod leader;
 mod metrics;
 mod name_conflicts;
-mod observer;
 mod persistence;
 mod seeds;
 mod setup;
@@ -22,7 +21,6 @@ mod startup;
 mod status;
 mod store_service;
 mod thesis_sync;
-mod wall;
 mod watchers;
 mod write;
 mod write_latency;
@@ -58,10 +56,9 @@ pub use election::Candidacy;
 #[doc(hidden)]
 pub use http::http_routes;
 pub use kv_config::membership::CHANGES_MAX;
-pub use observer::{Arrival, Observer};
+pub use kv_node_shared::{Arrival, Observer, Wall, wall, wall_before};
 pub use rumormill_group::election::Algorithm;
 pub use setup::{ExtraSettings, NodeError, NodeSetup, Storage};
-pub use wall::{Wall, wall, wall_before};
 
 pub use crate::channels::STORE as CHANNEL;
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kv_config::answers::{LeaderQuery, LeaderView, MembersView, StatusView};
 use kv_config::membership::{CONFLICT_SHOWN_MS, ChangeLog, members_view};
 use kv_config::names;
+use kv_node_shared::wall;
 use kv_store::exchange::CLOCK_TOLERANCE_MS;
 use rumormill::{Instant, Node, Reach};
 use rumormill_mio::RuntimeStats;
@@ -17,7 +18,6 @@ use super::name_conflicts::NameConflicts;
 use super::startup::Startup;
 use super::status::status_view;
 use super::store_service::StoreService;
-use super::wall::wall;
 use crate::resp::Clients;
 
 /// Read-only view of the node, lent to requests on the event loop.

@@ -2,6 +2,7 @@
 //! node accepts both in every mode, and sends them in the thesis' modes.
 
 use bytes::Bytes;
+use kv_node_shared::thesis::{self, Snowflake};
 use kv_store::plain::{StateReader, Version, encode_state};
 use kv_store::{Now, Store};
 use rumormill::{BroadcastError, Channel, Instant, Node, RumorId};
@@ -9,7 +10,6 @@ use rumormill_mio::{Ctl, NodeKey};
 
 use super::write::WriteRejection;
 use crate::channels::STORE;
-use crate::thesis::{self, Snowflake};
 
 /// The pause after encoding the whole store is this multiple of the time that encoding took.
 const PAUSE_FACTOR: u32 = 20;

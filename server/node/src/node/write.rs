@@ -6,12 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kv_config::answers::HostFault;
+use kv_node_shared::thesis::ThesisError;
 use kv_store::plain::Version;
 use rumormill::Instant;
 use thiserror::Error;
 use tokio::sync::oneshot;
-
-use crate::thesis::ThesisError;
 
 /// Maximum time for which a write waits for the network.
 const THROTTLE_TIMEOUT: Duration = Duration::from_secs(30);

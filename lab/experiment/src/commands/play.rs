@@ -5,15 +5,15 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_demo::page;
-use kv_demo::report;
-use kv_demo::terminal::tell;
+use kv_config::exit::Outcome;
+use kv_config::terminal::tell;
 
 use super::open;
-use crate::Outcome;
+use crate::page;
+use crate::report;
 
 #[derive(Debug, Args)]
-pub(crate) struct PlayArgs {
+pub struct PlayArgs {
     /// Write the page to this file instead of opening it
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,

@@ -4,23 +4,23 @@ use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use kv_demo::experiment;
-use kv_demo::report::{ExtraResults, Results, original, write_file};
-use kv_demo::table;
-use kv_demo::terminal::tell;
-use kv_lab::compare::{Comparison, FILE_NAME};
+use kv_config::exit::Outcome;
+use kv_config::table;
+use kv_config::terminal::tell;
 
-use super::{OutputFormat, open};
-use crate::Outcome;
-use crate::cli::values;
+use super::open;
+use super::values::OutputFormat;
+use crate::compare::{Comparison, FILE_NAME};
+use crate::experiment;
+use crate::report::{ExtraResults, Results, original, write_file};
 
 #[derive(Debug, Args)]
-pub(crate) struct ReportArgs {
+pub struct ReportArgs {
     /// Directory written by a comparison or an experiment, or one with logs of the thesis' original program:
     /// logs/Node1.log, ...
     dir: PathBuf,
     /// For logs of the original: time during which packets are counted [default: D seconds among 2^D nodes]
-    #[arg(long, value_name = "TIME", value_parser = values::millis)]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
     window: Option<u32>,
     /// File for the page [default: report.html in DIR]
     #[arg(long, value_name = "FILE")]
@@ -105,7 +105,7 @@ pub(super) fn finish_comparison(
     format: OutputFormat,
     page: &Page,
 ) -> Outcome {
-    let written = write_file(&page.file, &kv_lab::page::comparison::render(comparison));
+    let written = write_file(&page.file, &crate::page::comparison::render(comparison));
     let text = match format {
         OutputFormat::Json => serde_json::to_string(comparison)? + "\n",
         OutputFormat::Table => comparison.to_text(table::width()),

@@ -3,11 +3,11 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use kv_demo::plumtree::{NODES_MAX, Phase, Plan, run};
-use kv_demo::table;
+use kv_config::table;
 
-use super::OutputFormat;
 use super::study::Progress;
+use super::values::OutputFormat;
+use crate::plumtree::{NODES_MAX, Phase, Plan, run};
 
 #[derive(Debug, Args)]
 pub(crate) struct PlumtreeArgs {

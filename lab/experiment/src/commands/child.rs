@@ -4,13 +4,12 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_demo::agent::job::Job;
-use kv_demo::config::server_options::LogLevel;
+use kv_config::exit::Outcome;
 
-use crate::{Outcome, log};
+use crate::agent::job::Job;
 
 #[derive(Debug, Args)]
-pub(crate) struct ChildArgs {
+pub struct ChildArgs {
     /// IP address to listen on, on free ports
     #[arg(long, value_name = "IP")]
     bind: IpAddr,
@@ -23,7 +22,6 @@ pub(crate) struct ChildArgs {
 
 impl ChildArgs {
     pub(super) fn run(&self) -> Outcome {
-        log::init(None, LogLevel::Warn, None);
-        kv_demo::child::run(&self.job, self.bind, &self.dir)
+        crate::child::run(&self.job, self.bind, &self.dir)
     }
 }

@@ -1,8 +1,9 @@
 //! Flags for reading networks from files, shared by all commands that take a topology.
 
 use clap::Args;
-use kv_demo::experiment::Delay;
-use kv_demo::topology::{DEGREE_MAX, Fit, Graph, Parts, Reading, Source, SourceError, tell_apart};
+
+use crate::experiment::Delay;
+use crate::topology::{DEGREE_MAX, Fit, Graph, Parts, Reading, Source, SourceError, tell_apart};
 
 /// Flags that trim a network read from a file.
 #[derive(Clone, Copy, Debug, Args)]

@@ -4,16 +4,16 @@ use std::io::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use kv_demo::experiment::epidemic::{
-    self, Partner, Policy, RUNS_MAX, SITES, SITES_MAX, Study, TABLES, Table, Verdict, with_k,
-};
-use kv_demo::experiment::{self, ExperimentError};
-use kv_demo::report::write_file;
-use kv_demo::table;
+use kv_config::exit::Outcome;
+use kv_config::table;
 use rumormill::{Epidemic, Exchange, Stop};
 
-use super::given_or;
-use crate::Outcome;
+use super::values::given_or;
+use crate::experiment::epidemic::{
+    self, Partner, Policy, RUNS_MAX, SITES, SITES_MAX, Study, TABLES, Table, Verdict, with_k,
+};
+use crate::experiment::{self, ExperimentError};
+use crate::report::write_file;
 
 /// `kv-demo experiment epidemic`.
 pub(super) const HELP: &str = "\

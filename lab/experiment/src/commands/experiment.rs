@@ -5,17 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use clap::{Args, Subcommand, ValueEnum};
-use kv_demo::config::{Mode, Overrides, Preset};
-use kv_demo::experiment::{
-    self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, Keep,
-    Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan,
-};
-use kv_demo::metrics::Runtime;
-use kv_demo::settings::{self, IneffectiveSetting};
-use kv_demo::topology::{
-    Graph, RoundTrips, RoundTripsError, Source, SourceError, Topology, delay_names, node_count,
-};
-use kv_demo::trace::TraceFormat;
+use kv_config::exit::Outcome;
+use kv_config::flag_values::{self, Listed, unlisted};
+use kv_config::settings::{self, IneffectiveSetting};
+use kv_config::{Mode, Overrides, Preset};
 use rumormill_sim::Ratio;
 
 use super::calibrate::CalibrateArgs;
@@ -26,13 +19,20 @@ use super::multicast::MulticastArgs;
 use super::network::FileArgs;
 use super::plumtree::PlumtreeArgs;
 use super::report::{PAGE_NAME, Page, finish};
-use super::{OutputFormat, dimension, given_or};
-use crate::Outcome;
-use crate::cli::values::{self, Listed, unlisted};
+use super::values::{OutputFormat, dimension, given_or};
+use crate::experiment::{
+    self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, Keep,
+    Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan,
+};
+use crate::metrics::Runtime;
+use crate::topology::{
+    Graph, RoundTrips, RoundTripsError, Source, SourceError, Topology, delay_names, node_count,
+};
+use crate::trace::TraceFormat;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
-pub(crate) struct ExperimentArgs {
+pub struct ExperimentArgs {
     #[command(subcommand)]
     pub(super) command: Option<ExperimentCommand>,
     /// Topology of the network: bus, ring, hypercube, random-regular[:LINKS] (5 by default), geometric, full,
@@ -52,7 +52,7 @@ pub(crate) struct ExperimentArgs {
     nodes: Vec<usize>,
     /// Modes to compare: thesis-classic, thesis-matching, classic, matching or all; several are separated by
     /// commas [default: all]
-    #[arg(long, value_name = "LIST", value_parser = values::modes)]
+    #[arg(long, value_name = "LIST", value_parser = flag_values::modes)]
     modes: Vec<Listed<Mode>>,
     /// Number of runs for each mode and network [default: 3, with --quick 1, with --suite 20]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..))]
@@ -63,20 +63,20 @@ pub(crate) struct ExperimentArgs {
     #[command(flatten)]
     overrides: Overrides,
     /// Time after the write during which copies are counted [default: the preset's, for thesis D seconds]
-    #[arg(long, value_name = "TIME", value_parser = values::millis)]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::millis)]
     window: Option<u32>,
     /// Maximum time to wait for the last receipt
-    #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "20s")]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::millis, default_value = "20s")]
     horizon: u32,
     /// Time between the starts of two nodes; if ticks count from the start, as memberlist's do, this
     /// determines their phase. Without effect with --phase aligned
-    #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "20ms")]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::millis, default_value = "20ms")]
     spacing: u32,
     #[command(flatten)]
     hosts: HostsArgs,
     /// Minimum time between the first start and the write. Probes count from the start, too: this determines
     /// whether some fall into the window
-    #[arg(long, value_name = "TIME", value_parser = values::pause, default_value = "0")]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::pause, default_value = "0")]
     warm_up: u32,
     /// Number of rounds of a bare flood, which shows the minimum time on this machine; 0 turns it off. With
     /// --delay and in virtual time, the duration is computed
@@ -299,7 +299,7 @@ impl ExperimentArgs {
             None => {}
         }
         let options = self.options()?;
-        if options.out.join(kv_lab::compare::FILE_NAME).exists() {
+        if options.out.join(crate::compare::FILE_NAME).exists() {
             return Err(ExperimentArgsError::Occupied(options.out).into());
         }
         let results = experiment::run_all_with(&program, &options, &self.extra_options(&options)?)?;
@@ -376,7 +376,7 @@ impl ExperimentArgs {
     fn modes(&self) -> Result<Vec<Mode>, ExperimentArgsError> {
         let lacks_list = |source: &Source| *source == Source::Rule(Topology::Auto);
         let needs_list = |mode: &Mode| {
-            let mode = kv_demo::config::core_mode(*mode);
+            let mode = kv_config::core_mode(*mode);
             mode.follows_links() && !mode.has_overlay()
         };
         let mut modes = given_or(&unlisted(&self.modes), &Mode::ALL);
@@ -461,30 +461,26 @@ pub(super) fn next_free_dir() -> PathBuf {
 pub(super) mod tests {
     use super::super::LabCommand;
     use super::*;
-    use crate::cli::{Cli, Command};
-    use clap::{CommandFactory as _, Parser as _};
+    use clap::{CommandFactory as _, Parser};
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(subcommand)]
+        command: LabCommand,
+    }
 
     pub(in super::super) fn parse(line: &str) -> Result<Box<ExperimentArgs>, clap::Error> {
         let cli = Cli::try_parse_from(line.split_whitespace())?;
-        let Command::Lab(LabCommand::Experiment(args)) = cli.command else {
-            panic!("an experiment")
-        };
+        let LabCommand::Experiment(args) = cli.command else { panic!("an experiment") };
         Ok(args)
     }
 
     #[test]
-    fn overrides_reach_the_nodes_in_whose_mode_they_have_an_effect() {
+    fn overrides_are_read_and_recorded_as_flags() {
         let line = "kv-demo experiment --interval 0.1s --fanout 2 --retransmit 3 --piggyback off --dedup on \
                     --phase random --overlay static --immediate on --prune off --repair off \
                     --floor off";
         let options = parse(line).unwrap().options().unwrap();
-        for mode in Mode::ALL {
-            let obeyed = options.overrides.obeyed_by(mode);
-            let node = format!("kv-demo node --mode {mode} {}", obeyed.words().join(" "));
-            let node = Cli::try_parse_from(node.split_whitespace()).unwrap();
-            let Command::Node(args) = node.command else { panic!("a node") };
-            assert_eq!(args.setup().unwrap().settings.overrides, obeyed);
-        }
         assert_eq!(options.override_words, options.overrides.words());
         assert_eq!(options.overrides.piggyback, Some(false));
         assert_eq!(options.overrides.dedup, Some(true));

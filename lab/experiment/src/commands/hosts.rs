@@ -1,7 +1,8 @@
 //! Flags for hosts that share an experiment.
 
 use clap::Args;
-use kv_demo::experiment::{HostSpec, HostsPlan, LAUNCHER_DEFAULT};
+
+use crate::experiment::{HostSpec, HostsPlan, LAUNCHER_DEFAULT};
 
 /// Hosts that share an experiment, and the command that connects to them.
 #[derive(Debug, Args)]

@@ -3,12 +3,14 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_demo::config::Mode;
-use kv_demo::node::Observer;
-use kv_demo::trace::{TraceFileError, TraceFormat, record_to};
+use kv_config::Mode;
+use kv_node_shared::Observer;
 
+use crate::trace::{TraceFileError, TraceFormat, record_to};
+
+#[expect(missing_docs, reason = "clap would show a comment as the description of the command")]
 #[derive(Clone, Debug, Args)]
-pub(crate) struct TraceArgs {
+pub struct TraceArgs {
     /// Write a trace of broadcasts to this file
     #[arg(long, value_name = "FILE")]
     trace: Option<PathBuf>,
@@ -19,7 +21,7 @@ pub(crate) struct TraceArgs {
 
 impl TraceArgs {
     /// Creates the observer that writes the trace, if one is requested.
-    pub(crate) fn observer(&self, mode: Mode) -> Result<Option<Box<dyn Observer>>, TraceFileError> {
+    pub fn observer(&self, mode: Mode) -> Result<Option<Box<dyn Observer>>, TraceFileError> {
         let Some(path) = &self.trace else { return Ok(None) };
         Ok(Some(Box::new(record_to(path, self.trace_format, mode)?)))
     }

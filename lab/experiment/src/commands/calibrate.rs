@@ -4,14 +4,14 @@ use std::io::{self, Write as _};
 use std::path::Path;
 
 use clap::Args;
-use kv_demo::experiment;
-use kv_demo::summary::Statistics;
-use kv_demo::topology::{self, Graph, Source, SourceError, Topology};
+use kv_config::exit::Outcome;
 
 use super::hosts::HostsArgs;
 use super::network::FileArgs;
-use super::{OutputFormat, dimension};
-use crate::Outcome;
+use super::values::{OutputFormat, dimension};
+use crate::experiment;
+use crate::summary::Statistics;
+use crate::topology::{self, Graph, Source, SourceError, Topology};
 
 #[derive(Debug, Args)]
 pub(crate) struct CalibrateArgs {

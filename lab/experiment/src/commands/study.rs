@@ -7,10 +7,10 @@ use std::path::Path;
 
 use indicatif::style::TemplateError;
 use indicatif::{ProgressBar, ProgressStyle};
-use kv_demo::experiment;
-use kv_demo::report::write_file;
 
-use super::OutputFormat;
+use super::values::OutputFormat;
+use crate::experiment;
+use crate::report::write_file;
 
 /// Progress bar of an experiment.
 pub(super) struct Progress(ProgressBar);

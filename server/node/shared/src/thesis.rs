@@ -59,7 +59,7 @@ pub struct ThesisMessage {
 /// Encodes one write. A `value` of `None` deletes the key.
 ///
 /// ```
-/// use kv_node::thesis::{MessageId, encode};
+/// use kv_node_shared::thesis::{MessageId, encode};
 ///
 /// let message = encode(MessageId(1), b"mgossip", Some(b"better")).unwrap();
 /// assert_eq!(&message[9..], br#"{"Action":"add","Data":{"mgossip":"better"}}"#);
@@ -140,7 +140,8 @@ pub fn id_of(message: &[u8]) -> Option<MessageId> {
 
 /// Returns whether `input` begins like a message, with the header and a JSON object. The tag alone is a single letter,
 /// with which the messages of other programs may begin too.
-pub(crate) fn resembles_message(input: &[u8]) -> bool {
+#[must_use]
+pub fn resembles_message(input: &[u8]) -> bool {
     id_of(input).is_some() && input.get(HEAD_LEN) == Some(&b'{')
 }
 

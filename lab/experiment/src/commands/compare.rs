@@ -6,20 +6,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use clap::{Args, value_parser};
-use kv_demo::experiment::{self, Bandwidth, Payload};
-use kv_demo::metrics::Runtime;
-use kv_demo::report::write_file;
-use kv_demo::terminal::tell;
-use kv_demo::topology::{Graph, Source, SourceError};
-use kv_lab::compare::{Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setup, Testbed};
+use kv_config::exit::Outcome;
+use kv_config::terminal::tell;
 
-use super::OutputFormat;
 use super::experiment::next_free_dir;
 use super::network::FileArgs;
 use super::report::{PAGE_NAME, Page, finish_comparison};
 use super::study::Progress;
-use crate::Outcome;
-use crate::cli::values;
+use super::values::OutputFormat;
+use crate::compare::{Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setup, Testbed};
+use crate::experiment::{self, Bandwidth, Payload};
+use crate::metrics::Runtime;
+use crate::report::write_file;
+use crate::topology::{Graph, Source, SourceError};
 
 /// Number of nodes if the user names none.
 const NODES_DEFAULT: usize = 16;
@@ -29,7 +28,7 @@ const SMALL_NETWORK_MAX: usize = 128;
 const PROGRESS_LINES: u64 = 5;
 
 #[derive(Debug, Args)]
-pub(crate) struct CompareArgs {
+pub struct CompareArgs {
     /// The physical network: bus, ring, hypercube, random-regular[:LINKS] (a sparse random graph), geometric,
     /// full (the complete graph), or file:PATH with a network as `kv-demo experiment` reads it
     #[arg(long, default_value = "hypercube")]
@@ -40,7 +39,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "N")]
     nodes: Option<usize>,
     /// Delay of each link, or 0 [default: the delays in the network's file, else 10ms]
-    #[arg(long, value_name = "TIME", value_parser = values::pause)]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::pause)]
     link_delay: Option<u32>,
     /// Virtual time only: capacity of each link in each direction, such as 10Mbit. Datagrams queue at a busy
     /// link [default: unlimited]
@@ -50,7 +49,7 @@ pub(crate) struct CompareArgs {
     #[arg(long, value_name = "BYTES", default_value = "100")]
     payload: Payload,
     /// Time between gossip ticks
-    #[arg(long, value_name = "TIME", value_parser = values::millis, default_value = "200ms")]
+    #[arg(long, value_name = "TIME", value_parser = kv_config::millis, default_value = "200ms")]
     interval: u32,
     /// Crash this node before the measured broadcasts, by its name or its number from 1. Datagrams still
     /// pass it, as they pass a dead host

@@ -1,4 +1,4 @@
-//! Commands for experiments.
+//! Commands for experiments, which the programs `kv-lab` and `kv-demo` both offer.
 
 mod calibrate;
 mod child;
@@ -16,27 +16,28 @@ mod report;
 mod study;
 mod topology;
 mod trace;
+mod values;
 
 use std::error::Error;
 use std::process::ExitCode;
 
-use clap::{Subcommand, ValueEnum};
-use kv_demo::agent;
-use kv_demo::experiment::{EXIT_INTERRUPTED, ExperimentError};
-use kv_demo::topology::DIM_MAX;
-use kv_lab::compare::CompareError;
+use clap::Subcommand;
+use kv_config::exit::{EXIT_USAGE, Outcome};
 
-use crate::{EXIT_USAGE, Outcome};
+use crate::agent;
+use crate::compare::CompareError;
+use crate::experiment::{EXIT_INTERRUPTED, ExperimentError};
 use child::ChildArgs;
 use compare::{CompareArgs, CompareArgsError};
 use experiment::{ExperimentArgs, ExperimentArgsError};
 use play::PlayArgs;
 use report::ReportArgs;
 use topology::TopologyArgs;
-pub(crate) use trace::TraceArgs;
+pub use trace::TraceArgs;
 
+#[expect(missing_docs, reason = "clap would show a comment as the description of the program")]
 #[derive(Debug, Subcommand)]
-pub(crate) enum LabCommand {
+pub enum LabCommand {
     /// Write a topology file for `node --config` to standard output.
     ///
     /// Nodes are numbered from 1 and laid out in contiguous blocks, one block per host.
@@ -97,7 +98,8 @@ pub(crate) enum LabCommand {
 }
 
 impl LabCommand {
-    pub(crate) fn run(&self) -> Outcome {
+    /// Runs the command. An experiment starts the current program again with the command `child`, once for each node.
+    pub fn run(&self) -> Outcome {
         match self {
             Self::Topology(args) => args.run(),
             Self::Compare(args) => args.run(),
@@ -111,7 +113,7 @@ impl LabCommand {
 }
 
 /// Exit code for errors of experiments. `None` for other errors.
-pub(crate) fn exit_code(error: &(dyn Error + 'static)) -> Option<ExitCode> {
+pub fn exit_code(error: &(dyn Error + 'static)) -> Option<ExitCode> {
     match error.downcast_ref() {
         Some(ExperimentError::Interrupted { .. } | ExperimentError::CalibrationInterrupted) => {
             return Some(ExitCode::from(EXIT_INTERRUPTED));
@@ -125,28 +127,4 @@ pub(crate) fn exit_code(error: &(dyn Error + 'static)) -> Option<ExitCode> {
     let is_usage = error.downcast_ref().is_some_and(ExperimentArgsError::is_usage)
         || error.downcast_ref().is_some_and(CompareArgsError::is_usage);
     is_usage.then_some(ExitCode::from(EXIT_USAGE))
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum OutputFormat {
-    /// Text for people.
-    Table,
-    /// JSON for programs: one object.
-    Json,
-}
-
-/// Returns the given values without duplicates, or the default if there are none.
-fn given_or<T: Clone + PartialEq>(given: &[T], default: &[T]) -> Vec<T> {
-    let mut things = Vec::new();
-    for thing in if given.is_empty() { default } else { given } {
-        if !things.contains(thing) {
-            things.push(thing.clone());
-        }
-    }
-    things
-}
-
-/// Returns a parser for dimensions, from two nodes to the largest hypercube that a file can describe.
-fn dimension() -> clap::builder::RangedI64ValueParser<u32> {
-    clap::value_parser!(u32).range(1..=i64::from(DIM_MAX))
 }

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_demo::multicast::{MEMBERS_MAX, ORDERS, Plan, run};
-use kv_demo::table;
+use kv_config::table;
 use rumormill_sim::Ratio;
 
-use super::OutputFormat;
 use super::study::{Progress, StudyOutput};
+use super::values::OutputFormat;
+use crate::multicast::{MEMBERS_MAX, ORDERS, Plan, run};
 
 #[derive(Debug, Args)]
 pub(crate) struct MulticastArgs {

@@ -4,14 +4,14 @@ use std::io::{self, Write as _};
 use std::net::IpAddr;
 
 use clap::Args;
-use kv_demo::config::Format;
-use kv_demo::topology::{Graph, Plan, Ports, Source, SourceError, to_ini, to_toml};
+use kv_config::Format;
+use kv_config::exit::Outcome;
 
 use super::network::FileArgs;
-use crate::Outcome;
+use crate::topology::{Graph, Plan, Ports, Source, SourceError, to_ini, to_toml};
 
 #[derive(Debug, Args)]
-pub(crate) struct TopologyArgs {
+pub struct TopologyArgs {
     /// Topology of the network: bus, ring, hypercube, random-regular[:LINKS], geometric, full, or file:PATH
     /// with a network as a list of links, CSV, GraphML, GML, DOT, Pajek or Matrix Market
     topology: Source,

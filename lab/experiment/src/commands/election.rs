@@ -3,13 +3,13 @@
 use std::path::PathBuf;
 
 use clap::Args;
-use kv_demo::election::{MEMBERS_MAX, Plan, run};
-use kv_demo::node::Algorithm;
-use kv_demo::table;
+use kv_config::flag_values::algorithm;
+use kv_config::table;
+use rumormill_group::election::Algorithm;
 
 use super::study::{Progress, StudyOutput};
-use super::{OutputFormat, given_or};
-use crate::cli::leader::algorithm;
+use super::values::{OutputFormat, given_or};
+use crate::election::{MEMBERS_MAX, Plan, run};
 
 #[derive(Debug, Args)]
 pub(crate) struct ElectionArgs {

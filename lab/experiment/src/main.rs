@@ -1,0 +1,39 @@
+//! The program `kv-lab`, which has only the experiments of `kv-demo`, and therefore builds much faster.
+
+use std::process::ExitCode;
+use std::{env, io};
+
+use clap::Parser;
+use kv_config::exit::is_broken_pipe;
+use kv_config::terminal::{escape, tell};
+use kv_lab::commands::{LabCommand, exit_code};
+
+/// Experiments that measure gossip, with real processes or in virtual time.
+#[derive(Debug, Parser)]
+#[command(version, max_term_width = 100)]
+#[command(
+    after_help = "Start with `kv-lab compare`. The program kv-demo has the same commands, and examples use that name."
+)]
+struct Cli {
+    #[command(subcommand)]
+    command: LabCommand,
+}
+
+fn main() -> ExitCode {
+    let Cli { command } = Cli::try_parse().unwrap_or_else(|error| {
+        // The message may quote arguments, which may contain control characters.
+        let escaped = env::args_os().map(|word| escape(&word.to_string_lossy()).into_owned());
+        Cli::try_parse_from(escaped).err().unwrap_or(error).exit()
+    });
+    if matches!(command, LabCommand::Child(_)) {
+        let log = tracing_subscriber::fmt().with_writer(io::stderr);
+        log.with_max_level(tracing::Level::WARN).init();
+    }
+    match command.run() {
+        Err(error) if !is_broken_pipe(error.as_ref()) => {
+            tell(format!("kv-lab: {error}"));
+            exit_code(error.as_ref()).unwrap_or(ExitCode::FAILURE)
+        }
+        _ => ExitCode::SUCCESS,
+    }
+}
