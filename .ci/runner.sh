@@ -18,7 +18,6 @@ done
 DEBUG_DIR=$CARGO_TARGET_DIR/debug
 RELEASE_DIR=$CARGO_TARGET_DIR/release
 CACHE=${XDG_CACHE_HOME:-$HOME/.cache}/rumormill
-COMMIT_NUMBER=$((16#$(git rev-parse HEAD | cut -c1-8)))
 SKIPPED=77
 
 OUT=${RUMORMILL_CI_OUT:-}
@@ -40,7 +39,7 @@ main() {
             short) steps+=(short) ;;
             all)
                 export RUMORMILL_WHOLE=1
-                steps+=(short "${LONG_PARTS[@]}" bugs)
+                steps+=(short "${LONG_PARTS[@]}")
                 ;;
             *)
                 if ! declare -F "step_${argument//-/_}" >/dev/null; then
@@ -51,12 +50,12 @@ main() {
                 ;;
         esac
     done
-    if [ "${#steps[@]}" = 0 ]; then steps=(short "${LONG_PARTS[COMMIT_NUMBER % ${#LONG_PARTS[@]}]}"); fi
+    if [ "${#steps[@]}" = 0 ]; then steps=(short); fi
     if is_whole; then export STORE_SEEDS=2000; fi
 
     OUT=$(mktemp -d)
-    mkdir "$OUT/results" "$OUT/notes"
-    touch "$OUT/summary"
+    mkdir "$OUT/results" "$OUT/notes" "$OUT/times"
+    add_to_summary step result elapsed processor
     export RUMORMILL_CI_OUT=$OUT RUMORMILL_CI_KEEP_GOING=$KEEP_GOING RUMORMILL_CI_STARTED=$EPOCHSECONDS
     trap finish EXIT
     trap 'exit 130' INT TERM HUP
@@ -78,6 +77,20 @@ list_steps() {
 is_whole() { [ "${RUMORMILL_WHOLE:-0}" != 0 ]; }
 has_failure() { grep -q ' FAILED ' "$OUT/summary"; }
 as_minutes() { printf '%d:%02d' $(($1 / 60)) $(($1 % 60)); }
+add_to_summary() { printf '%-18s %-8s %7s %10s\n' "$@" >>"$OUT/summary"; }
+
+# Runs a step in a subshell, so that `times` counts only the processes of this step.
+run_timed() ( # STEP
+    code=0
+    .ci/run --in-process "$1" || code=$?
+    times >"$OUT/times/$1"
+    exit $code
+)
+
+# Prints a step's user and system time in seconds. A process counts only if its parent has waited for it.
+processor_seconds() { # STEP
+    awk -F '[ms ]+' 'NR == 2 { printf "%.0f", ($1 + $3) * 60 + $2 + $4 }' "$OUT/times/$1"
+}
 
 # Runs a step unless this run has done so already, and returns whether the step did not fail.
 run_step() { # STEP
@@ -85,11 +98,11 @@ run_step() { # STEP
     if [ ! -e "$OUT/results/$step" ]; then
         printf '\n== %s %s\n' "$(as_minutes $((EPOCHSECONDS - RUMORMILL_CI_STARTED)))" "$step"
         touch "$notes"
-        .ci/run --in-process "$step" || result=FAILED
+        run_timed "$step" || result=FAILED
         if grep -q '^failed' "$notes"; then result=FAILED; fi
         if [ $result = passed ] && [ -s "$notes" ]; then result=skipped; fi
         echo $result >"$OUT/results/$step"
-        printf '%-18s %-8s %6s\n' "$step" $result "$(as_minutes $((SECONDS - started)))" >>"$OUT/summary"
+        add_to_summary "$step" $result "$(as_minutes $((SECONDS - started)))" "$(as_minutes "$(processor_seconds "$step")")"
     fi
     [ "$(<"$OUT/results/$step")" != FAILED ]
 }

@@ -38,7 +38,7 @@ WALKS_AT_ONCE = 4
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (test --workspace|run (--release )?-p kv-demo -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
     ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),
     ("docs/tutorials/rust.md", r"", "tests/rust_tutorial.py"),
     ("docs/README.md", r"^mdbook build", "tests/book.py"),
@@ -535,7 +535,7 @@ def experiments(m):
 @walk
 def comparisons(m):
     """The README's sample must have the headings and the rows that the program prints. Its figures are not compared."""
-    words = re.findall(r"[a-zB]+", read_sample("README.md", "kv-demo -- compare"))
+    words = re.findall(r"[a-zB]+", read_sample("README.md", "kv-lab -- compare"))
     table = r"[^a-zB]+".join(words)
     commands = [it for it in COMMANDS if re.match(r"kv-demo compare|cargo run .* -- compare", it.text)]
     small = {"^cargo run .* --": "kv-demo", r"--nodes \d+": "--nodes 16", "compare$": "compare --nodes 4", "$": " --repeat 2 --broadcasts 1"}

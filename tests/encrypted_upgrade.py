@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Encrypted cells of release 0.1.3 roll to this program under load, lose no acknowledged write, and end up with Noise."""
+"""Encrypted cells of a release roll to this program under load, lose no acknowledged write, and end up with Noise."""
 
 import argparse
 import itertools
@@ -105,8 +105,9 @@ def one_cell(context: Context) -> None:
         wait_for_writes()
         replace(a, new)
         wait_for_writes()
-        expect(encryptions(a) == {OLD_ENCRYPTION}, "a reaches the old servers by", encryptions(a))
-        expect(accepts_old_encryption(a, CELL_PORT), "a does not log that it accepts the old encryption")
+        is_old = context.args.old_encryption
+        expect(encryptions(a) == {OLD_ENCRYPTION if is_old else NOISE}, "a reaches the old servers by", encryptions(a))
+        expect(accepts_old_encryption(a, CELL_PORT) == is_old, "a must accept the old encryption only beside 0.1.3")
         for server, program in (b, new), (a, old), (c, new), (a, new):
             replace(server, program)
             wait_for_writes()
@@ -139,7 +140,7 @@ def two_datacentres(context: Context) -> None:
             replace(server, program)
             wait_for_writes()
             upgraded = [it for it in (east, west) if it.program == new]
-            if len(upgraded) == 1:
+            if len(upgraded) == 1 and context.args.old_encryption:
                 expect(accepts_old_encryption(upgraded[0], WAN_PORT), "the old encryption is not logged")
             else:
                 wait_for_only_noise(east, WAN_PORT)
@@ -147,7 +148,8 @@ def two_datacentres(context: Context) -> None:
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--from", dest="released", type=Path, required=True, help="the program of 0.1.3")
+    parser.add_argument("--from", dest="released", type=Path, required=True, help="the path of the released kv-demo")
+    parser.add_argument("--old-encryption", action="store_true", help="the release is 0.1.3, which lacks Noise")
 
 
 if __name__ == "__main__":

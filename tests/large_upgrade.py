@@ -1,8 +1,7 @@
 #!/usr/bin/env python3
 """A large cluster of a release rolls to this program under load, and loses neither keys nor published messages.
 
-Seventy nodes of release 0.1.3 send their broadcasts by hubs. The mixed cluster uses trees, and the upgraded one the relay
-route, so the load passes through both changes.
+Seventy nodes are enough for broadcasts to take the relay route, so old and new nodes must relay for each other.
 """
 
 import argparse
@@ -105,9 +104,9 @@ def under_load(context: Context) -> None:
     load.start()
     if len(nodes) > 64:
         wait_until(
-            lambda: all(node.metrics().value("rumormill_hubs") for node in nodes), "the release elects a hub", 120
+            lambda: all(node.metrics().value("rumormill_hubs") for node in nodes), "the release finds its regions", 120
         )
-        # A node of the release uses hubs once they have not changed for 4 s.
+        # The release carries the load alone for a while, so that its routes have settled.
         time.sleep(6)
 
     for start in range(0, len(nodes), BATCH):

@@ -11,12 +11,13 @@ services  each offers a service; one is killed, one leaves, and half of them hea
 In `restart` and `cut` each write must reach all others in reach: half of them within a second, 99 of 100 within three.
 After the cut all nodes must hold the same within five seconds. What a killed node offers must be gone everywhere within
 ten seconds, and what one offers that leaves within one. Nothing that a node reaches may ever be missing there.
+With --untimed, as on a busy machine, all these limits give way to a timeout of one minute.
 
 The nodes listen on loopback addresses of their own (127.78.0.NODE). To cut them off, they get a network of their
 own and two user ids, which needs root, unshare, iproute2 and nftables. Without these the last three parts are skipped, unless
 RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 
-usage: store.py KV-DEMO [--cut SECONDS] [--only leave,restart,deaf,cut,services]
+usage: store.py KV-DEMO [--cut SECONDS] [--only leave,restart,deaf,cut,services] [--untimed]
 """
 
 import argparse
@@ -337,7 +338,11 @@ def main():
     parser.add_argument("program", type=lambda path: str(Path(path).resolve(strict=True)))
     parser.add_argument("--cut", type=float, default=60)
     parser.add_argument("--only", type=lambda names: names.split(","), default=list(scenes))
+    parser.add_argument("--untimed", action="store_true")
     args = parser.parse_args()
+    if args.untimed:
+        global MEDIAN_MAX_S, LAST_MAX_S, EQUAL_WITHIN_S, NAMED_WITHIN_S, KILLED_WITHIN_S, LEFT_WITHIN_S
+        MEDIAN_MAX_S = LAST_MAX_S = EQUAL_WITHIN_S = NAMED_WITHIN_S = KILLED_WITHIN_S = LEFT_WITHIN_S = START_WITHIN_S
     why_not = own_network()
     unable = {"deaf", "cut", "services"} & set(args.only) if why_not else set()
     if unable:

@@ -2,7 +2,8 @@
 """Clusters of eight nodes, some of a released program and some of this one, as in a rolling upgrade.
 
 Keys are written at all of them while the old and then the new ones restart. Each key must reach every node:
-half of them within half a second, all within 35 s, which is one exchange of state.
+half of them within half a second, all within 35 s, which is one exchange of state. With --untimed, the median is
+printed but not judged.
 
 Then four of each, told no mode, lose 5 % of all that they say. Each of 300 keys must reach every node, and the
 released ones by messages alone: states are exchanged only when a node joins. This needs a network of its own, and so root, unshare, iproute2 and
@@ -12,7 +13,7 @@ The nodes listen on loopback addresses of their own (127.77.CLUSTER.NODE).
 
 And the servers of a cell are replaced, as cell_upgrade.py says.
 
-usage: upgrade.py RELEASED-KV-DEMO THIS-KV-DEMO [--lossy RUNS] [--only upgrade,lossy,cell]
+usage: upgrade.py RELEASED-KV-DEMO THIS-KV-DEMO [--lossy RUNS] [--only upgrade,lossy,cell] [--untimed]
 """
 
 import argparse
@@ -116,7 +117,7 @@ class Cluster:
                 self.write(1)
             self.write(KEYS // 4 - len(half))
 
-    def run(self, scene=upgrade):
+    def run(self, is_timed, scene=upgrade):
         try:
             for node in self.nodes:
                 node.start()
@@ -131,7 +132,7 @@ class Cluster:
                     raise AssertionError(f"{self.name}: node {node.number} no longer has the keys {lost}")
             median, slowest = statistics.median(self.took), max(self.took)
             told = f"{self.name}: {len(self.took)} keys, median {median * 1000:.0f} ms, slowest {slowest:.1f} s"
-            if median > MEDIAN_MAX_S:
+            if is_timed and median > MEDIAN_MAX_S:
                 raise AssertionError(f"{told}: the median is above {MEDIAN_MAX_S} s")
             return told
         finally:
@@ -139,7 +140,7 @@ class Cluster:
                 node.kill()
 
 
-def lossy(programs, folder):
+def lossy(programs, folder, is_timed):
     """Four of each that lose messages and exchange no states."""
     cluster = Cluster(LOSSY, 4, [NO_MODE], programs)
     cluster.name += ", 5 % lost"
@@ -148,7 +149,7 @@ def lossy(programs, folder):
     file.write_text(f"[defaults]\npush_pull_interval_ms = 0\n{nodes}")
     for node in cluster.nodes:
         node.flags += ["--config", str(file)]
-    return cluster.run(lambda cluster: cluster.write(LOSSY_KEYS))
+    return cluster.run(is_timed, lambda cluster: cluster.write(LOSSY_KEYS))
 
 
 def lose():
@@ -174,6 +175,7 @@ def main():
     parser.add_argument("programs", nargs=2, type=lambda path: str(Path(path).resolve(strict=True)))
     parser.add_argument("--lossy", type=int, default=1)
     parser.add_argument("--only", type=lambda names: names.split(","), default=["upgrade", "cell", "lossy"])
+    parser.add_argument("--untimed", dest="is_timed", action="store_false")
     args = parser.parse_args()
     why_not = own_network()
     is_unable = why_not and "lossy" in args.only
@@ -184,12 +186,12 @@ def main():
         if "upgrade" in args.only:
             clusters = [Cluster(place, *kind, args.programs) for place, kind in enumerate(CLUSTERS)]
             with ThreadPoolExecutor(max_workers=2) as pool:
-                is_well += [tell(run.result) for run in [pool.submit(cluster.run) for cluster in clusters]]
+                is_well += [tell(run.result) for run in [pool.submit(cluster.run, args.is_timed) for cluster in clusters]]
         if "cell" in args.only:
             is_well.append(tell(lambda: replaced(args.programs, Path(folder))))
         if "lossy" in args.only:
             lose()
-            is_well += [tell(lambda: lossy(args.programs, folder)) for _ in range(args.lossy)]
+            is_well += [tell(lambda: lossy(args.programs, folder, args.is_timed)) for _ in range(args.lossy)]
         if not all(is_well):
             print_log_tails()
             sys.exit(1)

@@ -1,5 +1,47 @@
 # shellcheck shell=bash
-# The long parts, of which each commit draws one; `bugs` runs only with `all`
+# The long parts, which run by name and with `all`
+
+# The optimised program runs the experiment, and in virtual time gives the same bytes as the debug build.
+step_optimised() {
+    local build
+    needs build release
+    "$RELEASE_DIR/kv-demo" experiment --quick --out "$OUT/quick-release"
+    test -s "$OUT/quick-release/results.json"
+    "$RELEASE_DIR/kv-demo" report "$OUT/quick-release" >/dev/null
+    for build in debug release; do
+        "$CARGO_TARGET_DIR/$build/kv-demo" experiment --runtime sim --seed 7 --format json --out "$OUT/$build" >"$OUT/$build.json"
+    done
+    check cmp "$OUT/debug.json" "$OUT/release.json"
+}
+
+# Benchmarks with limits, for an idle machine: the cost of a client in a crowd, and the latency of writes.
+step_timings() {
+    needs released-program
+    needs_program release
+    # One round measures as little as 20 ms of processor time, which a single disturbance can double. So the scripts run
+    # several rounds, and compare the medians.
+    check tests/crowds.py "$KV" --clients 1000 --keys 1000 --rounds 3 --lenient
+    check tests/services/crowd.py "$KV" --rounds 5 --lenient
+    check tests/redis/big_keys.py "$KV" --elements 50000 --kinds set --within-ms 500
+    check tests/nat.sh "$KV" 2
+    check tests/store.py "$KV" --cut 10
+    check tests/upgrade.py "$RELEASED_KV" "$KV" --only upgrade,lossy
+}
+
+# Seventy nodes of the latest release roll to this commit without loss.
+step_large_upgrade() {
+    needs released-program
+    needs_program release
+    check tests/large_upgrade.py "$KV" --from "$RELEASED_KV"
+}
+
+# An encrypted cell of 0.1.3, which does not speak Noise, rolls to this commit.
+step_old_encryption() {
+    local release=c7e52c3b
+    needs_program
+    build_release $release
+    check tests/encrypted_upgrade.py "$KV" one-cell --from "$CACHE/kv-demo-$release" --old-encryption
+}
 
 # Every fuzz target survives 20 s.
 step_fuzz() {
@@ -40,15 +82,13 @@ step_worlds() {
     "$sim" swarm --seeds 20 --format json >"$OUT/release.json"
     check cmp "$OUT/debug.json" "$OUT/release.json"
     for part in 0 100; do
-        "$sim" swarm --start $((COMMIT_NUMBER + part)) --seeds 100 --format json >"$OUT/part$part.json"
+        "$sim" swarm --start $((FIRST_SEED + part)) --seeds 100 --format json >"$OUT/part$part.json"
     done
     check "$sim" merge "$OUT"/part*.json
     check "$sim" crowd --nodes 200 --seconds 5
     check "$RELEASE_DIR/kv-demo" experiment --runtime sim --dim 10 --repeat 1 --keep figures --out "$OUT/thousand"
     if is_whole; then check cargo test --release --package kv-lab --test simulated -- --ignored quiet; fi
 }
-
-LIBRARIES=(rumormill rumormill-mio rumormill-tokio rumormill-sim rumormill-group rumormill-lock rumormill-store rumormill-redis)
 
 # The libraries have fitting licences, build with the oldest Rust, and work as packages and as git dependencies.
 step_packages() {

@@ -66,30 +66,35 @@ step_same_page() {
     done
 }
 
-# The README's experiment runs in its quick form, and also optimised.
+# The README's comparison and experiment run in their quick forms.
 step_experiment() {
-    local build
-    needs build release
-    "$DEBUG_DIR/kv-demo" experiment --quick --out "$OUT/quick-debug"
-    cargo run --release -p kv-demo -- experiment --quick --out "$OUT/quick-release"
-    for build in debug release; do
-        test -s "$OUT/quick-$build/results.json"
-        "$CARGO_TARGET_DIR/$build/kv-demo" report "$OUT/quick-$build" >/dev/null
-    done
+    needs build lab
+    export CARGO_TARGET_DIR=$LAB_TARGET_DIR
     # All rows of the comparison with processes, but few broadcasts. Their times depend on the machine, and are not judged.
-    check "$DEBUG_DIR/kv-demo" compare --repeat 2 --broadcasts 2 --out "$OUT/compare"
+    cargo run --locked -p kv-lab -- compare --repeat 2 --broadcasts 2 --out "$OUT/compare"
     test -s "$OUT/compare/comparison.json"
+    cargo run --locked -p kv-lab -- experiment --quick --out "$OUT/quick"
+    test -s "$OUT/quick/results.json"
+    "$DEBUG_DIR/kv-demo" report "$OUT/quick" >/dev/null
 }
 
-# In virtual time, a seed gives the same bytes in the debug and the optimised build; 20 new seeds hold.
-step_determinism() {
-    local build
-    needs build release
-    for build in debug release; do
-        "$CARGO_TARGET_DIR/$build/kv-demo" experiment --runtime sim --seed 7 --format json --out "$OUT/$build" >"$OUT/$build.json"
-    done
-    check cmp "$OUT/debug.json" "$OUT/release.json"
-    check "$DEBUG_DIR/sim" swarm --start "$COMMIT_NUMBER" --seeds 20
+# The swarms begin above the seeds that Cargo's tests run.
+FIRST_SEED=1000
+
+# The invariants hold in 20 random simulations.
+step_swarm() {
+    needs build
+    check "$DEBUG_DIR/sim" swarm --start "$FIRST_SEED" --seeds 20
+}
+
+# The pinned seeds give the same runs on 32-bit x86.
+step_replay() {
+    use_checks_directory
+    # Optimising the simulator's tests would take much longer than these few runs do.
+    cargo test --package rumormill-sim --test it --target "$TARGET_32_BIT" --config "target.$TARGET_32_BIT.linker='rust-lld'" \
+        --config profile.dev.package.rumormill.opt-level=0 --config profile.dev.package.rumormill-sim.opt-level=0 \
+        -- replay::pinned | tee "$OUT/replay.log"
+    grep -q '^test replay::pinned.* ok$' "$OUT/replay.log" || fail "the test of the pinned seeds did not run"
 }
 
 # The packet decoder survives 20 s of fuzzing.
@@ -114,7 +119,7 @@ run_fuzzer() { # TARGET CARGO-FLAG...
     if [ "$target" = node ]; then search=(-use_counters=0 -len_control=0 -max_len=256); fi
     # A backtrace would push the finding out of the end of the log.
     if ! RUST_BACKTRACE=0 cargo +nightly fuzz run --sanitizer none "${@:2}" "$target" "$found" "$PWD/fuzz/corpus/$target" \
-        "${captured[@]}" -- "${search[@]}" -max_total_time=20 -rss_limit_mb=256 -print_final_stats=1 >"$found.log" 2>&1; then
+        "${captured[@]}" -- "${search[@]}" -seed=1 -max_total_time=20 -rss_limit_mb=256 -print_final_stats=1 >"$found.log" 2>&1; then
         tail -40 "$found.log"
         fail "fuzzing $target failed"
     fi

@@ -10,10 +10,14 @@ DEBIAN_PACKAGES=(
     update-ca-certificates:ca-certificates valgrind:valgrind
 )
 
+OTHER_SYSTEMS=(aarch64-apple-darwin x86_64-pc-windows-msvc)
+# Rust brings the C library and the linker for this target, and a 64-bit Linux runs its programs.
+TARGET_32_BIT=i686-unknown-linux-musl
+
 # Installs Rust's components, and as root on Debian the missing packages.
 step_tools() {
     rustup component add rustfmt clippy
-    rustup target add thumbv7em-none-eabihf wasm32-unknown-unknown
+    rustup target add thumbv7em-none-eabihf wasm32-unknown-unknown "${OTHER_SYSTEMS[@]}" "$TARGET_32_BIT"
 
     local entry missing=() policy=/usr/sbin/policy-rc.d
     for entry in "${DEBIAN_PACKAGES[@]}"; do
@@ -61,23 +65,32 @@ step_release() {
     cargo build --release --package kv-demo
 }
 
+# Builds the program of the README's first command, in a directory of its own as in a fresh clone.
+step_lab() {
+    CARGO_TARGET_DIR=$LAB_TARGET_DIR cargo build --locked -p kv-lab
+}
+LAB_TARGET_DIR=$CARGO_TARGET_DIR/lab
+
 # Builds the program of the latest release, once on each machine.
 step_released_program() {
-    if [ -x "$RELEASED_KV" ]; then return; fi
-    needs history
-    mkdir -p "$OUT/released" "$CACHE"
-    git archive "${RELEASES[0]}" | tar -x -C "$OUT/released"
-    # With today's profile, the dependencies that both programs have are built already.
-    sed -n '/^\[profile.release/,/^$/p' Cargo.toml >"$OUT/profile.toml"
-    CARGO_PROFILE_RELEASE_DEBUG=0 cargo build --release --config "$OUT/profile.toml" \
-        --manifest-path "$OUT/released/Cargo.toml" --package kv-demo --bin kv-demo
-    cp "$RELEASE_DIR/kv-demo" "$RELEASED_KV.new"
-    mv "$RELEASED_KV.new" "$RELEASED_KV"
-    rm -r "$OUT/released"
-    # This puts today's program back into the place that the release's program has taken.
-    step_release
+    build_release "${RELEASES[0]}"
 }
 RELEASED_KV=$CACHE/kv-demo-${RELEASES[0]}
+
+# Puts a debug build of a release, without the lab, at $CACHE/kv-demo-COMMIT. The build has its own target directory,
+# so that it neither waits for other builds nor replaces the program that the tests are running.
+build_release() { # COMMIT
+    local program=$CACHE/kv-demo-$1 sources=$OUT/release-$1
+    if [ -x "$program" ]; then return; fi
+    needs history
+    mkdir -p "$sources" "$CACHE"
+    git archive "$1" | tar -x -C "$sources"
+    CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --manifest-path "$sources/Cargo.toml" --target-dir "$sources/target" \
+        --package kv-demo --bin kv-demo --no-default-features
+    cp "$sources/target/debug/kv-demo" "$program.new"
+    mv "$program.new" "$program"
+    rm -r "$sources"
+}
 
 # Sets KV to the debug build of the program, or with `release` to the optimised build.
 needs_program() { # [release]

@@ -95,7 +95,7 @@ fn pages_that_sources_name_exist() {
 fn commands_of_the_readme_for_tests_and_experiment_are_those_of_ci() {
     let scripts = files().into_iter().filter(|file| file.starts_with(".ci/"));
     let (readme, ci) = (read("README.md"), scripts.map(|file| read(&file)).collect::<String>());
-    for what in ["cargo test", "-- experiment"] {
+    for what in ["cargo test", "-- compare", "-- experiment"] {
         let commands = lines(&readme, true).into_iter().filter(|line| line.contains(what));
         let commands: Vec<_> =
             commands.map(|line| line.split(" #").next().unwrap().trim()).collect();
