@@ -375,6 +375,5 @@ fn print_addresses(
 pub use self::DnsConfig as DnsDoor;
 
 /// [`kv_config::answers::OPERATOR`] as the name of a header, the type that `kv_demo::node::OPERATOR` was released with.
-#[doc(hidden)]
 pub const OPERATOR: axum::http::HeaderName =
     axum::http::HeaderName::from_static(kv_config::answers::OPERATOR);
