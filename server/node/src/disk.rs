@@ -454,6 +454,24 @@ mod tests {
     }
 
     #[test]
+    fn a_store_of_0_1_4_opens_with_all_types() {
+        use kv_store::CollectionKind::{Hash, Set, Sorted};
+
+        let folder = Folder::new("0.1.4");
+        let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores/0.1.4");
+        for file in [FILE, WATERMARK_FILE] {
+            fs::copy(released.join(file), folder.0.join(file)).unwrap();
+        }
+        let (_disk, saved) = open(&folder, Fsync::No).unwrap();
+        let store = store(saved);
+        let values = ["k1", "k2", "counter"].map(|key| store.get(key.as_bytes()));
+        assert_eq!(values, [Some("v1".into()), None, Some("7".into())]);
+        for (kind, key) in [(Hash, "hash"), (Set, "set"), (Sorted, "sorted")] {
+            assert_eq!(store.count_elements(kind, key.as_bytes()), 1, "{key}");
+        }
+    }
+
+    #[test]
     fn writes_survive_a_restart_with_every_fsync_policy() {
         for fsync in [Fsync::Always, Fsync::Everysec, Fsync::No] {
             let folder = Folder::new(&format!("sync-{fsync:?}"));

@@ -63,12 +63,14 @@ fn fill(folder: &Path, text: &str) {
     }
 }
 
-/// Opens a folder twice, and returns the state of its server.
-fn open(folder: &Path) -> State {
+/// Opens a folder twice, and returns the state of its server. With `is_copy`, the server may notice that its database
+/// has been copied. It must report no other loss.
+fn open(folder: &Path, is_copy: bool) -> State {
     let mut states = (0..2).map(|_| {
         let (disk, saved) = Disk::open(folder, Fsync::Always, |_| ()).unwrap();
         drop(disk);
-        assert!(!saved.metadata.contains_key(&MetadataKey::Loss));
+        let loss = saved.metadata.get(&MetadataKey::Loss);
+        assert!(loss.is_none_or(|loss| is_copy && *loss == COPY.as_bytes()), "{loss:?}");
         let server =
             ServerId(Reader::new(&saved.metadata[&MetadataKey::Server]).u64("number").unwrap());
         Remains::open(server, saved).unwrap().unwrap().state().clone()
@@ -79,11 +81,32 @@ fn open(folder: &Path) -> State {
     state
 }
 
+/// The server was killed, so its last writes are only in the journal, which is stored here without its trailing zeros.
+#[test]
+fn a_folder_of_0_1_4_opens_with_its_journal() {
+    let folder = new_folder("0.1.4");
+    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/directories/0.1.4");
+    for file in [FILE, journal::FILE, WATERMARK_FILE] {
+        fs::copy(released.join(file), folder.join(file)).unwrap();
+    }
+    fs::File::options()
+        .write(true)
+        .open(folder.join(journal::FILE))
+        .unwrap()
+        .set_len(2 << 20)
+        .unwrap();
+    let state = open(&folder, true);
+    let value = |key: &str| state.get(key.as_bytes()).map(|record| record.value);
+    assert_eq!(["k1", "k2", "k3"].map(value), [Some("v1".into()), None, Some("v3".into())]);
+    assert_eq!(state.get(b"lock").unwrap().holders.len(), 1);
+    assert_eq!(state.data().dataset.count(state.data().now_ms), 2);
+}
+
 #[test]
 fn a_folder_of_level_2_opens_with_its_journal() {
     let folder = new_folder("level-2");
     fill(&folder, LEVEL_2);
-    let state = open(&folder);
+    let state = open(&folder, false);
     let value = |key: &str| state.get(key.as_bytes()).map(|record| record.value);
     assert_eq!(["k1", "k2", "k3"].map(value), [Some("v1".into()), None, Some("v3".into())]);
     assert_eq!(state.get(b"lock").unwrap().holders.len(), 1);
@@ -132,7 +155,7 @@ fn a_folder_of_the_first_format_opens() {
     tell("entry", covered + 1, &logged);
     tell("snapshot", 0, &snapshot);
     fill(&folder, &text);
-    let state = open(&folder);
+    let state = open(&folder, false);
     assert_eq!(state.get(b"key").unwrap().value, "value");
     assert!(state.get(b"master").is_some(), "the snapshot has it");
 }

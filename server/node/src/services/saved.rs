@@ -414,6 +414,15 @@ mod tests {
     }
 
     #[test]
+    fn the_file_of_0_1_4_can_be_read() {
+        let folder = Folder::new("saved-0.1.4");
+        folder.write(include_str!("../../tests/stores/0.1.4/services.json"));
+        let web = Registration::from_saved(load(&folder.0).unwrap().remove(0)).unwrap();
+        let service = web.definition().unwrap().service();
+        assert_eq!((&*service.id, service.port), ("web", 8080));
+    }
+
+    #[test]
     fn files_of_all_versions_can_be_read() {
         let folder = Folder::new("saved-formats");
         folder.write(
