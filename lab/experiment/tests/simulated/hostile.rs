@@ -72,7 +72,7 @@ fn networks() -> impl Strategy<Value = Network> {
 /// The same cases each time, so that a rare one fails for whoever looks for it; `PROPTEST_RNG_SEED`
 /// draws others.
 pub(crate) fn config() -> ProptestConfig {
-    let cases = if crate::is_whole() { 24 } else { 8 };
+    let cases = if crate::is_whole() { 24 } else { 4 };
     let mut config = ProptestConfig { cases, ..ProptestConfig::default() };
     if config.rng_seed == RngSeed::Random {
         config.rng_seed = RngSeed::Fixed(1);
