@@ -1,5 +1,7 @@
 //! Commands for experiments, which the programs `kv-lab` and `kv-demo` both offer.
 
+#![allow(rustdoc::broken_intra_doc_links, reason = "brackets in help texts mark optional parts")]
+
 mod calibrate;
 mod child;
 mod compare;
