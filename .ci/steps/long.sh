@@ -151,6 +151,16 @@ step_unpatched() {
     .ci/unpatched
 }
 
+# The switch and the peers' drivers of the benchmark on real networks pass their linters.
+step_network_peers() {
+    needs go
+    use_checks_directory
+    check gcc -Wall -Wextra -Werror -fsyntax-only lab/networks/switch.c
+    check test -z "$(gofmt -l lab/networks/drivers/gossipsub)"
+    check go vet -C lab/networks/drivers/gossipsub .
+    check cargo clippy --manifest-path lab/networks/drivers/iroh/Cargo.toml --locked -- -D warnings
+}
+
 # A test finds each planted bug.
 step_bugs() {
     local crate

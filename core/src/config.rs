@@ -129,6 +129,9 @@ pub struct Config {
     pub allowed_networks: Option<Vec<IpNet>>,
     /// Maximum UDP payload of a datagram in bytes, including all headers and encryption, 1 200 to 65 507. Keep it at
     /// least 48 bytes below the path MTU, to leave room for the IP and UDP headers.
+    ///
+    /// The relay route sends at most 1 232 bytes, which fit an MTU of 1 280. It uses the full size only if that exceeds
+    /// 1 472 bytes, which declares a network with jumbo frames.
     pub packet_size_max: usize,
 
     // ── Failure detection ───────────────────────────────────────────────────────────────────────────
@@ -515,7 +518,7 @@ pub struct ExtraConfig {
     /// [`Config::payload_cache_bytes_max`] is higher, the node uses that value instead. The limit applies separately
     /// to:
     ///
-    /// - this node's own broadcasts that wait to be sent,
+    /// - this node's own broadcasts, which wait to be sent or are kept for members that lack them,
     /// - the pieces of broadcasts that the node relays,
     /// - partly received payloads,
     /// - recent payloads that are cached for members that missed them.
@@ -530,11 +533,19 @@ pub struct ExtraConfig {
     /// The immediate copies count towards the rumour's transmissions, so the rumour spreads sooner but costs no more.
     /// The setting lets an experiment measure the effect of immediate forwarding separately from the effect of links.
     pub classic_immediate: bool,
+    /// Whether this node's writers wait for every live member, however slow that member is. Default: `false`.
+    ///
+    /// By default, a member that is less than half as fast as most others is
+    /// [left behind](crate::Node::members_left_behind), and may miss broadcasts. With this setting, the node keeps its
+    /// broadcasts until all live members have them, and is [backlogged](crate::Node::is_backlogged) once they take three
+    /// quarters of [`relay_bytes_max`](Self::relay_bytes_max). Choose it if a loss is worse than a stall: a single live
+    /// member that receives nothing then stops the writers. The setting applies only to the relay route.
+    pub wait_for_all_members: bool,
 }
 
 impl Default for ExtraConfig {
     fn default() -> Self {
-        Self { relay_bytes_max: 20 << 20, classic_immediate: false }
+        Self { relay_bytes_max: 20 << 20, classic_immediate: false, wait_for_all_members: false }
     }
 }
 

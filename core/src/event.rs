@@ -293,12 +293,12 @@ pub enum EventKind {
     },
     /// This node has permanently missed some broadcasts of a member.
     ///
-    /// Either this node was disconnected for longer than other members cache payloads, or the origin dropped the
-    /// broadcasts because its application ignored [`Node::is_backlogged`](crate::Node::is_backlogged). If your state
+    /// Either this node was disconnected or too slow for longer than the origin keeps its broadcasts, or the origin
+    /// dropped them because its application ignored [`Node::is_backlogged`](crate::Node::is_backlogged). If your state
     /// depends on the broadcasts, fetch that state again.
     ///
-    /// The node detects gaps only in relayed broadcasts, as with [`Config::quick`](crate::Config::quick), and only if
-    /// it received a broadcast from the origin in the last ten minutes. It tries to fill a gap for three quarters of
+    /// Only the relay route reports losses, and its [count is exact](crate#what-a-broadcast-promises) while the origin
+    /// lives. If the origin does not answer, the node tries to fill a gap for three quarters of
     /// [`Config::payload_cache_for`](crate::Config::payload_cache_for) before it reports this event.
     #[non_exhaustive]
     RumorsMissed {

@@ -161,8 +161,8 @@ pub struct Stats {
     pub pieces_received: u64,
     /// Pieces sent again to the same member, because no ack came in time.
     pub pieces_retransmitted: u64,
-    /// Pieces that this node did not pass on, because no recipient answered or its memory was full. Another relay or
-    /// repair takes over.
+    /// Pieces that this node did not pass on, because the recipients were silent or too slow, or its memory was full.
+    /// Another relay or repair takes over.
     pub pieces_abandoned: u64,
     /// Answers to Serf's queries, including copies and relayed answers.
     pub query_answers_sent: u64,

@@ -97,7 +97,7 @@ fn pieces_that_never_complete_take_bounded_memory_which_is_freed() {
     assert!((BYTES_MAX / 2..=BYTES_MAX).contains(&most), "{most} bytes");
     assert!(receipts(&mut cluster).is_empty());
 
-    // The forged pieces lack more bytes than a real payload does, so they make room for it.
+    // Four forged payloads have reserved their room, and the rest suffices for a real one.
     let payload = vec![1; 100_000];
     say(&mut cluster, 0, &payload);
     cluster.run_for(SECOND);
@@ -139,8 +139,8 @@ fn a_flood_of_requests_in_a_members_name_gets_few_answers() {
     (0..100).for_each(|_| cluster.hear(1, 2, &request));
     cluster.run_for(5 * SECOND);
     let answered = bytes_sent_to(&cluster, 2);
-    // An answer has 256 KiB. On this fast link a whole one fits the peer's window, and only one more may wait.
-    assert!((256 << 10..3 * (256 << 10)).contains(&answered), "{answered} bytes");
+    // An answer fills four of the peer's windows: 256 KiB at first, and about twice that once the window has grown.
+    assert!((256 << 10..4 * (256 << 10)).contains(&answered), "{answered} bytes");
     assert!(receipts(&mut cluster).is_empty(), "the member has had the broadcast before");
 }
 

@@ -122,6 +122,17 @@ fn draw_control(draw: &mut Draw<'_>, Numbers { ticket, feed }: Numbers) -> Vec<u
         // An ack, a poll, a ping or a pong, an offer, and a request.
         0 | 1 => out.extend(ticket.into_iter().chain([draw.byte()])),
         2 => out.extend(ticket),
+        3 | 4 if draw.once_in(2) => {
+            // The longer forms are a heartbeat and a progress report.
+            out.extend(feed);
+            put_numbers(&mut out, draw, 2);
+            if kind == 3 {
+                put_numbers(&mut out, draw, 2);
+            } else {
+                out.push(draw.byte());
+            }
+            out.extend(draw.pick(&NAMES).as_bytes());
+        }
         3 | 4 => put_numbers(&mut out, draw, 1),
         5 => {
             out.extend(feed);

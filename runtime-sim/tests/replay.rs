@@ -11,7 +11,7 @@ use rumormill_sim::scenario::{Outcome, Scenario};
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
     (1, "2294a5423bc40b4a8b40076d67e8eddd"),
-    (12, "cb686f3672c1d54a269fe9bd6fc0ed90"),
+    (12, "9c37c1c4733d20c97519dc8ba7dfdd1a"),
     (16, "ab6309d76731064a8ef776fef7f6cfd6"),
 ];
 

@@ -359,8 +359,8 @@ impl Cluster {
     ///
     /// - A reachable member receives the message once, even if packets are lost.
     /// - A partitioned member receives the message if the partition heals within about 20 s. After a longer partition
-    ///   it gets [`EventKind::RumorsMissed`](rumormill::EventKind::RumorsMissed) instead, but only if it has received
-    ///   an earlier broadcast from this member.
+    ///   it gets [`EventKind::RumorsMissed`](rumormill::EventKind::RumorsMissed) instead. So does a member that is
+    ///   [much slower than the others](rumormill#what-a-broadcast-promises) for that long.
     /// - A member that joins or restarts within about 20 s receives the message as a replay, **even if it has already
     ///   received the message before its restart**. See [`is_replayed`](Self::is_replayed).
     /// - A member that joins more than 30 s later never receives the message.

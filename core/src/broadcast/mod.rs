@@ -49,6 +49,7 @@ use crate::hash;
 use crate::identity::Identity;
 use crate::membership::Membership;
 use crate::membership::member::MemberId;
+use crate::streams::Streams;
 use crate::time::Instant;
 pub(crate) use gossip::NewRumor;
 use overlay::Overlay;
@@ -131,10 +132,15 @@ impl Broadcast {
     }
 
     /// Runs the work of a gossip tick: retransmissions, and the repair by digests.
-    pub(crate) fn on_gossip_tick(&mut self, cx: &mut Context, membership: &Membership) {
+    pub(crate) fn on_gossip_tick(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        streams: &mut Streams,
+    ) {
         self.gossip_queued_rumors(cx, membership);
         self.repeat_to_clients(cx, membership);
-        self.maintain_relays(cx, membership);
+        self.maintain_relays(cx, membership, streams);
         self.overlay.repair(cx, membership.table(), membership.me().id);
         self.advance_window(cx, membership);
     }
@@ -199,17 +205,29 @@ impl Broadcast {
 
     /// Returns whether the application should pause broadcasting, because too much unsent data is queued.
     pub(crate) fn is_backlogged(&self) -> bool {
-        self.window.is_full() || self.is_congested()
+        self.window.is_full() || self.relay.as_ref().is_some_and(|route| route.is_backlogged())
     }
 
     /// Returns whether even writers that have a repair of their own should pause.
     pub(crate) fn is_congested(&self) -> bool {
-        self.relay.as_ref().is_some_and(|route| route.is_backlogged())
+        self.relay
+            .as_ref()
+            .is_some_and(|route| route.is_backlogged() && !route.awaits_unreachable())
     }
 
     /// Returns whether the cluster has yet to acknowledge a broadcast that this node has started on the relay route.
     pub(crate) fn has_own_pending(&self) -> bool {
         self.relay.as_ref().is_some_and(|route| route.has_own_pending())
+    }
+
+    /// Returns whether writers wait for members that do not answer.
+    pub(crate) fn awaits_unreachable(&self) -> bool {
+        self.relay.as_ref().is_some_and(|route| route.awaits_unreachable())
+    }
+
+    /// The members that lack broadcasts of this node, and for which this node no longer waits.
+    pub(crate) fn left_behind(&self) -> impl Iterator<Item = MemberId> {
+        self.relay.iter().flat_map(|route| route.left_behind())
     }
 
     /// Returns the metrics of the relay route. They are all zero if the node has no relay route.

@@ -227,10 +227,29 @@ impl Node {
     /// Returns whether this node is [backlogged](Self::is_backlogged) because the network itself is the limit.
     ///
     /// Use this method for writes that have a repair of their own, such as those to a replicated store. Gossip carries
-    /// only kilobytes per second, so such writes should not wait for it. Only the relay route detects congestion.
+    /// only kilobytes per second, so such writes should not wait for it. Nor should they wait for members that do not
+    /// answer. Only the relay route detects congestion.
     #[must_use]
     pub fn is_congested(&self) -> bool {
         self.broadcast.is_congested()
+    }
+
+    /// Returns whether this node is [backlogged](Self::is_backlogged) because members do not answer.
+    ///
+    /// Such a wait lasts until the members return, are left behind, or are declared dead.
+    #[must_use]
+    pub fn awaits_unreachable_members(&self) -> bool {
+        self.broadcast.awaits_unreachable()
+    }
+
+    /// Returns the live members that lack broadcasts of this node, and are too slow for this node to wait for them.
+    ///
+    /// Such a member fetches the broadcasts at its own speed, and [misses](crate::EventKind::RumorsMissed) those that
+    /// expire first. It leaves this list when it has caught up. Only the relay route leaves members behind, and
+    /// [`ExtraConfig::wait_for_all_members`](crate::ExtraConfig::wait_for_all_members) turns that off.
+    pub fn members_left_behind(&self) -> impl Iterator<Item = &NodeName> {
+        let records = self.broadcast.left_behind().filter_map(|id| self.membership.table().get(id));
+        records.filter(|record| record.state.is_live()).map(|record| &record.name)
     }
 
     /// Bytes of the payloads that the relay route holds; see

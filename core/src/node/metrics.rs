@@ -13,10 +13,13 @@ use crate::time::Instant;
 /// the gauges stay at 1 for as long as that node runs.
 const RECENT: Duration = Duration::from_secs(60);
 
+/// Maximum number of members that a metric names in its labels.
+const NAMED_MAX: usize = 16;
+
 impl Node {
     /// Returns the node's metrics in the text format of Prometheus. Serve them as `text/plain; version=0.0.4`.
     ///
-    /// No metric has a label per member, because a cluster of 100 nodes would then export 10 000 series for it.
+    /// No metric has a label for every member, because a cluster of 100 nodes would then export 10 000 series for it.
     #[must_use]
     pub fn figures(&self) -> String {
         let mut out = String::new();
@@ -33,11 +36,25 @@ impl Node {
         }
         self.add_counters(&mut out);
         self.add_relay_gauges(&mut out);
+        self.add_left_behind(&mut out);
         self.add_rejection_gauges(&mut out);
         let health = self.health().into();
         let help = "Lifeguard's health score. It rises from 0 when this member misses acks.";
         add(&mut out, "health_score", "gauge", help, health);
         out
+    }
+
+    fn add_left_behind(&self, out: &mut String) {
+        let help = "Members that cannot keep up with the broadcasts of this member.";
+        add(out, "members_left_behind", "gauge", help, self.members_left_behind().count() as u64);
+        let name = "rumormill_member_left_behind";
+        let help = "1 for each of the first 16 members that are left behind, with its name in the label `member`.";
+        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
+        for member in self.members_left_behind().take(NAMED_MAX) {
+            let label =
+                member.to_string().replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
+            let _ = writeln!(out, "{name}{{member=\"{label}\"}} 1");
+        }
     }
 
     fn add_counters(&self, out: &mut String) {

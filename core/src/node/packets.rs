@@ -12,7 +12,6 @@ use crate::packing::Label;
 use crate::wire::message::Message;
 use crate::wire::nearby::Nearby;
 use crate::wire::packet::{Opener, PacketError};
-use crate::wire::relay::RelayControl;
 use crate::wire::speaker::Speaker;
 use crate::wire::user::UserMessage;
 
@@ -159,10 +158,12 @@ impl Node {
                 answers.given +=
                     usize::from(self.membership.verify_source(&mut self.cx, from, name));
             }
-            Ok(
-                UserMessage::Nearby(_)
-                | UserMessage::Relay(RelayControl::Ping(_) | RelayControl::Request { .. }),
-            ) if answers.given >= ANSWERS_MAX => {
+            Ok(UserMessage::Nearby(_)) if answers.given >= ANSWERS_MAX => {
+                self.cx.stats.questions_ignored += 1;
+            }
+            Ok(UserMessage::Relay(message))
+                if message.is_question() && answers.given >= ANSWERS_MAX =>
+            {
                 self.cx.stats.questions_ignored += 1;
             }
             Ok(UserMessage::Nearby(nearby)) => {
@@ -171,10 +172,7 @@ impl Node {
             Ok(UserMessage::TableDigest(digest)) => answers.digest = Some(digest),
             Ok(UserMessage::Piece(piece)) => self.on_piece(speaker, &piece),
             Ok(UserMessage::Relay(message)) => {
-                answers.given += usize::from(matches!(
-                    message,
-                    RelayControl::Ping(_) | RelayControl::Request { .. }
-                ));
+                answers.given += usize::from(message.is_question());
                 self.broadcast.on_relay_control(&mut self.cx, &self.membership, speaker, message);
             }
             Err(_) => self.cx.stats.envelopes_refused += 1,

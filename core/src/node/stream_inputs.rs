@@ -143,6 +143,9 @@ impl Node {
             Ok(UserMessage::Rumor(data, tree)) => {
                 self.on_rumor(Arrival::numbered(&data, tree, peer));
             }
+            Ok(UserMessage::Relay(message)) => {
+                self.broadcast.on_streamed_relay_control(&mut self.cx, &self.membership, message);
+            }
             Ok(_) | Err(_) => self.cx.stats.envelopes_refused += 1,
         }
     }

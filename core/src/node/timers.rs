@@ -193,7 +193,7 @@ impl Node {
             self.membership
                 .gossip(&mut self.cx, if is_shared { Load::Both } else { Load::Updates });
         }
-        self.broadcast.on_gossip_tick(&mut self.cx, &self.membership);
+        self.broadcast.on_gossip_tick(&mut self.cx, &self.membership, &mut self.streams);
     }
 
     fn on_push_pull_tick(&mut self) {

@@ -25,15 +25,18 @@
 //!
 //! All other messages have kind 12 and channel 0. Their flags select the message:
 //!
-//! All other messages have kind 12 and channel 0, and the flags select one:
-//!
 //! | flags | message | body |
 //! |---|---|---|
-//! | 0, 1 | acks; 1 if the sender is busy | for each: a ticket, and flags (1 done, 2 congested, 4 deferred) |
+//! | 0, 1 | acks; 1 if the sender is busy | for each: a ticket, and flags (1 done, 2 congested, 4 deferred, 8 catching up, 16 skipped) |
 //! | 2 | poll | a ticket |
 //! | 3, 4 | ping, pong | a number of 4 bytes |
+//! | 3 | heartbeat | feed (8), the recipient's boot, first owed, kept and unsettled serial (4 each), the sender's name |
+//! | 4 | progress | feed (8), first needed serial, first unsettled serial (4 each), flags (1), the sender's name |
 //! | 5 | offers | for each: feed (8), first serial (4), end serial (4), age of the newest in tenths of a second (1) |
 //! | 6 | request | a feed, and for each range: first serial, number of serials, first byte, end byte (4 each) |
+//!
+//! Heartbeats and progress reports differ from pings and pongs by their length. Release 0.1.4 reads only their first four
+//! bytes, so it answers a heartbeat with a pong, by which the origin recognises it.
 
 use super::control::{Entries, Entry};
 use super::envelope::{Data, Header, decode_data, encode_data};
@@ -52,6 +55,11 @@ const REQUESTED: u8 = 8;
 const DONE: u8 = 1;
 const CONGESTED: u8 = 2;
 const DEFERRED: u8 = 4;
+const CATCHING_UP: u8 = 8;
+const SKIPPED: u8 = 16;
+
+/// The longest UDP payload that needs no fragments on a path with the minimum MTU of IPv6, 1280 bytes (RFC 8200 §5).
+pub(crate) const SAFE_DATAGRAM: usize = 1_232;
 
 /// Identifies one transmission of a piece. The ack echoes the ticket, so that the sender can match the two.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -215,23 +223,118 @@ pub(crate) struct PieceAck {
     /// Whether this ack was sent on finishing the scope instead of on receipt. If so, it is no sample of the round
     /// trip.
     pub(crate) is_deferred: bool,
+    /// Whether the recipient's link is full with the pieces that it requests, so that it asks to be skipped.
+    pub(crate) is_catching_up: bool,
 }
 
-impl Entry for PieceAck {
+/// An entry in a message of acks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AckEntry {
+    Ack(PieceAck),
+    /// The key of a member that has not got the piece of the next ack. The key takes the place of a ticket's number.
+    Skipped(u32),
+}
+
+impl Entry for AckEntry {
     const LEN: usize = Ticket::LEN + 1;
 
     fn read(reader: &mut Reader<'_>) -> Result<Self, DecodeError> {
-        let (ticket, flags) = (Ticket::read(reader)?, reader.u8(WHAT)?);
-        let [is_done, is_congested, is_deferred] =
-            [DONE, CONGESTED, DEFERRED].map(|flag| flags & flag != 0);
-        Ok(Self { ticket, is_done, is_congested, is_deferred })
+        let ticket = Ticket::read(reader)?;
+        let flags = reader.u8(WHAT)?;
+        if flags & SKIPPED != 0 {
+            return Ok(Self::Skipped(ticket.number));
+        }
+        let [is_done, is_congested, is_deferred, is_catching_up] =
+            [DONE, CONGESTED, DEFERRED, CATCHING_UP].map(|flag| flags & flag != 0);
+        Ok(Self::Ack(PieceAck { ticket, is_done, is_congested, is_deferred, is_catching_up }))
     }
 
     fn put<S: Sink + ?Sized>(&self, sink: &mut S) -> Result<(), Full> {
-        self.ticket.put(sink)?;
-        let flags =
-            [(self.is_done, DONE), (self.is_congested, CONGESTED), (self.is_deferred, DEFERRED)];
-        sink.put(&[flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum()])
+        match *self {
+            Self::Ack(ack) => {
+                ack.ticket.put(sink)?;
+                let flags = [
+                    (ack.is_done, DONE),
+                    (ack.is_congested, CONGESTED),
+                    (ack.is_deferred, DEFERRED),
+                    (ack.is_catching_up, CATCHING_UP),
+                ];
+                sink.put(&[flags.iter().filter(|(is_set, _)| *is_set).map(|(_, flag)| flag).sum()])
+            }
+            Self::Skipped(number) => {
+                Ticket { number, attempt: 0 }.put(sink)?;
+                sink.put(&[SKIPPED])
+            }
+        }
+    }
+}
+
+/// An origin's account of its feed, for one member that lacks broadcasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Heartbeat<'a> {
+    pub(crate) feed: u64,
+    /// The boot of the recipient that the origin lists. A later boot is owed other broadcasts, and ignores the heartbeat.
+    pub(crate) boot: u32,
+    /// The first serial that the origin has sent since it lists the recipient.
+    pub(crate) owed_from: u32,
+    /// The recipient must give up the broadcasts that it lacks below this serial. At most `settled`.
+    pub(crate) kept_from: u32,
+    /// The relays have finished with all serials below this one.
+    pub(crate) settled: u32,
+    pub(crate) sender: &'a [u8],
+}
+
+impl<'a> Heartbeat<'a> {
+    /// Returns the number that a member echoes if it takes a heartbeat of this feed for a ping.
+    pub(crate) const fn ping_number(feed: u64) -> u32 {
+        (feed >> 32) as u32
+    }
+
+    fn read(body: &mut Reader<'a>) -> Result<Self, DecodeError> {
+        let heartbeat = Self {
+            feed: body.u64(WHAT)?,
+            boot: body.u32(WHAT)?,
+            owed_from: body.u32(WHAT)?,
+            kept_from: body.u32(WHAT)?,
+            settled: body.u32(WHAT)?,
+            sender: body.rest(),
+        };
+        if heartbeat.kept_from > heartbeat.settled {
+            return Err(DecodeError::OutOfRange { what: WHAT });
+        }
+        Ok(heartbeat)
+    }
+}
+
+/// A member's report to an origin of how far it has received the origin's feed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Progress<'a> {
+    pub(crate) feed: u64,
+    /// The sender has received or given up all broadcasts below this serial that it is owed.
+    pub(crate) needed_from: u32,
+    /// The highest value of [`Heartbeat::settled`] that the sender knows.
+    pub(crate) settled: u32,
+    /// Whether the sender has had a heartbeat, and so knows which broadcasts it is owed. Flag 1.
+    pub(crate) has_heartbeat: bool,
+    /// Whether the origin should answer with a heartbeat. Flag 2.
+    pub(crate) wants_heartbeat: bool,
+    pub(crate) sender: &'a [u8],
+}
+
+impl<'a> Progress<'a> {
+    fn read(body: &mut Reader<'a>) -> Result<Self, DecodeError> {
+        let feed = body.u64(WHAT)?;
+        let needed_from = body.u32(WHAT)?;
+        let settled = body.u32(WHAT)?;
+        let flags = body.u8(WHAT)?;
+        Ok(Self {
+            feed,
+            needed_from,
+            settled,
+            has_heartbeat: flags & 1 != 0,
+            wants_heartbeat: flags & 2 != 0,
+            sender: body.rest(),
+        })
     }
 }
 
@@ -243,6 +346,13 @@ pub(crate) struct Offer {
     pub(crate) end: u32,
     /// Time since the origin sent the last of these broadcasts, in tenths of a second.
     pub(crate) age_tenths: u8,
+}
+
+impl Offer {
+    /// Returns the empty offer that marks the end of the answer to a request.
+    pub(crate) const fn end_of_answer(feed: u64) -> Self {
+        Self { feed, first: 0, end: 0, age_tenths: 0 }
+    }
 }
 
 impl Entry for Offer {
@@ -289,13 +399,17 @@ impl Entry for MissingRange {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RelayControl<'a> {
     /// Acknowledges pieces. With `is_busy`, the sender asks not to be chosen as a relay for a while.
-    Acks { is_busy: bool, acks: Entries<'a, PieceAck> },
+    Acks { is_busy: bool, acks: Entries<'a, AckEntry> },
     /// Asks the recipient to repeat the ack of a piece, because the deferred ack is overdue.
     Poll(Ticket),
     /// Measures a round trip.
     Ping(u32),
     /// Answers a ping with its number.
     Pong(u32),
+    /// Tells a skipped member what it is owed.
+    Heartbeat(Heartbeat<'a>),
+    /// Tells an origin what the sender still needs.
+    Progress(Progress<'a>),
     /// Lists the cached broadcasts of each feed, so that the recipient can detect gaps.
     Offers(Entries<'a, Offer>),
     /// Asks for missing bytes of a feed.
@@ -306,12 +420,22 @@ impl<'a> RelayControl<'a> {
     /// Maximum length of a message before its entries.
     pub(crate) const OVERHEAD: usize = Header::LEN + 8;
 
+    /// Returns whether the message may cause a reply. A datagram gets only a few replies, to prevent amplification.
+    pub(crate) const fn is_question(&self) -> bool {
+        matches!(
+            self,
+            Self::Ping(_) | Self::Heartbeat(_) | Self::Progress(_) | Self::Request { .. }
+        )
+    }
+
     /// Decodes the bytes after the envelope's header.
     pub(super) fn read(header: Header<'a>) -> Result<Self, DecodeError> {
         let Header { flags, mut body, .. } = header;
         Ok(match flags {
             0 | 1 => Self::Acks { is_busy: flags == 1, acks: Entries::decode(body.rest())? },
             2 => Self::Poll(Ticket::read(&mut body)?),
+            3 if body.rest().len() > 4 => Self::Heartbeat(Heartbeat::read(&mut body)?),
+            4 if body.rest().len() > 4 => Self::Progress(Progress::read(&mut body)?),
             3 => Self::Ping(body.u32(WHAT)?),
             4 => Self::Pong(body.u32(WHAT)?),
             5 => Self::Offers(Entries::decode(body.rest())?),
@@ -326,8 +450,8 @@ impl<'a> RelayControl<'a> {
         let flags = match self {
             Self::Acks { is_busy, .. } => u8::from(is_busy),
             Self::Poll(_) => 2,
-            Self::Ping(_) => 3,
-            Self::Pong(_) => 4,
+            Self::Ping(_) | Self::Heartbeat(_) => 3,
+            Self::Pong(_) | Self::Progress(_) => 4,
             Self::Offers(_) => 5,
             Self::Request { .. } => 6,
         };
@@ -335,6 +459,19 @@ impl<'a> RelayControl<'a> {
         match self {
             Self::Poll(ticket) => ticket.put(sink),
             Self::Ping(number) | Self::Pong(number) => put_numbers(sink, [number]),
+            Self::Heartbeat(Heartbeat { feed, boot, owed_from, kept_from, settled, sender }) => {
+                sink.put(&feed.to_be_bytes())?;
+                put_numbers(sink, [boot, owed_from, kept_from, settled])?;
+                sink.put(sender)
+            }
+            Self::Progress(progress) => {
+                sink.put(&progress.feed.to_be_bytes())?;
+                put_numbers(sink, [progress.needed_from, progress.settled])?;
+                sink.put(&[
+                    u8::from(progress.has_heartbeat) | u8::from(progress.wants_heartbeat) << 1
+                ])?;
+                sink.put(progress.sender)
+            }
             Self::Request { feed, .. } => sink.put(&feed.to_be_bytes()),
             Self::Acks { .. } | Self::Offers(_) => Ok(()),
         }
@@ -388,6 +525,38 @@ mod tests {
         {
             let bytes = encoded(|bytes| piece(offset, total).encode(bytes));
             assert_eq!(UserMessage::decode(&bytes).is_ok(), is_valid, "{offset} of {total}");
+        }
+    }
+
+    #[test]
+    fn heartbeats_and_progress_reports_begin_like_pings_and_pongs() {
+        let feed = 1 << 32 | 2;
+        let heartbeat =
+            Heartbeat { feed, boot: 9, owed_from: 3, kept_from: 4, settled: 5, sender: b"a" };
+        let progress = Progress {
+            feed,
+            needed_from: 3,
+            settled: 4,
+            has_heartbeat: false,
+            wants_heartbeat: true,
+            sender: b"a",
+        };
+        let number = Heartbeat::ping_number(feed);
+        for (message, older, rest) in [
+            (
+                RelayControl::Heartbeat(heartbeat),
+                RelayControl::Ping(number),
+                &b"\0\0\0\x02\0\0\0\x09\0\0\0\x03\0\0\0\x04\0\0\0\x05a"[..],
+            ),
+            (
+                RelayControl::Progress(progress),
+                RelayControl::Pong(number),
+                b"\0\0\0\x02\0\0\0\x03\0\0\0\x04\x02a",
+            ),
+        ] {
+            let bytes = encoded(|bytes| message.encode_head(bytes));
+            assert_eq!(bytes, [&encoded(|bytes| older.encode_head(bytes))[..], rest].concat());
+            assert_eq!(UserMessage::decode(&bytes), Ok(UserMessage::Relay(message)));
         }
     }
 

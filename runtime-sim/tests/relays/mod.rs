@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `capacity` | narrow uplinks, overload, and members that are slower than the rest |
+//! | `contract` | writers that must wait, members that are left behind, and exact counts of losses |
 //! | `faults` | cut links, crashes, partitions, and members that join or leave |
 //! | `payloads` | large payloads, their limits, and the order of delivery |
 //! | `regions` | direct paths between distant members, also after crashes, losses and partitions |
@@ -10,6 +11,7 @@
 //! Forged messages of the route are tested in `core/tests/relays.rs`.
 
 mod capacity;
+mod contract;
 mod faults;
 mod payloads;
 mod regions;

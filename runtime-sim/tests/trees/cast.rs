@@ -314,7 +314,11 @@ impl Cast {
 
     /// Restarts a member with another configuration.
     pub(crate) fn restart_with(&mut self, index: usize, config: Config) {
-        self.params[index] = Params::try_from(config).unwrap();
+        self.restart_as(index, Params::try_from(config).unwrap());
+    }
+
+    pub(crate) fn restart_as(&mut self, index: usize, params: Params) {
+        self.params[index] = params;
         self.restart(index);
     }
 

@@ -6,12 +6,12 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use core::ops::Range;
 
-use super::fragment::Fragment;
 use super::rumor_cost;
 use crate::broadcast::rumor::Rumor;
 use crate::time::Instant;
-use crate::wire::relay::{MissingRange, Offer, Position};
+use crate::wire::relay::{Offer, Position};
 
 /// Maximum number of times that a node relays a broadcast again after it has received all of it. The limit stops
 /// replayed datagrams from triggering unlimited copies.
@@ -46,10 +46,6 @@ impl Archive {
 
     pub(super) fn is_empty(&self) -> bool {
         self.order.is_empty()
-    }
-
-    pub(super) fn get(&self, position: Position) -> Option<&Rumor> {
-        self.rumors.get(&position).map(|archived| &*archived.rumor)
     }
 
     /// Returns whether `len` bytes of a kept broadcast may be relayed again, and counts them if so.
@@ -141,19 +137,16 @@ impl Archive {
         offers
     }
 
-    /// Returns the archived bytes within a requested range, as one fragment per broadcast.
-    pub(super) fn find(&self, feed: u64, range: MissingRange) -> impl Iterator<Item = Fragment> {
-        let end = range.serial.saturating_add(range.count);
-        let found = self
-            .rumors
-            .range(Position { feed, serial: range.serial }..Position { feed, serial: end });
-        found.filter_map(move |(&position, archived)| {
-            let mut whole = Fragment::whole(&archived.rumor, position, archived.started_at)?;
-            whole.is_requested = true;
-            let bytes = range.first_byte as usize..whole.bytes.len().min(range.end_byte as usize);
-            (!bytes.is_empty() || whole.bytes.is_empty() && bytes.start == 0)
-                .then(|| whole.slice(bytes))
-        })
+    /// Returns the kept broadcasts among a feed's `serials`, each with its serial and the time at which it was sent.
+    pub(super) fn find(
+        &self,
+        feed: u64,
+        serials: Range<u32>,
+    ) -> impl Iterator<Item = (u32, &Rumor, Instant)> {
+        let found = self.rumors.range(
+            Position { feed, serial: serials.start }..Position { feed, serial: serials.end },
+        );
+        found.map(|(position, archived)| (position.serial, &*archived.rumor, archived.started_at))
     }
 
     pub(super) fn check(&self) {
@@ -163,8 +156,10 @@ impl Archive {
 
 #[cfg(test)]
 mod tests {
+    use super::super::fragment::Fragment;
     use super::*;
     use crate::identity::Channel;
+    use crate::wire::relay::MissingRange;
 
     fn archive(positions: &[(u64, u32)]) -> Archive {
         let mut archive = Archive::default();
@@ -195,7 +190,14 @@ mod tests {
         let archive = archive(&[(1, 0), (1, 2), (2, 1)]);
         let find = |first_byte, end_byte| {
             let range = MissingRange { serial: 1, count: u32::MAX, first_byte, end_byte };
-            Vec::from_iter(archive.find(1, range).map(|fragment| (fragment.offset, fragment.bytes)))
+            Vec::from_iter(
+                archive
+                    .find(1, 1..u32::MAX)
+                    .filter_map(|(serial, rumor, at)| {
+                        Fragment::whole(rumor, Position { feed: 1, serial }, at)?.answer(range, 100)
+                    })
+                    .map(|fragment| (fragment.offset, fragment.bytes)),
+            )
         };
         assert_eq!(find(0, u32::MAX), [(0, "hi".into())]);
         assert_eq!(find(1, 2), [(1, "i".into())]);
@@ -214,7 +216,7 @@ mod tests {
             3 * cost,
         );
         archive.expire(Instant::from_micros(1_000_001));
-        let kept = [0, 1, 2, 3].map(|serial| archive.get(Position { feed: 1, serial }).is_some());
+        let kept = [0, 1, 2, 3].map(|serial| archive.find(1, serial..serial + 1).next().is_some());
         assert_eq!((kept, archive.bytes()), ([false, false, true, true], 2 * cost));
         assert_eq!([archive.take_new(cost).len(), archive.take_new(cost).len()], [1, 0]);
     }

@@ -12,7 +12,7 @@ use alloc::sync::Arc;
 use core::time::Duration;
 
 use super::duties::Duty;
-use super::fragment::Fragment;
+use super::fragment::{Fragment, message_room};
 use super::rumor_cost;
 use crate::broadcast::rumor::Rumor;
 use crate::context::Context;
@@ -43,6 +43,9 @@ const WAITING_BYTES_MAX: usize = 64 << 10;
 /// `DIRECT_TIME_MAX`.
 const DIRECT_BYTES_MAX: usize = 48 << 10;
 const DIRECT_TIME_MAX: Duration = Duration::from_millis(40);
+
+/// The serial from which a feed is exhausted. The rest is left for broadcasts that are dropped before a new feed begins.
+const SERIALS_MAX: u32 = u32::MAX - (1 << 28);
 
 /// The broadcast whose pieces are being sent.
 #[derive(Debug)]
@@ -121,7 +124,7 @@ impl Backlog {
 
     /// Returns whether a piece waits, and the window has room for it.
     pub(super) const fn has_sendable(&self) -> bool {
-        self.bytes > 0 && self.in_flight < self.window
+        self.bytes > 0 && self.in_flight < self.window && !self.is_exhausted()
     }
 
     /// Queues a broadcast. Returns `false` and drops the broadcast if the backlog would exceed `bytes_max`.
@@ -129,7 +132,7 @@ impl Backlog {
     /// A dropped broadcast still consumes a serial number, so that other members detect the gap and report the loss.
     pub(super) fn push(&mut self, rumor: Arc<Rumor>, bytes_max: usize) -> bool {
         let bytes = self.bytes + rumor_cost(&rumor);
-        if bytes > bytes_max && self.bytes > 0 {
+        if bytes > bytes_max {
             self.take_position();
             return false;
         }
@@ -160,12 +163,32 @@ impl Backlog {
         self.current.as_ref().is_some_and(|current| current.position == position)
     }
 
-    fn take_position(&mut self) -> Position {
-        if self.next.serial == u32::MAX {
+    /// The serial of the next broadcast that leaves the queue.
+    pub(super) const fn next_serial(&self) -> u32 {
+        self.next.serial
+    }
+
+    /// The lowest serial that has not been sent completely.
+    pub(super) fn first_unsent(&self) -> u32 {
+        self.current.as_ref().map_or(self.next.serial, |current| current.position.serial)
+    }
+
+    const fn is_exhausted(&self) -> bool {
+        self.next.serial >= SERIALS_MAX && self.current.is_none()
+    }
+
+    /// Begins a new feed if the serials have run out. Returns whether it did.
+    pub(super) fn renew_exhausted_feed(&mut self) -> bool {
+        let is_due = self.is_exhausted();
+        if is_due {
             self.next = Position { feed: mix(self.next.feed), serial: 0 };
         }
+        is_due
+    }
+
+    const fn take_position(&mut self) -> Position {
         let position = self.next;
-        self.next.serial += 1;
+        self.next.serial = position.serial.saturating_add(1);
         position
     }
 
@@ -183,7 +206,7 @@ impl Backlog {
         };
         // The pieces get equal lengths, so that their relays share the load evenly.
         let rest = rumor.payload.len() - sent;
-        let pieces = rest.div_ceil(cx.datagram_room(whole.overhead()).max(1));
+        let pieces = rest.div_ceil(message_room(cx, whole.overhead()));
         let end = sent + rest.div_ceil(pieces.max(1));
         let fragment =
             if end - sent == rumor.payload.len() { whole } else { whole.slice(sent..end) };
@@ -196,19 +219,22 @@ impl Backlog {
         Some(OwnPiece { fragment, position, completes: Some(rumor) })
     }
 
-    /// Takes `bytes` from the token bucket for direct copies. Returns `false` if the bucket holds too few.
+    /// Takes `copies` of a piece of `len` bytes from the token bucket for direct copies. Returns `false` unless the
+    /// whole payload of `total` bytes is small enough, because a payload is only as fast as its slowest piece.
     ///
     /// `bytes_in` must return the number of bytes that this node can send in a given time.
     pub(super) fn spend_direct(
         &mut self,
         now: Instant,
-        bytes: usize,
+        copies: usize,
+        len: usize,
+        total: usize,
         bytes_in: impl Fn(Duration) -> usize,
     ) -> bool {
         let (saved, since) = self.direct;
         let saved = saved.saturating_add(bytes_in(now.saturating_since(since) / 8));
         let saved = saved.min(bytes_in(DIRECT_TIME_MAX)).min(DIRECT_BYTES_MAX);
-        let rest = saved.checked_sub(bytes);
+        let rest = saved.checked_sub(copies * len).filter(|_| total <= DIRECT_BYTES_MAX / copies);
         self.direct = (rest.unwrap_or(saved), now);
         rest.is_some()
     }
@@ -243,7 +269,6 @@ impl Backlog {
 mod tests {
     use alloc::vec::Vec;
 
-    use super::super::duties::{Duties, DutyId};
     use super::*;
     use crate::identity::Channel;
 
@@ -255,11 +280,13 @@ mod tests {
 
     /// Finishes a piece of 800 bytes that was sent at `began_at`, while `in_flight` bytes are in flight.
     fn finish(backlog: &mut Backlog, in_flight: usize, times: [Instant; 2], is_congested: bool) {
-        let (mut duties, id) = (Duties::default(), DutyId::Own { feed: 1, serial: 0, offset: 0 });
         let [began_at, now] = times;
-        duties.open(began_at, id, 800);
+        let mut duty = Duty::default();
+        duty.len = 800;
+        duty.began_at = began_at;
+        duty.is_congested = is_congested;
         backlog.in_flight = in_flight;
-        backlog.on_done(now, &duties.end_task(now, id, is_congested).unwrap());
+        backlog.on_done(now, &duty);
         assert_eq!(backlog.in_flight, in_flight - 800);
     }
 
@@ -290,14 +317,18 @@ mod tests {
         assert_eq!(backlog.retain(|rumor| rumor.channel == Channel(2)), 2);
         assert_eq!((backlog.len(), backlog.bytes()), (1, cost));
         assert_eq!(backlog.pop_piece(&Context::sample()).unwrap().position.serial, 1);
-        assert!(backlog.push(rumor(1, 10), 0), "an empty backlog takes any broadcast");
     }
 
     #[test]
     fn the_last_serial_begins_a_new_feed() {
         let mut backlog = Backlog::new(1, WINDOW_MAX);
-        backlog.next.serial = u32::MAX - 1;
-        assert_eq!(backlog.take_position(), Position { feed: 1, serial: u32::MAX - 1 });
+        backlog.next.serial = SERIALS_MAX - 1;
+        assert!(!backlog.renew_exhausted_feed());
+        assert_eq!(backlog.take_position(), Position { feed: 1, serial: SERIALS_MAX - 1 });
+        backlog.push(rumor(1, 10), usize::MAX);
+        assert!(
+            !backlog.has_sendable() && backlog.renew_exhausted_feed() && backlog.has_sendable()
+        );
         assert_eq!(backlog.take_position(), Position { feed: mix(1), serial: 0 });
     }
 
@@ -341,9 +372,9 @@ mod tests {
     fn direct_copies_get_an_eighth_of_the_uplink() {
         let mut backlog = Backlog::new(1, WINDOW_MAX);
         let bytes_in = |time: Duration| time.as_millis() as usize;
-        assert!(backlog.spend_direct(NOW, bytes_in(DIRECT_TIME_MAX), bytes_in));
+        assert!(backlog.spend_direct(NOW, 1, bytes_in(DIRECT_TIME_MAX), 1, bytes_in));
         let later = NOW + Duration::from_millis(80);
-        let spent = [11, 10, 1].map(|bytes| backlog.spend_direct(later, bytes, bytes_in));
+        let spent = [11, 10, 1].map(|bytes| backlog.spend_direct(later, 1, bytes, bytes, bytes_in));
         assert_eq!(spent, [false, true, false]);
     }
 }

@@ -3,6 +3,7 @@
 //! The node polls for these datagrams last, so that failure-detection probes never wait behind a large broadcast.
 
 use super::RelayRoute;
+use super::fragment::datagram_len_max;
 use super::transport::Transmission;
 use crate::context::Context;
 use crate::datagram::Cause;
@@ -25,6 +26,7 @@ impl RelayRoute {
         my_name: &NodeName,
         buf: &mut [u8],
     ) -> Option<Output> {
+        let buf = &mut buf[..datagram_len_max(cx)];
         loop {
             let output = if let Some((to, message)) = self.controls.pop() {
                 cx.datagram.begin(Cause::Control);
@@ -71,15 +73,10 @@ impl RelayRoute {
                 }
             };
             let fragment = &task.fragment;
-            // Statistics attribute a whole datagram to one cause, so requested and forwarded pieces are not mixed.
-            let cause = if fragment.is_requested { Cause::Repair } else { Cause::Forward };
-            if cx.datagram.pieces() > 0 && cx.datagram.cause != cause {
-                return None;
-            }
             let len = put_user_message(&mut writer, |out| {
                 fragment.to_piece(now, ticket, task.scope).encode(out)
             })?;
-            cx.datagram.cause = cause;
+            cx.datagram.cause = if fragment.is_requested { Cause::Repair } else { Cause::Forward };
             cx.datagram.add_piece((fragment.offset == 0).then_some(fragment.key));
             cx.stats.pieces_sent += 1;
             cx.stats.pieces_retransmitted += u64::from(ticket.attempt > 0);

@@ -1,4 +1,4 @@
-//! The queue of the relay route's outgoing control messages: acks, pings, pongs, offers and requests.
+//! The queue of the relay route's outgoing control messages: acks, pings, heartbeats, offers, requests and their answers.
 //!
 //! Control messages are sent before any payload, and congestion control does not delay them. Acks are batched per peer.
 
@@ -7,17 +7,22 @@ use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
+use super::duties::SKIPPED_MAX;
 use crate::time::Instant;
 use crate::wire::control::{Entries, Entry};
 use crate::wire::encoded;
-use crate::wire::relay::{PieceAck, RelayControl};
+use crate::wire::relay::{AckEntry, PieceAck, RelayControl};
 
 /// Time for which acks are batched. The first ack to a peer is sent at once, and the following ones share a datagram.
-const ACK_DELAY: Duration = Duration::from_millis(2);
+pub(super) const ACK_DELAY: Duration = Duration::from_millis(2);
 
 /// Number of acks at which a batch is sent early. It is less than half of the datagrams that a peer may have in flight,
 /// so the peer does not stall while it waits for acks.
 const ACKS_MAX: usize = 24;
+
+/// Maximum number of entries in one message of acks. They fit the smallest datagram that can be configured.
+const ENTRIES_MAX: usize = 96;
+const _: () = assert!(SKIPPED_MAX < ENTRIES_MAX);
 
 /// Maximum number of peers with an open batch. Acks to further peers are sent at once.
 const ACK_BATCHES_MAX: usize = 64;
@@ -30,7 +35,9 @@ struct AckBatch {
     to: SocketAddr,
     /// Time at which the batch is sent.
     until: Instant,
-    acks: Vec<PieceAck>,
+    acks: Vec<AckEntry>,
+    /// Whether the batch is sent as soon as the runtime polls. Until then, it collects the acks of further datagrams.
+    is_urgent: bool,
 }
 
 /// Encoded messages that are ready to send, and the open batches of acks.
@@ -49,12 +56,17 @@ impl Controls {
     }
 
     pub(super) fn pop(&mut self) -> Option<(SocketAddr, Vec<u8>)> {
+        if self.queue.is_empty()
+            && let Some(index) = self.batches.iter().position(|batch| batch.is_urgent)
+        {
+            self.flush(index);
+        }
         self.queue.pop_front()
     }
 
     /// Queues a message that has no entries.
     pub(super) fn send(&mut self, to: SocketAddr, message: RelayControl<'_>) {
-        self.send_with::<PieceAck>(to, message, &[]);
+        self.send_with::<AckEntry>(to, message, &[]);
     }
 
     /// Queues a message with these entries.
@@ -74,22 +86,45 @@ impl Controls {
         }
     }
 
-    pub(super) fn acknowledge(&mut self, now: Instant, to: SocketAddr, ack: PieceAck) {
+    /// Queues an ack, with the keys of the members that were skipped.
+    pub(super) fn acknowledge(
+        &mut self,
+        now: Instant,
+        to: SocketAddr,
+        ack: PieceAck,
+        skipped: &[u32],
+    ) {
         self.flush_due(now);
-        let Some(batch) = self.batches.iter_mut().find(|batch| batch.to == to) else {
-            if self.batches.len() < ACK_BATCHES_MAX {
-                self.batches.push_back(AckBatch { to, until: now + ACK_DELAY, acks: Vec::new() });
+        let entries = skipped.iter().map(|&key| AckEntry::Skipped(key)).chain([AckEntry::Ack(ack)]);
+        let Some(index) = self.batches.iter().position(|batch| batch.to == to) else {
+            let acks: Vec<_> = entries.collect();
+            if self.batches.len() >= ACK_BATCHES_MAX {
+                return self.send_acks(to, &acks);
             }
-            return self.send_acks(to, &[ack]);
+            return self.batches.push_back(AckBatch {
+                to,
+                until: now + ACK_DELAY,
+                acks,
+                is_urgent: true,
+            });
         };
-        batch.acks.push(ack);
-        if batch.acks.len() == ACKS_MAX {
-            let acks = core::mem::take(&mut batch.acks);
-            self.send_acks(to, &acks);
+        if self.batches[index].acks.len() + skipped.len() >= ENTRIES_MAX {
+            self.flush(index);
         }
+        let batch = &mut self.batches[index];
+        batch.acks.extend(entries);
+        batch.is_urgent |= batch.acks.len() >= ACKS_MAX;
     }
 
-    fn send_acks(&mut self, to: SocketAddr, acks: &[PieceAck]) {
+    fn flush(&mut self, index: usize) {
+        let batch = &mut self.batches[index];
+        batch.is_urgent = false;
+        let to = batch.to;
+        let acks = core::mem::take(&mut batch.acks);
+        self.send_acks(to, &acks);
+    }
+
+    fn send_acks(&mut self, to: SocketAddr, acks: &[AckEntry]) {
         self.send_with(
             to,
             RelayControl::Acks { is_busy: self.is_busy, acks: Entries::none() },
@@ -125,6 +160,7 @@ mod tests {
         is_done: true,
         is_congested: false,
         is_deferred: false,
+        is_catching_up: false,
     };
 
     fn addr(peer: usize) -> SocketAddr {
@@ -137,17 +173,17 @@ mod tests {
             RelayControl::Acks { is_busy: false, acks: Entries::none() }.encode_head(bytes)
         });
         let messages = core::iter::from_fn(|| controls.pop());
-        messages.map(|(_, bytes)| (bytes.len() - head.len()) / PieceAck::LEN).collect()
+        messages.map(|(_, bytes)| (bytes.len() - head.len()) / AckEntry::LEN).collect()
     }
 
     #[test]
     fn the_first_ack_goes_at_once_and_later_ones_when_the_batch_is_full_or_due() {
         let mut controls = Controls::default();
-        controls.acknowledge(NOW, addr(1), ACK);
+        controls.acknowledge(NOW, addr(1), ACK, &[]);
         assert_eq!((drain(&mut controls), controls.deadline()), ([1].into(), None));
-        (0..ACKS_MAX + 2).for_each(|_| controls.acknowledge(NOW, addr(1), ACK));
+        (0..ENTRIES_MAX + 2).for_each(|_| controls.acknowledge(NOW, addr(1), ACK, &[]));
         controls.flush_due(NOW);
-        assert_eq!(drain(&mut controls), [ACKS_MAX]);
+        assert_eq!(drain(&mut controls), [ENTRIES_MAX]);
         assert_eq!(controls.deadline(), Some(NOW + ACK_DELAY));
         controls.flush_due(NOW + ACK_DELAY);
         assert_eq!((drain(&mut controls), controls.deadline()), ([2].into(), None));
@@ -157,7 +193,7 @@ mod tests {
     fn batches_and_queued_messages_are_bounded() {
         let mut controls = Controls::default();
         for expected in [ACK_BATCHES_MAX + 1, 1] {
-            (0..=ACK_BATCHES_MAX).for_each(|peer| controls.acknowledge(NOW, addr(peer), ACK));
+            (0..=ACK_BATCHES_MAX).for_each(|peer| controls.acknowledge(NOW, addr(peer), ACK, &[]));
             assert_eq!(drain(&mut controls).len(), expected, "a peer without a batch never waits");
         }
         (0..=QUEUE_MAX).for_each(|peer| controls.send(addr(peer), RelayControl::Ping(1)));

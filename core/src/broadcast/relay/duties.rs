@@ -3,14 +3,17 @@
 //! A *duty* is the obligation to deliver one piece of a broadcast to a set of members, the *scope*. The duty comes from
 //! the local application, or from the member that sent the piece (the *parent*). This node splits the scope into parts,
 //! and creates a *task* for each part. When all tasks have ended, the duty is finished, and this node reports that to
-//! the parent with a second, *deferred* ack.
+//! the parent with a second, *deferred* ack. That ack names the members that were *skipped*, and so still lack the piece.
 
+use alloc::collections::btree_map::Entry;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::fragment::Fragment;
+use crate::membership::member::MemberId;
 use crate::time::Instant;
 use crate::wire::relay::Scope;
 
@@ -22,13 +25,18 @@ const REMEMBERED_FOR: Duration = Duration::from_secs(10);
 /// Maximum number of remembered finished duties.
 const REMEMBERED_MAX: usize = 8_192;
 
+/// Maximum number of skipped members that an ack names. Further members find their gaps without the origin's help.
+pub(super) const SKIPPED_MAX: usize = 32;
+
 /// Identifies a duty by its source.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum DutyId {
     /// The piece belongs to a broadcast of the local application.
-    Own { feed: u64, serial: u32, offset: u32 },
+    Own { serial: u32, offset: u32 },
     /// The piece came from the member at `addr`. `ticket` is the number by which that member matches acks to its copy.
     Parent { ticket: u32, addr: SocketAddr },
+    /// The pieces answer a member's request for broadcasts of a feed.
+    Answer { to: MemberId, feed: u64 },
 }
 
 /// The delivery of a piece to one part of a duty's scope. If the chosen relay fails, the task moves to another member.
@@ -36,16 +44,34 @@ pub(super) enum DutyId {
 pub(super) struct Task {
     pub(super) fragment: Arc<Fragment>,
     pub(super) scope: Scope,
-    /// The duty that waits for this task. `None` if the task answers a repair request.
-    pub(super) duty: Option<DutyId>,
+    /// The duty that waits for this task.
+    pub(super) duty: DutyId,
+    /// Whether another member can take over if the chosen relay misses a single timeout.
+    pub(super) has_other_relays: bool,
     /// Whether the task may go to a relay outside the scope, if no member inside the scope answers.
     pub(super) may_detour: bool,
     /// Number of relays that have failed to acknowledge the piece.
     pub(super) failures: u8,
+    /// The member to which the task was last given.
+    pub(super) relay: Option<MemberId>,
+}
+
+impl Task {
+    pub(super) const fn new(duty: DutyId, fragment: Arc<Fragment>, scope: Scope) -> Self {
+        Self {
+            fragment,
+            scope,
+            duty,
+            has_other_relays: false,
+            may_detour: false,
+            failures: 0,
+            relay: None,
+        }
+    }
 }
 
 /// The progress of one duty.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Duty {
     /// Number of tasks that have not ended.
     tasks: usize,
@@ -54,11 +80,20 @@ pub(super) struct Duty {
     pub(super) began_at: Instant,
     /// Whether any copy has reported congestion.
     pub(super) is_congested: bool,
+    /// Whether any member has acknowledged the piece.
+    pub(super) has_ack: bool,
+    /// The keys of the members in the scope that have not got the piece.
+    pub(super) skipped: Vec<u32>,
 }
 
 impl Duty {
     pub(super) const fn is_done(&self) -> bool {
         self.tasks == 0
+    }
+
+    /// Records that the members with these keys have not got the piece.
+    pub(super) fn skip(&mut self, keys: impl IntoIterator<Item = u32>) {
+        self.skipped.extend(keys.into_iter().take(SKIPPED_MAX - self.skipped.len()));
     }
 }
 
@@ -82,10 +117,14 @@ impl Duties {
         self.open.get(&id).or_else(|| self.finished.get(&id))
     }
 
-    /// Returns the lowest serial number among this node's own broadcasts in `feed` that are still in flight.
-    pub(super) fn first_own_serial(&self, feed: u64) -> Option<u32> {
-        match self.open.range(DutyId::Own { feed, serial: 0, offset: 0 }..).next()? {
-            (&DutyId::Own { feed: found, serial, .. }, _) if found == feed => Some(serial),
+    pub(super) fn get_open(&mut self, id: DutyId) -> Option<&mut Duty> {
+        self.open.get_mut(&id)
+    }
+
+    /// Returns the lowest serial number among this node's own broadcasts that are still in flight.
+    pub(super) fn first_own_serial(&self) -> Option<u32> {
+        match self.open.first_key_value()? {
+            (&DutyId::Own { serial, .. }, _) => Some(serial),
             _ => None,
         }
     }
@@ -96,30 +135,23 @@ impl Duties {
     /// before all its tasks exist.
     pub(super) fn open(&mut self, now: Instant, id: DutyId, len: usize) {
         self.bytes += len;
-        self.open.insert(id, Duty { tasks: 1, len, began_at: now, is_congested: false });
+        self.open.insert(id, Duty { tasks: 1, len, began_at: now, ..Duty::default() });
     }
 
-    pub(super) fn add_task(&mut self, id: Option<DutyId>) {
-        if let Some(duty) = id.and_then(|id| self.open.get_mut(&id)) {
+    pub(super) fn add_task(&mut self, id: DutyId) {
+        if let Some(duty) = self.open.get_mut(&id) {
             duty.tasks += 1;
         }
     }
 
     /// Ends one task. Returns the duty if the task was its last.
-    pub(super) fn end_task(
-        &mut self,
-        now: Instant,
-        id: DutyId,
-        is_congested: bool,
-    ) -> Option<Duty> {
-        let duty = self.open.get_mut(&id)?;
-        duty.tasks -= 1;
-        duty.is_congested |= is_congested;
-        let duty = Some(*duty).filter(Duty::is_done)?;
+    pub(super) fn end_task(&mut self, now: Instant, id: DutyId) -> Option<Duty> {
+        let Entry::Occupied(mut entry) = self.open.entry(id) else { return None };
+        entry.get_mut().tasks -= 1;
+        let duty = entry.get().is_done().then(|| entry.remove())?;
         self.bytes -= duty.len;
-        self.open.remove(&id);
         if matches!(id, DutyId::Parent { .. }) {
-            self.finished.insert(id, duty);
+            self.finished.insert(id, duty.clone());
             self.order.push_back((now, id));
             self.expire(now);
         }
@@ -158,13 +190,14 @@ mod tests {
     }
 
     #[test]
-    fn a_duty_ends_with_its_last_task_and_keeps_any_sign_of_congestion() {
+    fn a_duty_ends_with_its_last_task_and_names_a_limited_number_of_skipped_members() {
         let (mut duties, id) = (Duties::default(), parent(1));
         duties.open(NOW, id, 100);
-        duties.add_task(Some(id));
-        assert!(duties.end_task(NOW, id, true).is_none());
+        duties.add_task(id);
+        duties.get_open(id).unwrap().skip(0..100);
+        assert!(duties.end_task(NOW, id).is_none());
         assert_eq!(duties.bytes(), 100);
-        assert!(duties.end_task(NOW, id, false).unwrap().is_congested);
+        assert_eq!(duties.end_task(NOW, id).unwrap().skipped.len(), SKIPPED_MAX);
         assert_eq!(duties.bytes(), 0);
     }
 
@@ -173,7 +206,7 @@ mod tests {
         let mut duties = Duties::default();
         for ticket in 0..=REMEMBERED_MAX {
             duties.open(NOW, parent(ticket), 1);
-            duties.end_task(NOW, parent(ticket), false);
+            duties.end_task(NOW, parent(ticket));
         }
         assert!(duties.get(parent(0)).is_none() && duties.get(parent(1)).is_some());
         duties.expire(NOW + REMEMBERED_FOR);
@@ -181,12 +214,13 @@ mod tests {
     }
 
     #[test]
-    fn the_first_serial_in_flight_is_that_of_the_same_feed() {
+    fn the_first_serial_in_flight_is_that_of_an_own_piece() {
         let mut duties = Duties::default();
-        for (feed, serial) in [(2, 9), (2, 5), (4, 3)] {
-            duties.open(NOW, DutyId::Own { feed, serial, offset: 0 }, 1);
+        duties.open(NOW, parent(1), 1);
+        assert_eq!(duties.first_own_serial(), None);
+        for serial in [9, 5] {
+            duties.open(NOW, DutyId::Own { serial, offset: 0 }, 1);
         }
-        let first = [1, 2, 4, 5].map(|feed| duties.first_own_serial(feed));
-        assert_eq!(first, [None, Some(5), Some(3), None]);
+        assert_eq!(duties.first_own_serial(), Some(5));
     }
 }

@@ -1,20 +1,22 @@
-//! Detects the broadcasts that this node has missed on the relay route.
+//! Tracks which broadcasts this node has received on the relay route, and counts those that it never will.
 //!
 //! A *feed* is the sequence of broadcasts from one boot of one origin. The origin numbers them with consecutive
 //! *serials*. A *gap* is a range of serials that are known to exist but have not arrived completely.
 //!
-//! For example, if serial 7 arrives after serial 4, then 5 and 6 form a gap. `repair.rs` requests them. If they do not
-//! arrive in time, this node gives up the gap and reports a loss to the application.
+//! For example, if serial 7 arrives after serial 4, then 5 and 6 form a gap. A serial leaves its gap exactly once: it
+//! either arrives, or is given up and counted as a loss. It is then *closed*, and later pieces of it are ignored.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use crate::identity::NodeName;
+use super::origin_name;
+use crate::identity::{BootEpoch, NodeName};
 use crate::membership::member::MemberId;
+use crate::membership::table::Table;
 use crate::time::Instant;
-use crate::wire::relay::Position;
+use crate::wire::relay::{Heartbeat, Piece, Position};
 
 /// Maximum number of tracked feeds. Broadcasts of other feeds are delivered and relayed, but not ordered or repaired.
 const FEEDS_MAX: usize = 16_384;
@@ -22,43 +24,99 @@ const FEEDS_MAX: usize = 16_384;
 /// Maximum total number of gaps. A gap beyond the limit is given up at once.
 const GAPS_MAX: usize = 16_384;
 
-/// Time without a new broadcast after which a feed is forgotten. Losses during a longer partition are not reported.
+/// Time after which the feed of a departed origin is forgotten. Losses during a longer partition are not reported.
 pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
+/// The kinds of member that a node asks in turn for missing broadcasts.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) enum RepairSource {
+    /// A nearby member, which spares the origin's uplink.
+    #[default]
+    Nearby,
+    Origin,
+    /// The member that last offered the feed.
+    Holder,
+}
+
+impl RepairSource {
+    pub(super) const fn next(self) -> Self {
+        match self {
+            Self::Nearby => Self::Origin,
+            Self::Origin => Self::Holder,
+            Self::Holder => Self::Nearby,
+        }
+    }
+}
+
 /// This node's knowledge of one feed.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Feed {
-    /// The name of the origin, once a piece has arrived.
-    pub(super) origin: Option<NodeName>,
+    /// The name of the origin, once a piece or a heartbeat has arrived.
+    origin: Option<NodeName>,
+    epoch: Option<BootEpoch>,
     /// Whether the origin is an earlier boot of this node. Losses in such a feed are not reported.
     pub(super) is_own: bool,
-    /// The serials that are known to exist. Each has arrived, has been given up, or lies in a gap.
-    known: Range<u32>,
+    /// The serials below this one are known to exist.
+    end: u32,
+    /// No serial from this one on has arrived.
+    arrived_end: u32,
     /// The origin has finished sending all serials below this one. A missing lower serial is therefore lost, not late.
     pub(super) settled: u32,
-    news_at: Instant,
-    /// The member that most recently advertised broadcasts of this feed.
+    /// Earlier broadcasts may predate this node's join. They are requested too, but their loss is not reported.
+    owed_from: u32,
+    pub(super) has_heartbeat: bool,
+    /// Number of given-up broadcasts that are still to be reported, and of those below `owed_from`.
+    lost: u64,
+    lost_unowed: u32,
+    /// The last time at which the feed was announced, or its origin was seen running.
+    alive_at: Instant,
+    /// The last time at which a piece or a heartbeat has said how far the feed is settled.
+    heard_at: Instant,
+    /// The last time at which a heartbeat or a requested piece has shown that the gaps can still be filled.
+    promised_at: Instant,
+    /// The time at which the present repair began, and the serial at which it ends.
+    repair: (Instant, u32),
     pub(super) holder: Option<MemberId>,
-    /// The earliest time at which this node may send the next request for this feed.
+    pub(super) source: RepairSource,
+    /// Number of requests in a row that have brought nothing.
+    pub(super) failures: u8,
     pub(super) next_request_at: Instant,
-    pub(super) unanswered: u8,
+}
+
+impl Feed {
+    pub(super) fn find_origin(&self, table: &Table) -> Option<MemberId> {
+        table.find(self.origin.as_ref()?.as_bytes())
+    }
+
+    /// Returns the member to ask next, or `None` if any nearby member will do.
+    pub(super) fn preferred_source(&self, table: &Table) -> Option<MemberId> {
+        match self.source {
+            RepairSource::Nearby => None,
+            RepairSource::Origin => self.find_origin(table),
+            RepairSource::Holder => self.holder,
+        }
+    }
+
+    fn is_origin_running(&self, table: &Table) -> bool {
+        self.find_origin(table).and_then(|id| table.get(id)).is_some_and(|record| {
+            let epochs = record.advert().map(|advert| advert.epoch).zip(self.epoch);
+            record.state.is_live() && epochs.is_none_or(|(now, then)| now == then)
+        })
+    }
 }
 
 /// Consecutive serials that are missing.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Gap {
-    pub(super) end: u32,
+struct Gap {
+    end: u32,
     /// Time at which the missing broadcasts were first known to exist.
-    pub(super) since: Instant,
-    /// Whether this node already knew the feed when these broadcasts were sent. If not, they may predate this node's
-    /// join. They are then requested too, but their loss is not reported.
-    is_owed: bool,
+    since: Instant,
 }
 
 /// The number of broadcasts from one origin that this node has stopped waiting for.
 #[derive(Debug)]
 pub(super) struct Loss {
-    pub(super) origin: Option<NodeName>,
+    pub(super) origin: NodeName,
     pub(super) count: u64,
 }
 
@@ -67,141 +125,238 @@ pub(super) struct Loss {
 pub(super) struct Feeds {
     feeds: BTreeMap<u64, Feed>,
     gaps: BTreeMap<Position, Gap>,
-    /// The number of broadcasts given up since the last report, by feed.
-    losses: BTreeMap<u64, u64>,
+    /// The feeds with losses to report.
+    lossy: BTreeSet<u64>,
+    swept_at: Instant,
 }
 
 impl Feeds {
+    pub(super) fn get(&self, feed: u64) -> Option<&Feed> {
+        self.feeds.get(&feed)
+    }
+
     pub(super) fn get_mut(&mut self, feed: u64) -> Option<&mut Feed> {
         self.feeds.get_mut(&feed)
     }
 
-    /// Iterates over the gaps that start at or after `position`, including those of later feeds.
-    pub(super) fn gaps_from(&self, position: Position) -> impl Iterator<Item = (Position, Gap)> {
-        self.gaps.range(position..).map(|(&position, &gap)| (position, gap))
+    /// Iterates over the gaps of a feed that end after `serial`, each with its first serial.
+    fn gaps_after(&self, feed: u64, serial: u32) -> impl Iterator<Item = (u32, Gap)> {
+        let position = Position { feed, serial };
+        let before = self.gaps.range(..position).next_back();
+        let around = before.filter(|(start, gap)| start.feed == feed && serial < gap.end);
+        let later = self.gaps.range(position..).take_while(move |(start, _)| start.feed == feed);
+        around.into_iter().chain(later).map(|(start, &gap)| (start.serial, gap))
     }
 
-    /// Returns the first gap of a feed, or else of the next feed that has one.
-    pub(super) fn first_gap_from(&self, feed: u64) -> Option<(Position, Gap)> {
-        self.gaps_from(Position { feed, serial: 0 }).next()
+    fn first_missing(&self, feed: u64, from: u32) -> Option<u32> {
+        self.gaps_after(feed, from).next().map(|(start, _)| start.max(from))
     }
 
-    /// Records that `serials` have existed in `feed` since the time `since`, and opens gaps for the unknown ones.
+    /// Returns the first serial of a feed that is missing and may still be in flight.
+    pub(super) fn first_awaited(&self, feed: u64) -> Option<u32> {
+        self.first_missing(feed, self.get(feed)?.settled)
+    }
+
+    /// Returns the first serial of a feed that this node is owed and has not closed.
+    pub(super) fn first_needed(&self, feed: u64) -> u32 {
+        self.get(feed)
+            .map_or(0, |state| self.first_missing(feed, state.owed_from).unwrap_or(state.end))
+    }
+
+    /// Returns whether a broadcast has arrived or has been given up.
+    pub(super) fn is_closed(&self, Position { feed, serial }: Position) -> bool {
+        self.get(feed).is_some_and(|state| serial < state.end)
+            && self.first_missing(feed, serial) != Some(serial)
+    }
+
+    /// Iterates over the feeds that have gaps.
+    pub(super) fn with_gaps(&self) -> impl Iterator<Item = u64> {
+        let first_from =
+            |feed| Some(self.gaps.range(Position { feed, serial: 0 }..).next()?.0.feed);
+        core::iter::successors(first_from(0), move |feed| first_from(feed.checked_add(1)?))
+    }
+
+    /// Iterates over the missing serials of a feed that are settled, or of which nothing was heard since `then`.
+    pub(super) fn overdue(&self, feed: u64, then: Instant) -> impl Iterator<Item = Range<u32>> {
+        let state = self.get(feed);
+        self.gaps_after(feed, 0).filter_map(move |(start, gap)| {
+            let state = state?;
+            let is_quiet = gap.since.max(state.heard_at) <= then;
+            let end = if is_quiet { gap.end } else { gap.end.min(state.settled) };
+            (start < end).then_some(start..end)
+        })
+    }
+
+    /// Records that the serials below `end` have existed since the time `since`, and opens a gap for the new ones.
     ///
     /// Returns the feed's state, or `None` if the feed is new and the limit of feeds is reached.
-    pub(super) fn note(
-        &mut self,
-        now: Instant,
-        feed: u64,
-        serials: Range<u32>,
-        since: Instant,
-    ) -> Option<&mut Feed> {
-        let is_new = !self.feeds.contains_key(&feed);
-        if is_new && self.feeds.len() >= FEEDS_MAX {
+    pub(super) fn note(&mut self, feed: u64, end: u32, since: Instant) -> Option<&mut Feed> {
+        if self.feeds.len() >= FEEDS_MAX && !self.feeds.contains_key(&feed) {
             return None;
         }
-        let state = self.feeds.entry(feed).or_insert_with(|| Feed {
-            origin: None,
-            is_own: false,
-            known: serials.end..serials.end,
-            settled: 0,
-            news_at: now,
-            holder: None,
-            next_request_at: now,
-            unanswered: 0,
-        });
-        let (before, after) = (serials.start..state.known.start, state.known.end..serials.end);
-        state.known = state.known.start.min(serials.start)..state.known.end.max(serials.end);
-        if !after.is_empty() {
-            state.news_at = now;
-        }
-        for (range, is_owed) in [(before, false), (after, true)] {
-            self.add_gap(
-                Position { feed, serial: range.start },
-                Gap { end: range.end, since, is_owed },
-            );
-        }
+        let state =
+            self.feeds.entry(feed).or_insert_with(|| Feed { owed_from: end, ..Feed::default() });
+        let serial = state.end;
+        state.end = end.max(serial);
+        state.alive_at = state.alive_at.max(since);
+        self.add_gap(Position { feed, serial }, Gap { end, since });
         self.feeds.get_mut(&feed)
+    }
+
+    /// Records what a piece says about its feed. The piece's own serial stays missing until it is complete.
+    pub(super) fn on_piece(&mut self, now: Instant, table: &Table, piece: &Piece<'_>) {
+        let Position { feed, serial } = piece.position;
+        let is_pushed = !piece.data.off_tree;
+        let Some(state) = self.note(feed, serial + 1, now) else { return };
+        if state.epoch.is_none() {
+            state.origin = origin_name(table, piece);
+            state.epoch = Some(piece.data.epoch);
+        }
+        if !is_pushed {
+            return;
+        }
+        state.heard_at = now;
+        state.owed_from = state.owed_from.min(serial);
+        if piece.unsettled < u16::MAX {
+            state.settled = state.settled.max(serial.saturating_sub(piece.unsettled.into()));
+        }
+        // The origin cannot be sending a broadcast that was given up far ahead of all that have arrived. The claim of
+        // such serials was forged, and must not silence the feed for good.
+        let arrived_end = state.arrived_end;
+        if serial >= arrived_end
+            && state.end - serial > u16::MAX.into()
+            && self.first_missing(feed, serial).is_none()
+            && let Some(state) = self.feeds.get_mut(&feed)
+        {
+            state.end = serial;
+            state.settled = arrived_end;
+            self.note(feed, serial + 1, now);
+        }
+    }
+
+    /// Records the arrival of a requested piece. Returns for how long this node has been fetching the owed broadcasts
+    /// that were settled together with it.
+    pub(super) fn on_repaired(&mut self, now: Instant, position: Position) -> Duration {
+        let Some(state) = self.get_mut(position.feed) else { return Duration::ZERO };
+        state.promised_at = now;
+        if position.serial < state.owed_from {
+            return Duration::ZERO;
+        }
+        if position.serial >= state.repair.1 {
+            state.repair = (now, state.settled);
+        }
+        now.saturating_since(state.repair.0)
+    }
+
+    /// Records an origin's heartbeat, and gives up the broadcasts that the origin no longer has.
+    pub(super) fn on_heartbeat(
+        &mut self,
+        now: Instant,
+        origin: NodeName,
+        heartbeat: &Heartbeat<'_>,
+    ) {
+        let Heartbeat { feed, owed_from, kept_from, settled, .. } = *heartbeat;
+        if self
+            .get(feed)
+            .and_then(|state| state.origin.as_ref())
+            .is_some_and(|known| *known != origin)
+        {
+            return;
+        }
+        let Some(state) = self.note(feed, settled, now) else { return };
+        state.origin = Some(origin);
+        state.settled = state.settled.max(settled);
+        state.heard_at = now;
+        state.promised_at = now;
+        if !core::mem::replace(&mut state.has_heartbeat, true) {
+            // At most `owed_from` of the broadcasts that were given up without a report were really not owed.
+            state.lost += u64::from(state.lost_unowed.saturating_sub(owed_from));
+            state.owed_from = state.owed_from.min(owed_from);
+            self.lossy.insert(feed);
+        }
+        self.give_up(feed, 0..kept_from);
     }
 
     fn add_gap(&mut self, position: Position, gap: Gap) {
         if gap.end <= position.serial {
             return;
         }
-        if self.gaps.len() < GAPS_MAX {
+        // Each feed may have one gap beyond the limit, so that a broadcast that arrives in order is never lost.
+        if self.gaps.len() < GAPS_MAX || self.first_missing(position.feed, 0).is_none() {
             self.gaps.insert(position, gap);
         } else {
-            self.count_loss(position, gap);
+            self.count_loss(position.feed, position.serial..gap.end);
         }
     }
 
-    fn gap_around(&self, position: Position) -> Option<(Position, Gap)> {
-        let (&start, &gap) = self.gaps.range(..=position).next_back()?;
-        (start.feed == position.feed && position.serial < gap.end).then_some((start, gap))
+    /// Takes the first missing serials within `serials` out of their gap, and returns them.
+    fn close(&mut self, feed: u64, serials: Range<u32>) -> Option<Range<u32>> {
+        let (start, gap) = self
+            .gaps_after(feed, serials.start)
+            .next()
+            .filter(|&(start, _)| start < serials.end)?;
+        self.gaps.remove(&Position { feed, serial: start });
+        self.add_gap(Position { feed, serial: serials.end }, gap);
+        self.add_gap(Position { feed, serial: start }, Gap { end: serials.start, ..gap });
+        Some(start.max(serials.start)..gap.end.min(serials.end))
     }
 
     /// Records that a broadcast has arrived completely.
-    pub(super) fn on_complete(&mut self, now: Instant, position: Position) {
-        if let Some(feed) =
-            self.feeds.get_mut(&position.feed).filter(|feed| feed.known.end == position.serial)
+    pub(super) fn on_complete(&mut self, Position { feed, serial }: Position) {
+        if self.close(feed, serial..serial + 1).is_some()
+            && let Some(state) = self.get_mut(feed)
         {
-            (feed.known.end, feed.news_at) = (position.serial + 1, now);
-        } else if let Some((start, gap)) = self.gap_around(position) {
-            self.gaps.remove(&start);
-            self.add_gap(start, Gap { end: position.serial, ..gap });
-            self.add_gap(Position { serial: position.serial + 1, ..position }, gap);
+            state.arrived_end = state.arrived_end.max(serial + 1);
         }
     }
 
-    /// Returns the first serial of a feed that is missing and may still be in flight.
-    pub(super) fn first_awaited(&self, feed: u64) -> Option<u32> {
-        let settled = Position { feed, serial: self.feeds.get(&feed)?.settled };
-        if self.gap_around(settled).is_some() {
-            return Some(settled.serial);
+    /// Stops waiting for the missing broadcasts among `serials`, and counts them as lost.
+    pub(super) fn give_up(&mut self, feed: u64, serials: Range<u32>) {
+        while let Some(lost) = self.close(feed, serials.clone()) {
+            self.count_loss(feed, lost);
         }
-        let (next, _) = self.gaps_from(settled).next()?;
-        (next.feed == feed).then_some(next.serial)
     }
 
-    /// Gives up the gaps that are older than `then`. Returns all losses since the last call.
-    ///
-    /// A gap is kept if `is_progressing` returns true for it, which means that pieces of it are still arriving.
-    pub(super) fn give_up(
-        &mut self,
-        then: Instant,
-        is_progressing: impl Fn(u64, Range<u32>) -> bool,
-    ) -> Vec<Loss> {
-        let is_hopeless = |&(start, gap): &(Position, Gap)| {
-            gap.since < then && !is_progressing(start.feed, start.serial..gap.end)
+    fn count_loss(&mut self, feed: u64, serials: Range<u32>) {
+        let Some(state) = self.feeds.get_mut(&feed).filter(|state| !state.is_own) else { return };
+        let first_owed = state.owed_from.clamp(serials.start, serials.end);
+        state.lost_unowed = state.lost_unowed.saturating_add(first_owed - serials.start);
+        state.lost += u64::from(serials.end - first_owed);
+        self.lossy.insert(feed);
+    }
+
+    /// Returns the losses since the last call. Those of an unknown origin wait for its heartbeat.
+    pub(super) fn take_losses(&mut self) -> Vec<Loss> {
+        let take = |feed| {
+            let state = self.feeds.get_mut(&feed).filter(|state| state.lost > 0)?;
+            Some(Loss { origin: state.origin.clone()?, count: core::mem::take(&mut state.lost) })
         };
-        let hopeless: Vec<_> =
-            self.gaps_from(Position { feed: 0, serial: 0 }).filter(is_hopeless).collect();
-        for (start, gap) in hopeless {
-            self.gaps.remove(&start);
-            self.count_loss(start, gap);
-        }
-        let origin_of = |feed| self.feeds.get(&feed).and_then(|feed| feed.origin.clone());
-        let losses = core::mem::take(&mut self.losses).into_iter();
-        losses.map(|(feed, count)| Loss { origin: origin_of(feed), count }).collect()
+        core::mem::take(&mut self.lossy).into_iter().filter_map(take).collect()
     }
 
-    fn count_loss(&mut self, start: Position, gap: Gap) {
-        if gap.is_owed && !self.feeds.get(&start.feed).is_some_and(|feed| feed.is_own) {
-            *self.losses.entry(start.feed).or_default() += u64::from(gap.end - start.serial);
+    /// Gives up the gaps for which nothing has given hope since `then`, and forgets the feeds of departed origins.
+    pub(super) fn expire(&mut self, now: Instant, then: Instant, table: &Table) {
+        let hopeless = |(start, gap): (&Position, &Gap)| {
+            let state =
+                self.get(start.feed).filter(|state| gap.since.max(state.promised_at) < then)?;
+            let end = if state.heard_at < then { gap.end } else { gap.end.min(state.settled) };
+            (start.serial < end).then_some((start.feed, start.serial..end))
+        };
+        for (feed, serials) in self.gaps.iter().filter_map(hopeless).collect::<Vec<_>>() {
+            self.give_up(feed, serials);
         }
-    }
-
-    /// Forgets each feed that has no gaps and has had no new broadcast for `FORGOTTEN_AFTER`.
-    pub(super) fn expire(&mut self, now: Instant) {
-        self.feeds.retain(|&feed, state| {
-            let has_gaps = || {
-                self.gaps
-                    .range(Position { feed, serial: 0 }..)
-                    .next()
-                    .is_some_and(|(next, _)| next.feed == feed)
-            };
-            now < state.news_at + FORGOTTEN_AFTER || has_gaps()
-        });
+        if now >= self.swept_at + FORGOTTEN_AFTER / 10 {
+            self.swept_at = now;
+            let with_gaps: BTreeSet<_> = self.with_gaps().collect();
+            // Forged feeds in the name of a running member must not fill the table for good.
+            let is_full = self.feeds.len() >= FEEDS_MAX;
+            self.feeds.retain(|feed, state| {
+                if !is_full && state.is_origin_running(table) {
+                    state.alive_at = now;
+                }
+                now < state.alive_at + FORGOTTEN_AFTER || with_gaps.contains(feed)
+            });
+        }
     }
 }
 
@@ -211,37 +366,45 @@ mod tests {
 
     const NOW: Instant = Instant::ZERO;
 
-    fn gaps(feeds: &Feeds) -> Vec<Range<u32>> {
-        feeds
-            .gaps_from(Position { feed: 0, serial: 0 })
-            .map(|(start, gap)| start.serial..gap.end)
-            .collect()
+    /// Passes a heartbeat of feed 1, and returns the number of losses that are then reported.
+    fn hear(feeds: &mut Feeds, owed_from: u32, kept_from: u32, settled: u32) -> u64 {
+        let heartbeat = Heartbeat { feed: 1, boot: 0, owed_from, kept_from, settled, sender: b"a" };
+        feeds.on_heartbeat(NOW, NodeName::new("a").unwrap(), &heartbeat);
+        feeds.take_losses().iter().map(|loss| loss.count).sum()
     }
 
     #[test]
-    fn arrivals_split_gaps_and_only_later_broadcasts_are_owed() {
+    fn each_owed_broadcast_either_arrives_or_is_counted_once() {
         let mut feeds = Feeds::default();
-        feeds.note(NOW, 1, 10..12, NOW);
-        feeds.note(NOW, 1, 8..20, NOW);
-        [8, 11, 15, 20, 15]
-            .into_iter()
-            .for_each(|serial| feeds.on_complete(NOW, Position { feed: 1, serial }));
-        assert_eq!(gaps(&feeds), [9..10, 10..11, 12..15, 16..20]);
-        assert!(feeds.give_up(NOW, |_, _| false).is_empty(), "the gaps are still young");
+        assert_eq!(hear(&mut feeds, 10, 0, 20), 0);
+        for serial in [8, 11, 15, 15] {
+            feeds.on_complete(Position { feed: 1, serial });
+        }
+        assert_eq!(Vec::from_iter(feeds.overdue(1, NOW)), [0..8, 9..11, 12..15, 16..20]);
+        assert_eq!(feeds.first_needed(1), 10);
+        assert_eq!([14, 14, 17].map(|kept_from| hear(&mut feeds, 10, kept_from, 20)), [3, 0, 2]);
+        assert_eq!(
+            [16, 17, 20].map(|serial| feeds.is_closed(Position { feed: 1, serial })),
+            [true, false, false]
+        );
+    }
 
+    #[test]
+    fn losses_before_the_first_heartbeat_are_counted_when_it_arrives() {
+        let mut feeds = Feeds::default();
+        feeds.note(1, 20, NOW);
         let later = Instant::from_micros(1);
-        let losses = feeds.give_up(later, |_, serials| serials.contains(&16));
-        assert_eq!((losses.len(), losses[0].count, gaps(&feeds).len()), (1, 3, 1));
-        feeds.note(later, 1, 8..21, later);
-        assert_eq!(gaps(&feeds).len(), 1, "an offer does not revive what was given up");
+        feeds.expire(later, later, &Table::sample(0).0);
+        assert!(feeds.take_losses().is_empty());
+        assert_eq!([(); 2].map(|()| hear(&mut feeds, 5, 20, 20)), [15, 0]);
     }
 
     #[test]
     fn nothing_below_the_settled_serial_is_awaited() {
         let mut feeds = Feeds::default();
-        feeds.note(NOW, 1, 0..6, NOW);
-        feeds.note(NOW, 2, 0..1, NOW);
-        feeds.on_complete(NOW, Position { feed: 1, serial: 3 });
+        feeds.note(1, 6, NOW);
+        feeds.note(2, 1, NOW);
+        feeds.on_complete(Position { feed: 1, serial: 3 });
         let awaited = [0, 2, 3, 6].map(|settled| {
             feeds.get_mut(1).unwrap().settled = settled;
             feeds.first_awaited(1)
@@ -252,10 +415,8 @@ mod tests {
     #[test]
     fn feeds_and_gaps_are_bounded() {
         let mut feeds = Feeds::default();
-        let kept =
-            (0..=FEEDS_MAX as u64).filter(|&feed| feeds.note(NOW, feed, 0..1, NOW).is_some());
+        let kept = (0..=FEEDS_MAX as u64).filter(|&feed| feeds.note(feed, 1, NOW).is_some());
         assert_eq!(kept.count(), FEEDS_MAX);
-        feeds.note(NOW, 0, 0..5, NOW);
-        assert_eq!((gaps(&feeds).len(), feeds.give_up(NOW, |_, _| false)[0].count), (GAPS_MAX, 4));
+        assert_eq!((hear(&mut feeds, 0, 0, 5), feeds.gaps.len()), (4, GAPS_MAX));
     }
 }

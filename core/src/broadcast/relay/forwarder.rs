@@ -11,22 +11,24 @@
 //! 3. E does not acknowledge the piece, so the task for E–H goes to F.
 //! 4. If no member of E–H answers, the task goes to a member outside that span, which may have a working path to them.
 //!    This is a *detour*.
-//! 5. If the task keeps failing, the forwarder abandons it. The members must then request the piece through repair.
+//! 5. If that fails too, or the members are too slow, the forwarder *skips* them. Its ack names them to the origin, and
+//!    they request the piece through repair.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::anchors::RADIUS;
 use super::duties::{Duties, Duty, DutyId, Task};
-use super::fragment::Fragment;
+use super::fragment::{Fragment, message_room};
 use super::layout::{Layout, Spans};
 use super::peers::Fitness;
 use super::transport::{Outcome, Transport};
 use crate::context::Context;
-use crate::membership::member::MemberId;
+use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
 use crate::wire::relay::{Scope, Span};
 
@@ -53,27 +55,29 @@ pub(super) const FLAT_MAX: usize = 8;
 /// Maximum number of candidates that are compared when a relay is chosen.
 const CANDIDATES: usize = 16;
 
+/// Number of usable candidates after which the best of them is taken. If every sender searched for a flawless relay,
+/// the last few such relays of a loaded cluster would get all the work.
+const CHOICES: usize = 3;
+
 /// Maximum number of members that are searched for a relay near the centre of its region.
 const CENTRAL_CANDIDATES: usize = 256;
 
-/// Number of failed relays after which a task is abandoned.
-const FAILURES_MAX: u8 = 6;
-
-/// Maximum number of members that are remembered as having missed a piece.
-const BEHIND_MAX: usize = 256;
+/// Number of failed relays after which the members of a task are skipped. The first half of these relays are replaced
+/// after a single timeout.
+const FAILURES_MAX: u8 = 10;
 
 /// The recipients of a piece that this node has to pass on.
 #[derive(Debug, Default)]
 pub(super) struct Plan {
     spans: Spans,
-    /// The members whose key equals this node's key. The spans exclude that key, so these members get direct copies.
-    twins: SmallVec<[MemberId; 2]>,
     may_detour: bool,
+    /// Whether this node had no room for the piece, and must name itself as skipped.
+    pub(super) skips_me: bool,
 }
 
 impl Plan {
     pub(super) fn len(&self) -> usize {
-        self.spans.len() + self.twins.len()
+        self.spans.len()
     }
 }
 
@@ -84,16 +88,16 @@ pub(super) struct Forwarder {
     pub(super) duties: Duties,
     layout: Layout,
     /// This node's key and region.
-    my_key: u32,
+    pub(super) my_key: u32,
     my_region: u8,
     /// The regions with their member counts. This node's region is first, and the others follow by distance.
     regions: Vec<(u8, usize)>,
     /// A counter that rotates the choice of relays, so that all members share the load.
-    turn: usize,
+    turn: u32,
     /// Duties that have been finished, and wait to be reported.
     finished: Vec<(DutyId, Duty)>,
-    /// The members for which a piece was abandoned. When they answer again, repair tells them what they have missed.
-    behind: BTreeSet<MemberId>,
+    /// Bytes of the pieces that have been planned in the present turn.
+    turn_bytes: usize,
 }
 
 impl Forwarder {
@@ -107,7 +111,7 @@ impl Forwarder {
             regions: Vec::new(),
             turn: first_turn.into(),
             finished: Vec::new(),
-            behind: BTreeSet::new(),
+            turn_bytes: 0,
         }
     }
 
@@ -118,6 +122,7 @@ impl Forwarder {
     /// Rebuilds the sorted member list from the member table.
     pub(super) fn set_members(&mut self, table: &Table, me: MemberId) {
         self.layout = Layout::new(table, me);
+        self.transport.peers.retain_members(table);
         if let Some(record) = table.get(me) {
             (self.my_key, self.my_region) = (record.name_key, record.place().region);
         }
@@ -140,31 +145,48 @@ impl Forwarder {
         self.finished.pop()
     }
 
-    /// Removes and returns a member that has missed a piece and answers again.
-    pub(super) fn pop_recovered(&mut self, cx: &Context, table: &Table) -> Option<MemberId> {
-        self.behind
-            .retain(|&member| table.get(member).is_some_and(|record| record.state.is_live()));
-        let answers = |&member: &MemberId| self.fitness(cx, table, member) < Fitness::Silent;
-        let member = self.behind.iter().copied().find(answers)?;
-        self.behind.take(&member)
+    /// Avoids the members of a small cluster as relays that are much farther away than most. A larger cluster has
+    /// regions for that purpose. Call this at each gossip tick.
+    pub(super) fn avoid_distant_members(&mut self, cx: &Context, table: &Table) {
+        if self.layout.len() > FLAT_MAX {
+            return;
+        }
+        let peers = &mut self.transport.peers;
+        let members = (0..self.layout.len()).filter_map(|index| self.layout.member_at(index));
+        let mut distances: SmallVec<[_; FLAT_MAX]> =
+            members.filter_map(|member| Some((peers.base_rtt(table, member)?, member))).collect();
+        distances.sort_unstable();
+        let Some(&(median, _)) = distances.get(distances.len() / 2) else { return };
+        for (_, member) in distances.into_iter().filter(|&(rtt, _)| rtt > (median + RADIUS) * 4) {
+            peers.mark_strained(cx.now, member);
+        }
     }
 
     /// Returns whether this node's uplink needs more than `FANOUT_TIME` to send two full datagrams.
     pub(super) fn is_slow(&self) -> bool {
-        self.transport.pacer().is_narrower_than(SLOW_BYTES, FANOUT_TIME)
+        self.transport.capacity_in(FANOUT_TIME) < SLOW_BYTES
     }
 
-    pub(super) fn is_slower_than_others(&self) -> bool {
-        self.is_slow() && !self.transport.peers().are_mostly_busy()
+    fn is_slower_than_others(&self) -> bool {
+        self.is_slow() && !self.transport.peers.are_mostly_busy()
     }
 
     fn fitness(&self, cx: &Context, table: &Table, member: MemberId) -> Fitness {
-        self.transport.peers().fitness(cx.now, table, member)
+        self.transport.peers.fitness(cx.now, table, member)
     }
 
-    const fn next_turn(&mut self) -> usize {
-        self.turn = self.turn.wrapping_add(1);
-        self.turn
+    /// Returns the turn for a piece of `len` bytes. On a fast link, consecutive pieces share a turn and so take the same
+    /// path, which lets them share datagrams and system calls.
+    fn take_turn(&mut self, len: usize) -> usize {
+        self.turn_bytes += len;
+        // Each relay multiplies a run by its fanout, so runs are shorter in a larger cluster.
+        if self.turn_bytes
+            > self.transport.bbr().quantum() * FLAT_MAX / self.layout.len().max(FLAT_MAX)
+        {
+            self.turn_bytes = len;
+            self.turn = self.turn.wrapping_add(1);
+        }
+        self.turn as usize
     }
 
     // ── Planning ────────────────────────────────────────────────────────────────────────────────
@@ -189,7 +211,7 @@ impl Forwarder {
             Scope::Span(span) | Scope::Detour(span) => span,
             Scope::Cluster => {
                 // The farthest region is served first, because its copy determines the total latency.
-                let turn = self.next_turn();
+                let turn = self.take_turn(len);
                 let others =
                     self.regions.iter().rev().filter(|(region, _)| *region != self.my_region);
                 plan.spans.extend(
@@ -201,7 +223,7 @@ impl Forwarder {
                 own
             }
         };
-        let affordable = self.transport.pacer().capacity_in(FANOUT_TIME) / len;
+        let affordable = self.transport.capacity_in(FANOUT_TIME) / len;
         // An unusually slow member may pass its whole span to a single relay. If all members did that, the tree would
         // degenerate into a chain.
         let fanout_min = if self.is_slower_than_others() { 1 } else { FANOUT_MIN };
@@ -211,10 +233,6 @@ impl Forwarder {
             false => affordable.min(FANOUT_BYTES / len).clamp(fanout_min, fanout_max),
         };
         plan.spans.extend(self.layout.divide(span, my_key, fanout));
-        if my_key.is_some_and(|key| span.contains(key)) {
-            let same_key = Span { first: self.my_key, last: self.my_key, ..span };
-            plan.twins.extend(self.layout.members(same_key).take(FANOUT_MAX));
-        }
         plan
     }
 
@@ -228,8 +246,13 @@ impl Forwarder {
         plan: Plan,
     ) {
         self.duties.open(cx.now, id, fragment.wire_len());
-        self.dispatch_plan(cx, table, Some(id), &Arc::new(fragment), plan);
-        self.end_task(cx, Some(id), false);
+        if plan.skips_me
+            && let Some(duty) = self.duties.get_open(id)
+        {
+            duty.skip([self.my_key]);
+        }
+        self.dispatch_plan(cx, table, id, &Arc::new(fragment), plan);
+        self.end_task(cx, id);
     }
 
     /// Opens a duty, and hands the piece to a single nearby member, which serves the whole cluster.
@@ -241,36 +264,36 @@ impl Forwarder {
         fragment: Fragment,
     ) {
         self.duties.open(cx.now, id, fragment.wire_len());
-        let (fragment, scope) = (Arc::new(fragment), Scope::Cluster);
-        self.dispatch(
-            cx,
-            table,
-            Task { fragment, scope, duty: Some(id), may_detour: true, failures: 0 },
-        );
-        self.end_task(cx, Some(id), false);
+        self.dispatch(cx, table, Task::new(id, Arc::new(fragment), Scope::Cluster));
+        self.end_task(cx, id);
     }
 
-    /// Queues a piece for a member that requested it through repair.
-    pub(super) fn supply(&mut self, cx: &Context, to: MemberId, fragment: Fragment) {
-        let (fragment, scope) = (Arc::new(fragment), Scope::Recipient);
-        self.send(cx, to, Task { fragment, scope, duty: None, may_detour: false, failures: 0 });
+    /// Opens a duty, and queues the pieces that a member has requested through repair.
+    pub(super) fn supply(
+        &mut self,
+        cx: &Context,
+        id: DutyId,
+        to: MemberId,
+        fragments: Vec<Fragment>,
+    ) {
+        self.duties.open(cx.now, id, fragments.iter().map(Fragment::wire_len).sum());
+        for fragment in fragments {
+            self.send(cx, to, Task::new(id, Arc::new(fragment), Scope::Recipient));
+        }
+        self.end_task(cx, id);
     }
 
     fn dispatch_plan(
         &mut self,
         cx: &mut Context,
         table: &Table,
-        duty: Option<DutyId>,
+        duty: DutyId,
         fragment: &Arc<Fragment>,
-        Plan { spans, twins, may_detour }: Plan,
+        Plan { spans, may_detour, .. }: Plan,
     ) {
-        let task =
-            |scope| Task { fragment: Arc::clone(fragment), scope, duty, may_detour, failures: 0 };
         for span in spans {
-            self.dispatch(cx, table, task(Scope::Span(span)));
-        }
-        for twin in twins {
-            self.send(cx, twin, task(Scope::Recipient));
+            let task = Task::new(duty, Arc::clone(fragment), Scope::Span(span));
+            self.dispatch(cx, table, Task { may_detour, ..task });
         }
     }
 
@@ -280,15 +303,18 @@ impl Forwarder {
         match task.scope {
             Scope::Span(span) | Scope::Detour(span) => self.dispatch_span(cx, table, task, span),
             Scope::Cluster => {
-                match self.choose_nearby(cx, table).filter(|_| task.failures < FAILURES_MAX) {
-                    Some(relay) => self.send(cx, relay, task),
+                match self
+                    .choose_nearby_except(cx, table, task.relay)
+                    .filter(|_| task.failures < FAILURES_MAX / 2)
+                {
+                    Some(relay) => self.send(cx, relay, Task { has_other_relays: true, ..task }),
                     None => {
-                        let plan = self.plan(Scope::Cluster, task.fragment.wire_len());
+                        let plan = self.plan_own(task.fragment.wire_len());
                         self.dispatch_plan(cx, table, task.duty, &task.fragment, plan);
                     }
                 }
             }
-            // The scope contains only the member that has just failed, so there is no other relay to try.
+            // The piece answers a request, which the member repeats if it still needs the piece.
             Scope::Recipient => cx.stats.pieces_abandoned += 1,
         }
     }
@@ -299,7 +325,10 @@ impl Forwarder {
                 .get(member)
                 .is_some_and(|record| record.state.is_live() && record.name != task.fragment.origin)
         };
-        let candidates = self.layout.members(span).filter(lacks);
+        // The relay that has just failed comes last.
+        let is_untried = |member: &MemberId| Some(*member) != task.relay;
+        let failed = self.layout.members(span).filter(|member| !is_untried(member));
+        let candidates = self.layout.members(span).filter(is_untried).chain(failed).filter(lacks);
         // A relay at the edge of a wide region adds latency for all members that it serves. Short pieces therefore
         // prefer a central relay. Long pieces use any relay, because they need the bandwidth of every member.
         let is_short = task.fragment.wire_len() * FANOUT_MAX <= FANOUT_BYTES;
@@ -309,52 +338,69 @@ impl Forwarder {
             .layout
             .members(span)
             .take(if is_short { CENTRAL_CANDIDATES } else { 0 })
-            .filter(|member| is_central(member) && lacks(member));
+            .filter(|member| is_central(member) && is_untried(member) && lacks(member));
         let central =
             self.fittest(cx, table, central).filter(|&(fitness, _)| fitness == Fitness::Good);
         let Some((fitness, member)) = central.or_else(|| self.fittest(cx, table, candidates))
         else {
             return;
         };
-        let task = Task { scope: Scope::Span(span), ..task };
         let may_retry = task.failures < FAILURES_MAX;
-        let is_cut_off = matches!(fitness, Fitness::Silent | Fitness::Unreachable);
-        if is_cut_off
-            && may_retry
+        if may_retry && fitness < Fitness::Slow {
+            let has_other_relays = task.failures < FAILURES_MAX / 2
+                && self.layout.members(span).any(|other| {
+                    other != member
+                        && lacks(&other)
+                        && self.fitness(cx, table, other) < Fitness::Doubtful
+                });
+            return self.send(
+                cx,
+                member,
+                Task { scope: Scope::Span(span), has_other_relays, ..task },
+            );
+        }
+        let is_alive = table.get(member).is_some_and(|record| record.state == MemberState::Alive);
+        if may_retry
+            && fitness == Fitness::Silent
+            && is_alive
             && task.may_detour
             && let Some(relay) = self.choose_detour(cx, table, span.region)
         {
-            return self.send(cx, relay, Task { scope: Scope::Detour(span), ..task });
-        }
-        // A member that is probably dead gets a single attempt, and only if no other copy is queued for it. It
-        // therefore cannot stall the origin's writers.
-        let is_idle =
-            || self.transport.peers().get(member).is_none_or(|peer| peer.queue.is_empty());
-        if may_retry && (fitness <= Fitness::Silent || task.failures == 0 && is_idle()) {
-            return self.send(cx, member, task);
+            return self.send(
+                cx,
+                relay,
+                Task { scope: Scope::Detour(span), has_other_relays: false, ..task },
+            );
         }
         cx.stats.pieces_abandoned += 1;
-        if self.behind.len() < BEHIND_MAX {
-            self.behind.insert(member);
+        if let Some(duty) = self.duties.get_open(task.duty) {
+            duty.skip(
+                self.layout
+                    .members(span)
+                    .filter(lacks)
+                    .filter_map(|member| Some(table.get(member)?.name_key)),
+            );
         }
     }
 
-    /// Returns the fittest of the first `CANDIDATES` candidates. The earlier candidate wins a tie.
+    /// Returns the fittest of the first `CANDIDATES` candidates. Among equals, the first with an open window wins.
     fn fittest(
         &self,
         cx: &Context,
         table: &Table,
         candidates: impl Iterator<Item = MemberId>,
     ) -> Option<(Fitness, MemberId)> {
-        let mut best: Option<(Fitness, MemberId)> = None;
+        let mut best: Option<((Fitness, bool), MemberId)> = None;
+        let mut choices = 0;
         for member in candidates.take(CANDIDATES) {
-            let fitness = self.fitness(cx, table, member);
-            if fitness == Fitness::Good {
-                return Some((fitness, member));
+            let rank = (self.fitness(cx, table, member), self.transport.is_blocked(member));
+            best = best.filter(|&(other, _)| other <= rank).or(Some((rank, member)));
+            choices += usize::from(rank.0 <= Fitness::Strained);
+            if rank == (Fitness::Good, false) || choices == CHOICES {
+                break;
             }
-            best = best.filter(|&(other, _)| other <= fitness).or(Some((fitness, member)));
         }
-        best
+        best.map(|((fitness, _), member)| (fitness, member))
     }
 
     /// Returns the [`fittest`](Self::fittest) candidate, or `None` if that candidate is not responding.
@@ -365,22 +411,42 @@ impl Forwarder {
         candidates: impl Iterator<Item = MemberId>,
     ) -> Option<MemberId> {
         let (fitness, member) = self.fittest(cx, table, candidates)?;
-        (fitness < Fitness::Silent).then_some(member)
+        (fitness < Fitness::Slow).then_some(member)
     }
 
     /// Chooses a relay for members of `region` that this node cannot reach. A relay inside that region is preferred.
-    fn choose_detour(&mut self, cx: &Context, table: &Table, region: u8) -> Option<MemberId> {
-        let turn = self.next_turn();
+    fn choose_detour(&self, cx: &Context, table: &Table, region: u8) -> Option<MemberId> {
+        let turn = self.turn as usize;
         let inside = self.layout.members(self.layout.whole_region(region, turn)?);
         self.answering(cx, table, inside).or_else(|| self.choose_nearby(cx, table))
+    }
+
+    /// Returns whether a piece that this node delegated now would have to wait for its relay's window.
+    pub(super) fn are_relays_blocked(&self, cx: &Context, table: &Table) -> bool {
+        self.choose_nearby(cx, table).is_some_and(|relay| self.transport.is_blocked(relay))
+    }
+
+    /// Chooses another member from which to request missed broadcasts, if possible a nearby one.
+    pub(super) fn choose_source(&mut self, cx: &Context, table: &Table) -> Option<MemberId> {
+        self.turn = self.turn.wrapping_add(1);
+        self.choose_nearby(cx, table).or_else(|| self.layout.member_at(self.turn as usize))
     }
 
     /// Chooses a nearby member, round-robin, to deliver a piece to the whole cluster.
     ///
     /// That member must send a copy to every region. To keep up with one origin, the rotation therefore includes at
     /// least as many members as there are regions.
-    fn choose_nearby(&mut self, cx: &Context, table: &Table) -> Option<MemberId> {
-        let turn = self.next_turn();
+    fn choose_nearby(&self, cx: &Context, table: &Table) -> Option<MemberId> {
+        self.choose_nearby_except(cx, table, None)
+    }
+
+    fn choose_nearby_except(
+        &self,
+        cx: &Context,
+        table: &Table,
+        failed: Option<MemberId>,
+    ) -> Option<MemberId> {
+        let turn = self.turn as usize;
         let wanted = self.regions.len().max(FLAT_MAX);
         let (mut count, mut members) = (0, 0);
         while members < wanted
@@ -389,8 +455,10 @@ impl Forwarder {
             (count, members) = (count + 1, members + size);
         }
         let nearest = &self.regions[..count];
+        // A relay always gives work to the member with the next key, so that member should not have the next turn.
+        let stride = [2, 3, 5, 7].into_iter().find(|prime| members % prime != 0).unwrap_or(1);
         let candidates = (0..members).filter_map(|step| {
-            let mut index = turn.wrapping_add(step) % members;
+            let mut index = (turn % members + step) * stride % members;
             for &(region, size) in nearest {
                 if index < size {
                     return self.layout.member_of(region, index);
@@ -399,14 +467,15 @@ impl Forwarder {
             }
             None
         });
-        self.answering(cx, table, candidates)
+        self.answering(cx, table, candidates.filter(|&member| Some(member) != failed))
     }
 
     /// Queues a task for a member. Splits the piece if it exceeds this node's datagram size, which can happen if the
     /// previous sender uses larger datagrams.
     fn send(&mut self, cx: &Context, to: MemberId, task: Task) {
-        let (len, room) =
-            (task.fragment.bytes.len(), cx.datagram_room(task.fragment.overhead()).max(1));
+        let task = Task { relay: Some(to), ..task };
+        let len = task.fragment.bytes.len();
+        let room = message_room(cx, task.fragment.overhead());
         if len <= room {
             self.duties.add_task(task.duty);
             return self.transport.send(cx.now, to, task);
@@ -424,21 +493,24 @@ impl Forwarder {
     pub(super) fn settle(&mut self, cx: &mut Context, table: &Table) {
         while let Some(outcome) = self.transport.pop_outcome() {
             match outcome {
-                Outcome::Done { task, is_congested } => self.end_task(cx, task.duty, is_congested),
+                Outcome::Done { task, is_congested, skipped } => {
+                    if let Some(duty) = self.duties.get_open(task.duty) {
+                        duty.has_ack = true;
+                        duty.is_congested |= is_congested;
+                        duty.skip(skipped);
+                    }
+                    self.end_task(cx, task.duty);
+                }
                 Outcome::Failed(task) => {
                     let duty = task.duty;
                     self.dispatch(cx, table, Task { failures: task.failures + 1, ..task });
-                    self.end_task(cx, duty, false);
+                    self.end_task(cx, duty);
                 }
             }
         }
     }
 
-    fn end_task(&mut self, cx: &Context, id: Option<DutyId>, is_congested: bool) {
-        if let Some(id) = id
-            && let Some(duty) = self.duties.end_task(cx.now, id, is_congested)
-        {
-            self.finished.push((id, duty));
-        }
+    fn end_task(&mut self, cx: &Context, id: DutyId) {
+        self.finished.extend(self.duties.end_task(cx.now, id).map(|duty| (id, duty)));
     }
 }

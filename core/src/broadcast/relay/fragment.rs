@@ -8,13 +8,28 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use crate::broadcast::rumor::{Rumor, RumorId, RumorKey};
+use crate::context::Context;
 use crate::identity::{BootEpoch, Channel, NodeName};
 use crate::time::Instant;
 use crate::wire::envelope::Data;
-use crate::wire::relay::{Piece, Position, Scope, Ticket};
+use crate::wire::relay::{MissingRange, Piece, Position, SAFE_DATAGRAM, Scope, Ticket};
 
-/// Approximate size of the IP, UDP and memberlist headers in bytes. Congestion control adds it to each piece.
-const DATAGRAM_OVERHEAD: usize = 34;
+/// Approximate size of the IP, UDP and memberlist headers in bytes. Congestion control adds it to each datagram.
+pub(super) const DATAGRAM_OVERHEAD: usize = 34;
+
+/// The longest UDP payload on Ethernet with IPv4. Only an operator whose network has jumbo frames allows more.
+const ETHERNET_DATAGRAM: usize = 1_472;
+
+/// Returns the length of the route's longest datagram. It fits any path, unless jumbo frames are configured.
+pub(super) fn datagram_len_max(cx: &Context) -> usize {
+    let configured = cx.params.packet_size_max();
+    if configured > ETHERNET_DATAGRAM { configured } else { configured.min(SAFE_DATAGRAM) }
+}
+
+/// Returns the bytes that fit one of the route's datagrams after a header of `header` bytes. The result is at least 1.
+pub(super) fn message_room(cx: &Context, header: usize) -> usize {
+    cx.datagram_room(header + cx.params.packet_size_max() - datagram_len_max(cx)).max(1)
+}
 
 /// The owned form of a [`Piece`], without the fields that differ between its copies.
 #[derive(Clone, Debug)]
@@ -27,7 +42,7 @@ pub(super) struct Fragment {
     position: Position,
     pub(super) unsettled: u16,
     pub(super) offset: u32,
-    total: u32,
+    pub(super) total: u32,
     pub(super) bytes: Bytes,
     hop: u8,
     /// Estimated time at which the origin sent the piece. The estimate ignores network delays.
@@ -58,7 +73,7 @@ impl Fragment {
             bytes: Bytes::copy_from_slice(data.payload),
             hop: data.hop,
             started_at: now.before(Duration::from_millis(data.age_ms.into())),
-            is_requested: data.off_tree,
+            is_requested: false,
         }
     }
 
@@ -88,6 +103,21 @@ impl Fragment {
     pub(super) fn slice(&self, range: Range<usize>) -> Self {
         let offset = self.offset + u32::try_from(range.start).unwrap_or_default();
         Self { offset, bytes: self.bytes.slice(range), ..self.clone() }
+    }
+
+    /// Returns up to `len_max` of the requested bytes of a whole payload, or `None` if the payload has none of them.
+    ///
+    /// The bytes are copied, because a shared slice would keep the whole payload in memory after its eviction.
+    pub(super) fn answer(self, range: MissingRange, len_max: usize) -> Option<Self> {
+        let wanted =
+            self.bytes.get(range.first_byte as usize..self.total.min(range.end_byte) as usize)?;
+        let bytes = Bytes::copy_from_slice(&wanted[..wanted.len().min(len_max)]);
+        (!bytes.is_empty() || self.total == 0).then_some(Self {
+            offset: range.first_byte,
+            bytes,
+            is_requested: true,
+            ..self
+        })
     }
 
     /// Length of the piece's header.

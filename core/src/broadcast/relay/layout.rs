@@ -114,6 +114,12 @@ impl Layout {
         before.iter().chain(after).map(|slot| slot.member)
     }
 
+    /// The members with this key, in any region.
+    pub(super) fn with_key(&self, key: u32) -> impl Iterator<Item = MemberId> {
+        self.regions()
+            .flat_map(move |(region, _)| self.members(Span { region, first: key, last: key }))
+    }
+
     /// Divides a span into parts with about the same number of members, and excludes `my_key`.
     ///
     /// `fanout` maps the number of members to the desired number of parts. Excluding `my_key` may add one more part.

@@ -22,33 +22,43 @@
 //! | file | contents |
 //! |---|---|
 //! | `mod` | the entry points, and the order of the work |
-//! | `backlog` | this node's own broadcasts, their window, and backpressure |
+//! | `origin` | this node's own broadcasts: backpressure, and heartbeats to skipped members |
+//! | `backlog`, `history` | the own broadcasts before and after they are sent |
+//! | `audience` | the members that are owed broadcasts, and those that are left behind |
 //! | `layout` | the members, sorted by region and key |
 //! | `forwarder`, `duties` | the choice of relays, and the progress of each duty |
-//! | `transport`, `peers` | acks, retransmissions and round-trip times |
-//! | `pacer`, `uplink` | congestion control, and estimates of this node's bandwidth |
+//! | `transport`, `copies`, `lanes` | acks and retransmissions, the unfinished copies, and the send queues |
+//! | `peers` | the path to each peer, and the fitness of each peer as a relay |
+//! | `bbr`, `uplink` | congestion control, and the estimate of the uplink by which the fanout is chosen |
 //! | `fragment` | a piece in memory |
 //! | `controls`, `compose` | queued acks and requests, and the writing of datagrams |
 //! | `reassembly`, `sequencer` | incomplete payloads, and the order of delivery |
-//! | `feeds`, `archive`, `repair` | the detection and retransmission of missed broadcasts |
+//! | `feeds`, `repair` | the detection of missed broadcasts, and requests for them |
+//! | `archive`, `supply` | recent broadcasts, and answers to requests |
 //! | `regions`, `anchors` | the choice of this node's region |
 
 mod anchors;
 mod archive;
+mod audience;
 mod backlog;
+mod bbr;
 mod compose;
 mod controls;
+mod copies;
 mod duties;
 mod feeds;
 mod forwarder;
 mod fragment;
+mod history;
+mod lanes;
 mod layout;
-mod pacer;
+mod origin;
 mod peers;
 mod reassembly;
 mod regions;
 mod repair;
 mod sequencer;
+mod supply;
 mod transport;
 mod uplink;
 
@@ -63,22 +73,27 @@ use super::rumor::{Rumor, RumorKey};
 use crate::config::Params;
 use crate::context::Context;
 use crate::identity::NodeName;
-use crate::membership::member::MemberId;
+use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
 use crate::rng::{Rng, RngStream};
 use crate::time::Instant;
-use crate::wire::relay::{Piece, PieceAck, Position, RelayControl, Scope, Ticket};
+use crate::wire::control::Entries;
+use crate::wire::encoded;
+use crate::wire::relay::{AckEntry, Heartbeat, Piece, PieceAck, Position, RelayControl, Ticket};
 use crate::wire::tags::Place;
 use archive::Archive;
-use backlog::{Backlog, OwnPiece};
+use audience::Audience;
+use backlog::Backlog;
 use controls::Controls;
 use duties::{Duty, DutyId};
 use feeds::Feeds;
 use forwarder::Forwarder;
 use fragment::Fragment;
-use peers::Fitness;
-use reassembly::Reassembly;
-use regions::{CALM_FOR, Regions};
+use history::History;
+use repair::Requests;
+
+use reassembly::{NotStored, Reassembly};
+use regions::Regions;
 use sequencer::Sequencer;
 
 /// A single payload may take at most the route's memory limit divided by this.
@@ -90,25 +105,11 @@ const RUMOR_OVERHEAD: usize = 256;
 /// Maximum number of unfinished copies. At the limit this node accepts no new duty, so its parents choose other relays.
 const COPIES_MAX: usize = 32_768;
 
-/// Maximum queueing delay at which this node still sends pieces of its own broadcasts.
-///
-/// Relaying has priority. When the uplink is full, local writers wait, and pieces that are already under way do not.
-const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
-
 /// Queueing delay above which this node's acks ask peers to choose other relays.
 const BUSY_QUEUE: Duration = Duration::from_millis(50);
 
-/// Hop count from which a slow member must serve a cluster-wide scope itself.
-///
-/// Below this count, a slow member delegates the whole scope to another member. Delegation does not shrink the scope,
-/// so without this limit a piece could loop among slow members.
-const HANDOVERS_MAX: u8 = 3;
-
-/// Maximum number of silent peers that are pinged at one tick.
+/// Maximum number of silent peers that are pinged at one tick, and of streams that are opened to such peers.
 const PINGS_PER_TICK: usize = 8;
-
-/// Ticks between two pings of a peer that has long been silent.
-const TICKS_PER_LATE_PING: usize = 5;
 
 /// Maximum plausible round-trip time. A pong that implies a longer time is ignored.
 const RTT_MAX: Duration = Duration::from_secs(10);
@@ -139,6 +140,23 @@ impl OtherMembers {
     }
 }
 
+/// The way in which a control message travels. Streams serve only members that no datagram reaches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Via {
+    Datagram,
+    Stream,
+}
+
+/// The use that this node has itself made of a received piece.
+#[derive(Clone, Copy, Debug)]
+struct Reception {
+    key: RumorKey,
+    /// Whether this node had already received the whole broadcast, or had given it up.
+    is_known: bool,
+    /// Whether this node needs the piece, but had no room for it.
+    is_refused: bool,
+}
+
 /// The state of this node on the relay route.
 #[derive(Debug)]
 pub(super) struct RelayRoute {
@@ -150,18 +168,27 @@ pub(super) struct RelayRoute {
     feeds: Feeds,
     archive: Archive,
     regions: Regions,
-    /// The last broadcast that this node has sent completely, and the time of its last piece.
-    last_own: Option<(Position, Instant)>,
+    history: History,
+    audience: Audience,
+    requests: Requests,
+    /// This node in the member table, once the table has been read.
+    me: Option<MemberId>,
+    /// The acks for all of this node's broadcasts below this serial are back.
+    settled: u32,
+    /// The time at which this node last started a broadcast.
+    started_at: Option<Instant>,
+    /// The last time at which a piece of this node was given up without any ack.
+    unanswered_at: Option<Instant>,
+    /// The control messages that must be sent over streams.
+    stream_messages: Vec<(MemberId, Bytes)>,
     /// The version of the member table that was read last, and the kind of non-relaying members in that version.
     members: Option<(u64, OtherMembers)>,
-    /// The highest age of a recently received piece. The higher it is, the longer repair waits before a request.
-    lateness: Duration,
-    /// Limit in bytes for each of the backlog, the duties, the incomplete payloads and the archive.
+    /// Limit in bytes for each of the own broadcasts, the duties, the incomplete payloads and the archive.
     bytes_max: usize,
     /// A secret that is added to the send time to form a ping's number. The pong echoes the number, so this node can
     /// compute the round-trip time without storing the ping.
     ping_salt: u32,
-    ticks: usize,
+
     rng: Rng,
 }
 
@@ -180,12 +207,19 @@ impl RelayRoute {
             feeds: Feeds::default(),
             archive: Archive::default(),
             regions: Regions::default(),
-            last_own: None,
+            history: History::default(),
+            audience: Audience::default(),
+            requests: Requests::default(),
+            me: None,
+            settled: 0,
+            started_at: None,
+            unanswered_at: None,
+            stream_messages: Vec::new(),
             members: None,
-            lateness: Duration::ZERO,
+
             bytes_max,
             ping_salt: rng.next_u32(),
-            ticks: 0,
+
             rng,
         }
     }
@@ -197,6 +231,10 @@ impl RelayRoute {
         if self.members.is_none_or(|(version, _)| version != table.version()) {
             self.members = Some((table.version(), OtherMembers::of(table)));
             self.regions.reconcile(cx, table, me);
+            self.me = Some(me);
+            if self.started_at.is_some() {
+                self.reconcile_audience(cx, table);
+            }
             self.forwarder.set_members(table, me);
             self.forwarder.set_distances(&self.regions.anchors.distances());
         }
@@ -207,83 +245,9 @@ impl RelayRoute {
         known.map_or_else(|| OtherMembers::of(table), |(_, others)| others)
     }
 
-    // ── This node's own broadcasts ──────────────────────────────────────────────────────────────
-
-    /// Length of the largest payload.
-    pub(super) const fn payload_max(&self) -> usize {
-        self.bytes_max / PAYLOAD_SHARE
-    }
-
-    /// Starts a broadcast of this node.
-    pub(super) fn start(&mut self, cx: &mut Context, table: &Table, rumor: Arc<Rumor>) {
-        cx.stats.rumors_dropped += u64::from(!self.backlog.push(rumor, self.bytes_max));
-        self.send_own_pieces(cx, table);
-    }
-
-    /// Sends pieces from the backlog while the origin's window and the send queue have room.
-    ///
-    /// If no own piece is in flight, one is sent even if the queue is long, so that relaying cannot starve local
-    /// writers.
-    fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
-        while self.backlog.has_sendable()
-            && !(self.backlog.has_in_flight()
-                && self.forwarder.transport.has_queue_beyond(OWN_QUEUE_MAX))
-            && self.forwarder.transport.len() < COPIES_MAX
-            && let Some(OwnPiece { mut fragment, position, completes }) = self.backlog.pop_piece(cx)
-        {
-            let Position { feed, serial } = position;
-            let first_in_flight = self.forwarder.duties.first_own_serial(feed).unwrap_or(serial);
-            fragment.unsettled = u16::try_from(serial - first_in_flight).unwrap_or(u16::MAX);
-            let (id, len) =
-                (DutyId::Own { feed, serial, offset: fragment.offset }, fragment.wire_len());
-            let plan = self.forwarder.plan_own(len);
-            let pacer = self.forwarder.transport.pacer();
-            // Sending directly to all regions saves a hop, but costs the origin several copies. If the origin has no
-            // budget for them, it delegates the piece to one nearby member.
-            if plan.len() <= 1
-                || self
-                    .backlog
-                    .spend_direct(cx.now, plan.len() * len, |time| pacer.capacity_in(time))
-            {
-                self.forwarder.serve(cx, table, id, fragment, plan);
-            } else {
-                self.forwarder.delegate(cx, table, id, fragment);
-            }
-            if let Some(rumor) = completes {
-                self.last_own = Some((position, cx.now));
-                self.archive.insert(position, rumor, cx.now, self.bytes_max);
-            }
-            self.settle(cx, table);
-        }
-    }
-
-    /// Drops this node's unsent broadcasts for which `keep` returns false. Returns the number dropped.
-    pub(super) fn retain_waiting(&mut self, keep: impl Fn(&Rumor) -> bool) -> usize {
-        self.backlog.retain(keep)
-    }
-
-    pub(super) fn is_waiting(&self, key: RumorKey) -> bool {
-        self.backlog.contains(|rumor| rumor.key == key)
-    }
-
-    /// Number of this node's broadcasts that have not been sent completely.
-    pub(super) fn waiting(&self) -> usize {
-        self.backlog.len()
-    }
-
-    /// Returns whether writers should wait.
-    pub(super) fn is_backlogged(&self) -> bool {
-        self.backlog.is_long()
-    }
-
-    /// Returns whether the cluster has yet to acknowledge any broadcast of this node.
-    pub(super) const fn has_own_pending(&self) -> bool {
-        self.backlog.bytes() > 0 || self.backlog.has_in_flight()
-    }
-
     // ── Arrivals ────────────────────────────────────────────────────────────────────────────────
 
-    /// Relays and acknowledges a received piece. Returns the payload if the piece completes it.
+    /// Stores, relays and acknowledges a received piece. Returns the payload if the piece completes it.
     ///
     /// `is_known` is true if this node has already received the whole broadcast. If a payload is returned, the caller
     /// must pass its position to [`accept`](Self::accept).
@@ -297,24 +261,48 @@ impl RelayRoute {
     ) -> Option<Bytes> {
         cx.stats.pieces_received += 1;
         let position = piece.position;
-        let is_known = is_known || self.archive.get(position).is_some_and(|rumor| rumor.key == key);
-        self.relay(cx, table, from, piece, (key, is_known));
-        if position.feed != self.backlog.feed() {
-            self.note_piece(cx, table, piece);
+        let is_foreign = position.feed != self.backlog.feed();
+        if is_foreign {
+            self.feeds.on_piece(cx.now, table, piece);
         }
-        if is_known {
+        let is_known = is_known || !is_foreign || self.feeds.is_closed(position);
+        let stored = if is_known {
             cx.stats.rumor_duplicates += u64::from(piece.offset == 0);
-            self.reassembly.remove(position);
-            self.accept(cx, position, None);
-            return None;
+            self.feeds.on_complete(position);
+            Ok(None)
+        } else {
+            self.store(cx.now, key, piece).inspect(|_| self.on_useful_piece(cx.now, piece))
+        };
+        self.relay(
+            cx,
+            table,
+            from,
+            piece,
+            Reception { key, is_known, is_refused: stored.is_err() },
+        );
+        let payload = stored.ok().flatten();
+        if payload.is_none() && self.sequencer.is_holding() {
+            self.sequencer.release(position.feed, self.feeds.first_awaited(position.feed));
         }
+        payload
+    }
+
+    /// Keeps the bytes of a piece. Returns the payload if the piece completes it.
+    fn store(
+        &mut self,
+        now: Instant,
+        key: RumorKey,
+        piece: &Piece<'_>,
+    ) -> Result<Option<Bytes>, NotStored> {
         if piece.is_whole() {
-            return Some(Bytes::copy_from_slice(piece.data.payload));
+            return Ok(Some(Bytes::copy_from_slice(piece.data.payload)));
         }
-        self.feeds.note(cx.now, position.feed, position.serial..position.serial + 1, cx.now);
-        self.sequencer.release(position.feed, self.feeds.first_awaited(position.feed));
-        let fits = piece.total as usize <= self.bytes_max / 2;
-        fits.then(|| self.reassembly.insert(cx.now, key, piece, self.bytes_max))?
+        if piece.total as usize > self.bytes_max / 2 {
+            let Position { feed, serial } = piece.position;
+            self.feeds.give_up(feed, serial..serial + 1);
+            return Err(NotStored);
+        }
+        self.reassembly.insert(now, key, piece, self.bytes_max)
     }
 
     /// Forwards a piece to the members in its scope, and acknowledges the piece.
@@ -324,64 +312,70 @@ impl RelayRoute {
         table: &Table,
         from: SocketAddr,
         piece: &Piece<'_>,
-        (key, is_known): (RumorKey, bool),
+        reception: Reception,
     ) {
+        let Reception { key, is_known, is_refused } = reception;
+        let len = Fragment::wire_len_of(piece);
+        let mut plan = self.forwarder.plan(piece.scope, len);
+        if plan.len() == 0 {
+            let mut duty = Duty::default();
+            duty.skip(is_refused.then_some(self.forwarder.my_key));
+            return self.acknowledge(cx.now, from, piece.ticket, &duty, false);
+        }
         if self.on_poll(cx.now, from, piece.ticket) {
-            // The duty already exists, so this piece is a retransmission. `on_poll` has acknowledged it.
             return;
         }
-        let len = Fragment::wire_len_of(piece);
-        let plan = self.forwarder.plan(piece.scope, len);
         // When another relay fails, this node may be asked to relay a piece that it already has. The archive limits
         // such repeats, so that a replayed datagram cannot trigger unlimited copies.
-        let is_needed = plan.len() > 0
-            && (!is_known
-                || self.backlog.is_sending(piece.position)
-                || self.archive.allow_repeat(piece.position, piece.data.payload.len()));
-        let Some(origin) = is_needed.then(|| origin_name(table, piece)).flatten() else {
-            let ack = PieceAck {
-                ticket: piece.ticket,
-                is_done: true,
-                is_congested: false,
-                is_deferred: false,
-            };
-            return self.acknowledge(cx.now, from, ack);
-        };
-        if self.forwarder.duties.bytes() + len > self.bytes_max
-            || self.forwarder.transport.len() >= COPIES_MAX
-        {
+        let is_allowed = !is_known
+            || self.backlog.is_sending(piece.position)
+            || self.archive.allow_repeat(piece.position, piece.data.payload.len());
+        let has_room = self.forwarder.duties.bytes() + len <= self.bytes_max
+            && self.forwarder.transport.len() < COPIES_MAX;
+        let Some(origin) = origin_name(table, piece).filter(|_| is_allowed && has_room) else {
             // Without an ack, the parent gives the scope to another member.
             cx.stats.pieces_abandoned += 1;
             return;
-        }
+        };
         let id = DutyId::Parent { ticket: piece.ticket.number, addr: from };
-        let fragment = Fragment::received(cx.now, piece, key, origin);
-        let hands_on = piece.scope == Scope::Cluster && piece.data.hop < HANDOVERS_MAX;
-        if hands_on && plan.len() > 1 && self.forwarder.is_slower_than_others() {
-            self.forwarder.delegate(cx, table, id, fragment);
-        } else {
-            self.forwarder.serve(cx, table, id, fragment, plan);
-        }
+        plan.skips_me = is_refused;
+        self.forwarder.serve(cx, table, id, Fragment::received(cx.now, piece, key, origin), plan);
         // If the duty has finished already, the immediate ack below says so, and no second ack is needed.
         self.forwarder.pop_finished();
         self.on_poll(cx.now, from, piece.ticket);
     }
 
-    /// Sends the parent an ack with the current state of a duty.
+    /// Sends the parent an ack with the current state of a duty. This also answers a retransmitted piece.
     ///
     /// Returns `false` and sends nothing if the duty is unknown. The parent then times out and retransmits the piece.
     fn on_poll(&mut self, now: Instant, from: SocketAddr, ticket: Ticket) -> bool {
         let duty = self.forwarder.duties.get(DutyId::Parent { ticket: ticket.number, addr: from });
-        let Some(ack) = duty.map(|duty| ack_of(duty, ticket)) else { return false };
-        self.acknowledge(now, from, ack);
+        let Some(duty) = duty.cloned() else { return false };
+        self.acknowledge(now, from, ticket, &duty, false);
         true
     }
 
-    fn acknowledge(&mut self, now: Instant, to: SocketAddr, ack: PieceAck) {
+    fn acknowledge(
+        &mut self,
+        now: Instant,
+        to: SocketAddr,
+        ticket: Ticket,
+        duty: &Duty,
+        is_deferred: bool,
+    ) {
         self.controls.set_busy(
-            self.forwarder.is_slow() || self.forwarder.transport.has_queue_beyond(BUSY_QUEUE),
+            self.forwarder.is_slow()
+                || self.forwarder.transport.peers.are_lossy()
+                || self.forwarder.transport.has_queue_beyond(BUSY_QUEUE),
         );
-        self.controls.acknowledge(now, to, ack);
+        let ack = PieceAck {
+            ticket,
+            is_done: duty.is_done(),
+            is_congested: duty.is_congested,
+            is_deferred,
+            is_catching_up: self.requests.is_catching_up(now),
+        };
+        self.controls.acknowledge(now, to, ack, if ack.is_done { &duty.skipped } else { &[] });
     }
 
     /// Records that the broadcast at `position` is complete, and queues `rumor` for delivery in the order of its feed.
@@ -393,7 +387,7 @@ impl RelayRoute {
         position: Position,
         rumor: Option<(Arc<Rumor>, SocketAddr)>,
     ) {
-        self.feeds.on_complete(cx.now, position);
+        self.feeds.on_complete(position);
         let awaited = self.feeds.first_awaited(position.feed);
         let Some((rumor, from)) = rumor else {
             return self.sequencer.release(position.feed, awaited);
@@ -431,35 +425,115 @@ impl RelayRoute {
         let is_for_ticket = matches!(message, RelayControl::Acks { .. } | RelayControl::Poll(_));
         let member = if is_for_ticket { None } else { table.find_member_at(from) };
         match (message, member) {
-            (RelayControl::Acks { is_busy, acks }, _) => {
-                acks.iter()
-                    .for_each(|ack| self.forwarder.transport.on_ack(cx.now, table, ack, is_busy));
-                self.settle(cx, table);
-            }
+            (RelayControl::Acks { is_busy, acks }, _) => self.on_acks(cx, table, acks, is_busy),
             (RelayControl::Poll(ticket), _) => drop(self.on_poll(cx.now, from, ticket)),
             (_, None) => cx.stats.controls_refused += 1,
             (RelayControl::Ping(number), _) => self.controls.send(from, RelayControl::Pong(number)),
-            (RelayControl::Pong(number), Some(member)) => {
-                self.on_pong(cx.now, table, member, number);
+            (RelayControl::Pong(number), Some(member)) => self.on_pong(cx, table, member, number),
+            (RelayControl::Heartbeat(heartbeat), Some(member)) => {
+                self.on_heartbeat(cx, table, member, heartbeat, Via::Datagram);
             }
-            (RelayControl::Offers(offers), _) => self.on_offers(cx, member, offers),
+            (RelayControl::Progress(progress), Some(member)) => {
+                self.on_progress(cx, table, member, progress, Via::Datagram);
+            }
+            (RelayControl::Offers(offers), Some(member)) => {
+                self.on_offers(cx, table, member, offers);
+            }
             (RelayControl::Request { feed, ranges }, Some(member)) => {
-                self.on_request(cx, member, feed, ranges);
+                self.on_request(cx, table, member, feed, ranges);
             }
         }
     }
 
-    /// Reassigns failed copies to other members, and reports each finished duty to its parent or to the backlog.
-    fn settle(&mut self, cx: &mut Context, table: &Table) {
-        self.forwarder.settle(cx, table);
-        while let Some((id, duty)) = self.forwarder.pop_finished() {
-            match id {
-                DutyId::Own { .. } => self.backlog.on_done(cx.now, &duty),
-                DutyId::Parent { ticket: number, addr } => {
-                    let ack = ack_of(&duty, Ticket { number, attempt: 0 });
-                    self.acknowledge(cx.now, addr, PieceAck { is_deferred: true, ..ack });
+    /// Handles a message that came over a stream, whose address does not identify the sender. Returns `None` if the
+    /// message is refused.
+    pub(super) fn on_stream_control(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        message: RelayControl<'_>,
+    ) -> Option<()> {
+        match message {
+            RelayControl::Heartbeat(heartbeat) => {
+                self.on_heartbeat(cx, table, table.find(heartbeat.sender)?, heartbeat, Via::Stream);
+            }
+            RelayControl::Progress(progress) => {
+                self.on_progress(cx, table, table.find(progress.sender)?, progress, Via::Stream);
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+
+    /// Queues a message without entries for a live member.
+    fn send_control(&mut self, table: &Table, to: MemberId, message: RelayControl<'_>, via: Via) {
+        let Some(record) = table.get(to).filter(|record| record.state.is_live()) else { return };
+        match via {
+            Via::Datagram => self.controls.send(record.addr.socket_addr(), message),
+            // A suspect is probably dead, and its stream would stay open until it times out.
+            Via::Stream
+                if record.state == MemberState::Alive
+                    && self.stream_messages.len() < PINGS_PER_TICK =>
+            {
+                self.stream_messages.push((to, encoded(|bytes| message.encode_head(bytes)).into()));
+            }
+            Via::Stream => {}
+        }
+    }
+
+    /// Removes and returns the messages that must be sent over streams.
+    pub(super) fn take_stream_messages(&mut self) -> Vec<(MemberId, Bytes)> {
+        core::mem::take(&mut self.stream_messages)
+    }
+
+    fn on_acks(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        acks: Entries<'_, AckEntry>,
+        is_busy: bool,
+    ) {
+        let transport = &mut self.forwarder.transport;
+        let mut skipped = Vec::new();
+        let mut last = None;
+        for entry in acks.iter() {
+            match entry {
+                AckEntry::Skipped(key) => skipped.push(key),
+                AckEntry::Ack(ack) => {
+                    let sender =
+                        transport.on_ack(cx.now, table, ack, core::mem::take(&mut skipped));
+                    last = sender.map(|sender| (sender, ack)).or(last);
                 }
             }
+        }
+        let Some((sender, ack)) = last else { return };
+        transport.peers.on_answer(cx.now, sender);
+        transport.peers.note_busy(cx.now, sender, is_busy);
+        if ack.is_catching_up {
+            transport.peers.mark_slow(cx.now, sender);
+        }
+        transport.fail_unwanted(cx.now, table, sender);
+        self.settle(cx, table);
+    }
+
+    /// Reassigns failed copies to other members, and reports each finished duty to whoever waits for it.
+    fn settle(&mut self, cx: &mut Context, table: &Table) {
+        self.forwarder.settle(cx, table);
+        let mut has_own = false;
+        while let Some((id, duty)) = self.forwarder.pop_finished() {
+            match id {
+                DutyId::Own { serial, .. } => {
+                    has_own = true;
+                    self.on_own_piece_done(cx.now, serial, &duty);
+                }
+                DutyId::Parent { ticket: number, addr } => {
+                    self.acknowledge(cx.now, addr, Ticket { number, attempt: 0 }, &duty, true);
+                }
+                DutyId::Answer { to, feed } => self.end_answer(table, to, feed),
+            }
+        }
+        if has_own {
+            self.update_pin();
         }
     }
 
@@ -471,33 +545,23 @@ impl RelayRoute {
     }
 
     fn ping(&mut self, now: Instant, table: &Table, member: MemberId) {
-        if let Some(record) = table.get(member).filter(|record| record.state.is_live()) {
-            self.controls
-                .send(record.addr.socket_addr(), RelayControl::Ping(self.ping_number(now)));
-        }
+        self.send_control(table, member, RelayControl::Ping(self.ping_number(now)), Via::Datagram);
     }
 
-    fn on_pong(&mut self, now: Instant, table: &Table, member: MemberId, number: u32) {
+    fn on_pong(&mut self, cx: &Context, table: &Table, member: MemberId, number: u32) {
+        if number == Heartbeat::ping_number(self.backlog.feed()) {
+            return self.on_heartbeat_ignored(cx, table, member);
+        }
+        let now = cx.now;
         let rtt = Duration::from_micros(self.ping_number(now).wrapping_sub(number).into());
         if rtt > RTT_MAX {
             return;
         }
-        self.forwarder.transport.on_pong(now, table, member, rtt);
+        self.forwarder.transport.peers.on_answer(now, member);
+        self.forwarder.transport.peers.measure(now, table, member, rtt);
         if self.regions.anchors.measure(member, rtt) {
             self.forwarder.set_distances(&self.regions.anchors.distances());
         }
-    }
-
-    /// Pings a random sample of the silent peers. They are avoided as relays, so a pong is how they show their
-    /// recovery.
-    fn ping_silent_peers(&mut self, now: Instant, table: &Table) {
-        let peers = self.forwarder.transport.peers();
-        let is_late_turn = self.ticks.is_multiple_of(TICKS_PER_LATE_PING);
-        let is_due =
-            |&peer: &MemberId| is_late_turn || peers.fitness(now, table, peer) == Fitness::Silent;
-        let mut silent: Vec<_> = peers.silent().filter(is_due).collect();
-        self.rng.shuffle(&mut silent);
-        silent.into_iter().take(PINGS_PER_TICK).for_each(|peer| self.ping(now, table, peer));
     }
 
     // ── Timers ──────────────────────────────────────────────────────────────────────────────────
@@ -514,12 +578,14 @@ impl RelayRoute {
 
     /// Runs the work of a gossip tick.
     pub(super) fn on_tick(&mut self, cx: &mut Context, table: &Table) {
-        self.ticks = self.ticks.wrapping_add(1);
-        self.backlog.relax(cx.now);
         self.forwarder.duties.expire(cx.now);
         self.forwarder.transport.on_tick(cx.now, table);
         self.settle(cx, table);
-        self.ping_silent_peers(cx.now, table);
+        self.forwarder.avoid_distant_members(cx, table);
+        for peer in self.forwarder.transport.peers.poll_pings(cx.now, PINGS_PER_TICK) {
+            self.ping(cx.now, table, peer);
+        }
+        self.follow_up(cx, table);
         self.sequencer.release_overdue(cx.now);
         self.repair(cx, table);
     }
@@ -530,8 +596,7 @@ impl RelayRoute {
         for anchor in self.regions.anchors.poll_pings(cx.now, repeats) {
             self.ping(cx.now, table, anchor);
         }
-        let is_calm = !self.forwarder.transport.pacer().was_cut_within(cx.now, CALM_FOR);
-        self.regions.on_tick(cx, table, &mut self.rng, place, is_calm)
+        self.regions.on_tick(cx, table, &mut self.rng, place, &self.forwarder.transport)
     }
 
     // ── For the rest of broadcast ───────────────────────────────────────────────────────────────
@@ -551,17 +616,18 @@ impl RelayRoute {
         self.forwarder.region_count()
     }
 
-    /// Bytes in the backlog, the duties, the incomplete payloads and the archive.
-    pub(super) const fn bytes(&self) -> usize {
+    /// Bytes in the own broadcasts, the duties, the incomplete payloads and the archive.
+    pub(super) fn bytes(&self) -> usize {
         self.backlog.bytes()
+            + self.history.bytes()
             + self.forwarder.duties.bytes()
             + self.reassembly.bytes()
             + self.archive.bytes()
     }
 
-    /// The pacer's rate in bytes per second.
+    /// The pacing rate in bytes per second.
     pub(super) const fn rate(&self) -> u64 {
-        self.forwarder.transport.pacer().rate()
+        self.forwarder.transport.bbr().rate()
     }
 
     pub(super) fn check(&self) {
@@ -569,18 +635,13 @@ impl RelayRoute {
         self.forwarder.duties.check(self.forwarder.transport.len());
         self.archive.check();
         assert!(
+            self.backlog.bytes() + self.history.bytes() <= self.bytes_max,
+            "own broadcasts are bounded"
+        );
+        assert!(
             self.archive.bytes().max(self.reassembly.bytes()) <= self.bytes_max,
             "memory is bounded"
         );
-    }
-}
-
-const fn ack_of(duty: &Duty, ticket: Ticket) -> PieceAck {
-    PieceAck {
-        ticket,
-        is_done: duty.is_done(),
-        is_congested: duty.is_congested,
-        is_deferred: false,
     }
 }
 

@@ -1,17 +1,23 @@
-//! Per-peer state of the relay route: round-trip times, retransmission timeouts, and each peer's fitness as a relay.
+//! What this node has learned about the path to each peer: its round-trip time, its window, and the peer's fitness as a
+//! relay.
 //!
-//! All of this is learned from acks. A peer's *base* round-trip time is the shortest one measured recently. The
-//! *excess* of a measurement is the amount by which it exceeds the base, and estimates the queueing delay.
+//! A peer's *base* round-trip time is the shortest one measured recently. The *excess* of a measurement is the amount by
+//! which it exceeds the base. A peer is judged against the other peers, and not against fixed limits. If all peers are
+//! late or lose datagrams, the cause is the network or this node, and avoiding some of them would not help.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::bbr::{bytes_at, smooth};
+use super::controls::ACK_DELAY;
+use crate::log::debug;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
 use crate::time::Instant;
 
-/// Margin added to every retransmission timeout, to allow for scheduling delays on a busy host.
-const TIMEOUT_MARGIN: Duration = Duration::from_millis(40);
+/// Margin for scheduling delays on a busy host. It is added to every retransmission timeout.
+const MARGIN: Duration = Duration::from_millis(40);
 
 /// The assumed round trip while no peer at all has been measured.
 const RTT_UNKNOWN: Duration = Duration::from_millis(250);
@@ -19,127 +25,175 @@ const RTT_UNKNOWN: Duration = Duration::from_millis(250);
 /// Cap on an excess sample, so that a pause of either process does not inflate the timeouts.
 const EXCESS_MAX: Duration = Duration::from_secs(1);
 
-/// Time for which a busy or lossy peer is avoided as a relay.
+/// Time for which a peer is avoided as a relay, or is skipped because it is too slow.
 const AVOID_FOR: Duration = Duration::from_secs(2);
 
-/// Time after which a silent peer counts as unreachable. The copies that are queued for it then fail.
-const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+/// Number of timeouts in a row after which a peer is silent (`kPersistentCongestionThreshold` in RFC 9002).
+const SILENT_AFTER: u8 = 3;
 
-/// Interval at which unused peers are forgotten. Base round-trip times are renewed too, because network paths change.
-const PERIOD: Duration = Duration::from_secs(30);
+/// Interval at which base round-trip times are renewed (`BBR.MinRTTFilterLen`). A peer is forgotten after six such
+/// intervals without use.
+const PERIOD: Duration = Duration::from_secs(10);
+
+/// Bytes of a peer's receive buffer that this node may fill, in addition to the bandwidth-delay product of the path.
+/// The default buffer on Linux is about 208 kB. A peer's window starts at half of this.
+const BUFFER_SHARE: usize = 128 << 10;
+
+/// The loss rate, in 65 536ths, from which a path is more than unreliable: an eighth.
+const HEAVY_LOSS: u32 = 1 << 13;
 
 /// A member's suitability as a relay, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fitness {
     /// The member has no known problem.
     Good,
-    /// The member has recently reported that it is busy, or a datagram to it was lost.
+    /// The member has recently reported that its uplink is busy, and most others have not.
+    Busy,
+    /// The member is much later than the others, or loses many more datagrams.
     Strained,
-    /// The member has acknowledged neither a datagram nor its retransmission.
+    /// The member is suspected, or has not answered since a timeout.
+    Doubtful,
+    /// The member cannot keep up, and gets only the pieces that it requests.
+    Slow,
+    /// The member has not answered for several timeouts, and gets only pings.
     Silent,
-    /// The member has been silent for `UNREACHABLE_AFTER`, although the cluster considers it alive.
-    Unreachable,
-    /// The member is suspected, dead or gone.
-    Down,
 }
 
-/// The state of the transport towards one member.
+/// The mean and the mean deviation of the excess, as in RFC 6298.
+#[derive(Clone, Copy, Debug, Default)]
+struct Excess {
+    mean: Duration,
+    deviation: Duration,
+}
+
+impl Excess {
+    fn measure(&mut self, sample: Duration) {
+        self.deviation = smooth(self.deviation, self.mean.abs_diff(sample), 4);
+        self.mean = smooth(self.mean, sample, 8);
+    }
+
+    fn bound(self) -> Duration {
+        self.mean + self.deviation * 4
+    }
+}
+
+/// The measurements of the path to one member.
 #[derive(Debug, Default)]
-pub(super) struct Peer {
-    /// The ids (tickets) of the copies that wait to be sent to this peer. Stale ids are skipped when the queue is read.
-    pub(super) queue: VecDeque<u32>,
-    /// Whether the peer is in the transport's list of peers to serve.
-    pub(super) is_ready: bool,
-    /// Estimated bytes that our unacknowledged datagrams occupy in the peer's receive buffer.
-    pub(super) in_flight: usize,
-    pub(super) answered_at: Option<Instant>,
-    silent_since: Option<Instant>,
-    strained_until: Instant,
+struct Peer {
+    /// The limit for unacknowledged bytes. It protects the peer's downlink and its receive buffer.
+    window: usize,
     /// The shortest round trip in this period and the one before.
     base_rtt: Option<Duration>,
-    /// The shortest round trip in this period.
+    /// The shortest round trip in this period, and the number of samples.
     recent_rtt: Option<Duration>,
-    last_excess: Duration,
-    was_used: bool,
+    samples: u8,
+    excess: Excess,
+    /// The smoothed share of lost datagrams, in 65 536ths.
+    loss: u32,
+    /// The time at which the last lost datagram was sent.
+    lost_at: Instant,
+    answered_at: Option<Instant>,
+    /// Number of timeouts since the last answer, and the time of the latest one.
+    timeouts: u8,
+    timed_out_at: Instant,
+    next_ping_at: Instant,
+    busy_until: Option<Instant>,
+    strained_until: Instant,
+    slow_until: Instant,
+    used_at: Instant,
 }
 
-impl Peer {
-    pub(super) const fn is_silent(&self) -> bool {
-        self.silent_since.is_some()
-    }
-
-    pub(super) const fn base_rtt(&self) -> Option<Duration> {
-        self.base_rtt
-    }
-
-    /// Avoids the peer as a relay for `AVOID_FOR`.
-    pub(super) fn mark_strained(&mut self, now: Instant) {
-        self.strained_until = now + AVOID_FOR;
-    }
+/// The facts about an acknowledged datagram that adjust its peer's window.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct AckSample {
+    /// Bytes that the datagram counted against the window.
+    pub(super) charge: usize,
+    /// Bytes that were unacknowledged at the peer when the datagram was sent.
+    pub(super) ahead: usize,
+    pub(super) excess: Duration,
+    pub(super) is_requested: bool,
 }
 
-/// The state of all members to which this node has recently sent broadcast data.
+/// The members to which this node has recently sent broadcast data.
 #[derive(Debug, Default)]
 pub(super) struct Peers {
     by_member: BTreeMap<MemberId, Peer>,
     silent: BTreeSet<MemberId>,
-    /// The excess of all peers, smoothed as in RFC 6298. One estimate is shared, because in a large cluster each peer
-    /// is measured too rarely to track changing queues.
-    excess: Duration,
-    excess_deviation: Duration,
+    /// The excess and the loss rate of all peers together. In a large cluster, each peer is measured too rarely to
+    /// track changing queues.
+    excess: Excess,
+    loss: u32,
     /// The highest base round-trip time of any peer. It is assumed for peers that have not been measured.
     farthest: Option<Duration>,
     period_began_at: Instant,
     /// One bit for each of the last 32 acks. A bit is set if the ack's sender reported that it was busy.
     busy_acks: u32,
+    /// The time of the last answer from any peer.
+    pub(super) answered_at: Option<Instant>,
 }
 
 impl Peers {
-    pub(super) fn get(&self, member: MemberId) -> Option<&Peer> {
-        self.by_member.get(&member)
-    }
-
-    pub(super) fn entry(&mut self, member: MemberId) -> &mut Peer {
-        let peer = self.by_member.entry(member).or_default();
-        peer.was_used = true;
+    fn entry(&mut self, now: Instant, member: MemberId) -> &mut Peer {
+        let new = || Peer { window: BUFFER_SHARE / 2, ..Peer::default() };
+        let peer = self.by_member.entry(member).or_insert_with(new);
+        peer.used_at = now;
         peer
     }
 
-    /// Empties a peer's queue, and returns its contents. Unlike `entry`, this does not protect the peer from expiry.
-    pub(super) fn take_queue(&mut self, member: MemberId) -> Option<VecDeque<u32>> {
-        self.by_member.get_mut(&member).map(|peer| core::mem::take(&mut peer.queue))
-    }
-
     pub(super) fn fitness(&self, now: Instant, table: &Table, member: MemberId) -> Fitness {
-        if table.get(member).is_none_or(|record| record.state != MemberState::Alive) {
-            return Fitness::Down;
-        }
-        let Some(peer) = self.get(member) else { return Fitness::Good };
-        match peer.silent_since {
-            Some(since) if now >= since + UNREACHABLE_AFTER => Fitness::Unreachable,
-            Some(_) => Fitness::Silent,
-            None if now < peer.strained_until => Fitness::Strained,
-            None => Fitness::Good,
+        let is_alive = table.get(member).is_some_and(|record| record.state == MemberState::Alive);
+        match self.by_member.get(&member) {
+            Some(peer) if peer.timeouts >= SILENT_AFTER => Fitness::Silent,
+            Some(peer) if now < peer.slow_until => Fitness::Slow,
+            _ if !is_alive => Fitness::Doubtful,
+            Some(peer) if peer.timeouts > 0 => Fitness::Doubtful,
+            Some(peer) if now < peer.strained_until => Fitness::Strained,
+            Some(peer) if Some(now) < peer.busy_until && !self.are_mostly_busy() => Fitness::Busy,
+            _ => Fitness::Good,
         }
     }
 
-    /// The peers that have not answered since they fell silent.
-    pub(super) fn silent(&self) -> impl Iterator<Item = MemberId> {
-        self.silent.iter().copied()
+    pub(super) fn window(&self, member: MemberId) -> usize {
+        self.by_member.get(&member).map_or(BUFFER_SHARE / 2, |peer| peer.window)
     }
 
-    /// Marks a peer as silent. Returns `false` if it was silent already.
-    pub(super) fn mark_silent(&mut self, now: Instant, member: MemberId) -> bool {
-        self.entry(member).silent_since.get_or_insert(now);
-        self.silent.insert(member)
+    /// The shortest recent round trip. Until a peer has been measured here, the failure detector's average stands in.
+    pub(super) fn base_rtt(&self, table: &Table, member: MemberId) -> Option<Duration> {
+        self.by_member.get(&member).and_then(|peer| peer.base_rtt).or_else(|| table.rtt(member))
     }
 
-    /// Records the busy flag of an ack. A busy member is avoided as a relay.
-    pub(super) fn note_busy(&mut self, now: Instant, member: MemberId, is_busy: bool) {
-        self.busy_acks = self.busy_acks << 1 | u32::from(is_busy);
-        if is_busy {
-            self.entry(member).mark_strained(now);
-        }
+    /// Returns the time within which a peer at this member's distance normally answers.
+    pub(super) fn usual_rtt(&self, table: &Table, member: MemberId) -> Duration {
+        self.base_rtt(table, member).or(self.farthest).unwrap_or(RTT_UNKNOWN) + self.excess.mean
+    }
+
+    /// Returns the retransmission timeout for a peer. The timeout grows with the queueing delay, so that a delayed
+    /// datagram is not mistaken for a lost one.
+    pub(super) fn timeout(&self, table: &Table, member: MemberId) -> Duration {
+        let base = self.base_rtt(table, member).or(self.farthest).unwrap_or(RTT_UNKNOWN);
+        let peer = self.by_member.get(&member);
+        let excess = peer.map_or(Duration::ZERO, |peer| peer.excess.bound());
+        let backoff = 1 << peer.map_or(0, |peer| peer.timeouts);
+        base + base / 8 + excess.max(self.excess.bound()) + MARGIN * backoff
+    }
+
+    /// Returns whether many datagrams to all peers are lost, which suggests a fault of this node's own link.
+    pub(super) const fn are_lossy(&self) -> bool {
+        self.loss > HEAVY_LOSS
+    }
+
+    /// The longest queueing delay that recent acks make likely.
+    pub(super) fn queueing_delay(&self) -> Duration {
+        self.excess.bound()
+    }
+
+    /// Returns whether any peer has not answered since a timeout.
+    pub(super) fn has_silent(&self) -> bool {
+        !self.silent.is_empty()
+    }
+
+    pub(super) fn has_answered_since(&self, member: MemberId, then: Instant) -> bool {
+        self.by_member.get(&member).is_some_and(|peer| peer.answered_at > Some(then))
     }
 
     /// Returns whether at least half of the last acks came from busy members.
@@ -147,11 +201,36 @@ impl Peers {
         self.busy_acks.count_ones() >= u32::BITS / 2
     }
 
+    /// Records the busy flag of an ack.
+    pub(super) fn note_busy(&mut self, now: Instant, member: MemberId, is_busy: bool) {
+        self.busy_acks = self.busy_acks << 1 | u32::from(is_busy);
+        let until = &mut self.entry(now, member).busy_until;
+        *until = is_busy.then(|| match *until {
+            // Each try of a member that stays busy delays a broadcast, so such a member is tried more rarely.
+            Some(ended) if ended <= now => now + PERIOD,
+            earlier => earlier.unwrap_or(now).max(now + AVOID_FOR),
+        });
+    }
+
+    /// Avoids a member as a relay for a while.
+    pub(super) fn mark_strained(&mut self, now: Instant, member: MemberId) {
+        let peer = self.entry(now, member);
+        peer.strained_until = peer.strained_until.max(now + AVOID_FOR);
+    }
+
+    /// Skips a member for a while, and avoids it as a relay for longer.
+    pub(super) fn mark_slow(&mut self, now: Instant, member: MemberId) {
+        let peer = self.entry(now, member);
+        peer.slow_until = now + AVOID_FOR;
+        peer.strained_until = now + PERIOD;
+    }
+
     /// Records an ack or a pong.
     pub(super) fn on_answer(&mut self, now: Instant, member: MemberId) {
-        let peer = self.by_member.entry(member).or_default();
+        self.answered_at = Some(now);
+        let peer = self.entry(now, member);
         peer.answered_at = Some(now);
-        if peer.silent_since.take().is_some() {
+        if core::mem::take(&mut peer.timeouts) > 0 {
             self.silent.remove(&member);
         }
     }
@@ -159,49 +238,122 @@ impl Peers {
     /// Records a round-trip time. Returns its excess, or `None` if this is the first measurement of the peer.
     pub(super) fn measure(
         &mut self,
+        now: Instant,
         table: &Table,
         member: MemberId,
         rtt: Duration,
     ) -> Option<Duration> {
-        let peer = self.by_member.entry(member).or_default();
-        // The failure detector's probes give a good base. They are small, and often predate any load.
-        let known = [peer.base_rtt, table.rtt(member)].into_iter().flatten().min();
+        let peer = self.entry(now, member);
+        let known = peer.base_rtt.or_else(|| table.rtt(member));
         let base = known.map_or(rtt, |known| known.min(rtt));
+        let excess = (rtt - base).min(EXCESS_MAX);
         peer.base_rtt = Some(base);
         peer.recent_rtt = Some(peer.recent_rtt.map_or(rtt, |recent| recent.min(rtt)));
+        peer.samples = peer.samples.saturating_add(1);
+        peer.excess.measure(excess);
         self.farthest = self.farthest.max(Some(base));
-        known?;
-        let excess = rtt - base;
-        let capped = excess.min(EXCESS_MAX);
-        peer.last_excess = capped;
-        self.excess_deviation = (self.excess_deviation * 3 + self.excess.abs_diff(capped)) / 4;
-        self.excess = (self.excess * 7 + capped) / 8;
-        Some(excess)
+        known.map(|_| excess)
     }
 
-    /// Returns the retransmission timeout for a peer. The timeout grows with the queueing delay, so that a delayed
-    /// datagram is not mistaken for a lost one.
-    pub(super) fn timeout(&self, table: &Table, member: MemberId) -> Duration {
-        let peer = self.get(member);
-        let base = peer.and_then(Peer::base_rtt).or_else(|| table.rtt(member));
-        let base = base.or(self.farthest).unwrap_or(RTT_UNKNOWN);
-        let own_excess = peer.map_or(Duration::ZERO, |peer| peer.last_excess * 2);
-        base + base / 8 + own_excess.max(self.excess + self.excess_deviation * 4) + TIMEOUT_MARGIN
+    /// Adjusts a peer's window after an ack. `rate` is this node's sending rate in bytes per second.
+    pub(super) fn on_delivery(
+        &mut self,
+        now: Instant,
+        member: MemberId,
+        ack: AckSample,
+        rate: u64,
+    ) {
+        let usual = self.excess.mean;
+        let late = (usual + MARGIN) * 2;
+        // A long answer to a slow peer fills that peer's queue, which says nothing about the other peers.
+        if !ack.is_requested || ack.ahead == 0 {
+            self.excess.measure(ack.excess.min(late));
+        }
+        self.loss -= self.loss / 128;
+        let peer = self.entry(now, member);
+        peer.loss -= peer.loss / 16;
+        if ack.excess > late && peer.excess.mean > late / 2 {
+            peer.window =
+                (peer.window.min(ack.ahead + ack.charge)).saturating_sub(ack.charge / 2).max(1);
+            return self.mark_strained(now, member);
+        }
+        if peer.window < (ack.ahead * 2).max(BUFFER_SHARE / 2) {
+            let growth = if peer.loss < HEAVY_LOSS { ack.charge } else { ack.charge / 4 };
+            let on_path = bytes_at(rate, peer.base_rtt.unwrap_or_default() + usual);
+            peer.window = (peer.window + growth).min(BUFFER_SHARE + on_path);
+        }
+    }
+
+    /// Records the timeout of a datagram that was sent at `sent_at`, and takes its `charge` off the peer's window.
+    pub(super) fn on_timeout(
+        &mut self,
+        now: Instant,
+        member: MemberId,
+        sent_at: Instant,
+        charge: usize,
+    ) {
+        // One lost message of acks makes a whole burst time out, which counts as one loss.
+        let previous = core::mem::replace(&mut self.entry(now, member).lost_at, sent_at);
+        let is_new_loss = u32::from(sent_at > previous + ACK_DELAY);
+        self.loss += is_new_loss * ((1 << 16) - self.loss) / 128;
+        let usual_loss = self.loss;
+        let peer = self.entry(now, member);
+        peer.window = peer.window.saturating_sub(charge).max(1);
+        peer.loss += is_new_loss * ((1 << 16) - peer.loss) / 16;
+        if peer.loss > HEAVY_LOSS + 2 * usual_loss {
+            peer.strained_until = now + PERIOD;
+        }
+        // The datagrams of one flight time out together, and count once.
+        let is_next_flight = peer.timeouts == 0 || sent_at >= peer.timed_out_at;
+        if is_next_flight && peer.answered_at <= Some(sent_at) && peer.timeouts < SILENT_AFTER {
+            peer.timeouts += 1;
+            peer.timed_out_at = now;
+            peer.next_ping_at = now;
+            debug!(?member, timeouts = peer.timeouts, "a relay peer does not answer");
+            self.silent.insert(member);
+        }
+    }
+
+    /// Returns up to `max` peers that owe an answer and are due for a ping. Such peers get few pieces or none, so a
+    /// pong is how they show their recovery. The pings become rarer as the silence lasts.
+    pub(super) fn poll_pings(&mut self, now: Instant, max: usize) -> Vec<MemberId> {
+        let next_ping = |&member| Some((self.by_member.get(&member)?.next_ping_at, member));
+        let mut due: Vec<_> =
+            self.silent.iter().filter_map(next_ping).filter(|it| it.0 <= now).collect();
+        due.sort_unstable();
+        let schedule = |(_, member)| {
+            let peer = self.entry(now, member);
+            peer.next_ping_at =
+                now + (now.saturating_since(peer.timed_out_at) / 2).min(AVOID_FOR / 2);
+            member
+        };
+        due.into_iter().take(max).map(schedule).collect()
+    }
+
+    /// Forgets the peers that are no longer live members.
+    pub(super) fn retain_members(&mut self, table: &Table) {
+        self.by_member
+            .retain(|&member, _| table.get(member).is_some_and(|record| record.state.is_live()));
+        self.silent.retain(|member| self.by_member.contains_key(member));
     }
 
     /// Forgets unused peers and renews the base round-trip times, once per `PERIOD`.
-    pub(super) fn expire(&mut self, now: Instant) {
+    pub(super) fn expire(&mut self, now: Instant, table: &Table) {
         if now < self.period_began_at + PERIOD {
             return;
         }
         self.period_began_at = now;
         self.by_member.retain(|_, peer| {
-            peer.base_rtt = peer.recent_rtt.take().or(peer.base_rtt);
-            let has_copies = peer.is_ready || peer.in_flight > 0 || !peer.queue.is_empty();
-            core::mem::take(&mut peer.was_used) || has_copies
+            // The shortest of a few samples may still contain a queue.
+            if peer.samples >= 64 {
+                peer.base_rtt = peer.recent_rtt.take();
+                peer.samples = 0;
+            }
+            now < peer.used_at + PERIOD * 6
         });
-        self.silent.retain(|member| self.by_member.contains_key(member));
-        self.farthest = self.by_member.values().filter_map(Peer::base_rtt).max().or(self.farthest);
+        self.retain_members(table);
+        let bases = self.by_member.values().filter_map(|peer| peer.base_rtt);
+        self.farthest = bases.max().or(self.farthest);
     }
 }
 
@@ -212,72 +364,62 @@ mod tests {
     const NOW: Instant = Instant::ZERO;
     const MS: Duration = Duration::from_millis(1);
 
-    fn members() -> (Table, [MemberId; 3]) {
-        let (table, _) = Table::sample(3);
-        let ids = [b"0", b"1", b"2"].map(|name| table.find(name).unwrap());
+    fn members() -> (Table, [MemberId; 2]) {
+        let (table, _) = Table::sample(2);
+        let ids = [b"0", b"1"].map(|name| table.find(name).unwrap());
         (table, ids)
     }
 
     #[test]
-    fn fitness_follows_strain_silence_and_membership() {
-        let ((mut table, [a, ..]), mut peers) = (members(), Peers::default());
+    fn a_peer_is_silent_after_three_unanswered_flights_and_until_it_answers() {
+        let (table, [a, _]) = members();
+        let mut peers = Peers::default();
+        let verdicts = [0, 0, 0, 1, 2].map(|flight| {
+            let sent_at = NOW + MS * flight;
+            peers.on_timeout(sent_at + MS, a, sent_at, 1);
+            peers.fitness(NOW, &table, a)
+        });
+        assert_eq!(verdicts[3..], [Fitness::Doubtful, Fitness::Silent]);
+        let later = NOW + PERIOD;
+        assert_eq!([(); 2].map(|()| peers.poll_pings(later, 8).len()), [1, 0]);
+        peers.on_answer(later, a);
+        assert!(peers.fitness(later, &table, a) == Fitness::Good && !peers.has_silent());
+    }
+
+    #[test]
+    fn a_busy_peer_is_avoided_unless_most_are_busy() {
+        let (table, [a, b]) = members();
+        let mut peers = Peers::default();
         peers.note_busy(NOW, a, true);
-        assert_eq!(peers.fitness(NOW + (AVOID_FOR - MS), &table, a), Fitness::Strained);
-        assert_eq!(peers.fitness(NOW + AVOID_FOR, &table, a), Fitness::Good);
-        assert_eq!([peers.mark_silent(NOW, a), peers.mark_silent(NOW + MS, a)], [true, false]);
-        assert!(peers.silent().eq([a]) && peers.get(a).unwrap().is_silent());
-        assert_eq!(peers.fitness(NOW + (UNREACHABLE_AFTER - MS), &table, a), Fitness::Silent);
-        assert_eq!(peers.fitness(NOW + UNREACHABLE_AFTER, &table, a), Fitness::Unreachable);
-        peers.on_answer(NOW, a);
         assert_eq!(
-            (peers.fitness(NOW + PERIOD, &table, a), peers.silent().count()),
-            (Fitness::Good, 0)
+            [NOW, NOW + AVOID_FOR].map(|now| peers.fitness(now, &table, a)),
+            [Fitness::Busy, Fitness::Good]
         );
-        table.set_state(a, MemberState::Dead, NOW);
-        assert_eq!(peers.fitness(NOW, &table, a), Fitness::Down);
+        (0..15).for_each(|_| peers.note_busy(NOW, b, true));
+        assert_eq!(peers.fitness(NOW, &table, a), Fitness::Good);
     }
 
     #[test]
-    fn peers_are_mostly_busy_while_half_of_the_last_acks_say_so() {
-        let ((_, [a, ..]), mut peers) = (members(), Peers::default());
-        let mut is_busy_after = |(acks, is_busy)| {
-            (0..acks).for_each(|_| peers.note_busy(NOW, a, is_busy));
-            peers.are_mostly_busy()
-        };
-        let verdicts = [(15, true), (1, true), (16, false), (1, false)].map(&mut is_busy_after);
-        assert_eq!(verdicts, [false, true, true, false]);
-    }
-
-    #[test]
-    fn a_timeout_covers_the_round_trip_and_the_smoothed_excess() {
-        let ((table, [a, b, unmeasured]), mut peers) = (members(), Peers::default());
-        assert!(peers.timeout(&table, a) > RTT_UNKNOWN);
+    fn a_timeout_covers_the_round_trip_and_its_variation() {
+        let (table, [a, unmeasured]) = members();
+        let mut peers = Peers::default();
         assert_eq!(
-            [peers.measure(&table, a, 80 * MS), peers.measure(&table, b, 8 * MS)],
-            [None; 2]
+            [80, 144].map(|ms| peers.measure(NOW, &table, a, ms * MS)),
+            [None, Some(64 * MS)]
         );
-        assert_eq!(peers.timeout(&table, unmeasured), 90 * MS + TIMEOUT_MARGIN);
-        assert_eq!(peers.measure(&table, a, 144 * MS), Some(64 * MS));
-        assert_eq!((peers.excess, peers.excess_deviation), (8 * MS, 16 * MS));
-        assert_eq!(peers.timeout(&table, a), (90 + 2 * 64) * MS + TIMEOUT_MARGIN);
-        assert_eq!(peers.timeout(&table, b), (9 + 8 + 4 * 16) * MS + TIMEOUT_MARGIN);
-        peers.measure(&table, a, 80 * MS);
-        assert_eq!((peers.excess, peers.excess_deviation), (7 * MS, 14 * MS));
+        assert_eq!(peers.timeout(&table, unmeasured), 90 * MS + MARGIN);
+        assert_eq!(peers.timeout(&table, a), (90 + 8 + 4 * 16) * MS + MARGIN);
     }
 
     #[test]
-    fn a_new_period_forgets_unused_peers_and_old_round_trips() {
-        let ((table, [a, b, c]), mut peers) = (members(), Peers::default());
-        peers.measure(&table, a, 10 * MS);
-        peers.entry(a).in_flight = 1;
-        peers.entry(b).queue.push_back(1);
-        peers.mark_silent(NOW, c);
-        peers.expire(NOW + PERIOD);
-        peers.measure(&table, a, 30 * MS);
-        peers.expire(NOW + (PERIOD * 2 - MS));
-        assert!(peers.get(c).is_some() && peers.get(a).unwrap().base_rtt() == Some(10 * MS));
-        peers.expire(NOW + PERIOD * 2);
-        assert_eq!([a, b, c].map(|member| peers.get(member).is_some()), [true, true, false]);
-        assert_eq!((peers.get(a).unwrap().base_rtt(), peers.silent().count()), (Some(30 * MS), 0));
+    fn a_longer_route_becomes_the_base_and_an_unused_peer_is_forgotten() {
+        let (table, [a, _]) = members();
+        let mut peers = Peers::default();
+        let bases = [(1, 10), (2, 30), (6, 30)].map(|(periods, ms)| {
+            (0..64).for_each(|_| _ = peers.measure(NOW, &table, a, ms * MS));
+            peers.expire(NOW + PERIOD * periods, &table);
+            peers.base_rtt(&table, a)
+        });
+        assert_eq!(bases, [Some(10 * MS), Some(30 * MS), None]);
     }
 }

@@ -1,6 +1,7 @@
 //! Reassembles broadcast payloads from *pieces*, the datagram-sized parts in which the relay route sends them.
 //!
 //! A payload is identified by its position: its *feed* (one boot of one origin) and its *serial* number in that feed.
+//! The first piece reserves room for the whole payload. A piece that has been acknowledged is therefore never evicted.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -12,61 +13,55 @@ use crate::broadcast::rumor::RumorKey;
 use crate::time::Instant;
 use crate::wire::relay::{Piece, Position};
 
-/// Bookkeeping bytes charged for each partial payload. `PART_OVERHEAD` is charged for each stored part. Without these
-/// charges, a flood of tiny pieces could exceed the memory limit.
-const PAYLOAD_OVERHEAD: usize = 4_096;
-const PART_OVERHEAD: usize = 96;
+/// Bookkeeping bytes charged for each partial payload. A payload may also have one hole for this many of its bytes, so
+/// that a flood of tiny pieces cannot exceed the memory limit.
+const OVERHEAD: usize = 512;
 
 /// A payload of which some bytes have arrived.
 #[derive(Debug)]
-pub(super) struct PartialPayload {
+struct PartialPayload {
     key: RumorKey,
-    total: u32,
-    /// The received bytes by offset. Pieces can overlap, because any relay may split them. Only the new bytes of a
-    /// piece are stored, so parts never overlap.
-    parts: BTreeMap<u32, Vec<u8>>,
-    missing_bytes: usize,
-    cost: usize,
+    bytes: Vec<u8>,
+    /// The ranges of bytes that have not arrived, in order. Pieces can overlap, because any relay may split them.
+    holes: Vec<Range<u32>>,
     /// Time at which new bytes last arrived.
-    pub(super) progress_at: Instant,
-    /// Whether the last piece answered a repair request. If so, recent progress does not mean that relays will deliver
-    /// the rest, and repair continues without waiting.
-    pub(super) is_being_repaired: bool,
+    progress_at: Instant,
 }
 
 impl PartialPayload {
-    /// Returns the ranges within `range` that have not arrived.
-    fn holes_in(&self, range: Range<u32>) -> impl Iterator<Item = Range<u32>> {
-        let end_of = |(offset, part): (&u32, &Vec<u8>)| {
-            offset + u32::try_from(part.len()).unwrap_or_default()
-        };
-        let before = self.parts.range(..range.start).next_back();
-        let mut next = before.map_or(range.start, |part| end_of(part).max(range.start));
-        let parts = self.parts.range(range.clone()).map(move |part| *part.0..end_of(part));
-        parts.chain(core::iter::once(range.end..range.end)).filter_map(move |part| {
-            let hole = core::mem::replace(&mut next, part.end)..part.start;
-            (!hole.is_empty()).then_some(hole)
-        })
-    }
-
-    /// The ranges of bytes that have not arrived.
-    pub(super) fn holes(&self) -> impl Iterator<Item = Range<u32>> {
-        self.holes_in(0..self.total)
-    }
-
-    fn insert(&mut self, now: Instant, offset: u32, bytes: &[u8]) {
+    fn insert(&mut self, now: Instant, offset: u32, bytes: &[u8]) -> Result<(), NotStored> {
         let end = offset + u32::try_from(bytes.len()).unwrap_or_default();
-        for hole in self.holes_in(offset..end).collect::<Vec<_>>() {
-            let part = &bytes[(hole.start - offset) as usize..(hole.end - offset) as usize];
-            self.parts.insert(hole.start, part.to_vec());
-            self.missing_bytes -= part.len();
-            self.cost += part.len() + PART_OVERHEAD;
-            self.progress_at = now;
+        let touched = self.holes.partition_point(|hole| hole.end <= offset)
+            ..self.holes.partition_point(|hole| hole.start < end);
+        if touched.is_empty() {
+            return Ok(());
         }
+        let rests = [self.holes[touched.start].start..offset, end..self.holes[touched.end - 1].end];
+        if rests.iter().all(|rest| !rest.is_empty())
+            && self.holes.len() > self.bytes.len() / OVERHEAD + 8
+        {
+            return Err(NotStored);
+        }
+        for hole in self.holes.splice(touched, rests.into_iter().filter(|rest| !rest.is_empty())) {
+            let new = hole.start.max(offset) as usize..hole.end.min(end) as usize;
+            self.bytes[new.clone()]
+                .copy_from_slice(&bytes[new.start - offset as usize..][..new.len()]);
+        }
+        self.progress_at = now;
+        Ok(())
     }
 }
 
-/// The partial payloads of all origins. Only bytes that have arrived take memory, whatever length a piece claims.
+/// The refusal of a piece for which there is no room, or which contradicts the earlier pieces of its payload.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct NotStored;
+
+/// Returns the memory that a partial payload of `len` bytes may take.
+const fn cost(len: usize) -> usize {
+    len + OVERHEAD + len / OVERHEAD * size_of::<Range<u32>>()
+}
+
+/// The partial payloads of all origins.
 #[derive(Debug, Default)]
 pub(super) struct Reassembly {
     payloads: BTreeMap<Position, PartialPayload>,
@@ -78,72 +73,55 @@ impl Reassembly {
         self.bytes
     }
 
-    /// The partial payloads of a feed within a range of serials.
-    pub(super) fn in_range(
+    /// Returns whether another payload of `len` bytes fits.
+    pub(super) const fn has_room(&self, len: usize, bytes_max: usize) -> bool {
+        len <= bytes_max && self.bytes + cost(len) <= bytes_max
+    }
+
+    /// Iterates over the partial payloads of a feed within a range of serials, with the bytes that each lacks.
+    pub(super) fn holes(
         &self,
         feed: u64,
         serials: Range<u32>,
-    ) -> impl Iterator<Item = (u32, &PartialPayload)> {
+    ) -> impl Iterator<Item = (u32, &[Range<u32>])> {
         let range =
             Position { feed, serial: serials.start }..Position { feed, serial: serials.end };
-        self.payloads.range(range).map(|(position, payload)| (position.serial, payload))
+        self.payloads.range(range).map(|(position, payload)| (position.serial, &payload.holes[..]))
     }
 
     /// Adds a piece, and returns the payload if it is complete now.
-    ///
-    /// If the memory use exceeds `bytes_max`, the payload that lacks the most bytes is evicted, and must be requested
-    /// later. That payload is the furthest from completion. The rule also evicts a forged, huge payload first.
     pub(super) fn insert(
         &mut self,
         now: Instant,
         key: RumorKey,
         piece: &Piece<'_>,
         bytes_max: usize,
-    ) -> Option<Bytes> {
+    ) -> Result<Option<Bytes>, NotStored> {
+        let total = piece.total as usize;
+        if !self.has_room(total, bytes_max) && !self.payloads.contains_key(&piece.position) {
+            return Err(NotStored);
+        }
         let payload = self.payloads.entry(piece.position).or_insert_with(|| {
-            self.bytes += PAYLOAD_OVERHEAD;
-            let (total, missing_bytes) = (piece.total, piece.total as usize);
-            PartialPayload {
-                key,
-                total,
-                parts: BTreeMap::new(),
-                missing_bytes,
-                cost: PAYLOAD_OVERHEAD,
-                progress_at: now,
-                is_being_repaired: false,
-            }
+            self.bytes += cost(total);
+            let holes = core::iter::once(0..piece.total).collect();
+            PartialPayload { key, bytes: alloc::vec![0; total], holes, progress_at: now }
         });
-        if (payload.key, payload.total) != (key, piece.total) {
-            return None;
+        if (payload.key, payload.bytes.len()) != (key, total) {
+            return Err(NotStored);
         }
-        self.bytes -= payload.cost;
-        payload.insert(now, piece.offset, piece.data.payload);
-        payload.is_being_repaired = piece.data.off_tree;
-        self.bytes += payload.cost;
-        if payload.missing_bytes == 0 {
-            let mut whole = Vec::with_capacity(piece.total as usize);
-            self.remove(piece.position)?.parts.into_values().for_each(|part| whole.extend(part));
-            return Some(whole.into());
+        payload.insert(now, piece.offset, piece.data.payload)?;
+        if !payload.holes.is_empty() {
+            return Ok(None);
         }
-        while self.bytes > bytes_max {
-            let (&farthest, _) =
-                self.payloads.iter().max_by_key(|(_, payload)| payload.missing_bytes)?;
-            self.remove(farthest);
-        }
-        None
+        self.bytes -= cost(total);
+        Ok(self.payloads.remove(&piece.position).map(|payload| payload.bytes.into()))
     }
 
-    pub(super) fn remove(&mut self, position: Position) -> Option<PartialPayload> {
-        let payload = self.payloads.remove(&position)?;
-        self.bytes -= payload.cost;
-        Some(payload)
-    }
-
-    /// Drops the payloads that have made no progress since `then`.
-    pub(super) fn expire(&mut self, then: Instant) {
-        self.payloads.retain(|_, payload| {
-            let stays = payload.progress_at >= then;
-            self.bytes -= if stays { 0 } else { payload.cost };
+    /// Drops the payloads for which `keep` returns false, given their position and the time of their last progress.
+    pub(super) fn retain(&mut self, keep: impl Fn(Position, Instant) -> bool) {
+        self.payloads.retain(|&position, payload| {
+            let stays = keep(position, payload.progress_at);
+            self.bytes -= if stays { 0 } else { cost(payload.bytes.len()) };
             stays
         });
     }
@@ -186,11 +164,14 @@ mod tests {
         let mut reassembly = Reassembly::default();
         let mut insert =
             |range| reassembly.insert(Instant::ZERO, RumorKey(1), &piece(0, 10, range), 1 << 20);
-        assert_eq!([insert(4..6), insert(8..10), insert(4..6), insert(5..7)], [const { None }; 4]);
-        let (_, payload) = reassembly.in_range(1, 0..1).next().unwrap();
-        assert_eq!(Vec::from_iter(payload.holes()), [0..4, 7..8]);
+        assert_eq!(
+            [insert(4..6), insert(8..10), insert(4..6), insert(5..7)],
+            [const { Ok(None) }; 4]
+        );
+        let (_, holes) = reassembly.holes(1, 0..1).next().unwrap();
+        assert_eq!(holes, [0..4, 7..8]);
         let whole = reassembly.insert(Instant::ZERO, RumorKey(1), &piece(0, 10, 0..9), 1 << 20);
-        assert_eq!((whole.as_deref(), reassembly.bytes()), (Some(TEXT), 0));
+        assert_eq!((whole.unwrap().as_deref(), reassembly.bytes()), (Some(TEXT), 0));
     }
 
     #[test]
@@ -201,24 +182,43 @@ mod tests {
         };
         assert_eq!(
             [insert(1, 10, 0..5), insert(2, 10, 5..10), insert(1, 11, 5..10)],
-            [const { None }; 3]
+            [Ok(None), Err(NotStored), Err(NotStored)]
         );
-        assert_eq!(insert(1, 10, 5..10).as_deref(), Some(TEXT));
+        assert_eq!(insert(1, 10, 5..10).unwrap().as_deref(), Some(TEXT));
     }
 
     #[test]
-    fn the_payload_that_lacks_most_makes_room() {
+    fn a_payload_without_room_is_refused_and_evicts_nothing() {
         let mut reassembly = Reassembly::default();
-        for (serial, total) in [(0, 10), (1, u32::MAX), (2, 20)] {
+        let mut insert = |serial, total, range| {
             reassembly.insert(
                 Instant::ZERO,
                 RumorKey(1),
-                &piece(serial, total, 0..5),
-                3 * PAYLOAD_OVERHEAD,
-            );
-        }
-        assert_eq!(Vec::from_iter(reassembly.in_range(1, 0..9).map(|(serial, _)| serial)), [0, 2]);
-        reassembly.expire(Instant::from_micros(1));
+                &piece(serial, total, range),
+                2 * cost(10),
+            )
+        };
+        let stored = [(0, 10), (1, u32::MAX), (2, 10), (3, 10)]
+            .map(|(serial, total)| insert(serial, total, 0..5).is_ok());
+        assert_eq!(stored, [true, false, true, false]);
+        assert_eq!(insert(0, 10, 5..10).unwrap().as_deref(), Some(TEXT));
+        reassembly.retain(|_, _| false);
         assert_eq!(reassembly.bytes(), 0);
+    }
+
+    #[test]
+    fn the_holes_of_a_payload_are_bounded() {
+        let mut reassembly = Reassembly::default();
+        let is_stored = |&offset: &u32| {
+            reassembly
+                .insert(
+                    Instant::ZERO,
+                    RumorKey(1),
+                    &Piece { offset, ..piece(0, 100, 0..1) },
+                    1 << 20,
+                )
+                .is_ok()
+        };
+        assert_eq!((1..90).step_by(2).filter(is_stored).count(), 8);
     }
 }

@@ -13,10 +13,9 @@
 //! 4. D measures that C is near, and joins region 7.
 //! 5. If C dies, D becomes an anchor and keeps the number 7.
 
-use core::time::Duration;
-
 use super::anchors::{Anchors, RADIUS};
 use super::forwarder::FLAT_MAX;
+use super::transport::Transport;
 use crate::context::Context;
 use crate::membership::member::MemberId;
 use crate::membership::table::{Record, Table};
@@ -28,9 +27,6 @@ const TICKS_PER_ROUND: u32 = 5;
 
 /// Interval in gossip ticks at which an anchor pings one of the other anchors again.
 const TICKS_PER_MEASUREMENT: u32 = 10;
-
-/// Time after congestion during which this node does not stand for election. Queues make near members look far.
-pub(super) const CALM_FOR: Duration = Duration::from_secs(10);
 
 /// The known anchors, and this node's election state.
 #[derive(Debug, Default)]
@@ -65,7 +61,7 @@ impl Regions {
         table: &Table,
         rng: &mut Rng,
         place: Place,
-        is_calm: bool,
+        transport: &Transport,
     ) -> Place {
         self.quiet_ticks = self.quiet_ticks.wrapping_add(1);
         if place.is_anchor {
@@ -78,8 +74,10 @@ impl Regions {
                 false => place,
             };
         }
+        // The queues of a full uplink make near members look far.
+        let is_calm = transport.bbr().known_bandwidth().is_none();
         let is_candidate =
-            is_calm && !self.anchors.has_near_anchor() && self.needs_regions(cx, table);
+            is_calm && !self.anchors.has_near_anchor() && self.needs_regions(cx, table, transport);
         self.election_in = is_candidate.then(|| match self.election_in {
             Some(ticks) => ticks.saturating_sub(1),
             // The logarithm makes the number of expiring timers double in each round. A region of any size therefore
@@ -99,7 +97,7 @@ impl Regions {
 
     /// Returns whether regions are useful. They are not if the cluster is in one location, or is so small that an
     /// origin sends directly to every member.
-    fn needs_regions(&mut self, cx: &Context, table: &Table) -> bool {
+    fn needs_regions(&mut self, cx: &Context, table: &Table, transport: &Transport) -> bool {
         if table.live() <= FLAT_MAX + 1 {
             return false;
         }
@@ -107,8 +105,10 @@ impl Regions {
             return true;
         }
         if self.quiet_ticks.is_multiple_of(TICKS_PER_ROUND) {
+            // Probes wait behind broadcasts, which must not make a cluster in one location elect anchors.
+            let radius = RADIUS + transport.peers.queueing_delay().min(RADIUS * 4);
             let is_distant = |(id, record): (MemberId, &Record)| {
-                let is_far = table.rtt(id).is_some_and(|rtt| rtt > RADIUS);
+                let is_far = table.rtt(id) > Some(radius);
                 record.state.is_live() && (is_far || record.is_outside(cx.params.zone))
             };
             self.has_distant_member = table.iter().any(is_distant);
@@ -141,7 +141,8 @@ mod tests {
         let ((table, mut rng), cx) = (Table::sample(20), Context::sample());
         let draw_wait = |_| {
             let mut regions = Regions { has_distant_member: true, ..Regions::default() };
-            let place = regions.on_tick(&cx, &table, &mut rng, Place::default(), true);
+            let place =
+                regions.on_tick(&cx, &table, &mut rng, Place::default(), &Transport::new(0));
             assert_eq!(place.is_anchor, regions.election_in == Some(0));
             regions.election_in.unwrap()
         };

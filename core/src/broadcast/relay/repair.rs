@@ -1,320 +1,301 @@
-//! Recovers broadcasts that the relays did not deliver, for example after a partition or a join.
+//! Recovers the broadcasts that the relays did not deliver, at the speed of this node's link.
 //!
-//! The broadcasts from one boot of an origin form a *feed*, and have consecutive *serial* numbers. They travel in
-//! datagram-sized *pieces*. A member detects a *gap* in a feed in two ways:
+//! The broadcasts from one boot of an origin form a *feed*, and have consecutive *serial* numbers. A member learns of a
+//! *gap* in a feed from a later piece, from the origin's heartbeat, or from an *offer* that rides on another member's
+//! probe. Suppose that B was paused, and that the relays skipped it for A's broadcasts 10 to 99:
 //!
-//! - A piece arrives with a higher serial than expected.
-//! - Another member sends an *offer*, which lists the range of serials that it has. Offers are piggybacked on probes,
-//!   and reveal losses at the end of a feed.
+//! 1. A's heartbeat says that all serials below 100 are *settled*, so no relay will bring them any more.
+//! 2. B requests them from C, a nearby member. C sends as many as fit a few round trips, and marks the end.
+//! 3. B at once requests the rest, and reports its progress to A. If C has nothing more, B asks A itself.
+//! 4. If A no longer keeps 10 to 19, its heartbeat says so. B reports them as missed, and never delivers them.
 //!
-//! The member then requests the missing ranges. However, a missing broadcast may only be delayed by congestion, which a
-//! request would make worse. So the member waits until the origin reports that the broadcast is no longer in flight, or
-//! until a timeout expires. The timeout grows with the delay of the pieces that do arrive.
+//! A broadcast that is not settled may only be delayed by congestion, which a request would make worse. It is therefore
+//! requested only when its feed has gone quiet, as it does if the origin dies.
 
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use core::net::SocketAddr;
+use core::ops::Range;
 use core::time::Duration;
 
-use bytes::Bytes;
-
-use super::feeds::{FORGOTTEN_AFTER, Gap, Loss};
-use super::{RelayRoute, origin_name};
+use super::audience::boot_of;
+use super::feeds::Loss;
+use super::fragment::message_room;
+use super::supply::ENTRIES_MAX;
+use super::{RelayRoute, Via};
 use crate::context::Context;
 use crate::event::EventKind;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
-use crate::wire::Sink;
 use crate::wire::control::{Entries, Entry};
-use crate::wire::message::MessageType;
-use crate::wire::packet::{PART_OVERHEAD, PacketWriter};
-use crate::wire::relay::{MissingRange, Offer, Piece, Position, RelayControl};
+use crate::wire::relay::{Heartbeat, MissingRange, Offer, Piece, Progress, RelayControl};
 
-/// Minimum time to wait for a broadcast that may still be in flight, before requesting it.
+/// Minimum and maximum time for which a feed must be quiet before its unsettled broadcasts are requested.
 const LATE_MIN: Duration = Duration::from_secs(1);
 const LATE_MAX: Duration = Duration::from_secs(8);
 
-/// Delay between the last received piece of an answer and the next request for the same feed.
-const ANSWER_PAUSE: Duration = Duration::from_millis(150);
+/// Pause between requests, once each kind of source has been asked in vain.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
 
-/// Maximum number of doublings of the pause between unanswered requests.
-const BACKOFF_MAX: u8 = 2;
+/// Maximum number of feeds with an unfinished request.
+const REQUESTS_MAX: usize = 64;
 
-/// Maximum number of requests per gossip tick.
-const REQUESTS_PER_TICK: usize = 64;
-const RANGES_MAX: usize = 48;
+/// Duration of a repair from which this node asks the relays to skip it. Its link is evidently full, and the pieces of
+/// new broadcasts would only take room from those that it requests.
+const CATCHING_UP_AFTER: Duration = Duration::from_secs(2);
 
-/// Maximum size of the answer to one request, in bytes on the wire.
-const ANSWER_BYTES_MAX: usize = 256 << 10;
+#[derive(Clone, Copy, Debug)]
+struct OpenRequest {
+    to: MemberId,
+    /// The time of the request, or of the last piece with which its recipient has answered any request.
+    active_at: Instant,
+    has_helped: bool,
+}
 
-/// Queueing delay above which this node ignores requests. The requester then tries another member.
-const ANSWER_QUEUE_MAX: Duration = Duration::from_millis(200);
+/// The requests of this node.
+#[derive(Debug, Default)]
+pub(super) struct Requests {
+    open: BTreeMap<u64, OpenRequest>,
+    /// The feeds that wait for their turn.
+    due: VecDeque<u64>,
+    /// The member that is asked first for any feed. With a single source, that source's window protects our link.
+    source: Option<MemberId>,
+    /// The highest age of a recently relayed piece.
+    lateness: Duration,
+    catching_up_until: Instant,
+}
 
-/// Maximum number of offers in one message. Each costs its recipient a lookup.
-const OFFERS_MAX: usize = 128;
+impl Requests {
+    pub(super) fn is_catching_up(&self, now: Instant) -> bool {
+        now < self.catching_up_until
+    }
 
-/// Maximum number of recovered members that get offers per tick. These members missed pieces while they were
-/// unreachable.
-const CATCH_UPS_PER_TICK: usize = 4;
-
-/// Ticks between two searches for feeds to forget.
-const TICKS_PER_EXPIRY: usize = 64;
+    fn late_after(&self) -> Duration {
+        (LATE_MIN + self.lateness * 4).min(LATE_MAX)
+    }
+}
 
 impl RelayRoute {
-    /// Updates the feed's gaps and the estimate of delays from a received piece.
-    pub(super) fn note_piece(&mut self, cx: &Context, table: &Table, piece: &Piece<'_>) {
-        let Position { feed, serial } = piece.position;
-        let is_requested = piece.data.off_tree;
-        let first_in_flight = serial.saturating_sub(piece.unsettled.into());
-        let Some(state) = self.feeds.note(cx.now, feed, first_in_flight..serial, cx.now) else {
-            return;
-        };
-        if state.origin.is_none() {
-            state.origin = origin_name(table, piece);
-        }
-        if is_requested {
-            (state.next_request_at, state.unanswered) = (cx.now + ANSWER_PAUSE, 0);
+    /// Records the arrival of a piece that this node needed and has stored.
+    pub(super) fn on_useful_piece(&mut self, now: Instant, piece: &Piece<'_>) {
+        let requests = &mut self.requests;
+        if !piece.data.off_tree {
+            requests.lateness =
+                requests.lateness.max(Duration::from_millis(piece.data.age_ms.into()));
             return;
         }
-        if piece.unsettled < u16::MAX {
-            state.settled = state.settled.max(first_in_flight);
+        if let Some(request) = requests.open.get_mut(&piece.position.feed) {
+            request.has_helped = true;
+            let source = request.to;
+            requests
+                .open
+                .values_mut()
+                .filter(|it| it.to == source)
+                .for_each(|it| it.active_at = now);
         }
-        self.lateness = self.lateness.max(Duration::from_millis(piece.data.age_ms.into()));
-    }
-
-    // ── Offers ──────────────────────────────────────────────────────────────────────────────────
-
-    /// Returns the offers that fit `room` bytes.
-    fn offers(&mut self, cx: &Context, room: usize) -> Vec<Offer> {
-        let own = self.last_own.filter(|&(_, at)| cx.now < at + FORGOTTEN_AFTER);
-        if self.archive.is_empty() && own.is_none() || cx.params.repair.is_none() {
-            return Vec::new();
-        }
-        let max = (room.saturating_sub(RelayControl::OVERHEAD) / Offer::LEN).min(OFFERS_MAX);
-        let mut offers =
-            self.archive.offers(cx.now, cx.now.before(cx.params.payloads_found_for()), max);
-        // An origin keeps advertising its last serial, with an empty range, after its broadcasts have expired.
-        // Otherwise a member that returns from a long partition would never learn that it missed them.
-        if let Some((Position { feed, serial }, at)) = own
-            && offers.len() < max
-            && offers.iter().all(|offer| offer.feed != feed)
-        {
-            let age_tenths =
-                u8::try_from(cx.now.saturating_since(at).as_millis() / 100).unwrap_or(u8::MAX);
-            offers.push(Offer { feed, first: serial + 1, end: serial + 1, age_tenths });
-        }
-        offers
-    }
-
-    /// Adds offers to a probe.
-    pub(in crate::broadcast) fn piggyback_offers(
-        &mut self,
-        cx: &Context,
-        writer: &mut PacketWriter<'_>,
-    ) {
-        let offers = self.offers(cx, writer.budget().saturating_sub(PART_OVERHEAD));
-        if !offers.is_empty() {
-            // The write cannot fail, because the number of offers was computed from the free space.
-            let _ = writer.part(|out| {
-                out.put(&[MessageType::USER.0])?;
-                RelayControl::Offers(Entries::none()).encode_head(out)?;
-                offers.iter().try_for_each(|offer| offer.put(out))
-            });
-        }
-    }
-
-    /// Sends offers to a member that has probably missed broadcasts.
-    pub(in crate::broadcast) fn send_offers(&mut self, cx: &Context, to: SocketAddr) {
-        let offers = self.offers(cx, cx.datagram_room(0));
-        if !offers.is_empty() {
-            self.controls.send_with(to, RelayControl::Offers(Entries::none()), &offers);
+        if self.feeds.on_repaired(now, piece.position) >= CATCHING_UP_AFTER {
+            requests.catching_up_until = now + CATCHING_UP_AFTER / 2;
         }
     }
 
     pub(super) fn on_offers(
         &mut self,
-        cx: &Context,
-        from: Option<MemberId>,
+        cx: &mut Context,
+        table: &Table,
+        from: MemberId,
         offers: Entries<'_, Offer>,
     ) {
-        for offer in
-            offers.iter().take(OFFERS_MAX).filter(|offer| offer.feed != self.backlog.feed())
-        {
-            // Backdate the gap by the offer's age, so that an old broadcast is requested at once. The age is capped, so
-            // that the gap is not given up before it has been requested.
-            let age = (Duration::from_millis(100) * offer.age_tenths.into()).min(self.late_after());
-            if let Some(feed) =
-                self.feeds.note(cx.now, offer.feed, offer.first..offer.end, cx.now.before(age))
-            {
-                feed.holder = from;
+        for offer in offers.iter().take(ENTRIES_MAX) {
+            if offer == Offer::end_of_answer(offer.feed) {
+                if self.requests.open.get(&offer.feed).is_some_and(|request| request.to == from) {
+                    self.end_request(cx, table, offer.feed);
+                }
+            } else if offer.feed != self.backlog.feed() {
+                // Backdate the gap by the offer's age, so that an old broadcast is requested at once. The age is
+                // capped, so that the gap is not given up before it has been requested.
+                let age = (Duration::from_millis(100) * offer.age_tenths.into())
+                    .min(self.requests.late_after());
+                if let Some(feed) = self.feeds.note(offer.feed, offer.end, cx.now.before(age)) {
+                    feed.holder = Some(from);
+                }
             }
         }
+        self.send_requests(cx, table);
     }
 
-    // ── Requests ────────────────────────────────────────────────────────────────────────────────
-
-    fn late_after(&self) -> Duration {
-        (LATE_MIN + self.lateness * 4).min(LATE_MAX)
-    }
-
-    /// Expires old state, and sends the offers and requests that are due. Call this at each gossip tick.
-    pub(super) fn repair(&mut self, cx: &mut Context, table: &Table) {
-        self.lateness -= self.lateness / 8;
-        self.archive.expire(cx.now.before(cx.params.payload_cache_for));
-        self.give_up(cx);
-        if self.ticks.is_multiple_of(TICKS_PER_EXPIRY) {
-            self.feeds.expire(cx.now);
-        }
-        if cx.params.repair.is_none() {
+    pub(super) fn on_heartbeat(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        from: MemberId,
+        mut heartbeat: Heartbeat<'_>,
+        via: Via,
+    ) {
+        let Some(origin) = table.name_of(from).filter(|_| heartbeat.feed != self.backlog.feed())
+        else {
+            return;
+        };
+        if self.me.and_then(|me| table.get(me)).map(boot_of) != Some(heartbeat.boot) {
             return;
         }
-        for _ in 0..CATCH_UPS_PER_TICK {
-            let Some(member) = self.forwarder.pop_recovered(cx, table).and_then(|id| table.get(id))
-            else {
-                break;
-            };
-            self.send_offers(cx, member.addr.socket_addr());
+        if cx.params.repair.is_none() {
+            heartbeat.kept_from = heartbeat.settled;
         }
-        let (mut next, mut requests) = (Some(0), 0);
-        while requests < REQUESTS_PER_TICK
-            && let Some((Position { feed, .. }, _)) =
-                next.and_then(|feed| self.feeds.first_gap_from(feed))
-        {
-            requests += usize::from(self.request(cx, table, feed).is_some());
-            next = feed.checked_add(1);
+        self.feeds.on_heartbeat(cx.now, origin, &heartbeat);
+
+        self.report_progress(table, heartbeat.feed, false, via);
+        if self.requests.due.is_empty() {
+            self.requests.due.push_back(heartbeat.feed);
+            self.send_requests(cx, table);
         }
     }
 
-    /// Stops requesting broadcasts that are too old for other members to have, and reports them as missed.
-    fn give_up(&mut self, cx: &mut Context) {
+    /// Tells the origin of a feed which broadcast this node needs next.
+    fn report_progress(&mut self, table: &Table, feed: u64, wants_heartbeat: bool, via: Via) {
+        let Some((state, me)) = self.feeds.get(feed).zip(self.me.and_then(|me| table.get(me)))
+        else {
+            return;
+        };
+        // If only an offer has revealed the feed, the member that sent the offer may be the origin.
+        let Some(origin) = state.find_origin(table).or(state.holder).filter(|_| !state.is_own)
+        else {
+            return;
+        };
+        let progress = Progress {
+            feed,
+            needed_from: self.feeds.first_needed(feed),
+            settled: state.settled,
+            has_heartbeat: state.has_heartbeat,
+            wants_heartbeat: wants_heartbeat || !state.has_heartbeat,
+            sender: me.name.as_bytes(),
+        };
+        self.send_control(table, origin, RelayControl::Progress(progress), via);
+    }
+
+    /// Expires old state, reports losses, and sends the requests that are due. Call this at each gossip tick.
+    pub(super) fn repair(&mut self, cx: &mut Context, table: &Table) {
+        self.requests.lateness -= self.requests.lateness / 8;
+        self.archive.expire(cx.now.before(cx.params.payload_cache_for));
         let then = cx.now.before(cx.params.payloads_found_for());
-        self.reassembly.expire(then);
-        let is_progressing =
-            |feed, serials| self.reassembly.in_range(feed, serials).next().is_some();
-        for Loss { origin, count } in self.feeds.give_up(then, is_progressing) {
+        self.feeds.expire(cx.now, then, table);
+        self.reassembly.retain(|position, progress_at| match self.feeds.get(position.feed) {
+            Some(_) => !self.feeds.is_closed(position),
+            None => progress_at >= then,
+        });
+        for Loss { origin, count } in self.feeds.take_losses() {
             cx.stats.rumors_missed = cx.stats.rumors_missed.saturating_add(count);
-            if let Some(origin) = origin {
-                cx.emit(EventKind::RumorsMissed { origin, count });
+            cx.emit(EventKind::RumorsMissed { origin, count });
+        }
+        let peers = &self.forwarder.transport.peers;
+        let is_overdue = |(_, request): &(&u64, &OpenRequest)| {
+            cx.now
+                >= request.active_at
+                    + self.requests.late_after() / 2
+                    + peers.timeout(table, request.to)
+        };
+        for feed in
+            self.requests.open.iter().filter(is_overdue).map(|(&feed, _)| feed).collect::<Vec<_>>()
+        {
+            self.end_request(cx, table, feed);
+        }
+        self.send_requests(cx, table);
+        if self.requests.due.is_empty() {
+            self.requests.due.extend(self.feeds.with_gaps());
+            self.send_requests(cx, table);
+        }
+    }
+
+    /// Closes a request that was answered or has timed out, and lets its feed wait for another turn.
+    fn end_request(&mut self, cx: &Context, table: &Table, feed: u64) {
+        let Some((request, state)) = self.requests.open.remove(&feed).zip(self.feeds.get_mut(feed))
+        else {
+            return;
+        };
+        if request.has_helped {
+            state.failures = 0;
+        } else {
+            state.failures = state.failures.saturating_add(1);
+            state.source = state.source.next();
+            self.requests.source.take_if(|source| *source == request.to);
+        }
+        if state.failures >= 3 {
+            state.next_request_at = cx.now + RETRY_AFTER;
+        }
+        self.requests.due.push_back(feed);
+        self.report_progress(table, feed, !request.has_helped, Via::Datagram);
+    }
+
+    fn send_requests(&mut self, cx: &mut Context, table: &Table) {
+        while self.requests.open.len() < REQUESTS_MAX
+            && let Some(feed) = self.requests.due.pop_front()
+        {
+            if cx.params.repair.is_some() && !self.requests.open.contains_key(&feed) {
+                self.request(cx, table, feed);
             }
         }
     }
 
     /// Sends a request for the overdue gaps of a feed. Returns `None` if no request was sent.
     fn request(&mut self, cx: &mut Context, table: &Table, feed: u64) -> Option<()> {
-        let settled =
-            self.feeds.get_mut(feed).filter(|state| cx.now >= state.next_request_at)?.settled;
-        let (late_after, mut ranges) = (self.late_after(), Vec::new());
-        let gaps = self
-            .feeds
-            .gaps_from(Position { feed, serial: 0 })
-            .take_while(|(start, _)| start.feed == feed);
-        for (start, gap) in gaps.take(RANGES_MAX) {
-            self.add_overdue(start, gap, (settled, cx.now.before(late_after)), &mut ranges);
+        let state = self.feeds.get(feed).filter(|state| cx.now >= state.next_request_at)?;
+        let max = ENTRIES_MAX.min(message_room(cx, RelayControl::OVERHEAD) / MissingRange::LEN);
+        let mut ranges = Vec::new();
+        for serials in self.feeds.overdue(feed, cx.now.before(self.requests.late_after())) {
+            if ranges.len() >= max {
+                break;
+            }
+            self.add_ranges(feed, serials, &mut ranges);
         }
-        ranges
-            .truncate(RANGES_MAX.min(cx.datagram_room(RelayControl::OVERHEAD) / MissingRange::LEN));
+        ranges.truncate(max);
         ranges.first()?;
 
-        let state = self.feeds.get_mut(feed)?;
-        let origin = || state.origin.as_ref().and_then(|name| table.find(name.as_bytes()));
-        // Rotate among the member that sent the offer, the origin and a random member. The first may lack the same
-        // broadcast, and the origin may be unreachable.
-        let preferred = match state.unanswered % 3 {
-            0 => state.holder.or_else(origin),
-            1 => origin(),
-            _ => None,
+        let is_usable = |&member: &MemberId| {
+            Some(member) != self.me
+                && table.get(member).is_some_and(|record| record.state.is_live() && record.relays())
         };
-        state.next_request_at = cx.now + late_after / 2 * (1 << state.unanswered.min(BACKOFF_MAX));
-        state.unanswered = state.unanswered.wrapping_add(1);
-        let layout = self.forwarder.layout();
-        let anybody = layout.member_at(self.rng.below(layout.len()));
-        let mut candidates =
-            preferred.into_iter().chain(anybody).filter_map(|member| table.get(member));
-        let to = candidates.find(|record| record.state.is_live() && record.relays())?;
+        if self.requests.source.filter(is_usable).is_none() {
+            self.requests.source = self.forwarder.choose_source(cx, table);
+        }
+        let to = state.preferred_source(table).filter(is_usable).or(self.requests.source)?;
+        let head = RelayControl::Request { feed, ranges: Entries::none() };
+        self.controls.send_with(table.get(to)?.addr.socket_addr(), head, &ranges);
+        self.requests.open.insert(feed, OpenRequest { to, active_at: cx.now, has_helped: false });
         cx.stats.pulls_sent += 1;
-        self.controls.send_with(
-            to.addr.socket_addr(),
-            RelayControl::Request { feed, ranges: Entries::none() },
-            &ranges,
-        );
         Some(())
     }
 
-    /// Appends the parts of a gap that should be requested now to `ranges`.
-    ///
-    /// A part is due if its serial is below `settled`, so that the origin no longer has it in flight. It is also due if
-    /// it has made no progress since `then`.
-    fn add_overdue(
-        &self,
-        start: Position,
-        gap: Gap,
-        (settled, then): (u32, Instant),
-        ranges: &mut Vec<MissingRange>,
-    ) {
-        let end = if gap.since <= then { gap.end } else { gap.end.min(settled) };
-        if end <= start.serial {
-            return;
-        }
-        let whole = |serial: u32, end: u32| {
-            (serial < end).then(|| MissingRange {
-                serial,
-                count: end - serial,
-                first_byte: 0,
-                end_byte: u32::MAX,
-            })
-        };
-        let mut next = start.serial;
-        for (serial, payload) in self.reassembly.in_range(start.feed, start.serial..end) {
-            ranges.extend(whole(next, serial));
-            next = serial + 1;
-            if serial < settled || payload.progress_at <= then || payload.is_being_repaired {
-                let holes = payload.holes().take(RANGES_MAX);
-                ranges.extend(holes.map(|hole| MissingRange {
+    /// Appends the bytes that this node lacks of some missing broadcasts to `ranges`.
+    fn add_ranges(&self, feed: u64, serials: Range<u32>, ranges: &mut Vec<MissingRange>) {
+        // Without room for another payload, this node first completes those that it has begun.
+        let has_room = self.reassembly.has_room(self.payload_max(), self.bytes_max);
+        let add_whole =
+            |ranges: &mut Vec<MissingRange>, serial: u32, end: u32| match ranges.last_mut() {
+                _ if serial == end || !has_room => {}
+                Some(last) if last.end_byte == u32::MAX && last.serial + last.count == serial => {
+                    last.count = end - last.serial;
+                }
+                _ => ranges.push(MissingRange {
                     serial,
-                    count: 1,
-                    first_byte: hole.start,
-                    end_byte: hole.end,
-                }));
-            }
-            if ranges.len() >= RANGES_MAX {
+                    count: end - serial,
+                    first_byte: 0,
+                    end_byte: u32::MAX,
+                }),
+            };
+        let mut next = serials.start;
+        for (serial, holes) in self.reassembly.holes(feed, serials.clone()) {
+            add_whole(ranges, next, serial);
+            next = serial + 1;
+            let to_range = |hole: &Range<u32>| MissingRange {
+                serial,
+                count: 1,
+                first_byte: hole.start,
+                end_byte: hole.end,
+            };
+            ranges.extend(holes.iter().take(ENTRIES_MAX).map(to_range));
+            if ranges.len() >= ENTRIES_MAX {
                 return;
             }
         }
-        ranges.extend(whole(next, end));
-    }
-
-    /// Answers a request with the pieces that this node has. Ignores the request if copies for that member are still
-    /// queued, or if this node is overloaded.
-    pub(super) fn on_request(
-        &mut self,
-        cx: &mut Context,
-        from: MemberId,
-        feed: u64,
-        ranges: Entries<'_, MissingRange>,
-    ) {
-        let transport = &self.forwarder.transport;
-        let is_answering = transport.peers().get(from).is_some_and(|peer| !peer.queue.is_empty());
-        if is_answering
-            || transport.has_queue_beyond(ANSWER_QUEUE_MAX)
-            || transport.len() >= super::COPIES_MAX
-        {
-            cx.stats.pulls_unanswered += 1;
-            return;
-        }
-        let mut budget = ANSWER_BYTES_MAX;
-        for fragment in
-            ranges.iter().take(RANGES_MAX).flat_map(|range| self.archive.find(feed, range))
-        {
-            let mut fragment = fragment.slice(0..fragment.bytes.len().min(budget));
-            // Copy the bytes, because a shared slice would keep the whole payload in memory after the archive evicts
-            // it.
-            fragment.bytes = Bytes::copy_from_slice(&fragment.bytes);
-            budget = budget.saturating_sub(fragment.wire_len());
-            self.forwarder.supply(cx, from, fragment);
-            if budget == 0 {
-                break;
-            }
-        }
-        cx.stats.pulls_unanswered += u64::from(budget == ANSWER_BYTES_MAX);
+        add_whole(ranges, next, serials.end);
     }
 }

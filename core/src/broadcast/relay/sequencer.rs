@@ -66,6 +66,10 @@ impl Sequencer {
         }
     }
 
+    pub(super) fn is_holding(&self) -> bool {
+        !self.held.is_empty()
+    }
+
     /// Releases the broadcasts of a feed that come before the `awaited` serial.
     pub(super) fn release(&mut self, feed: u64, awaited: Option<u32>) {
         let range =

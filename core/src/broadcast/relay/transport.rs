@@ -6,30 +6,31 @@
 //!
 //! A copy passes through these states:
 //!
-//! 1. **Queued.** The copy waits for room in the peer's window, and for the pacer to allow another datagram.
-//! 2. **In flight.** The copy waits for an ack. After a timeout it is queued again. It fails if the peer is silent, or
-//!    after six timeouts. If the ack says that the peer has nothing left to forward, the copy is done.
+//! 1. **Queued.** The copy waits for room in the peer's window, and for congestion control to allow another datagram.
+//! 2. **In flight.** The copy waits for an ack. After a timeout it is queued again, unless another relay can take over.
+//!    If the ack says that the peer has nothing left to forward, the copy is done.
 //! 3. **Delegated.** The peer has the piece and is forwarding it. The peer sends a second, *deferred* ack when it has
 //!    finished. If that ack is overdue, the transport *polls* the peer, which may have died or whose ack may be lost.
 //!
-//! The transport reports the end of each copy as an [`Outcome`]. The [forwarder](super::forwarder) then chooses another
-//! peer for a failed copy.
+//! Copies fail when their peer is silent, or much slower than the other peers. The transport reports the end of each
+//! copy as an [`Outcome`], and the [forwarder](super::forwarder) decides what becomes of a failed one.
 
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
+use super::bbr::{Bbr, bytes_at};
+use super::copies::{Copies, CopyState, OutgoingCopy, SentDatagram};
 use super::duties::Task;
-use super::pacer::{Pacer, SendState};
-use super::peers::{Fitness, Peer, Peers};
+use super::fragment::DATAGRAM_OVERHEAD;
+use super::lanes::{Lane, Lanes};
+use super::peers::{AckSample, Fitness, Peers};
+use super::uplink::Uplink;
+use crate::log::debug;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
-use crate::wire::relay::{PieceAck, Scope, Ticket};
-
-/// Bytes of a peer's receive buffer that this node may fill, in addition to the bandwidth-delay product of the path.
-/// The default buffer on Linux is about 208 kB.
-const PEER_WINDOW: usize = 128 << 10;
+use crate::wire::relay::{PieceAck, SAFE_DATAGRAM, Scope, Ticket};
 
 /// Bytes that the kernel charges to a receive buffer for each datagram, in addition to its length.
 ///
@@ -37,33 +38,20 @@ const PEER_WINDOW: usize = 128 << 10;
 /// are then packed into shared datagrams.
 const DATAGRAM_CHARGE: usize = 900;
 
-/// Number of timeouts after which a peer counts as silent, if it has answered nothing meanwhile.
-const SILENT_AFTER: u8 = 2;
-
 /// Number of timeouts after which a copy fails, even if the peer acknowledges other copies.
 const TIMEOUTS_MAX: u8 = 6;
 
-/// Delay between the first ack of a delegated copy and the first poll. Two retransmission timeouts are added to it.
-const POLL_AFTER: Duration = Duration::from_millis(300);
+/// Age at which a delegated copy fails. Otherwise a relay that never finishes could tie up memory forever.
+const LIFETIME: Duration = Duration::from_secs(60);
 
-/// Maximum number of doublings of a timeout.
-const BACKOFF_MAX: u8 = 3;
-
-/// Age at which a copy fails at its next timeout. Otherwise a peer that never finishes could tie up memory forever.
-const LIFETIME: Duration = Duration::from_secs(30);
-
-/// Queueing delay from which a copy reports congestion to the origin of the broadcast.
-const CONGESTED_WAIT: Duration = Duration::from_millis(250);
-
-/// Increase of the round-trip time from which a loss is reported as congestion. A full queue causes both delay and
-/// loss, whereas an unreliable link causes only loss.
-const CONGESTED_EXCESS: Duration = Duration::from_millis(50);
+/// The wait in a queue from which that queue counts as too long.
+const LONG_WAIT: Duration = Duration::from_millis(250);
 
 /// The result of sending a copy.
 #[derive(Debug)]
 pub(super) enum Outcome {
-    /// The recipient has the piece, and has finished forwarding it.
-    Done { task: Task, is_congested: bool },
+    /// The recipient has finished with its scope. `skipped` has the keys of the members that still lack the piece.
+    Done { task: Task, is_congested: bool, skipped: Vec<u32> },
     /// The recipient did not acknowledge the piece, or did not finish forwarding it.
     Failed(Task),
 }
@@ -77,75 +65,42 @@ pub(super) enum Transmission<'a> {
     Poll(Ticket),
 }
 
-#[derive(Clone, Copy, Debug)]
-enum State {
-    Queued,
-    InFlight { sent_at: Instant, len: usize, charge: usize, pacer: SendState },
-    Delegated,
-}
-
-/// A task on its way to one recipient.
-#[derive(Debug)]
-struct OutgoingCopy {
-    task: Task,
-    to: MemberId,
-    state: State,
-    /// The copy's deadline in `Transport::timers`. `None` while the copy is queued.
-    deadline: Option<Instant>,
-    created_at: Instant,
-    /// The time and attempt number of the oldest transmission that has not been acknowledged.
-    unanswered_since: Option<(Instant, u8)>,
-    /// Number of transmissions so far; wraps around.
-    transmissions: u8,
-    /// Number of timeouts since the last ack of this copy.
-    timeouts: u8,
-    /// Number of acks in which the recipient reported that it is still forwarding the piece.
-    delegations: u8,
-    is_congested: bool,
-}
-
-impl OutgoingCopy {
-    /// Returns whether the next transmission is only a poll. After an unanswered poll, the whole piece is sent again.
-    const fn is_poll(&self) -> bool {
-        self.delegations > 0 && self.timeouts == 0
-    }
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Timer {
+    Retransmit(MemberId),
+    Poll(u32),
 }
 
 /// The unfinished copies of this node, with their queues and timers.
 #[derive(Debug)]
 pub(super) struct Transport {
-    copies: BTreeMap<u32, OutgoingCopy>,
-    timers: BTreeSet<(Instant, u32)>,
-    /// The peers with queued copies and an open window, in the order in which they are served.
-    ready: VecDeque<MemberId>,
-    queued_bytes: usize,
+    copies: Copies,
+    lanes: Lanes,
+    timers: BTreeSet<(Instant, Timer)>,
     next_ticket: u32,
     outcomes: VecDeque<Outcome>,
-    peers: Peers,
-    pacer: Pacer,
+    pub(super) peers: Peers,
+    bbr: Bbr,
+    uplink: Uplink,
 }
 
 impl Transport {
     /// Creates a transport. `first_ticket` must be random, so that acks for an earlier boot match nothing.
     pub(super) fn new(first_ticket: u32) -> Self {
         Self {
-            copies: BTreeMap::new(),
+            copies: Copies::default(),
+            lanes: Lanes::default(),
             timers: BTreeSet::new(),
-            ready: VecDeque::new(),
-            queued_bytes: 0,
             next_ticket: first_ticket,
             outcomes: VecDeque::new(),
             peers: Peers::default(),
-            pacer: Pacer::new(),
+            bbr: Bbr::new(),
+            uplink: Uplink::default(),
         }
     }
 
-    pub(super) const fn pacer(&self) -> &Pacer {
-        &self.pacer
-    }
-
-    pub(super) const fn peers(&self) -> &Peers {
-        &self.peers
+    pub(super) const fn bbr(&self) -> &Bbr {
+        &self.bbr
     }
 
     /// Number of unfinished copies.
@@ -153,14 +108,31 @@ impl Transport {
         self.copies.len()
     }
 
-    /// Returns whether sending all queued copies at the current rate would take longer than `time`.
+    /// Returns the bytes that this node's uplink is thought to carry in `time`.
+    pub(super) fn capacity_in(&self, time: Duration) -> usize {
+        bytes_at(self.bbr.known_bandwidth().unwrap_or(u64::MAX).min(self.uplink.capacity()), time)
+    }
+
+    /// Returns whether the pushes that wait for the uplink would take longer than `time` at the current rate.
     pub(super) fn has_queue_beyond(&self, time: Duration) -> bool {
-        self.queued_bytes > self.pacer.bytes_in(time)
+        self.lanes.ready_bytes() > bytes_at(self.bbr.rate(), time)
+    }
+
+    /// Returns whether pushes for a member wait for room in that member's window.
+    pub(super) fn is_blocked(&self, member: MemberId) -> bool {
+        self.lanes.get(member).is_some_and(|lane| lane.is_blocked() && lane.queued_bytes > 0)
+    }
+
+    /// Returns how many bytes of answers may be queued for a member. They last for several round trips, so that the
+    /// pause until the member's next request matters little.
+    pub(super) fn room_for_answers(&self, member: MemberId) -> usize {
+        let queued = self.lanes.get(member).map_or(0, |lane| lane.answers.len() * SAFE_DATAGRAM);
+        self.peers.window(member).saturating_mul(4).saturating_sub(queued).max(8 * SAFE_DATAGRAM)
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let timer = self.timers.first().map(|&(at, _)| at);
-        Instant::first([timer, (!self.ready.is_empty()).then(|| self.pacer.ready_at())])
+        Instant::first([timer, self.lanes.current().and_then(|_| self.bbr.ready_at())])
     }
 
     pub(super) fn pop_outcome(&mut self) -> Option<Outcome> {
@@ -173,43 +145,49 @@ impl Transport {
     pub(super) fn send(&mut self, now: Instant, to: MemberId, task: Task) {
         let number = self.next_ticket;
         self.next_ticket = number.wrapping_add(1);
-        self.queued_bytes += task.fragment.wire_len();
-        let copy = OutgoingCopy {
+        self.enqueue(OutgoingCopy {
+            ticket: Ticket { number, attempt: u8::MAX },
             task,
             to,
-            state: State::Queued,
-            deadline: None,
+            state: CopyState::Queued,
             created_at: now,
-            unanswered_since: None,
-            transmissions: 0,
+            sent_at: [None; 2],
+            datagram: None,
             timeouts: 0,
             delegations: 0,
             is_congested: false,
-        };
-        self.copies.insert(number, copy);
-        self.peers.entry(to).queue.push_back(number);
-        self.wake(to);
+        });
     }
 
-    /// Puts a peer into the list of those to serve, if it has queued copies and its window is open.
-    fn wake(&mut self, member: MemberId) {
-        let peer = self.peers.entry(member);
-        if !peer.is_ready && !peer.queue.is_empty() && peer.in_flight < window(peer, &self.pacer) {
-            peer.is_ready = true;
-            self.ready.push_back(member);
+    /// Puts a copy into its lane. A copy that has been sent before goes first.
+    fn enqueue(&mut self, copy: OutgoingCopy) {
+        let to = copy.to;
+        let lane = self.lanes.entry(to);
+        lane.queued_bytes += copy.queued_bytes();
+        let queue =
+            if copy.task.fragment.is_requested { &mut lane.answers } else { &mut lane.pushes };
+        match copy.sent_at[0] {
+            Some(_) => queue.push_front(copy.ticket.number),
+            None => queue.push_back(copy.ticket.number),
         }
+        self.copies.insert(OutgoingCopy { state: CopyState::Queued, datagram: None, ..copy });
+        self.update_lane(to);
     }
 
-    /// Returns the peer that gets the next datagram, if the pacer allows one. The caller must pass the peer to
-    /// [`fill`](Self::fill), or the peer's queue stalls.
+    fn update_lane(&mut self, member: MemberId) {
+        self.lanes.update(member, self.peers.window(member));
+    }
+
+    /// Returns the peer that gets the next datagram, if congestion control allows one.
     pub(super) fn next_recipient(&mut self, now: Instant) -> Option<MemberId> {
-        if self.pacer.ready_at() > now {
-            return None;
+        let peer = self.lanes.current();
+        if peer.is_none() {
+            self.bbr.on_app_limited();
         }
-        self.ready.pop_front()
+        peer.filter(|_| self.bbr.ready_at().is_some_and(|at| at <= now))
     }
 
-    /// Fills one datagram by passing the peer's queued copies to `write`.
+    /// Fills one datagram by passing the peer's queued copies to `write`. Pushes and answers are not mixed.
     ///
     /// `write` must return the number of bytes written, or `None` if the datagram is full. A copy that does not fit an
     /// empty datagram fails.
@@ -220,217 +198,283 @@ impl Transport {
         to: MemberId,
         mut write: impl FnMut(Transmission<'_>) -> Option<usize>,
     ) {
-        let timeout = self.peers.timeout(table, to);
-        let peer = self.peers.entry(to);
-        peer.is_ready = false;
-        let earlier_timeouts = if peer.is_silent() { SILENT_AFTER } else { 0 };
-        let (mut overhead, mut unfit) = (Some(DATAGRAM_CHARGE), None);
-        while let Some(&number) = peer.queue.front() {
-            let copy =
-                self.copies.get_mut(&number).filter(|copy| matches!(copy.state, State::Queued));
-            let Some(copy) = copy else {
-                peer.queue.pop_front();
-                continue;
-            };
-            let ticket = Ticket { number, attempt: copy.transmissions };
-            let transmission = match copy.is_poll() {
-                true => Transmission::Poll(ticket),
-                false => Transmission::Piece(&copy.task, ticket),
-            };
-            let Some(len) = write(transmission) else {
-                unfit = overhead.map(|_| number);
-                break;
-            };
-            peer.queue.pop_front();
-            let charge = len + overhead.take().unwrap_or(0);
-            peer.in_flight += charge;
-            self.queued_bytes -= copy.task.fragment.wire_len();
-            copy.state =
-                State::InFlight { sent_at: now, len, charge, pacer: self.pacer.on_send(now, len) };
-            copy.is_congested |= copy.transmissions == 0 && now >= copy.created_at + CONGESTED_WAIT;
-            copy.unanswered_since.get_or_insert((now, copy.transmissions));
-            copy.transmissions = copy.transmissions.wrapping_add(1);
-            let deadline = now + back_off(timeout, copy.timeouts + earlier_timeouts);
-            copy.deadline = Some(deadline);
-            self.timers.insert((deadline, number));
+        // A queue for a single slow peer is no congestion, because the origin must not slow down for that peer.
+        let is_congested = self.has_queue_beyond(LONG_WAIT / 2) || self.is_mostly_blocked(table);
+        let lane = self.lanes.entry(to);
+        let queue = if lane.pushes.is_empty() { &mut lane.answers } else { &mut lane.pushes };
+        let mut first = None;
+        let mut len = 0;
+        while let Some(&number) = queue.front() {
+            if let Some(copy) =
+                self.copies.get_mut(number).filter(|copy| copy.state == CopyState::Queued)
+            {
+                first.get_or_insert(number);
+                let ticket = Ticket { number, attempt: copy.ticket.attempt.wrapping_add(1) };
+                let transmission = match copy.is_poll() {
+                    true => Transmission::Poll(ticket),
+                    false => Transmission::Piece(&copy.task, ticket),
+                };
+                let Some(written) = write(transmission) else { break };
+                len += written;
+                lane.queued_bytes -= copy.queued_bytes();
+                lane.sent.push_back(ticket);
+                copy.is_congested |=
+                    is_congested && ticket.attempt == 0 && now >= copy.created_at + LONG_WAIT;
+                copy.ticket = ticket;
+                copy.state = CopyState::InFlight;
+                copy.sent_at = [Some(now), copy.sent_at[0]];
+            }
+            queue.pop_front();
         }
-        if let Some(number) = unfit {
-            self.fail(number);
+        match first {
+            Some(number) if len == 0 => self.fail(number),
+            Some(number) => self.on_sent(now, table, number, len + DATAGRAM_OVERHEAD),
+            None => {}
         }
-        self.wake(to);
+        self.update_lane(to);
+    }
+
+    /// Accounts for a datagram that begins with the copy `number`.
+    fn on_sent(&mut self, now: Instant, table: &Table, number: u32, len: usize) {
+        let Some(copy) = self.copies.get_mut(number) else { return };
+        let lane = self.lanes.entry(copy.to);
+        let departure = self.bbr.depart(now, self.peers.base_rtt(table, copy.to));
+        self.bbr.on_sent(now, departure, len);
+        let burst = self.uplink.on_sent(now, len);
+        copy.datagram = Some(SentDatagram { len, ahead: lane.in_flight, departure, burst });
+        lane.in_flight += len + DATAGRAM_CHARGE;
+        if lane.deadline.is_none() {
+            let deadline = now + self.peers.timeout(table, copy.to);
+            lane.deadline = Some(deadline);
+            self.timers.insert((deadline, Timer::Retransmit(copy.to)));
+        }
+        self.lanes.on_sent(len, self.bbr.quantum());
     }
 
     // ── Answers ─────────────────────────────────────────────────────────────────────────────────
 
-    /// Handles an ack. The ticket alone identifies the copy, because a peer may answer from another address.
-    pub(super) fn on_ack(&mut self, now: Instant, table: &Table, ack: PieceAck, is_busy: bool) {
-        let Some(mut copy) = self.take(ack.ticket.number, Some(now)) else { return };
-        self.peers.on_answer(now, copy.to);
-        if !ack.is_deferred {
-            self.measure(now, table, &mut copy, ack.ticket.attempt);
-        }
-        self.peers.note_busy(now, copy.to, is_busy);
-        self.wake(copy.to);
+    /// Handles an ack, and returns its sender. The ticket alone identifies the copy, because a peer may answer from
+    /// another address.
+    pub(super) fn on_ack(
+        &mut self,
+        now: Instant,
+        table: &Table,
+        ack: PieceAck,
+        skipped: Vec<u32>,
+    ) -> Option<MemberId> {
+        let mut copy = self.take(ack.ticket.number)?;
+        let to = copy.to;
+        self.measure(now, table, &copy, ack);
         // If the recipient has nothing to forward, the copy is done even if the ack claims otherwise.
         if ack.is_done || copy.task.scope == Scope::Recipient {
             let is_congested = copy.is_congested || ack.is_congested;
-            self.outcomes.push_back(Outcome::Done { task: copy.task, is_congested });
+            self.outcomes.push_back(Outcome::Done { task: copy.task, is_congested, skipped });
+        } else {
+            let wait = LONG_WAIT + self.peers.timeout(table, to) * 2;
+            let poll_at =
+                (now + wait * (1 << copy.delegations.min(3))).min(copy.created_at + LIFETIME);
+            copy.state = CopyState::Delegated { poll_at };
+            copy.datagram = None;
+            copy.timeouts = 0;
+            copy.delegations = copy.delegations.saturating_add(1);
+            self.timers.insert((poll_at, Timer::Poll(ack.ticket.number)));
+            self.copies.insert(copy);
+        }
+        self.update_lane(to);
+        Some(to)
+    }
+
+    /// Passes what an ack reveals about the network to congestion control.
+    fn measure(&mut self, now: Instant, table: &Table, copy: &OutgoingCopy, ack: PieceAck) {
+        if copy.datagram.is_none() && copy.timeouts == 0 {
             return;
         }
-        let wait = POLL_AFTER + self.peers.timeout(table, copy.to) * 2;
-        let deadline = (now + back_off(wait, copy.delegations)).min(copy.created_at + LIFETIME);
-        (copy.state, copy.deadline) = (State::Delegated, Some(deadline));
-        (copy.timeouts, copy.unanswered_since) = (0, None);
-        copy.delegations = copy.delegations.saturating_add(1);
-        self.timers.insert((deadline, ack.ticket.number));
-        self.copies.insert(ack.ticket.number, copy);
-    }
-
-    /// Updates the round-trip time, the loss statistics and the pacer from the ack of transmission number `attempt`.
-    fn measure(&mut self, now: Instant, table: &Table, copy: &mut OutgoingCopy, attempt: u8) {
-        let is_last = attempt == copy.transmissions.wrapping_sub(1);
-        match (copy.state, copy.unanswered_since) {
-            (State::InFlight { sent_at, pacer, .. }, _) if is_last => {
-                let (rtt, follows_loss) = (now.saturating_since(sent_at), copy.timeouts > 0);
-                if follows_loss {
-                    self.peers.entry(copy.to).mark_strained(now);
-                }
-                if let Some(excess) = self.peers.measure(table, copy.to, rtt) {
-                    copy.is_congested |= follows_loss && excess >= CONGESTED_EXCESS;
-                    self.pacer.on_ack(now, pacer, rtt, excess, follows_loss);
-                }
-            }
-            // The ack is for the first transmission, which was delayed and not lost. The timeout was too short.
-            (_, Some((sent_at, first))) if first == attempt => {
-                self.peers.measure(table, copy.to, now.saturating_since(sent_at));
-            }
-            _ => {}
+        let attempts_ago = usize::from(copy.ticket.attempt.wrapping_sub(ack.ticket.attempt));
+        let sent_at =
+            copy.sent_at.get(attempts_ago).copied().flatten().filter(|_| !ack.is_deferred);
+        let excess = sent_at
+            .and_then(|at| self.peers.measure(now, table, copy.to, now.saturating_since(at)));
+        let overdue = core::mem::take(&mut self.lanes.entry(copy.to).overdue_bytes);
+        let Some(SentDatagram { len, ahead, departure, burst }) = copy.datagram else { return };
+        // An ack for an earlier attempt shows that the timeout was too short, and that nothing was lost.
+        if attempts_ago == 0 {
+            self.bbr.on_loss(overdue);
         }
-    }
-
-    /// Handles the answer to a ping, which ends the peer's silence.
-    pub(super) fn on_pong(&mut self, now: Instant, table: &Table, from: MemberId, rtt: Duration) {
-        self.peers.on_answer(now, from);
-        self.peers.measure(table, from, rtt);
-        self.wake(from);
+        self.bbr.on_ack(now, departure, len, excess);
+        if let Some(excess) = excess {
+            self.uplink.on_ack(now, burst, excess);
+            let is_requested = copy.task.fragment.is_requested;
+            let sample = AckSample { charge: len + DATAGRAM_CHARGE, ahead, excess, is_requested };
+            self.peers.on_delivery(now, copy.to, sample, self.bbr.rate());
+        }
     }
 
     // ── Timeouts ────────────────────────────────────────────────────────────────────────────────
 
     /// Handles the copies whose deadline has come.
     pub(super) fn run_timers(&mut self, now: Instant, table: &Table) {
-        while let Some(&(_, number)) = self.timers.first().filter(|&&(at, _)| at <= now) {
-            if self.extend_deadline(now, table, number) {
-                continue;
+        while let Some(&(_, timer)) = self.timers.first().filter(|&&(at, _)| at <= now) {
+            self.timers.pop_first();
+            match timer {
+                Timer::Retransmit(peer) => self.time_out_lane(now, table, peer),
+                Timer::Poll(number) => match self.take(number) {
+                    Some(copy) if now < copy.created_at + LIFETIME => self.enqueue(copy),
+                    Some(copy) => {
+                        self.peers.mark_strained(now, copy.to);
+                        self.outcomes.push_back(Outcome::Failed(copy.task));
+                    }
+                    None => debug_assert!(false, "a poll's timer ends with its copy"),
+                },
             }
-            let Some(mut copy) = self.take(number, None) else { break };
-            copy.timeouts += u8::from(matches!(copy.state, State::InFlight { .. }));
-            let to = copy.to;
-            let answered_at = self.peers.get(to).and_then(|peer| peer.answered_at);
-            let is_ignored =
-                copy.unanswered_since.is_some_and(|(since, _)| answered_at < Some(since));
-            let is_silent = is_ignored && copy.timeouts >= SILENT_AFTER;
-            if is_silent || copy.timeouts >= TIMEOUTS_MAX || now >= copy.created_at + LIFETIME {
-                self.peers.entry(to).mark_strained(now);
-                self.outcomes.push_back(Outcome::Failed(copy.task));
-            } else {
-                (copy.state, copy.deadline) = (State::Queued, None);
-                self.queued_bytes += copy.task.fragment.wire_len();
-                self.copies.insert(number, copy);
-                self.peers.entry(to).queue.push_front(number);
-            }
-            if is_silent && self.peers.mark_silent(now, to) {
-                self.fail_queued(to);
-            }
-            self.wake(to);
         }
     }
 
-    /// Extends the deadline of an in-flight copy if the timeout has grown since it was sent. Returns `true` if
-    /// extended.
-    fn extend_deadline(&mut self, now: Instant, table: &Table, number: u32) -> bool {
-        let Some(copy) = self.copies.get_mut(&number) else { return false };
-        let (State::InFlight { sent_at, .. }, Some(before)) = (copy.state, copy.deadline) else {
-            return false;
-        };
-        let deadline = sent_at + self.peers.timeout(table, copy.to);
-        if deadline <= now {
-            return false;
+    /// Retransmits or fails a peer's overdue copies. The timeout is computed anew, because queues may have grown.
+    fn time_out_lane(&mut self, now: Instant, table: &Table, to: MemberId) {
+        let timeout = self.peers.timeout(table, to);
+        self.lanes.entry(to).deadline = None;
+        while let Some((number, sent_at)) = self.copies.oldest_sent(self.lanes.entry(to)) {
+            if now < sent_at + timeout {
+                self.lanes.entry(to).deadline = Some(sent_at + timeout);
+                self.timers.insert((sent_at + timeout, Timer::Retransmit(to)));
+                break;
+            }
+            let Some(mut copy) = self.take(number) else { break };
+            if let Some(datagram) = copy.datagram {
+                self.bbr.release(datagram.departure);
+                self.peers.on_timeout(now, to, sent_at, datagram.len + DATAGRAM_CHARGE);
+                if !matches!(self.peers.fitness(now, table, to), Fitness::Strained | Fitness::Slow)
+                {
+                    self.lanes.entry(to).overdue_bytes += datagram.len;
+                }
+            }
+            let is_replaced = copy.task.has_other_relays
+                && !copy.is_poll()
+                && !self.peers.has_answered_since(to, sent_at);
+            copy.timeouts += 1;
+            if copy.timeouts >= TIMEOUTS_MAX {
+                self.peers.mark_slow(now, to);
+            }
+            match is_replaced || copy.timeouts >= TIMEOUTS_MAX {
+                true => self.outcomes.push_back(Outcome::Failed(copy.task)),
+                false => self.enqueue(copy),
+            }
         }
-        self.timers.remove(&(before, number));
-        self.timers.insert((deadline, number));
-        copy.deadline = Some(deadline);
-        true
+        self.fail_unwanted(now, table, to);
     }
 
-    /// Runs the periodic work of a gossip tick, and fails the queued copies of unreachable peers.
+    fn is_mostly_blocked(&self, table: &Table) -> bool {
+        self.lanes.blocked() * 2 >= table.live()
+    }
+
+    /// Runs the periodic work of a gossip tick, and gives up on peers that are much slower than the others.
     pub(super) fn on_tick(&mut self, now: Instant, table: &Table) {
-        self.pacer.relax(now);
-        self.peers.expire(now);
-        let is_lost = |&peer: &MemberId| self.peers.fitness(now, table, peer) > Fitness::Silent;
-        for peer in self.peers.silent().filter(is_lost).collect::<Vec<_>>() {
-            self.fail_queued(peer);
+        self.bbr.expire(now);
+        self.uplink.expire(now);
+        self.peers.expire(now, table);
+        let is_slow = |&(peer, lane): &(MemberId, &Lane)| {
+            // A window that is still growing needs a few round trips.
+            let then = now.before(LONG_WAIT + self.peers.usual_rtt(table, peer) * 4);
+            let mut queued = lane.pushes.iter().filter_map(|&number| self.copies.get(number));
+            lane.is_blocked()
+                && queued
+                    .find(|copy| copy.delegations == 0)
+                    .is_some_and(|copy| copy.created_at < then)
+        };
+        if !self.is_mostly_blocked(table) && !self.has_queue_beyond(LONG_WAIT / 2) {
+            for peer in self.lanes.iter().filter(is_slow).map(|(peer, _)| peer).collect::<Vec<_>>()
+            {
+                debug!(?peer, "a relay peer is too slow, and is skipped");
+                self.peers.mark_slow(now, peer);
+                self.fail_unwanted(now, table, peer);
+            }
+        }
+        self.lanes.expire();
+        if self.copies.len() == 0 {
+            self.copies = Copies::default();
         }
     }
 
-    fn fail_queued(&mut self, to: MemberId) {
-        let Some(queue) = self.peers.take_queue(to) else { return };
-        for number in queue {
-            if self.copies.get(&number).is_some_and(|copy| matches!(copy.state, State::Queued)) {
-                self.fail(number);
-            }
+    /// Fails the queued pushes of a slow peer, and all queued copies of a silent one. A peer that has just become unfit
+    /// as a relay also loses the unacknowledged copies that other relays can take.
+    pub(super) fn fail_unwanted(&mut self, now: Instant, table: &Table, to: MemberId) {
+        let fitness = self.peers.fitness(now, table, to);
+        let lane = self.lanes.entry(to);
+        let was_distrusted =
+            core::mem::replace(&mut lane.is_distrusted, fitness >= Fitness::Strained);
+        let mut replaced = Vec::new();
+        if lane.is_distrusted && !was_distrusted {
+            let numbers =
+                lane.sent.iter().map(|ticket| ticket.number).chain(lane.pushes.iter().copied());
+            let is_replaceable =
+                |copy: &OutgoingCopy| copy.task.has_other_relays && copy.delegations == 0;
+            replaced.extend(
+                numbers.filter(|&number| self.copies.get(number).is_some_and(is_replaceable)),
+            );
         }
+        let mut unwanted = VecDeque::new();
+        if fitness >= Fitness::Slow {
+            lane.overdue_bytes = 0;
+            unwanted.append(&mut lane.pushes);
+        }
+        if fitness == Fitness::Silent {
+            unwanted.append(&mut lane.answers);
+        }
+        unwanted.retain(|&number| {
+            self.copies.get(number).is_some_and(|copy| copy.state == CopyState::Queued)
+        });
+        replaced.into_iter().chain(unwanted).for_each(|number| self.fail(number));
+        self.update_lane(to);
     }
 
     fn fail(&mut self, number: u32) {
-        if let Some(copy) = self.take(number, None) {
+        if let Some(copy) = self.take(number) {
+            if let Some(datagram) = copy.datagram {
+                self.bbr.release(datagram.departure);
+            }
             self.outcomes.push_back(Outcome::Failed(copy.task));
         }
     }
 
-    /// Removes a copy, and releases its timer and its share of the queue or of the window.
-    fn take(&mut self, number: u32, acknowledged_at: Option<Instant>) -> Option<OutgoingCopy> {
-        let copy = self.copies.remove(&number)?;
-        if let Some(deadline) = copy.deadline {
-            self.timers.remove(&(deadline, number));
-        }
+    /// Removes a copy, and releases its timer and its share of the queue or of the peer's window.
+    fn take(&mut self, number: u32) -> Option<OutgoingCopy> {
+        let copy = self.copies.remove(number)?;
+        let lane = self.lanes.entry(copy.to);
         match copy.state {
-            State::Queued => self.queued_bytes -= copy.task.fragment.wire_len(),
-            State::InFlight { len, charge, .. } => {
-                self.pacer.on_settled(len, acknowledged_at);
-                self.peers.entry(copy.to).in_flight -= charge;
+            CopyState::Queued => lane.queued_bytes -= copy.queued_bytes(),
+            CopyState::InFlight => {
+                lane.in_flight -=
+                    copy.datagram.map_or(0, |datagram| datagram.len + DATAGRAM_CHARGE);
+                if lane.in_flight == 0
+                    && self.copies.oldest_sent(lane).is_none()
+                    && let Some(deadline) = lane.deadline.take()
+                {
+                    self.timers.remove(&(deadline, Timer::Retransmit(copy.to)));
+                }
             }
-            State::Delegated => {}
+            CopyState::Delegated { poll_at } => {
+                self.timers.remove(&(poll_at, Timer::Poll(number)));
+            }
         }
         Some(copy)
     }
 
     pub(super) fn check(&self) {
-        let is_queued = |copy: &&OutgoingCopy| matches!(copy.state, State::Queued);
-        let queued = self.copies.values().filter(is_queued);
-        let bytes: usize = queued.clone().map(|copy| copy.task.fragment.wire_len()).sum();
-        assert_eq!(bytes, self.queued_bytes, "the queued bytes are counted");
-        let timers = self.copies.len() - queued.count();
-        assert_eq!(timers, self.timers.len(), "every copy that is not queued has a timer");
+        assert_eq!(
+            self.copies.queued_bytes(),
+            self.lanes.iter().map(|(_, lane)| lane.queued_bytes).sum::<usize>(),
+            "the queued bytes are counted"
+        );
+        let has_timer = |(_, lane): (_, &Lane)| lane.in_flight == 0 || lane.deadline.is_some();
+        assert!(self.lanes.iter().all(has_timer), "every datagram in flight has a timer");
     }
-}
-
-/// Returns the maximum bytes in flight to a peer. A silent peer gets one datagram at a time.
-fn window(peer: &Peer, pacer: &Pacer) -> usize {
-    if peer.is_silent() {
-        return 1;
-    }
-    PEER_WINDOW.saturating_add(pacer.bytes_in(peer.base_rtt().unwrap_or_default()))
-}
-
-fn back_off(timeout: Duration, doublings: u8) -> Duration {
-    timeout * (1 << doublings.min(BACKOFF_MAX))
 }
 
 #[cfg(test)]
 mod tests {
     use alloc::sync::Arc;
 
+    use super::super::duties::DutyId;
     use super::super::fragment::Fragment;
     use super::*;
     use crate::broadcast::rumor::Rumor;
@@ -446,19 +490,14 @@ mod tests {
     }
 
     impl Sender {
-        fn new() -> Self {
+        fn new(has_other_relays: bool) -> Self {
             let (table, _) = Table::sample(1);
             let (peer, now) = (table.find(b"0").unwrap(), Instant::ZERO);
             let position = Position { feed: 1, serial: 0 };
             let fragment =
                 Arc::new(Fragment::whole(&Rumor::sample(Channel(1)), position, now).unwrap());
-            let task = Task {
-                fragment,
-                scope: Scope::Cluster,
-                duty: None,
-                may_detour: false,
-                failures: 0,
-            };
+            let duty = DutyId::Own { serial: 0, offset: 0 };
+            let task = Task { has_other_relays, ..Task::new(duty, fragment, Scope::Cluster) };
             let mut transport = Transport::new(7);
             transport.send(now, peer, task);
             Self { transport, table, peer, now }
@@ -485,47 +524,55 @@ mod tests {
         }
 
         fn acknowledge(&mut self, ticket: Ticket, is_done: bool, is_congested: bool) {
-            let ack = PieceAck { ticket, is_done, is_congested, is_deferred: false };
-            self.transport.on_ack(self.now, &self.table, ack, false);
+            let ack = PieceAck {
+                ticket,
+                is_done,
+                is_congested,
+                is_deferred: false,
+                is_catching_up: false,
+            };
+            self.transport.on_ack(self.now, &self.table, ack, Vec::new());
         }
 
         #[track_caller]
         fn assert_failed(&mut self, fitness: Fitness) {
             assert!(matches!(self.transport.pop_outcome(), Some(Outcome::Failed(_))));
-            assert_eq!(self.transport.peers().fitness(self.now, &self.table, self.peer), fitness);
-            assert_eq!(self.transport.peers().get(self.peer).unwrap().in_flight, 0);
+            assert_eq!(self.transport.peers.fitness(self.now, &self.table, self.peer), fitness);
+            assert_eq!(self.transport.lanes.get(self.peer).unwrap().in_flight, 0);
             assert_eq!(self.transport.len(), 0);
         }
     }
 
     #[test]
     fn a_copy_fails_soon_if_its_peer_answers_nothing() {
-        let mut sender = Sender::new();
+        let mut sender = Sender::new(false);
         let attempts = core::iter::from_fn(|| sender.transmit()).map(|(ticket, _)| ticket.attempt);
-        assert!(attempts.eq(0..SILENT_AFTER));
+        assert!(attempts.eq(0..3));
         sender.assert_failed(Fitness::Silent);
     }
 
     #[test]
-    fn a_copy_is_retransmitted_longer_and_ever_more_rarely_if_its_peer_answers_pings() {
-        let (mut sender, mut times) = (Sender::new(), Vec::new());
+    fn a_copy_is_retransmitted_longer_if_its_peer_answers_pings() {
+        let mut sender = Sender::new(false);
+        let mut transmissions = 0;
         while sender.transmit().is_some() {
-            times.push(sender.now.saturating_since(Instant::ZERO));
-            sender.transport.on_pong(
-                sender.now,
-                &sender.table,
-                sender.peer,
-                Duration::from_millis(1),
-            );
+            transmissions += 1;
+            sender.transport.peers.on_answer(sender.now + Duration::from_millis(1), sender.peer);
         }
-        assert_eq!(times.len(), usize::from(TIMEOUTS_MAX));
-        assert_eq!(times[3] - times[2], (times[2] - times[1]) * 2);
-        sender.assert_failed(Fitness::Strained);
+        assert_eq!(transmissions, TIMEOUTS_MAX);
+        sender.assert_failed(Fitness::Slow);
+    }
+
+    #[test]
+    fn a_relay_that_others_can_replace_gets_a_single_attempt() {
+        let mut sender = Sender::new(true);
+        assert_eq!(core::iter::from_fn(|| sender.transmit()).count(), 1);
+        sender.assert_failed(Fitness::Doubtful);
     }
 
     #[test]
     fn a_peer_that_is_never_done_is_polled_until_the_copy_is_too_old() {
-        let mut sender = Sender::new();
+        let mut sender = Sender::new(false);
         while let Some((ticket, is_poll)) = sender.transmit() {
             assert!(is_poll == (ticket.attempt > 0) && sender.now < Instant::ZERO + LIFETIME);
             sender.acknowledge(ticket, false, false);
@@ -535,10 +582,10 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_reports_congestion_of_its_own_queue_and_of_its_scope() {
-        let cases = [(CONGESTED_WAIT / 2, false), (CONGESTED_WAIT, false), (Duration::ZERO, true)];
+    fn a_copy_reports_congestion_of_its_scope_but_not_a_wait_for_its_peer_alone() {
+        let cases = [(LONG_WAIT / 2, false), (LONG_WAIT, false), (Duration::ZERO, true)];
         let reports = cases.map(|(wait, is_congested)| {
-            let mut sender = Sender::new();
+            let mut sender = Sender::new(false);
             sender.now += wait;
             let (ticket, _) = sender.transmit().unwrap();
             sender.acknowledge(ticket, true, is_congested);
@@ -547,18 +594,24 @@ mod tests {
             };
             is_congested
         });
-        assert_eq!(reports, [false, true, true]);
+        assert_eq!(reports, [false, false, true]);
     }
 
     #[test]
     fn only_an_immediate_ack_measures_the_round_trip() {
         let rtt = Duration::from_millis(5);
         let measured = [false, true].map(|is_deferred| {
-            let mut sender = Sender::new();
+            let mut sender = Sender::new(false);
             let (ticket, _) = sender.transmit().unwrap();
-            let ack = PieceAck { ticket, is_done: true, is_congested: false, is_deferred };
-            sender.transport.on_ack(sender.now + rtt, &sender.table, ack, false);
-            sender.transport.peers().get(sender.peer).unwrap().base_rtt()
+            let ack = PieceAck {
+                ticket,
+                is_done: true,
+                is_congested: false,
+                is_deferred,
+                is_catching_up: false,
+            };
+            sender.transport.on_ack(sender.now + rtt, &sender.table, ack, Vec::new());
+            sender.transport.peers.base_rtt(&sender.table, sender.peer)
         });
         assert_eq!(measured, [Some(rtt), None]);
     }

@@ -1,10 +1,10 @@
-//! Estimates the bandwidth of this node's uplink, from acknowledged bytes and from the delays within a burst.
+//! Estimates the bandwidth of this node's uplink, from the delays within a burst.
 //!
 //! The last datagram of a burst waits behind all earlier ones. Its round trip is therefore longer than usual, by at
 //! least the time that the uplink needs for the burst. Dividing the burst's size by that time gives a lower bound on
 //! the capacity, and the highest recent bound is a good estimate.
 //!
-//! One burst is enough for an estimate, so it is available long before the [pacer](super::pacer) detects congestion.
+//! One burst is enough for an estimate, so it is available long before [congestion control](super::bbr) fills the link.
 //! The estimate only determines to how many relays this node sends a broadcast. It never delays a datagram.
 
 use core::time::Duration;
@@ -26,36 +26,17 @@ const GENERATION: Duration = Duration::from_secs(5);
 /// would otherwise never discover that its uplink has improved.
 const KEPT_FOR: Duration = Duration::from_secs(30);
 
-/// Length of the periods in which acknowledged bytes are counted. The highest count is kept for at least
-/// `PEAK_KEPT_FOR`.
-const PEAK_PERIOD: Duration = Duration::from_millis(100);
-const PEAK_KEPT_FOR: Duration = Duration::from_secs(30);
+/// The capacity that is assumed without an estimate, in bytes per second: a little above 100 Mbit/s.
+const CAPACITY_UNKNOWN: u64 = 16_000_000;
 
-/// The highest recent number of bytes acknowledged within 100 ms.
-///
-/// A traffic shaper may let a short burst through at full speed. This longer measurement shows the sustained rate.
-#[derive(Debug, Default)]
-pub(super) struct PeakDelivery {
-    period: (Instant, usize),
-    young: (Instant, usize),
-    old: usize,
-}
+/// Time within which datagrams count as one burst.
+const BURST_TIME: Duration = Duration::from_millis(4);
 
-impl PeakDelivery {
-    pub(super) fn on_delivered(&mut self, now: Instant, len: usize) {
-        if now >= self.young.0 + PEAK_KEPT_FOR {
-            self.old = core::mem::replace(&mut self.young, (now, 0)).1;
-        }
-        if now >= self.period.0 + PEAK_PERIOD {
-            self.period = (now, 0);
-        }
-        self.period.1 += len;
-        self.young.1 = self.young.1.max(self.period.1);
-    }
-
-    pub(super) fn bytes(&self) -> usize {
-        self.young.1.max(self.old)
-    }
+/// A burst, up to and including one of its datagrams.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Burst {
+    bytes: usize,
+    duration: Duration,
 }
 
 /// An estimate of the uplink's capacity in bytes per second: the highest sample of the last two generations.
@@ -67,12 +48,24 @@ pub(super) struct Uplink {
     samples: u8,
     young_since: Instant,
     sampled_at: Instant,
+    burst_began_at: Instant,
+    burst_bytes: usize,
 }
 
 impl Uplink {
-    /// Records that the uplink sent `burst` bytes within `time`.
-    pub(super) fn on_ack(&mut self, now: Instant, burst: usize, time: Duration) {
-        if burst < BURST_MIN {
+    /// Records a datagram. Pass the result to [`on_ack`](Self::on_ack).
+    pub(super) fn on_sent(&mut self, now: Instant, len: usize) -> Burst {
+        if now >= self.burst_began_at + BURST_TIME {
+            self.burst_began_at = now;
+            self.burst_bytes = 0;
+        }
+        self.burst_bytes += len;
+        Burst { bytes: self.burst_bytes, duration: now.saturating_since(self.burst_began_at) }
+    }
+
+    /// Records that the round trip of a burst's last datagram took `excess` longer than the shortest one.
+    pub(super) fn on_ack(&mut self, now: Instant, burst: Burst, excess: Duration) {
+        if burst.bytes < BURST_MIN {
             return;
         }
         if self.samples >= SAMPLES_MIN && now >= self.young_since + GENERATION {
@@ -81,7 +74,7 @@ impl Uplink {
         if self.samples == 0 {
             self.young_since = now;
         }
-        let bound = burst as u128 * 1_000_000 / time.as_micros().max(1);
+        let bound = burst.bytes as u128 * 1_000_000 / (burst.duration + excess).as_micros().max(1);
         self.young = self.young.max(u64::try_from(bound).unwrap_or(u64::MAX));
         (self.samples, self.sampled_at) = (self.samples.saturating_add(1), now);
     }
@@ -92,10 +85,10 @@ impl Uplink {
         }
     }
 
-    /// The capacity in bytes per second, once it is known.
-    pub(super) fn capacity(&self) -> Option<u64> {
+    /// The capacity in bytes per second.
+    pub(super) fn capacity(&self) -> u64 {
         let young = Some(self.young).filter(|_| self.old.is_some() || self.samples >= SAMPLES_MIN);
-        young.max(self.old)
+        young.max(self.old).map_or(CAPACITY_UNKNOWN, |capacity| capacity.min(CAPACITY_UNKNOWN))
     }
 }
 
@@ -103,34 +96,35 @@ impl Uplink {
 mod tests {
     use super::*;
 
+    const fn burst(bytes: usize) -> Burst {
+        Burst { bytes, duration: Duration::ZERO }
+    }
+
     #[test]
     fn one_burst_shows_the_capacity_although_an_ack_is_late() {
         let mut uplink = Uplink::default();
         for (pieces, excess_ms) in [(1, 0), (2, 16), (3, 24), (4, 300)] {
-            uplink.on_ack(Instant::ZERO, pieces * 1_000, Duration::from_millis(excess_ms));
-            assert_eq!(uplink.capacity(), None);
+            uplink.on_ack(Instant::ZERO, burst(pieces * 1_000), Duration::from_millis(excess_ms));
+            assert_eq!(uplink.capacity(), CAPACITY_UNKNOWN);
         }
-        uplink.on_ack(Instant::ZERO, 5_000, Duration::from_millis(45));
-        assert_eq!(uplink.capacity(), Some(125_000));
+        uplink.on_ack(Instant::ZERO, burst(5_000), Duration::from_millis(45));
+        assert_eq!(uplink.capacity(), 125_000);
         uplink.expire(Instant::ZERO + KEPT_FOR);
-        assert_eq!(uplink.capacity(), None);
+        assert_eq!(uplink.capacity(), CAPACITY_UNKNOWN);
     }
 
     #[test]
     fn a_link_that_has_become_narrow_shows_within_two_generations() {
         let mut uplink = Uplink::default();
-        uplink.on_ack(Instant::ZERO, 5_000, Duration::ZERO);
+        uplink.on_ack(Instant::ZERO, burst(5_000), Duration::ZERO);
         for second in 1..=10 {
-            assert!(
-                uplink.capacity().is_none_or(|capacity| capacity > 100_000),
-                "after {second} s"
-            );
+            assert!(uplink.capacity() > 100_000, "after {second} s");
             uplink.on_ack(
                 Instant::from_micros(second * 1_000_000),
-                5_000,
+                burst(5_000),
                 Duration::from_millis(50),
             );
         }
-        assert_eq!(uplink.capacity(), Some(100_000));
+        assert_eq!(uplink.capacity(), 100_000);
     }
 }

@@ -10,22 +10,13 @@
 //! 1. A broadcasts 100 bytes. A sends one copy to B, and one to C with the scope "all of Tokyo". C acknowledges the
 //!    copy and forwards it to D. After D's ack, C tells A that its scope is done.
 //! 2. A sends its next broadcast to D, which forwards it to C. In this way C and D share the load.
-//! 3. The third broadcast goes to C again, but C has died. A gets no ack, retransmits once, and then gives the scope to
-//!    D. A avoids C as a relay until C answers a ping. D also fails to reach C, and gives up once C is suspected.
+//! 3. The third broadcast goes to C again, but C has died. A gets no ack within about a round trip, and gives the scope
+//!    to D. A avoids C as a relay until C answers a ping. D also fails to reach C, and tells A that it has skipped C.
 //! 4. A broadcasts 200 kB, which is about 150 pieces. Sending each piece to each region would overload A's uplink. So A
 //!    sends most pieces only once, to nearby members in turn, with the whole cluster as the scope. B then distributes
 //!    its pieces as A did in step 1. Every relay forwards a piece at once, without waiting for the whole payload.
-//! 5. D is unreachable for ten seconds, and the other members stop retransmitting to it. Afterwards, D notices a gap in
-//!    the numbers of A's broadcasts, and requests the missing ones. If no member has them any more, D reports
-//!    [`RumorsMissed`](crate::EventKind::RumorsMissed).
-//!
-//! When a copy is not acknowledged, the sender reacts as follows:
-//!
-//! - If the recipient acknowledges other copies, the sender retransmits up to five times.
-//! - If the recipient is still silent after one retransmission, the sender gives the scope to another member in it.
-//! - If no member of the scope answers, the sender asks a member outside the scope to try. This is a *detour*.
-//! - If the recipient is suspected, or has been silent for two seconds and no detour is left, the sender gives up. The
-//!   recipient must then request the broadcast later.
+//! 5. D is unreachable for ten seconds, and the other members skip it. Afterwards, A tells D what it has missed, and D
+//!    requests those broadcasts. If A no longer has them, D reports [`RumorsMissed`](crate::EventKind::RumorsMissed).
 
 use alloc::sync::Arc;
 use core::net::SocketAddr;
@@ -121,6 +112,20 @@ impl Broadcast {
         }
     }
 
+    /// Handles a message of the relay route that came over a stream.
+    pub(crate) fn on_streamed_relay_control(
+        &mut self,
+        cx: &mut Context,
+        membership: &Membership,
+        message: RelayControl<'_>,
+    ) {
+        let handled = self
+            .relay
+            .as_mut()
+            .and_then(|route| route.on_stream_control(cx, membership.table(), message));
+        cx.stats.envelopes_refused += u64::from(handled.is_none());
+    }
+
     /// Writes the next datagram of the relay route. If there is none, and the event queue is empty, emits the event for
     /// the next received broadcast.
     #[inline]
@@ -131,9 +136,8 @@ impl Broadcast {
         buf: &mut [u8],
     ) -> Option<Output> {
         let route = self.relay.as_mut()?;
-        let limit = cx.params.packet_size_max();
-        let output =
-            route.poll_datagram(cx, membership.table(), &membership.me().name, &mut buf[..limit]);
+
+        let output = route.poll_datagram(cx, membership.table(), &membership.me().name, buf);
         if output.is_none() && cx.events.len() == 0 {
             route.report_next(cx);
         }
@@ -152,9 +156,14 @@ impl Broadcast {
         &mut self,
         cx: &mut Context,
         membership: &Membership,
+        streams: &mut Streams,
     ) {
         let Some(route) = &mut self.relay else { return };
         route.on_tick(cx, membership.table());
+        for (to, message) in route.take_stream_messages() {
+            // A message for which no stream is free counts as lost. The origin repeats its heartbeats.
+            let _ = streams.send_reliably(cx, membership.table(), to, &message);
+        }
         // Members that do not relay cannot use the route's repair. Hand the relayed broadcasts to the overlay, whose
         // digests those members understand.
         let off_tree = match route.other_members(membership.table()) {

@@ -29,6 +29,7 @@ pub(super) fn findings(report: &Report) -> Vec<Finding> {
     found.extend(seed_finding(report, &silent));
     found.extend(only_cells_finding(&report.view).filter(|_| !report.is_server));
     found.extend(one_way_findings(report, &silent));
+    found.extend(left_behind_finding(report, &silent));
     for (name, why) in &report.view.conflicts {
         found.push(Finding::new(format!("two nodes are called {name}"), why));
     }
@@ -105,6 +106,21 @@ fn silent_finding(silent: &[&str]) -> Option<Finding> {
     Some(Finding::new(
         what,
         format!("check whether {they_run} and whether the network is partitioned"),
+    ))
+}
+
+/// Reports the members that answer, but that the broadcasts of this node have left behind.
+fn left_behind_finding(report: &Report, silent: &[&str]) -> Option<Finding> {
+    let names: Vec<_> = report
+        .left_behind
+        .iter()
+        .map(String::as_str)
+        .filter(|name| !silent.contains(name))
+        .collect();
+    names.first()?;
+    Some(Finding::new(
+        format!("{} cannot keep up with the broadcasts of this node", enumerate(&names)),
+        "check the bandwidth, the packet loss and the processor load there, or write less",
     ))
 }
 

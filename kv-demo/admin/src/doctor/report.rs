@@ -31,6 +31,8 @@ pub(super) struct Report {
     pub(super) changes: Vec<Change>,
     /// Metrics without labels, by their names without the prefix.
     pub(super) figures: BTreeMap<String, u64>,
+    /// Names of the members that cannot keep up with the broadcasts of this node.
+    pub(super) left_behind: Vec<String>,
     /// Reason why the node or server is not ready.
     pub(super) unready: Option<String>,
     /// Smallest MTU of this host's network interfaces.
@@ -66,6 +68,7 @@ impl Report {
             view,
             changes: Vec::new(),
             figures: BTreeMap::new(),
+            left_behind: Vec::new(),
             unready: None,
             mtu: None,
             file_errors: Vec::new(),
@@ -85,7 +88,9 @@ impl Report {
         } else {
             report.collect_gossip(client)?;
         }
-        report.figures = parse_metrics(&client.text("metrics")?);
+        let metrics = client.text("metrics")?;
+        report.figures = parse_metrics(&metrics);
+        report.left_behind = parse_left_behind(&metrics);
         let (status, text) = client.status_and_text("readyz")?;
         report.unready = (status == 503).then(|| text.trim_end().to_owned());
         // A node that is still starting would only let the request wait.
@@ -179,4 +184,14 @@ fn mtu() -> Option<u64> {
         read(path.join("operstate")).is_some_and(|state| state.trim() == "up")
     };
     networks.filter(is_up).filter_map(|path| read(path.join("mtu"))?.trim().parse().ok()).min()
+}
+
+/// Returns the names of the members that the metrics list as left behind.
+pub(super) fn parse_left_behind(metrics: &str) -> Vec<String> {
+    let name = |line: &str| {
+        let label =
+            line.strip_prefix("rumormill_member_left_behind{member=\"")?.strip_suffix("\"} 1")?;
+        Some(label.replace("\\\"", "\"").replace("\\\\", "\\"))
+    };
+    metrics.lines().filter_map(name).collect()
 }

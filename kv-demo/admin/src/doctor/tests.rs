@@ -9,7 +9,7 @@ use kv_config::port_diagnosis::why_not_joined;
 use rumormill::{Reach, StreamError, StreamFailure};
 
 use super::gossip::SAME_FAULT_MS;
-use super::report::{is_port_closed, parse_metrics};
+use super::report::{is_port_closed, parse_left_behind, parse_metrics};
 use super::servers::CellReport;
 use super::*;
 
@@ -337,4 +337,14 @@ fn older_servers_are_named() {
     report.view.members[1].tags.insert("coord-health".to_owned(), "healthy".to_owned());
     let found = diagnose(&report);
     assert!(found.len() == 1 && found[0].what.ends_with("older one at c2"), "{found:?}");
+}
+
+#[test]
+fn a_member_that_is_left_behind_is_named() {
+    let mut report = report(&[("b", Reach::Both)]);
+    report.left_behind = parse_left_behind(
+        "rumormill_members_left_behind 1\nrumormill_member_left_behind{member=\"b\"} 1\n",
+    );
+    let found: Vec<_> = diagnose(&report).into_iter().map(|finding| finding.what).collect();
+    assert_eq!(found, ["b cannot keep up with the broadcasts of this node"]);
 }

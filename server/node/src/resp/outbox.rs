@@ -86,7 +86,8 @@ impl Outbox {
         // Without the relay route, a node detects no congestion, and drops rumours when their queue is full.
         let is_queue_long = node.rumor_bytes_waiting() > node.params().rumor_queue_bytes_max / 2;
         let must_wait = if node.is_congested() { !has_turn } else { is_queue_long };
-        if must_wait {
+        // Unlike the store, messages have no repair of their own, so they also wait for members that do not answer.
+        if must_wait || node.awaits_unreachable_members() {
             return false;
         }
         match node.broadcast(now, PUBLISHED, payload) {

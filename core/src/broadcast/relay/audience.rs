@@ -1,0 +1,302 @@
+//! The members to which this node owes its broadcasts, and the decision for which of them it waits.
+//!
+//! Acks tell an origin which members the relays have skipped. Such a member is a *laggard*: it must request what it
+//! lacks, and reports its progress to the origin. The origin keeps those broadcasts, and makes its writers wait if its
+//! memory runs out. Kafka treats its in-sync replicas in a similar way.
+//!
+//! Suppose that A writes 1 MB a second, and that the relays skip B and C:
+//!
+//! 1. B was paused for a moment. It fetches what it lacks, reports that, and is no longer a laggard.
+//! 2. C can receive only 0.1 MB a second. After two seconds, A sees that C has advanced less than half as fast as the
+//!    cluster. C is now *left behind*: it may go on fetching, but A no longer keeps anything just for C.
+//! 3. If most members were as slow as C, then A would be too fast. A would pause, and leave nobody behind.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use super::feeds::FORGOTTEN_AFTER;
+use super::history::History;
+use crate::log::debug;
+use crate::membership::member::MemberId;
+use crate::membership::table::{Record, Table};
+use crate::time::Instant;
+
+/// Minimum time over which a laggard's speed is judged. It is also the longest interval between two heartbeats.
+const TRIAL: Duration = Duration::from_secs(2);
+
+/// Time without a report after which a laggard counts as unreachable by datagrams.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
+
+/// Bytes by which most members may lag before the origin pauses.
+const COMMON_LAG_MAX: u64 = 256 << 10;
+
+/// Returns a number that changes when a member restarts. Without our tag, a member shows only its incarnation.
+pub(super) fn boot_of(record: &Record) -> u32 {
+    record.advert().map_or(record.incarnation.0, |advert| advert.epoch.0)
+}
+
+/// One boot of a member that this node has listed.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Listing {
+    pub(super) boot: u32,
+    /// The serial of the first broadcast that was sent after this node had listed the member.
+    pub(super) owed_from: u32,
+    /// The time at which the member was found dead, and the first serial that was not settled then.
+    absence: Option<(Instant, u32)>,
+}
+
+/// The beginning of the interval over which a laggard's speed is measured. Offsets count the bytes of the feed.
+#[derive(Clone, Copy, Debug)]
+struct Trial {
+    began_at: Instant,
+    member_offset: u64,
+    cluster_offset: u64,
+    /// Time since then in which the cluster was idle, because the writers waited for laggards.
+    stalled: Duration,
+}
+
+#[derive(Clone, Debug)]
+struct Laggard {
+    /// The serials among which the member lacks some.
+    lacks: Range<u32>,
+    since: Instant,
+    reported_at: Option<Instant>,
+    heartbeat_at: Instant,
+    streamed_at: Instant,
+    trial: Option<Trial>,
+    is_left_behind: bool,
+    /// Whether the member has needed a broadcast that was no longer kept. Its progress then says nothing about its speed.
+    has_lost: bool,
+}
+
+impl Laggard {
+    fn is_responsive(&self, now: Instant) -> bool {
+        self.reported_at.is_some_and(|at| now < at + UNREACHABLE_AFTER)
+    }
+
+    /// Decides whether the member is at least half as fast as the cluster, if its trial has lasted long enough.
+    ///
+    /// The trial of a member that is left behind goes on until the member passes it. A member that only had a bad start is
+    /// thus awaited again.
+    fn judge(&mut self, next: Trial, stalled: Duration) {
+        let is_responsive = self.is_responsive(next.began_at);
+        let trial = self.trial.get_or_insert(next);
+        trial.stalled += stalled;
+        let elapsed = next.began_at.saturating_since(trial.began_at);
+        if elapsed < TRIAL {
+            return;
+        }
+        let member = u128::from(next.member_offset.saturating_sub(trial.member_offset));
+        let cluster = u128::from(next.cluster_offset.saturating_sub(trial.cluster_offset));
+        let busy = elapsed.saturating_sub(trial.stalled);
+        let keeps_up = is_responsive
+            && !self.has_lost
+            && busy >= elapsed / 2
+            && 2 * member * busy.as_micros() >= cluster * elapsed.as_micros();
+        if !keeps_up && !self.is_left_behind {
+            debug!(lacks = ?self.lacks, "a member is left behind");
+            *trial = next;
+        } else if keeps_up && elapsed >= TRIAL * 4 {
+            // Progress comes in steps, so a short trial is unfair. Only the older half of a long one is forgotten.
+            *trial = Trial {
+                began_at: trial.began_at + elapsed / 2,
+                member_offset: trial.member_offset.midpoint(next.member_offset),
+                cluster_offset: trial.cluster_offset.midpoint(next.cluster_offset),
+                stalled: trial.stalled / 2,
+            };
+        }
+        self.is_left_behind = !keeps_up;
+    }
+
+    fn pardon(&mut self) {
+        self.trial = None;
+        self.is_left_behind = false;
+        self.has_lost = false;
+    }
+}
+
+/// The listed members, and the laggards among them.
+#[derive(Debug, Default)]
+pub(super) struct Audience {
+    listings: BTreeMap<MemberId, Listing>,
+    /// The version of the member table that was read last, and its number of other live members that relay.
+    version: Option<u64>,
+    live: usize,
+    laggards: BTreeMap<MemberId, Laggard>,
+    /// The first serial that a laggard lacks for which this node waits.
+    awaited_from: Option<u32>,
+    is_mostly_behind: bool,
+    awaits_unreachable: bool,
+}
+
+impl Audience {
+    /// Reads the member table, if it has changed. `unsettled` has this node's serials that are in flight.
+    pub(super) fn reconcile(
+        &mut self,
+        now: Instant,
+        table: &Table,
+        me: MemberId,
+        unsettled: Range<u32>,
+    ) {
+        if self.version.replace(table.version()) == Some(table.version()) {
+            return;
+        }
+        let takes_part = |record: &Record| record.state.is_live() && record.relays();
+        self.listings.retain(|member, listing| {
+            let record = table.get(*member);
+            if !record.is_some_and(takes_part) {
+                let lacks_from =
+                    self.laggards.remove(member).map_or(unsettled.start, |it| it.lacks.start);
+                listing.absence.get_or_insert((now, lacks_from));
+            }
+            // A member that has forgotten this node's feed must not be told that it is owed the whole feed.
+            record.is_some() && listing.absence.is_none_or(|(at, _)| now < at + FORGOTTEN_AFTER / 2)
+        });
+        self.live = 0;
+        for (member, record) in table.iter().filter(|&(id, record)| id != me && takes_part(record))
+        {
+            self.live += 1;
+            let boot = boot_of(record);
+            let new = Listing { boot, owed_from: unsettled.end, absence: None };
+            let listing = self.listings.entry(member).or_insert(new);
+            if listing.boot != boot {
+                *listing = new;
+                self.laggards.remove(&member);
+            } else if let Some((_, lacks_from)) = listing.absence.take() {
+                self.on_skipped(now, member, lacks_from..unsettled.end);
+            }
+        }
+    }
+
+    /// Returns the listing of a live member.
+    pub(super) fn listing(&self, member: MemberId) -> Option<Listing> {
+        self.listings.get(&member).copied().filter(|listing| listing.absence.is_none())
+    }
+
+    pub(super) const fn awaited_from(&self) -> Option<u32> {
+        self.awaited_from
+    }
+
+    /// Returns whether most of the members that answer are far behind, so that the origin must pause.
+    pub(super) const fn is_mostly_behind(&self) -> bool {
+        self.is_mostly_behind
+    }
+
+    /// Returns whether this node waits for a laggard that does not answer.
+    pub(super) const fn awaits_unreachable(&self) -> bool {
+        self.awaits_unreachable
+    }
+
+    pub(super) fn left_behind(&self) -> impl Iterator<Item = MemberId> {
+        self.laggards
+            .iter()
+            .filter(|(_, laggard)| laggard.is_left_behind)
+            .map(|(&member, _)| member)
+    }
+
+    /// Records that a member lacks some of these serials.
+    pub(super) fn on_skipped(&mut self, now: Instant, member: MemberId, serials: Range<u32>) {
+        if serials.is_empty() || self.listing(member).is_none() {
+            return;
+        }
+        let laggard = self.laggards.entry(member).or_insert_with(|| Laggard {
+            lacks: serials.clone(),
+            since: now,
+            reported_at: None,
+            heartbeat_at: now,
+            streamed_at: now,
+            trial: None,
+            is_left_behind: false,
+            has_lost: false,
+        });
+        laggard.lacks = laggard.lacks.start.min(serials.start)..laggard.lacks.end.max(serials.end);
+        if !laggard.is_left_behind {
+            self.awaited_from = Some(self.awaited_from.unwrap_or(u32::MAX).min(serials.start));
+        }
+    }
+
+    /// Records that a member needs nothing below `serial`. Call [`summarize`](Self::summarize) afterwards.
+    pub(super) fn on_progress(
+        &mut self,
+        member: MemberId,
+        serial: u32,
+        reported_at: Option<Instant>,
+    ) {
+        let Some(laggard) = self.laggards.get_mut(&member) else { return };
+        laggard.lacks.start = serial;
+        laggard.reported_at = reported_at.or(laggard.reported_at);
+        if laggard.lacks.is_empty() {
+            self.laggards.remove(&member);
+        }
+    }
+
+    /// Returns whether `holds` is true for a majority of the members that answer.
+    fn holds_for_most(&self, now: Instant, holds: impl Fn(&Laggard) -> bool) -> bool {
+        let responsive = self.laggards.values().filter(|laggard| laggard.is_responsive(now));
+        let unreachable = self.laggards.len() - responsive.clone().count();
+        responsive.filter(|laggard| holds(laggard)).count() * 2
+            > self.live.saturating_sub(unreachable)
+    }
+
+    /// Leaves the laggards behind that are much slower than the cluster, which has received all serials below
+    /// `settled`. `stalled` is the time since the last call in which the writers have waited for laggards.
+    pub(super) fn judge(
+        &mut self,
+        now: Instant,
+        history: &History,
+        settled: u32,
+        stalled: Duration,
+    ) {
+        let is_common = self.holds_for_most(now, |_| true);
+        for laggard in self.laggards.values_mut() {
+            let next = Trial {
+                began_at: now,
+                member_offset: history.offset_of(laggard.lacks.start),
+                cluster_offset: history.offset_of(settled),
+                stalled: Duration::ZERO,
+            };
+            if is_common && laggard.is_responsive(now) {
+                laggard.pardon();
+            } else {
+                laggard.has_lost |= laggard.is_left_behind
+                    && history.first_kept(0).is_none_or(|kept| laggard.lacks.start < kept);
+                laggard.judge(next, stalled);
+            }
+        }
+    }
+
+    /// Waits for all laggards again. Call this instead of [`judge`](Self::judge) while nobody may be left behind.
+    pub(super) fn pardon(&mut self) {
+        self.laggards.values_mut().for_each(Laggard::pardon);
+    }
+
+    /// Works out what the laggards mean for the origin.
+    pub(super) fn summarize(&mut self, now: Instant, history: &History, settled: u32) {
+        let mut awaited = self.laggards.values().filter(|laggard| !laggard.is_left_behind);
+        self.awaited_from = awaited.clone().map(|laggard| laggard.lacks.start).min();
+        self.awaits_unreachable = awaited.any(|laggard| !laggard.is_responsive(now));
+        self.is_mostly_behind = self.holds_for_most(now, |laggard| {
+            history.offset_of(laggard.lacks.start) + COMMON_LAG_MAX < history.offset_of(settled)
+        });
+    }
+
+    /// Returns up to `max` laggards that are due for a heartbeat, and whether each should also get it over a stream.
+    pub(super) fn poll_heartbeats(&mut self, now: Instant, max: usize) -> Vec<(MemberId, bool)> {
+        let mut due: Vec<_> =
+            self.laggards.iter_mut().filter(|(_, laggard)| laggard.heartbeat_at <= now).collect();
+        due.sort_by_key(|(_, laggard)| laggard.heartbeat_at);
+        let schedule = |(&member, laggard): (&MemberId, &mut Laggard)| {
+            // The heartbeats become rarer, because those of many origins could fill a slow member's link.
+            laggard.heartbeat_at = now + (now.saturating_since(laggard.since) / 2).min(TRIAL);
+            let needs_stream =
+                !laggard.is_responsive(now) && now >= laggard.streamed_at + UNREACHABLE_AFTER;
+            if needs_stream {
+                laggard.streamed_at = now;
+            }
+            (member, needs_stream)
+        };
+        due.into_iter().take(max).map(schedule).collect()
+    }
+}

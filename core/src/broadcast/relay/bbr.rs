@@ -1,0 +1,452 @@
+//! Congestion control for this node's uplink, after BBR (Cardwell et al. 2016, and draft-ietf-ccwg-bbr).
+//!
+//! BBR measures the highest recent delivery rate (the *bandwidth*), and the round-trip time without a queue of its own.
+//! Their product is the *bandwidth-delay product*, or BDP. BBR paces datagrams at about the bandwidth, and limits the
+//! bytes in flight to a *window* somewhat above the BDP. Neither delay nor occasional loss lowers the rate, so jitter,
+//! a longer route and an unreliable link are not mistaken for congestion.
+//!
+//! Suppose that a node begins to send as fast as it may, through an uplink of 1 MB/s:
+//!
+//! 1. In `Startup` the delivery rate doubles in each round, until it has stayed at 1 MB/s for three rounds.
+//! 2. `Drain` holds half a BDP in flight. That empties the queue, and measures the round-trip time anew.
+//! 3. `Cruise` sends at 1 MB/s for a few rounds.
+//! 4. `ProbeUp` tries 1.25 MB/s. The delivery rate does not follow, so the cycle continues with `Drain`.
+//!
+//! All peers share one controller, because their datagrams leave through one uplink (RFC 3124). The departures from BBR
+//! are listed with their reasons in `docs/design/relay.md#congestion-control`.
+
+use alloc::collections::BinaryHeap;
+use core::cmp::Reverse;
+use core::time::Duration;
+
+use crate::log::debug;
+use crate::time::Instant;
+use crate::wire::relay::SAFE_DATAGRAM;
+
+/// Bytes that a node may send before its first ack. An uplink of 1 Mbit/s needs half a probe timeout for them.
+const INITIAL_WINDOW: usize = 32 << 10;
+
+/// The smallest window in bytes (`BBR.MinPipeCwnd`).
+const MIN_WINDOW: usize = 4 * SAFE_DATAGRAM;
+
+/// Number of rounds over which the highest delivery rate is kept (`BtlBwFilterLen`).
+const FILTER_ROUNDS: usize = 10;
+
+/// Number of rounds without growth after which `Startup` ends (`BBR.full_bw_count`).
+const PLATEAU_ROUNDS: u8 = 3;
+
+/// Number of rounds between two probes for bandwidth. With the other phases, a cycle has BBR's eight rounds.
+const CRUISE_ROUNDS: u8 = 5;
+
+/// Allowance for coarse timers and batched acks. Sending may run ahead of the rate by this time.
+const GRANULARITY: Duration = Duration::from_millis(4);
+
+/// Maximum queue that the window allows after `Startup`. Probes wait in the same queue, and must not time out.
+const QUEUE_MAX: Duration = Duration::from_millis(100);
+
+/// Time without a full uplink after which the bandwidth counts as unknown again.
+const VALID_FOR: Duration = Duration::from_secs(10);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Startup,
+    Drain,
+    Cruise,
+    ProbeUp,
+}
+
+/// The controller's record of one datagram. Records sort by the time at which their acks are expected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Departure {
+    ack_due_at: Instant,
+    number: u64,
+    /// Whether so little was in flight that the datagram met no queue of this node's making.
+    is_unqueued: bool,
+}
+
+/// The interval over which one delivery rate is measured.
+#[derive(Clone, Copy, Debug, Default)]
+struct Round {
+    began_at: Instant,
+    acked_at: Instant,
+    delivered: usize,
+}
+
+/// The model of the uplink, and the limits that follow from it.
+#[derive(Debug)]
+pub(super) struct Bbr {
+    phase: Phase,
+    /// Rounds since the phase began, or since the bandwidth last grew.
+    phase_rounds: u8,
+    /// The bandwidth when the phase began.
+    phase_bandwidth: u64,
+    /// The bandwidth when it last grew (`BBR.full_bw`).
+    plateau: u64,
+    /// The delivery rates of the last rounds in bytes per second, newest first.
+    rates: [u64; FILTER_ROUNDS],
+    /// The highest of `rates`.
+    bandwidth: u64,
+    /// The mean of the shortest round-trip times of the recent recipients.
+    base_rtt: Duration,
+    /// The mean delay beyond the shortest round trip that this node does not cause, such as jitter.
+    jitter: Duration,
+    round: Round,
+    /// Number of further rounds whose delivery rate shows a lack of data, and not the limit of the uplink.
+    app_limited_rounds: u8,
+    /// The last time at which the uplink was full.
+    full_at: Option<Instant>,
+    /// Bytes that were acknowledged or lost since the loss rate was last judged, and the lost part of them.
+    settled: usize,
+    lost: usize,
+    flight: BinaryHeap<Reverse<(Departure, usize)>>,
+    in_flight: usize,
+    datagrams: u64,
+    /// Bytes that were sent ahead of the rate, as of `paced_at`.
+    debt: usize,
+    paced_at: Instant,
+    /// The pacing rate in bytes per second, and the window in bytes.
+    rate: u64,
+    window: usize,
+}
+
+impl Bbr {
+    pub(super) fn new() -> Self {
+        Self {
+            phase: Phase::Startup,
+            phase_rounds: 0,
+            phase_bandwidth: 0,
+            plateau: 0,
+            rates: [0; FILTER_ROUNDS],
+            bandwidth: 0,
+            base_rtt: Duration::ZERO,
+            jitter: Duration::ZERO,
+            round: Round::default(),
+            app_limited_rounds: 1,
+            full_at: None,
+            settled: 0,
+            lost: 0,
+            flight: BinaryHeap::new(),
+            in_flight: 0,
+            datagrams: 0,
+            debt: 0,
+            paced_at: Instant::ZERO,
+            rate: rate_of(2 * INITIAL_WINDOW, GRANULARITY),
+            window: INITIAL_WINDOW,
+        }
+    }
+
+    /// The pacing rate in bytes per second.
+    pub(super) const fn rate(&self) -> u64 {
+        self.rate
+    }
+
+    /// The bandwidth in bytes per second, if the uplink has recently been full.
+    pub(super) fn known_bandwidth(&self) -> Option<u64> {
+        (self.phase != Phase::Startup).then_some(self.bandwidth)
+    }
+
+    /// Bytes that may go to one peer in a row (`BBR.send_quantum`). A runtime can send them with one system call.
+    pub(super) fn quantum(&self) -> usize {
+        bytes_at(self.bandwidth, GRANULARITY / 4).min(INITIAL_WINDOW)
+    }
+
+    /// Returns whether no more is in flight than any uplink is assumed to bear.
+    pub(super) const fn is_lightly_loaded(&self) -> bool {
+        self.in_flight < INITIAL_WINDOW
+    }
+
+    /// The earliest time for the next datagram, or `None` while the window is full.
+    pub(super) fn ready_at(&self) -> Option<Instant> {
+        let burst = if self.phase == Phase::Startup { INITIAL_WINDOW } else { MIN_WINDOW };
+        let ahead = self.debt.saturating_sub(burst.max(bytes_at(self.rate, GRANULARITY)));
+        (self.in_flight < self.window).then(|| self.paced_at + time_for(ahead, self.rate))
+    }
+
+    /// Records that the controller allowed a datagram, but that there was nothing to send.
+    pub(super) const fn on_app_limited(&mut self) {
+        // The pause shows in the acks of the next round too.
+        self.app_limited_rounds = 2;
+    }
+
+    /// Begins a datagram to a peer with this shortest round trip. Pass the result to [`on_sent`](Self::on_sent).
+    pub(super) fn depart(&mut self, now: Instant, base_rtt: Option<Duration>) -> Departure {
+        if self.in_flight == 0 && now > self.round.acked_at + self.round_time() {
+            self.end_round(now);
+            self.round = Round { began_at: now, acked_at: now, delivered: 0 };
+        }
+        self.datagrams += 1;
+        if let Some(base_rtt) = base_rtt {
+            // The mean spans several flights, because near and distant recipients often come in long runs.
+            let weight = if self.base_rtt.is_zero() {
+                1
+            } else {
+                self.datagrams.min(32 + 4 * self.flight.len() as u64)
+            };
+            self.base_rtt = smooth(self.base_rtt, base_rtt, weight);
+        }
+        Departure {
+            ack_due_at: now + base_rtt.unwrap_or_default(),
+            number: self.datagrams,
+            is_unqueued: self.in_flight < self.drained(),
+        }
+    }
+
+    pub(super) fn on_sent(&mut self, now: Instant, departure: Departure, len: usize) {
+        let paid = bytes_at(self.rate, now.saturating_since(self.paced_at));
+        self.debt = self.debt.saturating_sub(paid) + len;
+        self.paced_at = now;
+        self.in_flight += len;
+        self.flight.push(Reverse((departure, len)));
+    }
+
+    /// Takes a datagram out of flight, together with all datagrams whose acks were due earlier. Returns whether the
+    /// datagram was still in flight.
+    ///
+    /// The earlier datagrams have left the uplink too. If they still counted, one slow or dead peer could fill the
+    /// window that all peers share.
+    pub(super) fn release(&mut self, departure: Departure) -> bool {
+        let before = self.in_flight;
+        while let Some(&Reverse((_, len))) = self.flight.peek().filter(|it| it.0.0 <= departure) {
+            self.flight.pop();
+            self.in_flight -= len;
+        }
+        self.in_flight < before
+    }
+
+    /// Records the delivery of `len` bytes. `excess` is their round-trip time beyond the peer's shortest, if known.
+    pub(super) fn on_ack(
+        &mut self,
+        now: Instant,
+        departure: Departure,
+        len: usize,
+        excess: Option<Duration>,
+    ) {
+        let is_news = self.release(departure);
+        if let Some(excess) = excess.filter(|_| is_news && departure.is_unqueued) {
+            self.jitter = smooth(self.jitter, excess, 8);
+        }
+        // Acks that arrive together belong to the same round.
+        let Round { began_at, acked_at, .. } = self.round;
+        if now > acked_at && acked_at >= began_at + self.round_time() {
+            self.end_round(now);
+        }
+        self.round.acked_at = now;
+        self.round.delivered += len;
+        self.settled += len;
+        if is_news {
+            self.judge_losses(now);
+            self.set_limits();
+        }
+    }
+
+    /// Records that `len` bytes were lost on the way to a peer that is otherwise well.
+    pub(super) const fn on_loss(&mut self, len: usize) {
+        self.settled += len;
+        self.lost += len;
+    }
+
+    /// Lowers the bandwidth by `BBR.Beta` if a fifth of the bytes is lost, as happens at a shallow buffer.
+    fn judge_losses(&mut self, now: Instant) {
+        if self.settled < self.window.max(2 * INITIAL_WINDOW) {
+            return;
+        }
+        if self.lost * 5 > self.settled {
+            if self.phase != Phase::Startup {
+                self.bandwidth = (self.bandwidth / 10 * 7).max(self.rates[0]).max(self.rates[1]);
+                self.rates = self.rates.map(|rate| rate.min(self.bandwidth));
+            }
+            self.full_at = Some(now);
+            self.enter(Phase::Cruise);
+        }
+        self.settled = 0;
+        self.lost = 0;
+    }
+
+    /// Returns to `Startup` if the bandwidth is out of date. Call this at each gossip tick.
+    pub(super) fn expire(&mut self, now: Instant) {
+        if self.full_at.take_if(|at| now >= *at + VALID_FOR).is_some() {
+            self.enter(Phase::Startup);
+        }
+    }
+
+    fn rtt(&self) -> Duration {
+        self.base_rtt + self.jitter
+    }
+
+    /// The minimum length of a round. A shorter sample would show the batching of acks, and not the rate.
+    fn round_time(&self) -> Duration {
+        let for_datagrams = time_for(4 * MIN_WINDOW, self.bandwidth).min(QUEUE_MAX);
+        let for_datagrams = if self.bandwidth == 0 { Duration::ZERO } else { for_datagrams };
+        self.rtt().max(3 * GRANULARITY).max(for_datagrams)
+    }
+
+    /// The bytes in flight below which this node causes no queue: half a BDP (`BBR.ProbeRTTCwndGain`).
+    fn drained(&self) -> usize {
+        (bytes_at(self.bandwidth, self.rtt()) / 2).max(MIN_WINDOW / 2)
+    }
+
+    fn round_rate(&self) -> u64 {
+        let Round { began_at, acked_at, delivered } = self.round;
+        rate_of(delivered, acked_at.saturating_since(began_at).max(self.round_time()))
+    }
+
+    fn end_round(&mut self, now: Instant) {
+        let rate = self.round_rate();
+        self.round = Round { began_at: self.round.acked_at, delivered: 0, ..self.round };
+        let is_app_limited = self.app_limited_rounds > 0;
+        self.app_limited_rounds = self.app_limited_rounds.saturating_sub(1);
+        if !is_app_limited && rate > 0 {
+            self.rates.rotate_right(1);
+            self.rates[0] = 0;
+            self.phase_rounds = self.phase_rounds.saturating_add(1);
+            self.full_at = Some(now);
+        }
+        self.rates[0] = self.rates[0].max(rate);
+        self.bandwidth = self.rates.into_iter().max().unwrap_or_default();
+        if self.bandwidth > self.plateau + self.plateau / 8 {
+            self.plateau = self.bandwidth;
+            self.phase_rounds = 0;
+        }
+        match self.phase {
+            Phase::Startup if self.phase_rounds >= PLATEAU_ROUNDS => self.enter(Phase::Drain),
+            Phase::Drain if self.in_flight <= self.window + SAFE_DATAGRAM => {
+                self.enter(Phase::Cruise);
+            }
+            Phase::Cruise if is_app_limited || self.phase_rounds >= CRUISE_ROUNDS => {
+                self.enter(Phase::ProbeUp);
+            }
+            Phase::ProbeUp if self.bandwidth / 2 > self.phase_bandwidth => {
+                self.enter(Phase::Startup);
+            }
+            // The acks of the second round show what the first round has achieved.
+            Phase::ProbeUp if self.phase_rounds >= 2 => self.enter(Phase::Drain),
+            _ => {}
+        }
+    }
+
+    fn enter(&mut self, phase: Phase) {
+        if (self.phase == Phase::Startup) != (phase == Phase::Startup) {
+            debug!(?phase, bandwidth = self.bandwidth, rtt = ?self.rtt(), "congestion control changes phase");
+        }
+        self.phase = phase;
+        self.phase_rounds = 0;
+        self.phase_bandwidth = self.bandwidth;
+        self.plateau = self.bandwidth;
+        self.set_limits();
+    }
+
+    fn set_limits(&mut self) {
+        let rtt = self.rtt() + GRANULARITY;
+        if self.phase == Phase::Startup {
+            self.window = bytes_at(self.bandwidth.max(self.round_rate()), 2 * rtt) + INITIAL_WINDOW;
+            self.rate = 2 * rate_of(self.window, rtt);
+            return;
+        }
+        // The queues of other members count as jitter. If all of it counted here, the members would lengthen each
+        // other's queues without end.
+        let queue = (self.base_rtt + self.jitter / 2).min(QUEUE_MAX).max(rtt / 4);
+        self.window = match self.phase {
+            Phase::Drain => self.drained(),
+            _ => bytes_at(self.bandwidth, rtt + queue) + MIN_WINDOW,
+        };
+        let gain_quarters = if self.phase == Phase::ProbeUp { 5 } else { 4 };
+        self.rate = (self.bandwidth / 4 * gain_quarters).max(rate_of(MIN_WINDOW, rtt));
+    }
+}
+
+fn micros(time: Duration) -> u64 {
+    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+}
+
+/// Moves a mean towards a sample, by their difference divided by `weight`.
+pub(super) fn smooth(mean: Duration, sample: Duration, weight: u64) -> Duration {
+    let sum = micros(mean).saturating_mul(weight - 1).saturating_add(micros(sample));
+    Duration::from_micros(sum / weight)
+}
+
+/// Returns the bytes that `rate` bytes per second carry in `time`. The result is at most 1 GiB on every platform.
+pub(super) fn bytes_at(rate: u64, time: Duration) -> usize {
+    (rate.saturating_mul(micros(time)) / 1_000_000).min(1 << 30) as usize
+}
+
+fn rate_of(bytes: usize, time: Duration) -> u64 {
+    bytes as u64 * 1_000_000 / micros(time).max(1)
+}
+
+fn time_for(bytes: usize, rate: u64) -> Duration {
+    Duration::from_micros((bytes as u64 * 1_000_000).div_ceil(rate.max(1)))
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::collections::VecDeque;
+
+    use super::*;
+
+    const LEN: usize = 1_200;
+    const MS: Duration = Duration::from_millis(1);
+    const BASE: Duration = Duration::from_millis(20);
+
+    /// Sends as fast as allowed for 20 s, through a link with an endless queue and a further `delay` that depends on the
+    /// time in milliseconds. Returns the used share of the link in percent and its longest queue, both in the last 10 s.
+    fn saturate(link_rate: u64, delay: impl Fn(u64) -> Duration) -> (u64, Duration) {
+        let mut bbr = Bbr::new();
+        let mut acks = VecDeque::new();
+        let mut free_at = Instant::ZERO;
+        let mut carried = 0;
+        let mut longest = Duration::ZERO;
+        for ms in 0..20_000 {
+            let now = Instant::from_micros(ms * 1_000);
+            while let Some(&(_, sent_at, departure)) =
+                acks.front().filter(|(at, ..): &&(_, _, _)| *at <= now)
+            {
+                acks.pop_front();
+                bbr.on_ack(now, departure, LEN, Some(now.saturating_since(sent_at) - BASE));
+            }
+            while bbr.ready_at().is_some_and(|at| at <= now) {
+                let departure = bbr.depart(now, Some(BASE));
+                bbr.on_sent(now, departure, LEN);
+                free_at = free_at.max(now) + time_for(LEN, link_rate);
+                acks.push_back((free_at + BASE + delay(ms), now, departure));
+                if ms >= 10_000 {
+                    carried += LEN as u64;
+                    longest = longest.max(free_at.saturating_since(now));
+                }
+            }
+        }
+        (carried * 10 / link_rate, longest)
+    }
+
+    #[test]
+    fn a_sender_fills_a_link_and_keeps_its_queue_short() {
+        for link_rate in [250_000, 1_250_000, 12_500_000] {
+            let (percent, longest) = saturate(link_rate, |_| Duration::ZERO);
+            assert!(
+                percent >= 85 && longest < 80 * MS,
+                "{percent} % and {longest:?} at {link_rate}"
+            );
+        }
+    }
+
+    #[test]
+    fn neither_jitter_nor_a_longer_route_is_taken_for_congestion() {
+        let (jittery, _) =
+            saturate(1_250_000, |ms| Duration::from_millis(crate::hash::mix(ms) % 60));
+        let (rerouted, _) =
+            saturate(1_250_000, |ms| if ms < 3_000 { Duration::ZERO } else { 150 * MS });
+        assert!(jittery >= 75 && rerouted >= 75, "{jittery} % and {rerouted} %");
+    }
+
+    #[test]
+    fn the_start_is_bounded_and_a_dead_peer_does_not_hold_the_window() {
+        let mut bbr = Bbr::new();
+        let mut last = None;
+        while bbr.ready_at().is_some() {
+            let departure = *last.insert(bbr.depart(Instant::ZERO, Some(BASE)));
+            bbr.on_sent(Instant::ZERO, departure, LEN);
+        }
+        assert_eq!(bbr.in_flight, INITIAL_WINDOW.next_multiple_of(LEN));
+        bbr.on_ack(Instant::ZERO + BASE, last.unwrap(), LEN, None);
+        assert_eq!(bbr.in_flight, 0);
+    }
+}

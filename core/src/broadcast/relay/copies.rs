@@ -1,0 +1,113 @@
+//! The records of the *copies* that the [transport](super::transport) has yet to finish. A copy is one piece of a
+//! broadcast, addressed to one peer.
+
+use hashbrown::HashTable;
+
+use super::bbr::Departure;
+use super::duties::Task;
+use super::lanes::Lane;
+use super::uplink::Burst;
+use crate::hash::mix;
+use crate::membership::member::MemberId;
+use crate::time::Instant;
+use crate::wire::relay::Ticket;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CopyState {
+    Queued,
+    InFlight,
+    Delegated { poll_at: Instant },
+}
+
+/// One transmission of a datagram. The first copy in the datagram keeps this record on behalf of all its copies.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct SentDatagram {
+    pub(super) len: usize,
+    /// Bytes that were unacknowledged at the peer before this datagram.
+    pub(super) ahead: usize,
+    pub(super) departure: Departure,
+    pub(super) burst: Burst,
+}
+
+/// A task on its way to one recipient.
+#[derive(Debug)]
+pub(super) struct OutgoingCopy {
+    /// The ticket of the latest transmission.
+    pub(super) ticket: Ticket,
+    pub(super) task: Task,
+    pub(super) to: MemberId,
+    pub(super) state: CopyState,
+    pub(super) created_at: Instant,
+    /// The times of the latest transmission and of the one before it.
+    pub(super) sent_at: [Option<Instant>; 2],
+    pub(super) datagram: Option<SentDatagram>,
+    /// Number of timeouts since the last ack of this copy.
+    pub(super) timeouts: u8,
+    /// Number of acks in which the recipient reported that it is still forwarding the piece.
+    pub(super) delegations: u8,
+    pub(super) is_congested: bool,
+}
+
+impl OutgoingCopy {
+    /// The copy's share of its lane's `queued_bytes`, while the copy is queued.
+    pub(super) fn queued_bytes(&self) -> usize {
+        let is_push = !self.task.fragment.is_requested && !self.is_poll();
+        if is_push { self.task.fragment.wire_len() } else { 0 }
+    }
+
+    /// Returns whether the next transmission is only a poll. After an unanswered poll, the whole piece is sent again.
+    pub(super) const fn is_poll(&self) -> bool {
+        self.delegations > 0 && self.timeouts == 0
+    }
+}
+
+/// The unfinished copies by the numbers of their tickets. No decision depends on the order of the table.
+#[derive(Debug, Default)]
+pub(super) struct Copies(HashTable<OutgoingCopy>);
+
+impl Copies {
+    pub(super) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Bytes of all queued pushes.
+    #[expect(clippy::disallowed_methods, reason = "a sum does not depend on the order")]
+    pub(super) fn queued_bytes(&self) -> usize {
+        self.0
+            .iter()
+            .filter(|copy| copy.state == CopyState::Queued)
+            .map(OutgoingCopy::queued_bytes)
+            .sum()
+    }
+
+    pub(super) fn get(&self, number: u32) -> Option<&OutgoingCopy> {
+        self.0.find(mix(number.into()), |copy| copy.ticket.number == number)
+    }
+
+    pub(super) fn get_mut(&mut self, number: u32) -> Option<&mut OutgoingCopy> {
+        self.0.find_mut(mix(number.into()), |copy| copy.ticket.number == number)
+    }
+
+    pub(super) fn insert(&mut self, copy: OutgoingCopy) {
+        let hash = |copy: &OutgoingCopy| mix(copy.ticket.number.into());
+        self.0.insert_unique(hash(&copy), copy, hash);
+    }
+
+    pub(super) fn remove(&mut self, number: u32) -> Option<OutgoingCopy> {
+        let entry = self.0.find_entry(mix(number.into()), |copy| copy.ticket.number == number);
+        Some(entry.ok()?.remove().0)
+    }
+
+    /// Returns the number and the send time of a lane's oldest unacknowledged transmission.
+    pub(super) fn oldest_sent(&self, lane: &mut Lane) -> Option<(u32, Instant)> {
+        loop {
+            let ticket = *lane.sent.front()?;
+            match self.get(ticket.number) {
+                Some(copy) if copy.state == CopyState::InFlight && copy.ticket == ticket => {
+                    return Some((ticket.number, copy.sent_at[0]?));
+                }
+                _ => lane.sent.pop_front(),
+            };
+        }
+    }
+}

@@ -1,0 +1,90 @@
+//! The broadcasts that this node has sent on the relay route, which it keeps for members that still lack them.
+//!
+//! Other members cache broadcasts too, but evict them whenever they need room. Only the origin's history is a promise:
+//! a broadcast is *pinned* here while it is in flight, and while a member for which the origin waits lacks it.
+
+use alloc::collections::VecDeque;
+use alloc::sync::Arc;
+use core::ops::Range;
+
+use super::rumor_cost;
+use crate::broadcast::rumor::Rumor;
+use crate::time::Instant;
+
+#[derive(Debug)]
+struct SentRumor {
+    serial: u32,
+    rumor: Arc<Rumor>,
+    sent_at: Instant,
+    /// Bytes of all earlier broadcasts of the feed.
+    offset: u64,
+}
+
+/// This node's recent broadcasts, in the order of their serials. The serials of dropped broadcasts are absent.
+#[derive(Debug, Default)]
+pub(super) struct History {
+    rumors: VecDeque<SentRumor>,
+    /// Bytes of all broadcasts of the feed.
+    end_offset: u64,
+    /// The serial from which broadcasts must be kept.
+    pinned_from: u32,
+    pinned_offset: u64,
+}
+
+impl History {
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes_after(self.rumors.front().map_or(self.end_offset, |sent| sent.offset))
+    }
+
+    pub(super) fn pinned_bytes(&self) -> usize {
+        self.bytes_after(self.pinned_offset)
+    }
+
+    fn bytes_after(&self, offset: u64) -> usize {
+        usize::try_from(self.end_offset - offset).unwrap_or(usize::MAX)
+    }
+
+    fn starting_at(&self, serial: u32) -> impl Iterator<Item = &SentRumor> {
+        self.rumors.range(self.rumors.partition_point(|sent| sent.serial < serial)..)
+    }
+
+    /// Returns the bytes of the feed that precede the first kept broadcast from `serial` on.
+    pub(super) fn offset_of(&self, serial: u32) -> u64 {
+        self.starting_at(serial).next().map_or(self.end_offset, |sent| sent.offset)
+    }
+
+    /// Returns the first serial from `serial` on that is kept.
+    pub(super) fn first_kept(&self, serial: u32) -> Option<u32> {
+        self.starting_at(serial).next().map(|sent| sent.serial)
+    }
+
+    /// Returns the kept broadcasts among `serials`, each with its serial and the time at which it was sent.
+    pub(super) fn find(&self, serials: Range<u32>) -> impl Iterator<Item = (u32, &Rumor, Instant)> {
+        let found =
+            self.starting_at(serials.start).take_while(move |sent| sent.serial < serials.end);
+        found.map(|sent| (sent.serial, &*sent.rumor, sent.sent_at))
+    }
+
+    pub(super) fn push(&mut self, now: Instant, serial: u32, rumor: Arc<Rumor>) {
+        let offset = self.end_offset;
+        self.end_offset += rumor_cost(&rumor) as u64;
+        self.rumors.push_back(SentRumor { serial, rumor, sent_at: now, offset });
+    }
+
+    /// Pins the broadcasts from `serial` on, and releases the earlier ones.
+    pub(super) fn pin(&mut self, serial: u32) {
+        if serial != self.pinned_from {
+            self.pinned_from = serial;
+            self.pinned_offset = self.offset_of(serial);
+        }
+    }
+
+    /// Forgets broadcasts that are not pinned: those sent before `then`, and the oldest beyond `bytes_max`.
+    pub(super) fn trim(&mut self, then: Instant, bytes_max: usize) {
+        while self.rumors.front().is_some_and(|sent| {
+            sent.serial < self.pinned_from && (sent.sent_at < then || self.bytes() > bytes_max)
+        }) {
+            self.rumors.pop_front();
+        }
+    }
+}

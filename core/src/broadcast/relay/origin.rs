@@ -1,0 +1,260 @@
+//! The work of a node as the *origin* of broadcasts: sending their pieces, backpressure, and following up on the
+//! members that the relays have skipped.
+//!
+//! A broadcast waits in the [backlog](super::backlog), leaves in pieces, and then stays in the
+//! [history](super::history). It is *settled* once the acks of all its pieces are back. The origin sends *heartbeats* to
+//! the members that those acks name as skipped, until each reports that it needs nothing more. A heartbeat says which
+//! broadcasts the member is owed and which of them are still kept, so the member can count its losses exactly.
+
+use alloc::sync::Arc;
+use core::time::Duration;
+
+use super::audience::Audience;
+use super::backlog::OwnPiece;
+use super::duties::{Duty, DutyId};
+use super::history::History;
+use super::{COPIES_MAX, PAYLOAD_SHARE, RUMOR_OVERHEAD, RelayRoute, Via};
+use crate::broadcast::rumor::{Rumor, RumorKey};
+use crate::context::Context;
+use crate::log::debug;
+use crate::membership::member::MemberId;
+use crate::membership::table::Table;
+use crate::time::Instant;
+use crate::wire::relay::{Heartbeat, Position, Progress, RelayControl};
+
+/// Maximum queueing delay at which this node still sends pieces of its own broadcasts.
+///
+/// Relaying has priority. When the uplink is full, local writers wait, and pieces that are already under way do not.
+const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
+
+/// Maximum number of heartbeats per gossip tick.
+const HEARTBEATS_PER_TICK: usize = 32;
+
+impl RelayRoute {
+    /// Length of the largest payload.
+    pub(in crate::broadcast) const fn payload_max(&self) -> usize {
+        self.bytes_max / PAYLOAD_SHARE
+    }
+
+    /// Starts a broadcast of this node.
+    pub(in crate::broadcast) fn start(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        rumor: Arc<Rumor>,
+    ) {
+        self.reconcile_audience(cx, table);
+        let room = self.bytes_max.saturating_sub(self.history.pinned_bytes());
+        cx.stats.rumors_dropped += u64::from(!self.backlog.push(rumor, room));
+        self.history.trim(Instant::ZERO, self.bytes_max.saturating_sub(self.backlog.bytes()));
+        self.started_at = Some(cx.now);
+        self.send_own_pieces(cx, table);
+    }
+
+    pub(super) fn reconcile_audience(&mut self, cx: &Context, table: &Table) {
+        if let Some(me) = self.me {
+            self.audience.reconcile(cx.now, table, me, self.settled..self.backlog.next_serial());
+        }
+    }
+
+    /// Sends pieces from the backlog while the origin's window and the send queues have room.
+    ///
+    /// If no own piece is in flight, one is sent even if the queues are long, so that relaying cannot starve local
+    /// writers.
+    pub(super) fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
+        while self.backlog.has_sendable()
+            && !self.is_cut_off()
+            && !self.audience.is_mostly_behind()
+            && self.forwarder.transport.len() < COPIES_MAX
+            && !(self.backlog.has_in_flight()
+                && (self.forwarder.transport.has_queue_beyond(OWN_QUEUE_MAX)
+                    || self.forwarder.are_relays_blocked(cx, table)))
+            && let Some(OwnPiece { mut fragment, position, completes }) = self.backlog.pop_piece(cx)
+        {
+            let Position { serial, .. } = position;
+            fragment.unsettled = u16::try_from(serial - self.settled).unwrap_or(u16::MAX);
+            let id = DutyId::Own { serial, offset: fragment.offset };
+            let len = fragment.wire_len();
+            let plan = self.forwarder.plan_own(len);
+            let capacity_in = |time| self.forwarder.transport.capacity_in(time);
+            // Sending directly to all regions saves a hop, but costs the origin several copies. If the origin has no
+            // budget for them, it delegates the piece to one nearby member.
+            if plan.len() <= 1
+                || self.forwarder.transport.bbr().is_lightly_loaded()
+                    && self.backlog.spend_direct(
+                        cx.now,
+                        plan.len(),
+                        len,
+                        fragment.total as usize,
+                        capacity_in,
+                    )
+            {
+                self.forwarder.serve(cx, table, id, fragment, plan);
+            } else {
+                self.forwarder.delegate(cx, table, id, fragment);
+            }
+            if let Some(rumor) = completes {
+                self.history.push(cx.now, serial, Arc::clone(&rumor));
+                self.archive.insert(position, rumor, cx.now, self.bytes_max);
+            }
+            self.settle(cx, table);
+        }
+    }
+
+    /// Handles the last ack for one of this node's pieces. Call [`update_pin`](Self::update_pin) afterwards.
+    pub(super) fn on_own_piece_done(&mut self, now: Instant, serial: u32, duty: &Duty) {
+        self.backlog.on_done(now, duty);
+        for member in duty.skipped.iter().flat_map(|&key| self.forwarder.layout().with_key(key)) {
+            self.audience.on_skipped(now, member, serial..serial + 1);
+        }
+        if !duty.skipped.is_empty() && !duty.has_ack && self.forwarder.transport.peers.has_silent()
+        {
+            debug!(serial, "no member has acknowledged a piece, so writers must wait");
+            self.unanswered_at = Some(now);
+        }
+    }
+
+    /// Pins the broadcasts that are in flight, and those that an awaited member lacks.
+    pub(super) fn update_pin(&mut self) {
+        self.settled =
+            self.forwarder.duties.first_own_serial().unwrap_or_else(|| self.backlog.first_unsent());
+        self.history.pin(self.audience.awaited_from().unwrap_or(u32::MAX).min(self.settled));
+    }
+
+    // ── Backpressure ────────────────────────────────────────────────────────────────────────────
+
+    /// Returns whether this node lists other members, but none of them has answered since a piece reached nobody.
+    fn is_cut_off(&self) -> bool {
+        self.unanswered_at > self.forwarder.transport.peers.answered_at
+            && self.forwarder.layout().len() > 0
+    }
+
+    /// Returns whether a payload of the maximum length might not fit beside the broadcasts that must be kept.
+    fn is_full(&self) -> bool {
+        self.backlog.bytes() + self.history.pinned_bytes() + self.payload_max() + RUMOR_OVERHEAD
+            > self.bytes_max
+    }
+
+    /// Returns whether writers should wait.
+    pub(in crate::broadcast) fn is_backlogged(&self) -> bool {
+        self.backlog.is_long() || self.is_full() || self.is_cut_off()
+    }
+
+    /// Returns whether writers wait for members that do not answer.
+    pub(in crate::broadcast) fn awaits_unreachable(&self) -> bool {
+        self.is_cut_off() || self.is_full() && self.audience.awaits_unreachable()
+    }
+
+    /// Returns whether a member for which this node waits has yet to receive a broadcast of this node.
+    pub(in crate::broadcast) fn has_own_pending(&self) -> bool {
+        self.backlog.bytes() + self.history.pinned_bytes() > 0
+    }
+
+    /// The members that lack broadcasts of this node, and for which this node no longer waits.
+    pub(in crate::broadcast) fn left_behind(&self) -> impl Iterator<Item = MemberId> {
+        self.audience.left_behind()
+    }
+
+    /// Drops this node's unsent broadcasts for which `keep` returns false. Returns the number dropped.
+    pub(in crate::broadcast) fn retain_waiting(&mut self, keep: impl Fn(&Rumor) -> bool) -> usize {
+        self.backlog.retain(keep)
+    }
+
+    pub(in crate::broadcast) fn is_waiting(&self, key: RumorKey) -> bool {
+        self.backlog.contains(|rumor| rumor.key == key)
+    }
+
+    /// Number of this node's broadcasts that have not been sent completely.
+    pub(in crate::broadcast) fn waiting(&self) -> usize {
+        self.backlog.len()
+    }
+
+    // ── Skipped members ─────────────────────────────────────────────────────────────────────────
+
+    /// Judges the skipped members, and sends them heartbeats. Call this at each gossip tick.
+    pub(super) fn follow_up(&mut self, cx: &Context, table: &Table) {
+        self.backlog.relax(cx.now);
+        if self.is_cut_off() {
+            let layout = self.forwarder.layout();
+            let anybody = layout.member_at(self.rng.below(layout.len()));
+            anybody.into_iter().for_each(|member| self.ping(cx.now, table, member));
+        } else {
+            self.unanswered_at = None;
+        }
+        if self.is_cut_off() || cx.params.extra().wait_for_all_members {
+            self.audience.pardon();
+        } else {
+            let is_stalled = self.is_full() && !self.backlog.has_in_flight();
+            let stalled = cx.params.gossip_interval.filter(|_| is_stalled).unwrap_or_default();
+            self.audience.judge(cx.now, &self.history, self.settled, stalled);
+        }
+        self.audience.summarize(cx.now, &self.history, self.settled);
+        self.update_pin();
+        self.history.trim(cx.now.before(cx.params.payload_cache_for), usize::MAX);
+        for (member, needs_stream) in self.audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
+            self.forwarder.transport.peers.mark_strained(cx.now, member);
+            self.send_heartbeat(table, member, 0, Via::Datagram);
+            if needs_stream {
+                self.send_heartbeat(table, member, 0, Via::Stream);
+            }
+        }
+        if self.history.pinned_bytes() == 0 && self.backlog.renew_exhausted_feed() {
+            self.history = History::default();
+            self.audience = Audience::default();
+            self.settled = 0;
+            self.reconcile_audience(cx, table);
+        }
+    }
+
+    /// Sends a heartbeat to a member that needs nothing below `needed_from`.
+    fn send_heartbeat(&mut self, table: &Table, to: MemberId, needed_from: u32, via: Via) {
+        let Some(me) = self.me.and_then(|me| table.get(me)) else { return };
+        let Some(listing) = self.audience.listing(to) else { return };
+        let heartbeat = Heartbeat {
+            feed: self.backlog.feed(),
+            boot: listing.boot,
+            owed_from: listing.owed_from,
+            kept_from: self.history.first_kept(needed_from).unwrap_or(u32::MAX).min(self.settled),
+            settled: self.settled,
+            sender: me.name.as_bytes(),
+        };
+        self.send_control(table, to, RelayControl::Heartbeat(heartbeat), via);
+    }
+
+    pub(super) fn on_progress(
+        &mut self,
+        cx: &Context,
+        table: &Table,
+        from: MemberId,
+        progress: Progress<'_>,
+        via: Via,
+    ) {
+        let Progress { feed, needed_from, settled, has_heartbeat, wants_heartbeat, .. } = progress;
+        if feed != self.backlog.feed() {
+            return;
+        }
+        self.audience.on_skipped(cx.now, from, needed_from..settled.min(self.settled));
+        // Before its first heartbeat, a member may be owed earlier broadcasts than it knows.
+        if has_heartbeat {
+            self.audience.on_progress(from, needed_from, (via == Via::Datagram).then_some(cx.now));
+        }
+        self.audience.summarize(cx.now, &self.history, self.settled);
+        self.update_pin();
+        let is_gone = has_heartbeat
+            && needed_from < self.settled
+            && self.history.first_kept(needed_from) != Some(needed_from);
+        // A report over a stream gets no reply, so that two members cannot open streams in a loop.
+        if via == Via::Datagram && (is_gone || wants_heartbeat) {
+            self.send_heartbeat(table, from, if is_gone { needed_from } else { 0 }, via);
+        }
+    }
+
+    /// Handles a plain pong in answer to a heartbeat. Its sender runs release 0.1.4, which reports no progress, and
+    /// learns from offers what it lacks.
+    pub(super) fn on_heartbeat_ignored(&mut self, cx: &Context, table: &Table, from: MemberId) {
+        self.audience.on_progress(from, u32::MAX, None);
+        if let Some(record) = table.get(from) {
+            self.send_offers(cx, record.addr.socket_addr());
+        }
+    }
+}

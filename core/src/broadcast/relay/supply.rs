@@ -1,0 +1,130 @@
+//! The giving side of [repair](super::repair): offers of recent broadcasts, and answers to requests.
+//!
+//! An answer consists of ordinary pieces, under the same congestion control as all others. When they have been
+//! acknowledged, an empty offer tells the requester that the answer is complete, and that it may ask for more.
+
+use alloc::vec::Vec;
+use core::net::SocketAddr;
+
+use super::duties::DutyId;
+use super::feeds::FORGOTTEN_AFTER;
+use super::fragment::{Fragment, datagram_len_max, message_room};
+use super::{COPIES_MAX, RelayRoute};
+use crate::context::Context;
+use crate::membership::member::MemberId;
+use crate::membership::table::Table;
+use crate::wire::Sink;
+use crate::wire::control::{Entries, Entry};
+use crate::wire::message::MessageType;
+use crate::wire::packet::{PART_OVERHEAD, PacketWriter};
+use crate::wire::relay::{MissingRange, Offer, Position, RelayControl};
+
+/// Maximum number of offers or requested ranges in one message. Each costs its recipient a lookup.
+pub(super) const ENTRIES_MAX: usize = 128;
+
+impl RelayRoute {
+    /// Returns the offers that fit `room` bytes.
+    fn offers(&mut self, cx: &Context, room: usize) -> Vec<Offer> {
+        let started_at = self.started_at.filter(|&at| cx.now < at + FORGOTTEN_AFTER);
+        if self.archive.is_empty() && started_at.is_none() || cx.params.repair.is_none() {
+            return Vec::new();
+        }
+        let max = (room.saturating_sub(RelayControl::OVERHEAD) / Offer::LEN).min(ENTRIES_MAX);
+        let mut offers =
+            self.archive.offers(cx.now, cx.now.before(cx.params.payloads_found_for()), max);
+        // An origin keeps advertising its last serial, with an empty range, after its broadcasts have expired.
+        // Otherwise a member that returns from a long partition would never learn that it missed them.
+        let feed = self.backlog.feed();
+        if started_at.is_some()
+            && offers.len() < max
+            && offers.iter().all(|offer| offer.feed != feed)
+        {
+            offers.push(Offer {
+                feed,
+                first: self.settled,
+                end: self.settled,
+                age_tenths: u8::MAX,
+            });
+        }
+        offers
+    }
+
+    /// Adds offers to a probe. They never make the probe longer than the route's own datagrams.
+    pub(in crate::broadcast) fn piggyback_offers(
+        &mut self,
+        cx: &Context,
+        writer: &mut PacketWriter<'_>,
+    ) {
+        let unused = cx.params.packet_size_max() - datagram_len_max(cx);
+        let offers = self.offers(cx, writer.budget().saturating_sub(unused + PART_OVERHEAD));
+        if !offers.is_empty() {
+            // The write cannot fail, because the number of offers was computed from the free space.
+            let _ = writer.part(|out| {
+                out.put(&[MessageType::USER.0])?;
+                RelayControl::Offers(Entries::none()).encode_head(out)?;
+                offers.iter().try_for_each(|offer| offer.put(out))
+            });
+        }
+    }
+
+    /// Sends offers to a member that has probably missed broadcasts.
+    pub(in crate::broadcast) fn send_offers(&mut self, cx: &Context, to: SocketAddr) {
+        let offers = self.offers(cx, message_room(cx, 0));
+        if !offers.is_empty() {
+            self.controls.send_with(to, RelayControl::Offers(Entries::none()), &offers);
+        }
+    }
+
+    /// Answers a request with the pieces that this node has. Ignores the request while the last one from that member
+    /// for that feed is still being answered.
+    pub(super) fn on_request(
+        &mut self,
+        cx: &mut Context,
+        table: &Table,
+        from: MemberId,
+        feed: u64,
+        ranges: Entries<'_, MissingRange>,
+    ) {
+        let id = DutyId::Answer { to: from, feed };
+        if self.forwarder.duties.get(id).is_some() {
+            cx.stats.pulls_unanswered += 1;
+            return;
+        }
+        // Answers leave half of the memory and of the copies to the pieces that this node must relay.
+        let transport = &self.forwarder.transport;
+        let memory = (self.bytes_max / 2).saturating_sub(self.forwarder.duties.bytes());
+        let mut budget = transport.room_for_answers(from).min(memory);
+        let found = ranges.iter().take(ENTRIES_MAX).flat_map(|range| {
+            let end = range.serial.saturating_add(range.count);
+            let is_own = feed == self.backlog.feed();
+            let own = is_own.then(|| self.history.find(range.serial..end.min(self.settled)));
+            let cached = (!is_own).then(|| self.archive.find(feed, range.serial..end));
+            own.into_iter().flatten().chain(cached.into_iter().flatten()).map(move |it| (it, range))
+        });
+        let mut fragments = Vec::new();
+        for ((serial, rumor, sent_at), range) in
+            found.take((COPIES_MAX / 2).saturating_sub(transport.len()))
+        {
+            if budget == 0 {
+                break;
+            }
+            let whole = Fragment::whole(rumor, Position { feed, serial }, sent_at);
+            let Some(fragment) = whole.and_then(|whole| whole.answer(range, budget)) else {
+                continue;
+            };
+            budget = budget.saturating_sub(fragment.wire_len());
+            fragments.push(fragment);
+        }
+        cx.stats.pulls_unanswered += u64::from(fragments.is_empty());
+        self.forwarder.supply(cx, id, from, fragments);
+        self.settle(cx, table);
+    }
+
+    /// Tells a member that the answer to its request is complete.
+    pub(super) fn end_answer(&mut self, table: &Table, to: MemberId, feed: u64) {
+        if let Some(record) = table.get(to) {
+            let head = RelayControl::Offers(Entries::none());
+            self.controls.send_with(record.addr.socket_addr(), head, &[Offer::end_of_answer(feed)]);
+        }
+    }
+}

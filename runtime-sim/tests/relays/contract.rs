@@ -1,0 +1,169 @@
+//! The clauses of the contract for broadcasts, one by one. The swarm checks them together on random networks.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use rumormill::{ExtraConfig, Params};
+use rumormill_sim::{Bandwidth, Ratio};
+
+use super::{assert_delivered, local};
+use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, id};
+
+/// The member that has the trouble. Member 0 writes.
+const TROUBLED: usize = 3;
+
+/// The offered rate in bytes per second. It fills the memory of the [`small`] cluster in five seconds.
+const RATE: u64 = 200_000;
+
+/// Returns four members whose routes have 1 MiB of memory.
+fn small(wait_for_all_members: bool) -> Cast {
+    let mut cast = local(0, TROUBLED + 1, |_, _| ());
+    let mut extra = ExtraConfig::default();
+    extra.relay_bytes_max = 1 << 20;
+    extra.wait_for_all_members = wait_for_all_members;
+    for index in 0..cast.size() {
+        cast.crash(index);
+        cast.restart_as(index, Params::quick().with(extra.clone()).unwrap());
+        assert!(cast.meet(60 * SECOND));
+    }
+    cast.run(5 * SECOND);
+    cast
+}
+
+fn limit_downlink(cast: &mut Cast, index: usize, bytes_per_second: u64) {
+    cast.world
+        .set_downlink(id(index), Some(Bandwidth { bytes_per_second, queue_bytes_max: 16_384 }));
+}
+
+/// Offers twenty broadcasts a second, and returns those that backpressure has let through.
+fn write(cast: &mut Cast, duration: Duration) -> Range<usize> {
+    let first = cast.said.len();
+    for _ in 0..duration.as_millis() / 50 {
+        if !cast.node(0).is_backlogged() {
+            cast.say_long(0, CHANNEL, RATE as usize / 20);
+        }
+        cast.run(50 * MS);
+    }
+    first..cast.said.len()
+}
+
+/// Asserts that each member has reported exactly what it lacks, and returns those numbers.
+#[track_caller]
+fn exact_losses(cast: &Cast) -> Vec<u64> {
+    cast.assert_sound();
+    let count = |index| {
+        let lacking = (0..cast.said.len())
+            .filter(|&number| cast.receipt(number, index).is_none())
+            .count() as u64;
+        let reported = cast.world.watch().missed.get(&(id(index), cast.world.name(id(0)).clone()));
+        assert_eq!(reported.copied().unwrap_or(0), lacking, "member {index}");
+        lacking
+    };
+    cast.running().map(count).collect()
+}
+
+#[test]
+fn a_writer_that_reaches_nobody_waits_and_loses_nothing() {
+    let mut cast = small(false);
+    write(&mut cast, SECOND);
+    cast.world.set_partition(&[id(0)]);
+    write(&mut cast, SECOND);
+    assert_eq!(write(&mut cast, 2 * SECOND).len(), 0);
+    assert!(cast.node(0).awaits_unreachable_members() && !cast.node(0).is_congested());
+    cast.world.open_links();
+    let later = write(&mut cast, 3 * SECOND);
+    assert!(later.len() > 40, "{later:?}");
+    assert_delivered(&mut cast, 2 * SECOND, 0..later.end);
+}
+
+#[test]
+fn a_much_slower_member_is_left_behind_and_named_and_counts_its_losses() {
+    let mut cast = small(false);
+    limit_downlink(&mut cast, TROUBLED, RATE / 5);
+    assert_eq!(write(&mut cast, 15 * SECOND).len(), 300, "the writer never waits");
+    let name = cast.world.name(id(TROUBLED));
+    assert!(cast.node(0).members_left_behind().eq([name]));
+    assert!(cast.node(0).figures().contains(&format!("left_behind{{member=\"{name}\"}} 1\n")));
+    cast.run(40 * SECOND);
+    let losses = exact_losses(&cast);
+    assert!(losses[..TROUBLED] == [0; 3] && (100..220).contains(&losses[TROUBLED]), "{losses:?}");
+    assert_eq!(cast.node(0).members_left_behind().count(), 0);
+}
+
+#[test]
+fn a_somewhat_slower_member_loses_nothing() {
+    let mut cast = small(false);
+    limit_downlink(&mut cast, TROUBLED, RATE * 8 / 10);
+    let said = write(&mut cast, 30 * SECOND);
+    assert!((300..600).contains(&said.len()), "{said:?}");
+    assert_delivered(&mut cast, 20 * SECOND, said);
+}
+
+#[test]
+fn a_setting_makes_the_writer_wait_for_the_slowest_member() {
+    let mut cast = small(true);
+    limit_downlink(&mut cast, TROUBLED, RATE / 5);
+    let said = write(&mut cast, 15 * SECOND);
+    assert!((80..150).contains(&said.len()), "{said:?}");
+    assert_delivered(&mut cast, 60 * SECOND, said);
+}
+
+#[test]
+fn the_writer_waits_if_most_members_are_slow() {
+    let mut cast = small(false);
+    (2..=TROUBLED).for_each(|index| limit_downlink(&mut cast, index, RATE / 5));
+    let said = write(&mut cast, 15 * SECOND);
+    assert!((30..150).contains(&said.len()), "{said:?}");
+    assert_delivered(&mut cast, 60 * SECOND, said);
+}
+
+#[test]
+fn a_paused_member_catches_up_at_once() {
+    let mut cast = small(false);
+    cast.world.pause(id(TROUBLED));
+    let said = write(&mut cast, 3 * SECOND);
+    cast.world.resume(id(TROUBLED));
+    assert_eq!(said.len(), 60);
+    assert_delivered(&mut cast, 2 * SECOND, said);
+}
+
+#[test]
+fn payloads_that_exceed_the_memory_together_all_arrive() {
+    let mut cast = small(false);
+    for origin in [0, 1, 2, 3].repeat(3) {
+        cast.say_long(origin, CHANNEL, 250_000);
+    }
+    cast.world.network_mut().loss = Ratio::percent(2);
+    assert_delivered(&mut cast, 10 * SECOND, 0..12);
+}
+
+#[test]
+fn a_path_with_the_smallest_mtu_needs_no_repair() {
+    let mut cast = small(false);
+    cast.world.set_mtu(id(TROUBLED), Some(1_280));
+    let said = write(&mut cast, SECOND);
+    assert_delivered(&mut cast, SECOND, said);
+    assert_eq!(cast.sum(|stats| stats.pieces_retransmitted + stats.pulls_sent), 0);
+}
+
+#[test]
+fn a_member_without_datagrams_is_told_what_it_misses() {
+    let mut cast = small(false);
+    cast.world.set_loss(id(TROUBLED), Ratio::ONE);
+    write(&mut cast, SECOND);
+    cast.run(45 * SECOND);
+    assert_eq!(exact_losses(&cast), [0, 0, 0, 20]);
+    assert_eq!(cast.node(0).members_left_behind().count(), 0);
+}
+
+#[test]
+fn a_restarted_member_is_not_owed_the_broadcasts_of_its_earlier_boot() {
+    let mut cast = small(false);
+    write(&mut cast, SECOND);
+    cast.run(40 * SECOND);
+    cast.crash(TROUBLED);
+    cast.restart(TROUBLED);
+    let said = write(&mut cast, SECOND);
+    cast.run(40 * SECOND);
+    assert_delivered(&mut cast, Duration::ZERO, said);
+}
