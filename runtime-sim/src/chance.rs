@@ -23,7 +23,7 @@ pub enum Part {
     Workload,
     /// Other actions of users, and their times.
     Errands,
-    /// Large broadcast payloads, and the bandwidth limits of their senders.
+    /// Large broadcast payloads, and the bandwidth limits of their senders. Also the network and load of a trial.
     Bulk,
     /// Faults of single datagrams and streams.
     LinkFaults,

@@ -57,6 +57,7 @@
 // |---|---|
 // | `check` | invariants, checked from outside the nodes |
 // | `scenario` | a configuration with faults, drawn from a seed |
+// | `contract` | the promises of broadcasts, on ordinary networks drawn from a seed |
 // | `swarm` | results of many seeds |
 // | `fields` | reproductions of failures that users have reported |
 // | `crowd` | formation, broadcasts, churn and gray failures of a large cluster |
@@ -71,6 +72,9 @@ pub mod clock;
 #[cfg(feature = "program")]
 #[doc(hidden)]
 pub mod commands;
+#[cfg(feature = "tools")]
+#[doc(hidden)]
+pub mod contract;
 #[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod crowd;

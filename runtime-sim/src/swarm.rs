@@ -16,6 +16,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use thiserror::Error;
 
+use crate::contract::{Clause, Trial};
 use crate::scenario::{Class, Classes, Outcome, Scenario};
 use crate::trace::{Hash, Tracer};
 
@@ -133,14 +134,35 @@ pub fn run_scenario(scenario: &Scenario, command: String) -> Result<Outcome, Fai
             let kind = if is_breach { Kind::Breach } else { Kind::NoConvergence };
             (kind, violation.rule(), violation.to_string())
         }
-        Err(panic) => {
-            let what = words(&*panic);
-            // Cut the message at its first digit, because the numbers in an assertion differ between runs.
-            let rule = what.split(|c: char| c.is_ascii_digit()).next().unwrap_or_default();
-            (Kind::Panic, rule.to_owned(), what)
-        }
+        Err(panic) => describe_panic(&*panic),
     };
     Err(Failure { seed: scenario.seed, kind, rule, what, command })
+}
+
+/// Runs the [`Trial`] of a seed, and returns the hash of the run.
+///
+/// # Errors
+///
+/// [`Failure`] if the run panics or violates the contract.
+pub fn run_trial(seed: u64) -> Result<Hash, Failure> {
+    let (kind, rule, what) = match catch_unwind(|| Trial::draw(seed).run(Tracer::default())) {
+        Ok((Ok(_), tracer)) => return Ok(tracer.hash()),
+        Ok((Err(finding), _)) => {
+            let is_slow = finding.clause == Clause::Timeliness;
+            let kind = if is_slow { Kind::NoConvergence } else { Kind::Breach };
+            (kind, format!("{:?}", finding.clause), finding.what)
+        }
+        Err(panic) => describe_panic(&*panic),
+    };
+    Err(Failure { seed, kind, rule, what, command: format!("sim run --trial --seed {seed}") })
+}
+
+/// Returns the kind, the rule and the description for the failure of a run that panicked.
+fn describe_panic(panic: &(dyn core::any::Any + Send)) -> (Kind, String, String) {
+    let what = words(panic);
+    // Cut the message at its first digit, because the numbers in an assertion differ between runs.
+    let rule = what.split(|c: char| c.is_ascii_digit()).next().unwrap_or_default();
+    (Kind::Panic, rule.to_owned(), what)
 }
 
 fn words(panic: &(dyn core::any::Any + Send)) -> String {
@@ -337,6 +359,19 @@ impl Tally {
         self.tidy();
     }
 
+    /// Adds a seed of which only the trial was run.
+    pub fn add_trial(&mut self, seed: u64, ran: Result<Hash, Failure>) {
+        match ran {
+            Ok(hash) => {
+                self.passed += 1;
+                self.add_hash(seed, hash);
+                self.ranges.push(Range { start: seed, seeds: 1 });
+                self.tidy();
+            }
+            Err(failure) => self.add(seed, Err(failure)),
+        }
+    }
+
     fn add_outcome(&mut self, scenario: &Scenario, outcome: &Outcome) {
         self.passed += 1;
         let micros = outcome.ended_at.as_micros();
@@ -355,9 +390,13 @@ impl Tally {
                 sum.seeds += 1;
             }
         }
+        self.add_hash(scenario.seed, outcome.hash);
+    }
+
+    fn add_hash(&mut self, seed: u64, hash: Hash) {
         let mut hasher = SipHasher13::new_with_keys(5, 6);
-        hasher.write(&scenario.seed.to_be_bytes());
-        hasher.write(&outcome.hash.0.to_be_bytes());
+        hasher.write(&seed.to_be_bytes());
+        hasher.write(&hash.0.to_be_bytes());
         let sum = self.hash_sum().unwrap_or_default().wrapping_add(hasher.finish128().as_u128());
         self.hash = Hash(sum).to_string();
     }
@@ -488,12 +527,15 @@ impl fmt::Display for Tally {
             .collect();
         writeln!(f, "seeds       {} ({}), {} well", self.seeds(), ranges.join(", "), self.passed)?;
         writeln!(f, "violations  {}", self.failed)?;
-        let (clusters, nodes) = (hours(self.cluster_us), hours(self.node_us));
-        writeln!(f, "simulated   {clusters:.2} cluster-hours, {nodes:.2} node-hours")?;
-        writeln!(f, "steps       {}", self.steps)?;
-        writeln!(f, "datagrams   {}, {} bytes on the wire", self.datagrams, self.wire_bytes)?;
-        writeln!(f, "healed      {}", self.healed.words(self.passed))?;
-        writeln!(f, "delivered   {}", self.delivered.words(self.passed))?;
+        // Only scenarios have these figures.
+        if self.steps > 0 {
+            let (clusters, nodes) = (hours(self.cluster_us), hours(self.node_us));
+            writeln!(f, "simulated   {clusters:.2} cluster-hours, {nodes:.2} node-hours")?;
+            writeln!(f, "steps       {}", self.steps)?;
+            writeln!(f, "datagrams   {}, {} bytes on the wire", self.datagrams, self.wire_bytes)?;
+            writeln!(f, "healed      {}", self.healed.words(self.passed))?;
+            writeln!(f, "delivered   {}", self.delivered.words(self.passed))?;
+        }
         for (index, &class) in Class::ALL.iter().enumerate() {
             let head = if index == 0 { "faults" } else { "" };
             let Some(Times { times, seeds }) = self.fired.get(class.name()) else { continue };

@@ -6,6 +6,7 @@
 
 mod bursts;
 mod check;
+mod contract;
 mod direct;
 mod faults;
 mod fields;

@@ -35,6 +35,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{Args, Parser, Subcommand};
 
+use crate::contract::{Clause, Trial};
 use crate::scenario::{BROADCASTS_MAX, CRASHES_MAX, Class, NODES_MAX, Scenario, Violation};
 use crate::{Ratio, Tracer};
 
@@ -134,6 +135,9 @@ struct RunArgs {
         hide_default_value = true
     )]
     seed: u64,
+    /// Run the seed's trial of broadcasts on an ordinary network, instead of its scenario
+    #[arg(long, conflicts_with_all = ["nodes", "loss", "duplication", "reordering", "crashes", "broadcasts", "no"])]
+    trial: bool,
     /// Number of nodes
     #[arg(long, value_name = "N", value_parser = nodes)]
     nodes: Option<usize>,
@@ -296,9 +300,11 @@ fn run(args: RunArgs) -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let scenario = args.scenario();
-    screen::print(&format!("{scenario}\n"), VALUES_AT_SETTINGS);
-    let (result, mut tracer) = scenario.run(tracer);
+    let (result, mut tracer) = if args.trial {
+        run_trial(args.seed, tracer)
+    } else {
+        run_scenario(&args.scenario(), tracer)
+    };
     if let Err(error) = tracer.flush() {
         let path = args.trace.unwrap_or_default();
         eprintln!("sim: {}: the trace is not complete ({error})", path.display());
@@ -306,15 +312,36 @@ fn run(args: RunArgs) -> ExitCode {
     }
     match result {
         Ok(outcome) => {
-            screen::print(&outcome.to_string(), VALUES_AT);
+            screen::print(&outcome, VALUES_AT);
             ExitCode::SUCCESS
         }
-        Err(violation) => {
+        Err((violation, code)) => {
             println!("hash            {}", tracer.hash());
             eprintln!("sim: {violation}; again with: {}", command(std::env::args_os().skip(1)));
-            ExitCode::from(exit_code(&violation))
+            ExitCode::from(code)
         }
     }
+}
+
+/// The text for a run that passed, or the description and the exit code for a run that failed.
+type RunResult = Result<String, (String, u8)>;
+
+fn run_scenario(scenario: &Scenario, tracer: Tracer) -> (RunResult, Tracer) {
+    screen::print(&format!("{scenario}\n"), VALUES_AT_SETTINGS);
+    let (result, tracer) = scenario.run(tracer);
+    (result.map(|it| it.to_string()).map_err(|it| (it.to_string(), exit_code(&it))), tracer)
+}
+
+fn run_trial(seed: u64, tracer: Tracer) -> (RunResult, Tracer) {
+    let trial = Trial::draw(seed);
+    screen::print(&format!("{trial}\n"), VALUES_AT_SETTINGS);
+    let (result, tracer) = trial.run(tracer);
+    let result = match result {
+        Ok(report) => Ok(format!("result          {report}\nhash            {}\n", tracer.hash())),
+        Err(it) if it.clause == Clause::Timeliness => Err((it.what, EXIT_NO_CONVERGENCE)),
+        Err(it) => Err((it.what, EXIT_BREACH)),
+    };
+    (result, tracer)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::{
     EXIT_BREACH, EXIT_INTERRUPTED, EXIT_NO_CONVERGENCE, EXIT_USAGE, interruptions, screen,
 };
 use crate::scenario::Class;
-use crate::swarm::{Choice, Kind, SEEDS_MAX, Tally, run_seed, shrink};
+use crate::swarm::{Choice, Failure, Kind, SEEDS_MAX, Tally, run_seed, run_trial, shrink};
 
 /// Exit code for a large run in which some kind of fault never occurred.
 const EXIT_VACUOUS: u8 = 5;
@@ -24,6 +24,18 @@ const EXIT_PANIC: u8 = 101;
 const VALUES_AT_TALLY: usize = 12;
 /// Maximum number of threads.
 const JOBS_MAX: usize = 1_024;
+/// By default, one in this many seeds also runs its trial, which takes longer than a scenario.
+const SEEDS_PER_TRIAL: u64 = 8;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Trials {
+    /// Every seed runs its scenario, and every eighth seed its trial too
+    Some,
+    /// Every seed runs only its trial
+    Only,
+    /// Every seed runs only its scenario
+    None,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum Format {
@@ -47,6 +59,9 @@ pub(super) struct SwarmArgs {
     /// Kinds of faults that do not happen, with commas between them
     #[arg(long, value_name = "FAULTS", value_delimiter = ',')]
     no: Vec<Class>,
+    /// Which seeds run a trial, which checks delivery and delay of broadcasts on an ordinary network
+    #[arg(long, value_enum, default_value_t = Trials::Some)]
+    trials: Trials,
     /// Leave faults out of failing seeds as long as they fail
     #[arg(long)]
     shrink: bool,
@@ -94,16 +109,32 @@ impl SwarmState<'_> {
                 return;
             }
             let seed = self.args.start.wrapping_add(index);
+            if self.args.trials == Trials::Only {
+                self.record(seed, run_trial(seed), Tally::add_trial);
+                continue;
+            }
             let mut ran = run_seed(seed, &self.choice);
             if self.args.shrink {
                 ran = ran.map_err(|failure| shrink(failure, &self.choice));
             }
-            self.is_found.fetch_or(ran.is_err() && self.args.first, Ordering::Relaxed);
-            let failure = ran.as_ref().err().cloned();
-            let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
-            tally.add(seed, ran);
-            self.progress.ended(failure.as_ref(), tally.passed, tally.failed);
+            if self.args.trials == Trials::Some && seed % SEEDS_PER_TRIAL == SEEDS_PER_TRIAL - 1 {
+                ran = ran.and_then(|passed| run_trial(seed).map(|_| passed));
+            }
+            self.record(seed, ran, Tally::add);
         }
+    }
+
+    fn record<T>(
+        &self,
+        seed: u64,
+        ran: Result<T, Failure>,
+        add: fn(&mut Tally, u64, Result<T, Failure>),
+    ) {
+        self.is_found.fetch_or(ran.is_err() && self.args.first, Ordering::Relaxed);
+        let failure = ran.as_ref().err().cloned();
+        let mut tally = self.tally.lock().unwrap_or_else(PoisonError::into_inner);
+        add(&mut tally, seed, ran);
+        self.progress.ended(failure.as_ref(), tally.passed, tally.failed);
     }
 }
 
@@ -113,7 +144,9 @@ pub(super) fn swarm(args: &SwarmArgs) -> ExitCode {
         return ExitCode::from(EXIT_USAGE);
     }
     let is_over = interruptions();
-    let choice = Choice { no: args.no.iter().copied().collect() };
+    // Without scenarios none of their faults can occur, so the tally must not expect any.
+    let masked: &[Class] = if args.trials == Trials::Only { Class::ALL } else { &args.no };
+    let choice = Choice { no: masked.iter().copied().collect() };
     let hunt = SwarmState {
         args,
         choice,

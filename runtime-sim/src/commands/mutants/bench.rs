@@ -240,7 +240,7 @@ impl Bench {
         seeds: u64,
     ) -> Result<Option<Tally>, BenchError> {
         let mut command = Command::new(sim);
-        command.args(["swarm", "--first", "--format", "json"]);
+        command.args(["swarm", "--first", "--trials", "none", "--format", "json"]);
         command.args(["--start", &start.to_string(), "--seeds", &seeds.to_string()]);
         if let Some(jobs) = self.settings.jobs {
             command.args(["--jobs", &jobs.to_string()]);

@@ -1,0 +1,155 @@
+//! The network and the load that a seed draws.
+
+use core::fmt;
+use core::time::Duration;
+
+use crate::chance::{Chance, Part, Ratio};
+use crate::network::Latency;
+use crate::world::Bandwidth;
+
+/// Time for which the writers follow their schedule.
+const WRITING: Duration = Duration::from_secs(15);
+/// Bytes of headers and acknowledgements that a broadcast is assumed to add to the load.
+const OVERHEAD: u64 = 200;
+/// Minimum interval between two broadcasts, which keeps a trial cheap.
+const INTERVAL_MIN: Duration = Duration::from_millis(5);
+/// The smallest MTU that IPv6 permits, and a common one in tunnels.
+pub(super) const TUNNEL_MTU: usize = 1_280;
+
+/// The trouble of the last member. All other members are *healthy*.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Trouble {
+    /// The member receives at a twentieth of the others' bandwidth.
+    SlowDownlink,
+    /// The member loses a quarter of the packets that are sent to it.
+    Lossy,
+    /// Only streams reach and leave the member.
+    UdpBlocked,
+    /// The member is cut off for a few seconds, and goes on writing.
+    Offline,
+    /// The member's process is suspended for a few seconds.
+    Frozen,
+    Crashed,
+}
+
+/// An ordinary network with a modest load of broadcasts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Trial {
+    pub(super) seed: u64,
+    pub(super) nodes: usize,
+    pub(super) latency: Latency,
+    pub(super) jitter: Duration,
+    pub(super) keeps_order: bool,
+    pub(super) loss: Ratio,
+    /// Mean length of each member's bursts of loss, which take a hundredth of the time.
+    pub(super) burst: Duration,
+    /// Number of members that are behind a tunnel. They are the members with the highest indexes.
+    pub(super) tunnels: usize,
+    pub(super) bytes_per_second: u64,
+    /// Time in milliseconds that a link needs to empty its full buffer.
+    buffer_ms: u64,
+    /// Time by which a route change lengthens all paths.
+    pub(super) detour: Duration,
+    pub(super) detour_at: Duration,
+    pub(super) trouble: Option<Trouble>,
+    pub(super) trouble_at: Duration,
+    pub(super) payload_len: usize,
+    /// The members that take turns to broadcast.
+    pub(super) writers: Vec<usize>,
+    load_percent: u32,
+}
+
+impl Trial {
+    /// Draws the trial of a seed. The conditions are independent of each other, so all combinations occur.
+    #[must_use]
+    pub fn draw(seed: u64) -> Self {
+        use Trouble::{Crashed, Frozen, Lossy, Offline, SlowDownlink, UdpBlocked};
+        let (ms, rng) = (Duration::from_millis, &mut Chance::child(seed, Part::Bulk));
+        let nodes: usize = *rng.pick(&[4, 5, 6, 9, 14, 24]);
+        let latency = match rng.below(3) {
+            0 => Latency::Uniform(rng.between(Duration::from_micros(100), ms(1))),
+            1 => Latency::Uniform(rng.between(ms(2), ms(50))),
+            _ => Latency::Groups {
+                size: nodes.div_ceil(2 + rng.index_below(3)),
+                inside: ms(1),
+                between: rng.between(ms(20), ms(110)),
+            },
+        };
+        let troubles = [SlowDownlink, Lossy, UdpBlocked, Offline, Frozen, Crashed];
+        let trouble = troubles.get(rng.index_below(troubles.len() + 3)).copied();
+        let mut writers: Vec<_> = (0..*rng.pick(&[1, 2, nodes - 1])).collect();
+        writers.extend((trouble == Some(Offline)).then_some(nodes - 1));
+        Self {
+            seed,
+            nodes,
+            latency,
+            jitter: ms(*rng.pick(&[0, 0, 3, 15, 30, 60])),
+            keeps_order: rng.happens(Ratio::percent(70)),
+            loss: Ratio::per_million(*rng.pick(&[0, 0, 2_000, 20_000])),
+            burst: ms(*rng.pick(&[0, 0, 0, 10, 50])),
+            tunnels: *rng.pick(&[0, 0, 0, 1, nodes]),
+            bytes_per_second: 125_000 * *rng.pick(&[2, 5, 10, 20]),
+            buffer_ms: *rng.pick(&[15, 100, 1_000]),
+            detour: ms(*rng.pick(&[0, 0, 20, 50])),
+            detour_at: rng.between(WRITING / 8, WRITING / 2),
+            trouble,
+            trouble_at: rng.between(WRITING / 8, WRITING / 2),
+            payload_len: *rng.pick(&[64, 1_200, 15_000, 120_000]),
+            writers,
+            load_percent: *rng.pick(&[5, 15, 30]),
+        }
+    }
+
+    /// Returns the number of healthy members, which have the lowest indexes.
+    pub(super) fn healthy(&self) -> usize {
+        self.nodes - usize::from(self.trouble.is_some())
+    }
+
+    /// Returns a link of this bandwidth. Even a shallow buffer holds about ten datagrams.
+    pub(super) fn link(&self, bytes_per_second: u64) -> Bandwidth {
+        let queue_bytes_max = (bytes_per_second * self.buffer_ms / 1_000).max(16_000);
+        Bandwidth { bytes_per_second, queue_bytes_max }
+    }
+
+    /// Returns the time that a link needs for one copy of a broadcast.
+    const fn transmission(&self) -> Duration {
+        Duration::from_micros(
+            (self.payload_len as u64 + OVERHEAD) * 1_000_000 / self.bytes_per_second,
+        )
+    }
+
+    /// Returns the writer of each broadcast, and the time since the start at which the broadcast is due.
+    pub(super) fn schedule(&self) -> impl Iterator<Item = (usize, Duration)> {
+        let interval = (self.transmission() * 100 / self.load_percent).max(INTERVAL_MIN);
+        let times = (0..).map(move |number| interval * number).take_while(|&due| due < WRITING);
+        self.writers.iter().copied().cycle().zip(times)
+    }
+
+    /// Returns the time within which 95 % of the deliveries between healthy members must happen.
+    ///
+    /// The bound allows for three hops and for two round trips of repair, for four transmissions of the payload, and
+    /// for half a second of timers. The depth of the buffers does not count, because a modest load must not fill them.
+    pub(super) fn delay_bound(&self) -> Duration {
+        let hop = self.latency.longest() + self.detour + self.jitter + self.burst;
+        7 * hop + 4 * self.transmission() + Duration::from_millis(500)
+    }
+}
+
+impl fmt::Display for Trial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let order = if self.keeps_order { "in order" } else { "reordering" };
+        let (mbit, writers) = (self.bytes_per_second / 125_000, self.writers.len());
+        writeln!(f, "seed        = {}", self.seed)?;
+        writeln!(f, "nodes       = {}, {} with an MTU of {TUNNEL_MTU}", self.nodes, self.tunnels)?;
+        writeln!(f, "latency     = {}", self.latency)?;
+        writeln!(f, "detour      = {:?} after {:?}", self.detour, self.detour_at)?;
+        writeln!(f, "jitter      = {:?}, {order}", self.jitter)?;
+        writeln!(f, "loss        = {}, and bursts of {:?}", self.loss, self.burst)?;
+        writeln!(f, "links       = {mbit} Mbit/s, buffers of {} ms", self.buffer_ms)?;
+        if let Some(trouble) = self.trouble {
+            writeln!(f, "last node   = {trouble:?} after {:?}", self.trouble_at)?;
+        }
+        writeln!(f, "payloads    = {} of {} bytes", self.schedule().count(), self.payload_len)?;
+        writeln!(f, "load        = at most {} %, from {writers} nodes", self.load_percent)
+    }
+}
