@@ -148,6 +148,12 @@ impl Map {
         self.inner.is_overfull()
     }
 
+    /// Returns whether loading has ended with values missing; see [`rumormill_tokio::Map`](crate::Map::is_incomplete).
+    #[must_use]
+    pub fn is_incomplete(&self) -> bool {
+        self.inner.is_incomplete()
+    }
+
     /// Removes a key for all members. Removing a key that does not exist succeeds.
     ///
     /// # Errors
@@ -454,6 +460,16 @@ impl Cluster {
         save: impl FnMut(&Keyring) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Keys> {
         Ok(Keys { inner: self.inner.keys(save)?, runtime: self.runtime.clone() })
+    }
+
+    /// Waits until a member that stays has all values of this member's maps; see
+    /// [`rumormill_tokio::Cluster`](crate::Cluster::hand_off).
+    ///
+    /// # Errors
+    ///
+    /// [`HandoffError`](crate::HandoffError) after the timeout, or if the member has stopped.
+    pub fn hand_off(&self, timeout: Duration) -> Result<(), crate::HandoffError> {
+        self.runtime.block_on(self.inner.hand_off(timeout))
     }
 
     /// Leaves the cluster gracefully; see [`rumormill_tokio::Cluster`](crate::Cluster::leave) for the steps and their

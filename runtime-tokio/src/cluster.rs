@@ -7,6 +7,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use rumormill::{BroadcastError, Channel, Instant, MetaError, Node, Output, OwnedMember, RumorId};
 use rumormill_mio::{ExtraOptions, NodeOptions, StartError};
@@ -16,7 +17,7 @@ use tokio::time::Instant as Clock;
 
 use crate::driver::Driver;
 use crate::events::Events;
-use crate::map::{Map, Maps};
+use crate::map::{HandoffError, Map, Maps};
 use crate::shared::Shared;
 use crate::streams;
 use crate::transport::{self, InputTask, Port, Transport};
@@ -123,7 +124,10 @@ impl Cluster {
         let ((interest, clusters), (running, ended)) = (mpsc::channel(1), mpsc::channel(1));
         let maps = Maps::new(&shared);
         let driver = Driver { shared: Arc::clone(&shared), port };
-        tokio::spawn(driver.run(input(Arc::clone(&shared)), clusters, ended));
+        crate::environment::spawn_member(
+            local,
+            driver.run(input(Arc::clone(&shared)), clusters, ended),
+        );
         Self { shared, local, maps, watches: new_watch_registry(), _interest: interest, running }
     }
 
@@ -222,7 +226,10 @@ impl Cluster {
     /// Opens the replicated [`Map`] with this name. All members that open the same name share one map.
     ///
     /// The first call waits until the map has loaded the values of the live members. A later [`join`](Self::join) waits
-    /// in the same way. If a member does not answer within 10 s, the call logs a warning and returns anyway.
+    /// in the same way. The wait lasts as long as a live member has values that are missing here, so wrap the call in a
+    /// timeout if you need a limit. If those members go away, the call returns 10 s later with a map that
+    /// [is incomplete](Map::is_incomplete). If a member does not answer within 10 s, the call logs a warning and
+    /// returns anyway.
     ///
     /// A member that has never opened a map may be another program that never answers. The call waits at most one
     /// second for such a member, and later calls do not wait for it again.
@@ -388,13 +395,37 @@ impl Cluster {
         self.shared.broadcast(channel, payload).await
     }
 
+    /// Prepares to [leave](Self::leave): waits until a member that stays has all values of this member's maps.
+    ///
+    /// Members that are leaving too do not count, except those of release 0.1.4 and earlier, which do not announce it.
+    /// From this call on, the maps reject writes. The member keeps running, so after an error you can call this method
+    /// again or save snapshots.
+    ///
+    /// ```no_run
+    /// # async fn stop(cluster: rumormill_tokio::Cluster, flags: rumormill_tokio::Map) -> std::io::Result<()> {
+    /// if cluster.hand_off(std::time::Duration::from_secs(20)).await.is_err() {
+    ///     std::fs::write("flags.snapshot", flags.snapshot())?;
+    /// }
+    /// cluster.leave().await;
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`HandoffError`] after the timeout, or if the member has stopped. Even the last member of a cluster waits for
+    /// the whole timeout, because a successor may still join.
+    pub async fn hand_off(&self, timeout: Duration) -> Result<(), HandoffError> {
+        self.maps.hand_off(timeout).await
+    }
+
     /// Leaves the cluster gracefully, and stops the member.
     ///
-    /// The call waits for three things in turn, for at most 5 s each:
+    /// The call waits for three things in turn:
     ///
-    /// 1. Another member has all values of this member's [maps](Self::map).
-    /// 2. This member's answers to [requests](Self::serve) have arrived.
-    /// 3. The leave message has been sent several times.
+    /// 1. A member that stays has all values of this member's [maps](Self::map). This takes at most 20 s, or 5 s if no
+    ///    member answers. A failure is only logged, so call [`hand_off`](Self::hand_off) first if you need to know.
+    /// 2. This member's answers to [requests](Self::serve) have arrived, for at most 5 s.
+    /// 3. The leave message has been sent several times, for at most 5 s.
     ///
     /// Nobody acknowledges the leave message, so members behind a partition see a failure instead. Writes that have
     /// reached no other member are lost. Broadcasts that are still queued travel with the leave message if they fit.
@@ -403,7 +434,7 @@ impl Cluster {
     /// is free, and all subscriptions and watches have ended. If you cancel the call, the member may keep running with
     /// maps that reject writes. Call `leave` again in that case.
     pub async fn leave(&self) {
-        self.maps.hand_off().await;
+        self.maps.hand_off_before_leaving().await;
         self.shared.flush_answers().await;
         self.call(Node::leave);
         self.ended().await;

@@ -60,6 +60,13 @@ pub(crate) fn start_host_clock() -> Option<Clock> {
     Some(Clock::start())
 }
 
+/// Spawns the task of the member at this address. A simulation suspends the task while the member's host is paused.
+#[cfg_attr(not(feature = "simulation"), allow(unused_variables, reason = "there is one real host"))]
+pub(crate) fn spawn_member(member: SocketAddr, task: impl Future<Output = ()> + Send + 'static) {
+    return_if_simulated!(|world| world.spawn_member(member, task));
+    tokio::spawn(task);
+}
+
 /// Runs a job that may block. A simulation uses an ordinary task instead of a thread, because the timing of a thread is
 /// not reproducible.
 pub(crate) fn spawn_blocking<R: Send + 'static>(

@@ -54,6 +54,23 @@
 //! times, datagrams to a single member, state for members that join later. [`Config`](rumormill::Config) has the
 //! parameters and the encryption keys.
 //!
+//! # Futures in `select!`
+//!
+//! A future of this crate that stays alive without being polled never holds up the member or another call. The table
+//! shows what happens if you drop a future before it has completed, as `select!` and `timeout` do.
+//!
+//! | future | effect of dropping it |
+//! |---|---|
+//! | every `next`, [`Election::changed`], [`Group::settled`] | None. No item is lost. |
+//! | [`Cluster::start`], [`Cluster::start_with`] | None. No member has started. |
+//! | [`Cluster::broadcast`], [`Cluster::send`], [`Group::send`] | None. Nothing was sent. |
+//! | [`Receipt`] | The message is still delivered. |
+//! | [`Cluster::request`] | The request may still run, and its answer is discarded. |
+//! | [`Cluster::join`], [`Cluster::join_hosts`] | The member may still join. You can repeat the call. |
+//! | [`Cluster::map`], [`Cluster::restore_map`] | The map stays open and keeps loading. Call `map` to get it. |
+//! | [`Keys::rotate`] | The rotation continues. |
+//! | [`Cluster::hand_off`], [`Cluster::leave`] | The member may keep running with maps that reject writes. Repeat the call. |
+//!
 //! # Limits
 //!
 //! - An [`Events`] holds at most 4096 unread events, or 64 MiB. Beyond that it drops the oldest events, and reports
@@ -111,7 +128,7 @@ pub use election::{Election, ElectionMethod};
 pub use events::{EVENT_BYTES_MAX, EVENTS_MAX, Events};
 pub use join::JoinError;
 pub use keys::{Keys, RotateError};
-pub use map::{MAP_BYTES_MAX, Map, MapError, MapWatch};
+pub use map::{HandoffError, MAP_BYTES_MAX, Map, MapError, MapWatch};
 pub use multicast::{Group, GroupEvent};
 pub use participation::ParticipationError;
 pub use receipts::Receipt;

@@ -93,6 +93,12 @@ impl<T: Clone> Subscription<T> {
         self.items += 1;
     }
 
+    /// Returns `true` once if the reader of a resumed subscription asks for a second item. Such a reader does not
+    /// subscribe in a loop's condition, and expects a new subscription.
+    pub(crate) fn take_mistaken_resume(&mut self) -> bool {
+        self.items == 1 && std::mem::take(&mut self.is_resumed)
+    }
+
     /// Source location at which the application subscribed.
     pub(crate) const fn location(&self) -> &'static Location<'static> {
         self.subscriber.location

@@ -140,6 +140,14 @@ impl<'a> Member<'a> {
         Tags::of(self.meta)
     }
 
+    /// The tags that the member's application has set, as pairs of key and value.
+    ///
+    /// Unlike [`tags`](Self::tags), this leaves out the keys that begin with `in:`. Rumormill reserves those keys to
+    /// announce a member's elections, groups and maps.
+    pub fn user_tags(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+        self.tags().iter().filter(is_user_tag)
+    }
+
     /// Returns whether the member runs Rumormill, and so understands all channels. Other members only have channel 0.
     #[must_use]
     pub fn takes_envelopes(&self) -> bool {
@@ -173,6 +181,15 @@ impl OwnedMember {
     pub fn tags(&self) -> Tags<'_> {
         Tags::of(&self.meta)
     }
+
+    /// The tags that the member's application has set; see [`Member::user_tags`].
+    pub fn user_tags(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.tags().iter().filter(is_user_tag)
+    }
+}
+
+fn is_user_tag((key, _): &(&str, &str)) -> bool {
+    !key.starts_with("in:")
 }
 
 impl From<Member<'_>> for OwnedMember {

@@ -2,11 +2,39 @@
 //!
 //! A member whose input has ended announces in a tag how many lines it has sent, and later that it has received all
 //! lines of the others. When all members have announced the latter, no line is missing anywhere, and all may leave.
+//!
+//! A member that fails before that may only be cut off, with lines that the others lack. So the others wait for it, and
+//! report an error if it does not return.
 
 use core::fmt;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use rumormill::Instant;
+use rumormill::{Instant, NodeName};
+
+/// Maximum number of failed members that are awaited.
+const AWAITED_MAX: usize = 1_024;
+
+/// Members that have failed before all their lines were delivered here.
+#[derive(Debug, Default)]
+pub(crate) struct AwaitedMembers(BTreeSet<NodeName>);
+
+impl AwaitedMembers {
+    /// Records a failure, given the member's last announcement and the number of its lines that have arrived.
+    pub(crate) fn on_failed(&mut self, name: &NodeName, progress: Option<Progress>, received: u64) {
+        if progress.is_none_or(|progress| received < progress.lines) && self.0.len() < AWAITED_MAX {
+            self.0.insert(name.clone());
+        }
+    }
+
+    pub(crate) fn on_returned(&mut self, name: &NodeName) {
+        self.0.remove(name);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
 
 /// Value of the tag: progress of a member whose input has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use kv_config::port_diagnosis::why_not_joined;
 use kv_config::terminal::escape;
-use rumormill::{Event, Fact, Instant, Node};
+use rumormill::{Event, Fact, Instant, MemberState, Node};
 use rumormill_group::multicast;
 use rumormill_group::{MachineDriver, Peer};
 use rumormill_mio::{App, Ctl, NodeKey};
 
-use crate::completion::{Progress, StallTimer};
+use crate::completion::{AwaitedMembers, Progress, StallTimer};
 use crate::error::ChatError;
 use crate::history::{ChatLine, History, MergeResult};
 use crate::lines::{Input, LinePrinter};
@@ -60,6 +60,7 @@ pub(crate) struct ChatMember {
     sent: u64,
     /// Members last reported to the user.
     present: BTreeSet<Peer>,
+    awaited: AwaitedMembers,
     quorum_loss: QuorumLoss,
     /// Progress last announced in this member's tags.
     word: Option<Progress>,
@@ -130,6 +131,7 @@ impl ChatMember {
             waits: false,
             sent: 0,
             present: BTreeSet::new(),
+            awaited: AwaitedMembers::default(),
             quorum_loss: QuorumLoss::default(),
             word: None,
             is_leaving: false,
@@ -150,7 +152,7 @@ impl ChatMember {
         while let Some(event) = ctl.act(self.node, |node, now| self.seat.poll(node, now)) {
             self.on_group(ctl, event);
         }
-        self.report_members();
+        self.report_members(ctl.node(self.node));
         if self.quorum_loss.is_report_due(ctl.now()) {
             print_notice(
                 "no majority of the members is reachable: lines wait in a queue until it is",
@@ -257,7 +259,7 @@ impl ChatMember {
         ));
     }
 
-    fn report_members(&mut self) {
+    fn report_members(&mut self, node: &Node) {
         let members = self.seat.members();
         if *members == self.present {
             return;
@@ -265,9 +267,15 @@ impl ChatMember {
         let own = self.seat.own();
         for gone in self.present.difference(members) {
             print_notice(format!("{} is gone", display_name(gone.name.as_bytes())));
+            let member = node.member(gone.name.as_bytes());
+            if let Some(member) = member.filter(|member| member.state == MemberState::Dead) {
+                let progress = member.tag(END_TAG).and_then(Progress::parse);
+                self.awaited.on_failed(&gone.name, progress, self.history.complete_until(gone));
+            }
         }
         for new in members.difference(&self.present).filter(|new| *new != own) {
             print_notice(format!("{} has joined", display_name(new.name.as_bytes())));
+            self.awaited.on_returned(&new.name);
         }
         self.present.clone_from(members);
         self.history.forget(members);
@@ -319,7 +327,7 @@ impl ChatMember {
         }
         let wants_others = has_lines || self.options.stay_for_others && self.input.has_ended();
         let waits_for_others = !self.has_started && !self.options.waits_forever && wants_others;
-        if !waits_for_others && (is_sent || !self.input.has_ended()) {
+        if !waits_for_others && (is_sent && self.awaited.is_empty() || !self.input.has_ended()) {
             self.stall_timer.reset();
             return is_sent && self.has_started && self.have_all_finished(ctl);
         }

@@ -172,6 +172,25 @@ fn pipes_end_when_everybody_has_every_line() {
 }
 
 #[test]
+fn a_pipe_fails_if_a_member_is_lost_before_its_input_has_ended() {
+    let dir = Dir::new("chat-lost");
+    let [mut ann, mut bob, mut eve] =
+        three(&dir, &["--order", "total", "--stay", "--timeout", "2"]);
+    eve.say("the first of many");
+    ann.wait_lines(1);
+    bob.wait_lines(1);
+    drop(eve);
+    for member in [&mut ann, &mut bob] {
+        member.wait_told("eve is gone");
+        member.hush();
+    }
+    for member in [&mut ann, &mut bob] {
+        assert!(!member.wait_end().success());
+        member.wait_told("have not received all lines");
+    }
+}
+
+#[test]
 fn who_comes_late_gets_the_last_lines_once() {
     let dir = Dir::new("chat-late");
     let mut ann = Member::start(&dir, "ann", &[]);

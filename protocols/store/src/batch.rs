@@ -22,6 +22,8 @@ use crate::store::Store;
 use crate::vector::VersionVector;
 use crate::wire::{self, BatchRequest, CurrentWrites, Record, RecordEncoder, WriteRange};
 
+/// Size in bytes at which a batch is full, on a fast link.
+pub(crate) const BATCH_LEN_MAX: usize = 256 << 10;
 /// Maximum number of writes in one list of current writes. Each write takes about one byte in the message.
 const LISTED_WRITES_MAX: usize = 200_000;
 
@@ -114,7 +116,7 @@ impl Store {
             is_in_parts |= sent_before > frontier;
             let after = frontier.max(sent_before).max(have.get(known.id));
             for (number, row) in known.log.after(after).filter(|_| !is_rest_known) {
-                if records.len() >= 2 * room {
+                if records.len() >= 2 * BATCH_LEN_MAX {
                     sent.raise(known.id, number - 1);
                     return wire::encode_batch(
                         *exchange,

@@ -23,6 +23,7 @@ mod early_requests;
 mod fetch;
 mod handoff;
 mod initial_sync;
+mod pace;
 mod summary;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -34,13 +35,14 @@ use early_requests::EarlyRequest;
 use fetch::Fetch;
 use handoff::Handoff;
 use initial_sync::InitialSync;
+use pace::{BatchSizer, FetchTimer, STREAM_REPLY_TIMEOUT_MS};
 use summary::Summaries;
 
 use crate::digest::random_number;
 use crate::hlc::Hlc;
 use crate::store::{Now, Store};
 use crate::vector::VersionVector;
-use crate::wire::{self, Message, Record, ReplicaStatus, SummaryKind, WireError};
+use crate::wire::{self, HandoffRole, Message, Record, ReplicaStatus, SummaryKind, WireError};
 
 /// Time between two status messages while broadcasts carry all writes.
 const IDLE_INTERVAL_MS: u64 = 1_000;
@@ -50,9 +52,6 @@ const BUSY_INTERVAL_MS: u64 = 100;
 const STATUS_BYTES_PER_SECOND: u64 = 4_000;
 /// Timeout for the reply to a datagram. After the timeout, the request is repeated over a stream.
 const REPLY_TIMEOUT_MS: u64 = 700;
-/// Timeout for the reply to a request by stream. No request is lost on a stream, but a batch may take long on a slow
-/// path. Afterwards the node may fetch from another member.
-const STREAM_REPLY_TIMEOUT_MS: u64 = 5_000;
 /// Tolerated clock skew. If the wall clock is further from the median of the members' clocks, the store uses the
 /// median.
 pub const CLOCK_TOLERANCE_MS: u64 = 500;
@@ -61,8 +60,6 @@ pub const CLOCK_TOLERANCE_MS: u64 = 500;
 const DEPARTED_TIMEOUT_MS: u64 = 600_000;
 /// Maximum number of unanswered status requests that are repeated along with each periodic status.
 const SILENT_RETRIES_MAX: usize = 4;
-/// Size of a batch, in bytes.
-const BATCH_LEN: usize = 256 << 10;
 /// Maximum length in bytes of a message that fits into any datagram.
 pub const SHORT_MAX: usize = 1_200;
 
@@ -93,6 +90,9 @@ struct Peer {
     /// Random position in the order in which members get this node's status.
     rank: u64,
     ack_requests: AckRequests,
+    /// Role in the member's last full status. `None` until such a status arrives.
+    role: Option<HandoffRole>,
+    batch_sizer: BatchSizer,
     /// The last batch request that arrived by datagram and was answered over a stream, for deduplication.
     /// The format is `((request number, checksum of its vector), time)`.
     streamed_batch: Option<((u64, u64), u64)>,
@@ -125,6 +125,7 @@ pub struct Replica {
     seed: [u8; 16],
     draws: u64,
     fetch: Option<Fetch>,
+    fetch_timer: FetchTimer,
     early_requests: VecDeque<EarlyRequest>,
     /// Number of batches requested so far.
     exchanges: u64,
@@ -165,6 +166,7 @@ impl Replica {
             seed,
             draws: 0,
             fetch: None,
+            fetch_timer: FetchTimer::default(),
             early_requests: VecDeque::new(),
             exchanges: 0,
             full_until: 0,
@@ -209,7 +211,12 @@ impl Replica {
                 met.push(name.into());
                 let peer = self.departed.remove(name).map(|(peer, _)| peer).unwrap_or_default();
                 self.draws += 1;
-                Peer { rank: random_number(self.seed, self.draws), reads_summaries: false, ..peer }
+                Peer {
+                    rank: random_number(self.seed, self.draws),
+                    reads_summaries: false,
+                    role: None,
+                    ..peer
+                }
             });
             self.peers.insert(name.into(), peer);
         }
@@ -365,6 +372,7 @@ impl Replica {
         ReplicaStatus {
             wants_reply: false,
             is_reply: false,
+            role: self.own_role(),
             wall_ms: now.wall_ms,
             out_of_order,
             vector,
@@ -373,13 +381,18 @@ impl Replica {
 
     /// Sends the status in the shortest form that the member understands. Returns the message's length in bytes.
     fn send_status(&mut self, now: Now, to: &[u8]) -> usize {
-        if self.peers.get(to).is_some_and(|peer| peer.reads_summaries) {
+        // Only a full status carries the roles that a handoff needs.
+        let is_known = |peer: &Peer| peer.reads_summaries && peer.role.is_some();
+        let is_leaving = self.own_role() == HandoffRole::Leaving;
+        if !is_leaving && self.peers.get(to).is_some_and(is_known) {
             return self.send_summary(now, to, SummaryKind::Recent);
         }
         let have = self.status(now);
         let len = wire::encode_status(&self.store.own().name, &have).len();
-        // A stream loses nothing, so only a datagram needs a reply.
-        self.queue_status(now, to, &ReplicaStatus { wants_reply: len <= SHORT_MAX, ..have });
+        // A stream loses nothing, so a long status needs a reply only if we wait for the member's role.
+        let needs_role = is_leaving || self.peers.get(to).is_some_and(|peer| peer.role.is_none());
+        let wants_reply = len <= SHORT_MAX || needs_role;
+        self.queue_status(now, to, &ReplicaStatus { wants_reply, ..have });
         len
     }
 
@@ -426,6 +439,14 @@ impl Replica {
     #[must_use]
     pub const fn is_fetching(&self) -> bool {
         self.fetch.is_some()
+    }
+
+    /// Returns whether the store has been fetching for three seconds without catching up.
+    ///
+    /// A short fetch is no sign of trouble, because large values always travel that way.
+    #[must_use]
+    pub fn is_behind(&self) -> bool {
+        self.is_fetching() && self.fetch_timer.is_behind(self.ticked.steady_ms)
     }
 
     /// Number of other members with a store.
@@ -563,11 +584,12 @@ impl Replica {
         if let Some(peer) = self.peers.get_mut(from) {
             peer.reads_summaries = reads_summaries;
             peer.on_status(now, have.wall_ms, have.is_reply);
-            self.note_holder(from, &have.vector);
+            peer.role = Some(have.role);
+            self.note_heir(from, have);
             // A request may omit the vector, so an empty vector in a request does not mean that the sender's store is
             // empty.
             if !have.wants_reply || !have.vector.is_empty() {
-                self.note_first_vector(now, from, &have.vector);
+                self.note_whole_vector(now, from, &have.vector);
             }
         }
         let (own, out_of_order) = (self.store.vector(), self.store.out_of_order_sum());
@@ -580,7 +602,10 @@ impl Replica {
         let is_behind =
             !have.vector.covers(&own) || out_of_order != 0 && out_of_order != have.out_of_order;
         if have.wants_reply || is_behind && !have.is_reply {
-            let answer = ReplicaStatus { is_reply: true, ..self.status(now) };
+            let mut answer = ReplicaStatus { is_reply: true, ..self.status(now) };
+            if have.role == HandoffRole::Leaving && answer.role == HandoffRole::Staying {
+                answer.role = HandoffRole::Heir;
+            }
             self.queue_status(now, from, &answer);
         }
     }

@@ -15,6 +15,7 @@
 //! | `exchange::summary` | short status messages |
 //! | `recency` | distinguishes delayed writes from lost writes |
 //! | `exchange::fetch` | fetches missing writes |
+//! | `exchange::pace` | adapts fetches to the speed of a link |
 //! | `exchange::acks` | acknowledgements of local writes |
 //! | `exchange::initial_sync`, `exchange::handoff` | the first synchronization, and the handoff before a node leaves |
 //! | `driver` | runs a replica on a gossip node |

@@ -134,6 +134,16 @@ impl Origins {
         (0..).map(OriginIndex).zip(&self.all)
     }
 
+    /// Returns the number up to which all writes of an origin have arrived.
+    pub(crate) fn frontier(&self, id: OriginId) -> u64 {
+        self.find(id).map_or(0, |writer| self.get(writer).received.frontier())
+    }
+
+    /// Returns whether all writes of a vector have arrived.
+    pub(crate) fn has_all(&self, vector: &VersionVector) -> bool {
+        vector.iter().all(|(id, number)| self.frontier(id) >= number)
+    }
+
     pub(crate) fn covers(&self, dot: Dot) -> bool {
         dot.number == 0 || self.get(dot.writer).received.has(dot.number)
     }

@@ -257,7 +257,15 @@ impl Store {
     ) -> Result<WriteReceipt, WriteError> {
         self.pass_time(now);
         check(key, value)?;
-        self.check_room(key.len() + value.len() + KEY_OVERHEAD)?;
+        if let Err(full) = self.check_room(key.len() + value.len() + KEY_OVERHEAD) {
+            // The new value frees the memory of the old one, so even a full store can replace a value by a smaller one.
+            let freed = self.table.find(key).map_or(0, |id| self.table.cost(id));
+            let unpacked = if options == SetOptions::default() { 0 } else { size_of::<Item>() };
+            let more = (key.len() + value.len() + KEY_OVERHEAD + unpacked).saturating_sub(freed);
+            if more > 0 && self.check_room(more).is_err() {
+                return Err(full);
+            }
+        }
         let (stamp, number) = self.next();
         let (value, expires) = (Bytes::copy_from_slice(value), options.expires.unwrap_or(0));
         // The new value is later than every known write to the key, so it replaces the whole item.

@@ -30,7 +30,8 @@
 //! never panics, whatever the input, and never allocates memory on the basis of a count.
 //!
 //! Releases up to 0.1.3 understand neither summaries nor acks. A node sends those messages only to members whose status
-//! has the flag `READS_SUMMARIES`. The older releases ignore that flag and never set it.
+//! has the flag `READS_SUMMARIES`. The older releases ignore that flag and never set it. Likewise, releases up to
+//! 0.1.4 ignore the flags that encode a [`HandoffRole`].
 
 use std::collections::BTreeMap;
 
@@ -67,6 +68,9 @@ const ACK: u8 = 9;
 const WANTS_REPLY: u8 = 1;
 const IS_REPLY: u8 = 1 << 1;
 const READS_SUMMARIES: u8 = 1 << 2;
+const ANNOUNCES_LEAVING: u8 = 1 << 3;
+const IS_LEAVING: u8 = 1 << 4;
+const ACCEPTS_HANDOFF: u8 = 1 << 5;
 
 /// Kinds of summaries.
 const RECENT_SUMMARY: u8 = 0;
@@ -133,6 +137,38 @@ impl DirectMessage {
     }
 }
 
+/// The part that the sender of a status can play when a node leaves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum HandoffRole {
+    /// The sender runs release 0.1.4 or earlier, and does not say whether it is leaving.
+    Unannounced,
+    #[default]
+    Staying,
+    Leaving,
+    /// The sender stays, and replies to a status in which the receiver said that it is leaving.
+    Heir,
+}
+
+impl HandoffRole {
+    const fn to_flags(self) -> u8 {
+        match self {
+            Self::Unannounced => 0,
+            Self::Staying => ANNOUNCES_LEAVING,
+            Self::Leaving => ANNOUNCES_LEAVING | IS_LEAVING,
+            Self::Heir => ANNOUNCES_LEAVING | ACCEPTS_HANDOFF,
+        }
+    }
+
+    const fn from_flags(flags: u8) -> Self {
+        match flags {
+            _ if flags & ANNOUNCES_LEAVING == 0 => Self::Unannounced,
+            _ if flags & IS_LEAVING != 0 => Self::Leaving,
+            _ if flags & ACCEPTS_HANDOFF != 0 => Self::Heir,
+            _ => Self::Staying,
+        }
+    }
+}
+
 /// Status of a replica: the writes that it has, and its clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReplicaStatus {
@@ -140,6 +176,7 @@ pub(crate) struct ReplicaStatus {
     pub(crate) wants_reply: bool,
     /// True if this message is a reply, so that it needs none.
     pub(crate) is_reply: bool,
+    pub(crate) role: HandoffRole,
     /// Wall clock of the sender.
     pub(crate) wall_ms: u64,
     /// Checksum of the writes that the sender has received out of order.
@@ -383,7 +420,8 @@ fn start_message(kind: u8, from: &[u8]) -> Vec<u8> {
 pub(crate) fn encode_status(from: &[u8], have: &ReplicaStatus) -> Bytes {
     let mut out = start_message(STATUS, from);
     let wants_reply = if have.wants_reply { WANTS_REPLY } else { 0 };
-    out.push(READS_SUMMARIES | wants_reply | if have.is_reply { IS_REPLY } else { 0 });
+    let is_reply = if have.is_reply { IS_REPLY } else { 0 };
+    out.push(READS_SUMMARIES | wants_reply | is_reply | have.role.to_flags());
     put_number(&mut out, have.wall_ms);
     out.extend_from_slice(&have.out_of_order.to_be_bytes());
     put_vector(&mut out, &have.vector);
@@ -702,7 +740,9 @@ impl MessageReader {
                 let (flags, wall_ms) = (self.byte()?, self.wall_clock()?);
                 let (wants_reply, is_reply) = (flags & WANTS_REPLY != 0, flags & IS_REPLY != 0);
                 let (out_of_order, vector) = (self.word()?, self.vector()?);
-                let status = ReplicaStatus { wants_reply, is_reply, wall_ms, out_of_order, vector };
+                let role = HandoffRole::from_flags(flags);
+                let status =
+                    ReplicaStatus { wants_reply, is_reply, role, wall_ms, out_of_order, vector };
                 DirectMessage::Status { status, reads_summaries: flags & READS_SUMMARIES != 0 }
             }
             SUMMARY => DirectMessage::Summary(self.summary()?),

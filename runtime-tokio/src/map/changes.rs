@@ -3,6 +3,12 @@
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::task::Waker;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Time after which a resumed watch without changes repeats an entry.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
 
 /// Set of changed keys that the reader has not seen yet. It holds each key only once, so a slow reader cannot make it
 /// grow beyond the size of the map.
@@ -15,6 +21,8 @@ pub(super) struct ChangedKeys {
     /// others.
     cursor: String,
     pub(super) reader: Option<Waker>,
+    /// Time at which the watch was resumed, until it reports its next key.
+    pub(super) resumed_at: Option<Instant>,
 }
 
 impl ChangedKeys {
@@ -27,6 +35,20 @@ impl ChangedKeys {
         }
     }
 
+    /// Repeats an entry if the watch was resumed a while ago and has had nothing to report. Its reader may have meant
+    /// to start a new watch, and would otherwise wait forever for the existing entries.
+    pub(super) fn repeat_if_idle(&mut self) {
+        if self.resumed_at.take_if(|at| at.elapsed() >= REPEAT_AFTER).is_some() {
+            self.unread.extend(self.reported.first().cloned());
+            self.reader.take().into_iter().for_each(Waker::wake);
+        }
+    }
+
+    /// Queues all entries that were reported before the last one.
+    pub(super) fn repeat_earlier(&mut self) {
+        self.unread.extend(self.reported.iter().filter(|key| **key != self.cursor).cloned());
+    }
+
     /// Takes the next key, with its present value.
     pub(super) fn pop<V>(
         &mut self,
@@ -35,6 +57,7 @@ impl ChangedKeys {
         let mut later = self.unread.range::<str, _>((Excluded(&*self.cursor), Unbounded));
         let key = later.next().or_else(|| self.unread.first())?.clone();
         self.unread.remove(&key);
+        self.resumed_at = None;
         self.cursor.clone_from(&key);
         let value = value_of(&key);
         if value.is_some() {

@@ -1,4 +1,4 @@
-//! Limits of a map, and the errors of writes.
+//! Limits of a map, and the errors of writes and of a handoff.
 
 use kv_store::{KEY_LEN_MAX, VALUE_LEN_MAX};
 use thiserror::Error;
@@ -36,3 +36,16 @@ pub enum MapError {
 }
 
 rumormill::debug_as_message!(MapError);
+
+/// Error of [`Cluster::hand_off`](crate::Cluster::hand_off): values may be lost if this member stops now.
+#[derive(Clone, PartialEq, Eq, Error)]
+#[error(
+    "no member that stays has confirmed all values of the maps {maps:?}: wait for such a member, or save snapshots"
+)]
+#[non_exhaustive]
+pub struct HandoffError {
+    /// Names of the maps that were not handed off.
+    pub maps: Vec<String>,
+}
+
+rumormill::debug_as_message!(HandoffError);

@@ -36,7 +36,7 @@ use crate::shared::Shared;
 use crate::subscription::Subscription;
 use crate::sync::lock;
 use changes::ChangedKeys;
-pub use error::{MAP_BYTES_MAX, MapError};
+pub use error::{HandoffError, MAP_BYTES_MAX, MapError};
 pub(crate) use registry::Maps;
 use replication::Lifetime;
 use service::{MapService, time};
@@ -66,7 +66,8 @@ use service::{MapService, time};
 /// without ever seeing A's write, then A's value survives when the partition heals.
 ///
 /// A write is lost if its writer crashes before another member has received it.
-/// [`Cluster::leave`](crate::Cluster::leave) waits up to 5 s for another member to receive this member's writes.
+/// [`Cluster::leave`](crate::Cluster::leave) waits for a member that stays to receive this member's writes, and
+/// [`Cluster::hand_off`](crate::Cluster::hand_off) tells you whether one has.
 #[derive(Clone)]
 pub struct Map {
     shared: Arc<Shared>,
@@ -148,7 +149,8 @@ impl Map {
     ///
     /// Members delete the entries of an owner that has been dead for an hour, or for a minute if the map is three
     /// quarters full. Members of release 0.1.3 always delete them after a minute. An owner that was only partitioned
-    /// rewrites its entries as soon as it learns of the deletion, so they are missing only briefly.
+    /// rewrites its entries as soon as it learns of the deletion, so they are missing only briefly. After a partition of
+    /// more than ten minutes, it may also rewrite an entry that another member has replaced and removed meanwhile.
     ///
     /// # Errors
     ///
@@ -204,6 +206,16 @@ impl Map {
         self.service.read().replication.is_overfull()
     }
 
+    /// Returns whether loading has ended with values missing, because all members that had them went away or this copy
+    /// is full. A warning is logged in that case.
+    ///
+    /// Check this after [`Cluster::map`](crate::Cluster::map) or [`Cluster::join`](crate::Cluster::join) if your service
+    /// must not run with a part of the map. The result becomes `false` if the missing values arrive later.
+    #[must_use]
+    pub fn is_incomplete(&self) -> bool {
+        self.service.lock().replication.is_incomplete()
+    }
+
     /// Returns a stream of all existing entries, followed by each change that any member makes.
     ///
     /// The value is `None` if the key was removed, has expired, or is hidden because its owner is dead. A slow reader
@@ -222,12 +234,16 @@ impl Map {
     /// ```
     ///
     /// A loop that calls `flags.watch().next()` in every iteration resumes the same watch, as with
-    /// [`Cluster::events`](crate::Cluster::events).
+    /// [`Cluster::events`](crate::Cluster::events). A function that drops its watch after one item and is called again at
+    /// once looks the same at first. So a resumed watch repeats an entry after one or two seconds without a change, and
+    /// reports all other entries if you keep reading it.
     #[must_use]
     #[track_caller]
     pub fn watch(&self) -> MapWatch {
         let subscription =
             self.service.watches.subscribe(String::new(), || self.service.read().add_watch());
+        lock(&subscription.state).resumed_at =
+            subscription.is_resumed.then(tokio::time::Instant::now);
         MapWatch { service: Arc::clone(&self.service), subscription }
     }
 
@@ -264,7 +280,11 @@ impl Stream for MapWatch {
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let Self { service, subscription } = self.get_mut();
         let state = service.read();
+        let expects_all = subscription.take_mistaken_resume();
         let mut keys = lock(&subscription.state);
+        if expects_all {
+            keys.repeat_earlier();
+        }
         let change = keys.pop(|key| state.replication.get(key));
         if change.is_none() && !state.has_ended {
             keys.reader = Some(cx.waker().clone());

@@ -42,6 +42,8 @@ impl OwnedEntries {
             }
             // A later write has replaced the entry.
             Some(_) => self.release(key),
+            // The replacement was removed, expired or hidden before this member saw it.
+            None if store.was_set_by_other(key.as_bytes()) => self.release(key),
             None => _ = self.deleted.insert(key.to_owned()),
         }
     }

@@ -1,8 +1,8 @@
 //! The set of all maps that a member has opened.
 //!
 //! A map stays open after the application drops its handles. Closing it would lose the writes that have not been
-//! replicated yet. For the same reason, a leaving member first *hands off* its maps: it waits until another member has
-//! all of their values.
+//! replicated yet. For the same reason, a leaving member first *hands off* its maps: it waits until a member that stays
+//! has all of their values.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
@@ -14,6 +14,7 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 
 use super::discovery::Discovery;
+use super::error::HandoffError;
 use super::replication::{Replication, addressed_map};
 use super::service::{MapService, time};
 use crate::environment::entropy;
@@ -23,8 +24,11 @@ use crate::shared::machines::{MachineKind, MachineTask};
 use crate::shared::tags::MapTag;
 use crate::sync::lock;
 
-/// Maximum time for which a member that leaves waits until another member has its maps.
-const HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum time for which `leave` waits until a member that stays has the maps. With the other steps of `leave`, this
+/// fits into the 30 s that Kubernetes grants a pod by default.
+const HANDOFF_TIMEOUT: Duration = Duration::from_secs(20);
+/// Replaces [`HANDOFF_TIMEOUT`] if no other member answers.
+const ISOLATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Handle of all maps of a member.
 #[derive(Clone)]
@@ -46,7 +50,8 @@ struct Registry {
 struct RegistryState {
     discovery: Discovery,
     services: BTreeMap<String, Arc<MapService>>,
-    is_leaving: bool,
+    /// Start of the handoff.
+    leaving_since: Option<Instant>,
     has_ended: bool,
 }
 
@@ -75,6 +80,7 @@ impl MachineTask for Registry {
                     map.replication.set_holders(time, discovery.holders(name));
                 }
                 map.replication.turn(node, time);
+                map.repeat_for_idle_watches();
             });
             service.watches.expire();
         }
@@ -148,7 +154,10 @@ impl Maps {
             if let Some(service) = find(&state)? {
                 return Ok(service);
             }
-            if state.is_leaving || state.has_ended || !member.node.local().state.is_live() {
+            if state.leaving_since.is_some()
+                || state.has_ended
+                || !member.node.local().state.is_live()
+            {
                 return Err(io::Error::other(MetaError::Left));
             }
             state.discovery.add_map(now, name, replication.generation());
@@ -170,6 +179,12 @@ impl Maps {
         let unanswered = lock(&self.registry.state).discovery.count_silent(name);
         let mut map = service.lock();
         map.was_loaded = true;
+        if map.replication.is_incomplete() {
+            tracing::warn!(
+                map = name,
+                "loading has ended with values missing: the members that had them are gone, or the map is full"
+            );
+        }
         let members = unanswered + map.replication.count_silent();
         if members > 0 && !map.has_ended {
             tracing::warn!(
@@ -202,27 +217,55 @@ impl Maps {
         }
     }
 
-    /// Rejects further writes, and waits until another member has all values of each map, or until the timeout.
-    pub(crate) async fn hand_off(&self) {
-        let has_maps = self.shared.call(|_, now| {
-            let mut state = lock(&self.registry.state);
-            if !std::mem::replace(&mut state.is_leaving, true) {
-                for mut map in state.services.values().map(|service| service.lock()) {
+    /// Rejects further writes, and starts the handoff unless it is under way. Returns the time of its start.
+    fn start_handoff(&self) -> Instant {
+        self.shared.call(|_, now| {
+            let RegistryState { services, leaving_since, .. } = &mut *lock(&self.registry.state);
+            *leaving_since.get_or_insert_with(|| {
+                for mut map in services.values().map(|service| service.lock()) {
                     map.is_leaving = true;
                     map.replication.start_handoff(now);
                 }
-            }
-            !state.services.is_empty()
-        });
-        let handed_off = self.wait_until(|state, _| {
-            state.services.values().all(|service| service.lock().replication.is_handed_off())
-        });
-        // Skip the timer if there are no maps, because tokio's timers panic on other executors.
-        if has_maps && timeout(HANDOFF_TIMEOUT, handed_off).await.is_err() {
-            tracing::warn!(
-                "no other member has confirmed all values of the maps: the last writes may be lost"
-            );
+                now
+            })
+        })
+    }
+
+    /// Waits until a member that stays has all values of each map, or until the timeout.
+    pub(crate) async fn hand_off(&self, limit: Duration) -> Result<(), HandoffError> {
+        self.start_handoff();
+        // The check below also covers the timeout, and a member that has stopped.
+        let _ = timeout(limit, self.wait_until(|state, _| state.check_handoff().is_ok())).await;
+        lock(&self.registry.state).check_handoff()
+    }
+
+    /// Like [`hand_off`](Self::hand_off), but waits only while an heir is in sight, and logs a failure.
+    pub(crate) async fn hand_off_before_leaving(&self) {
+        let since = self.start_handoff();
+        // We need no timer, because a handoff gives the maps ten turns a second.
+        self.wait_until(|state, _| {
+            let waited = self.shared.now().saturating_since(since);
+            state.services.iter().all(|(name, service)| {
+                let map = &service.lock().replication;
+                let is_last = map.is_last_holder() && state.discovery.count_silent(name) == 0;
+                let is_alone = map.is_isolated() || map.is_last_holder();
+                let limit = if is_alone { ISOLATION_TIMEOUT } else { HANDOFF_TIMEOUT };
+                map.is_handed_off() || is_last || waited >= limit
+            })
+        })
+        .await;
+        if let Err(error) = lock(&self.registry.state).check_handoff() {
+            tracing::warn!("{error}");
         }
+    }
+}
+
+impl RegistryState {
+    fn check_handoff(&self) -> Result<(), HandoffError> {
+        let failed =
+            self.services.iter().filter(|(_, service)| !service.lock().replication.is_handed_off());
+        let maps: Vec<_> = failed.map(|(name, _)| name.clone()).collect();
+        if maps.is_empty() { Ok(()) } else { Err(HandoffError { maps }) }
     }
 }
 

@@ -285,9 +285,13 @@ impl Replication {
         self.expiry_at.into_iter().fold(self.driver.wake_at(&self.replica), Instant::min)
     }
 
-    /// Returns whether the initial sync is over: each holder has either sent its values or timed out.
+    /// Returns whether the initial sync is over: no live holder has values that this copy still waits for.
     pub(super) fn is_loaded(&self) -> bool {
-        self.replica.has_synced() || self.holders.is_empty()
+        self.replica.has_synced() || self.holders.is_empty() && !self.replica.is_loading()
+    }
+
+    pub(super) const fn is_incomplete(&self) -> bool {
+        self.replica.is_incomplete()
     }
 
     /// Number of holders that have not reported which writes they have.
@@ -300,9 +304,19 @@ impl Replication {
         self.driver.start_handoff(&mut self.replica, now);
     }
 
-    /// Returns whether another member has all values, or there is no other member.
+    /// Returns whether a member that stays has all values.
     pub(super) fn is_handed_off(&self) -> bool {
-        self.replica.is_handed_off() || self.holders.is_empty()
+        !self.replica.lacks_heir()
+    }
+
+    /// Returns whether there is no other holder, or all of them are leaving too.
+    pub(super) fn is_last_holder(&self) -> bool {
+        self.holders.is_empty() || self.replica.is_cluster_leaving()
+    }
+
+    /// Returns whether no holder has answered since the handoff started.
+    pub(super) fn is_isolated(&self) -> bool {
+        self.replica.is_isolated()
     }
 
     pub(super) fn add_figures(&self, figures: &mut Figures) {

@@ -83,6 +83,14 @@ impl MapState {
         keys
     }
 
+    /// Lets each resumed watch that has been idle repeat an entry.
+    pub(super) fn repeat_for_idle_watches(&self) {
+        self.watches
+            .iter()
+            .filter_map(Weak::upgrade)
+            .for_each(|watch| lock(&watch).repeat_if_idle());
+    }
+
     /// Passes the changes since the last call to all watches.
     ///
     /// Call it after each change, before releasing the lock. Otherwise a watch could read a new value first, and be

@@ -51,7 +51,7 @@ impl Exchange {
                 reason,
                 may_have_arrived,
                 ..
-            } => self.on_failure(to, payload, *reason, *may_have_arrived),
+            } => self.on_failure(now, to, payload, *reason, *may_have_arrived),
             EventKind::Failed { name, .. } | EventKind::Left { name, .. } => {
                 self.pending.fail_member(name);
                 self.outbox.forget(name);
@@ -96,9 +96,10 @@ impl Exchange {
         true
     }
 
-    /// Fails the request whose message has failed. A failed answer needs no handling: its caller times out.
+    /// Fails the request whose message has failed. A failed answer is sent again if its caller may still wait.
     fn on_failure(
         &mut self,
+        now: Instant,
         to: &NodeName,
         bytes: &[u8],
         reason: MessageFailure,
@@ -112,6 +113,15 @@ impl Exchange {
                 (true, _) => RequestError::MemberLost,
             };
             self.pending.finish(id, to, Err(error));
+        } else if let Some(Message::Answer { id, .. } | Message::Refusal { id, .. }) = message
+            && matches!(
+                reason,
+                MessageFailure::RecipientFailed
+                    | MessageFailure::TimedOut
+                    | MessageFailure::RecipientRestarted
+            )
+        {
+            self.outbox.resend(now, to, id, bytes);
         }
         message.is_some()
     }

@@ -3,13 +3,20 @@
 //! The node rejects an answer while its queue for the caller is full. It also rejects an answer to an unknown member,
 //! which happens if a new member sends a request before gossip has announced that member. Such an answer waits here and
 //! is retried until the request's timeout.
+//!
+//! An answer also returns here if its delivery fails. In a short partition, B may declare the caller A dead while A
+//! still believes in B and keeps waiting. B then sends the answer again when A is back. A ignores duplicates.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
 
 use rumormill::{Instant, MessageId, Node, NodeName, SendError};
 
 use super::inbox::ReturnAddress;
-use super::message::{CHANNEL, Message, Refusal};
+use super::message::{CHANNEL, Message, Refusal, RequestId};
+
+/// Maximum time for which failed answers are sent again. A caller that is cut off for longer declares this member dead.
+const RESEND_WITHIN: Duration = Duration::from_secs(120);
 
 /// Maximum size in bytes of all waiting answers.
 const BYTES_MAX: usize = 64 << 20;
@@ -21,6 +28,8 @@ pub(super) struct Outbox {
     waiting: BTreeMap<NodeName, VecDeque<(ReturnAddress, Vec<u8>)>>,
     bytes: usize,
     last_sent: LastAnswers,
+    /// For each recent caller, the time until which failed answers are sent again.
+    resend_until: BTreeMap<NodeName, Instant>,
 }
 
 impl Outbox {
@@ -32,11 +41,33 @@ impl Outbox {
         to: ReturnAddress,
         message: Vec<u8>,
     ) {
+        if !self.resend_until.contains_key(&to.member) {
+            self.resend_until.retain(|_, until| *until >= now);
+        }
+        let until = self.resend_until.entry(to.member.clone()).or_insert(now);
+        *until = to.deadline.min(now + RESEND_WITHIN).max(*until);
         if !self.waiting.contains_key(&to.member)
             && self.last_sent.try_send(node, now, &to, &message)
         {
             return;
         }
+        self.enqueue(to, message);
+    }
+
+    /// Keeps an answer whose delivery has failed for [`retry`](Self::retry), unless the caller has given up.
+    pub(super) fn resend(
+        &mut self,
+        now: Instant,
+        member: &NodeName,
+        id: RequestId,
+        message: &[u8],
+    ) {
+        if let Some(&deadline) = self.resend_until.get(member).filter(|until| **until >= now) {
+            self.enqueue(ReturnAddress { member: member.clone(), id, deadline }, message.to_vec());
+        }
+    }
+
+    fn enqueue(&mut self, to: ReturnAddress, message: Vec<u8>) {
         if self.bytes + message.len() + OVERHEAD > BYTES_MAX {
             tracing::warn!(member = %to.member, "dropped an answer, because too many wait to be sent; the request will time out");
             return;
@@ -60,9 +91,9 @@ impl Outbox {
         self.bytes != before
     }
 
-    /// Returns whether an answer waits here, or has not been acknowledged yet.
+    /// Returns whether an answer waits here, or has not been acknowledged yet. Dead callers do not count.
     pub(super) fn is_busy(&self, node: &Node) -> bool {
-        !self.waiting.is_empty()
+        self.waiting.keys().any(|to| node.member(to.as_bytes()).is_none_or(|to| to.state.is_live()))
             || self.last_sent.0.iter().any(|(to, id)| node.is_message_pending(to, *id))
     }
 

@@ -305,8 +305,7 @@ impl Machines {
                 "discarded the meta from `set_meta`, because elections, groups and key rotation need tags: use `set_tags` instead"
             );
         }
-        let own = local.tags().iter().filter(|(key, _)| !key.starts_with(TAG_PREFIX));
-        let meta = self.compose_meta(own)?;
+        let meta = self.compose_meta(local.user_tags())?;
         if Tags::of(&meta).iter().eq(local.tags()) { Ok(()) } else { node.set_meta(now, &meta) }
     }
 

@@ -76,6 +76,16 @@
 //!
 //! To restart a host, [crash](Simulation::crash) it or let its member leave, and start a member with the same name.
 //!
+//! # What is not modelled
+//!
+//! - **A crash runs destructors**, because it drops the host's tasks. A real crash runs none, so a test can miss the
+//!   loss of data that your service saves in `Drop`.
+//! - **Processors and memory are unlimited**, so overload never delays a member. Use [`Simulation::pause`] instead.
+//! - **Clocks** never differ, drift or jump, and **disks** never fail or stall.
+//! - **Streams have no congestion control.** They share a [narrow link](Simulation::set_bandwidth) fairly and keep its
+//!   queue short. Real TCP starts slowly, and then fills the queue so that datagrams are lost.
+//! - **Packets** are never duplicated, corrupted or too long for a link, and there is no NAT.
+//!
 //! # What your code must avoid
 //!
 //! A seed repeats a run only if your service and your test are deterministic, too. [`simulate`] runs a failed seed a
@@ -98,6 +108,7 @@
 //! tokio's generator. A seed belongs to one version of your code and of this crate.
 
 mod endpoint;
+mod link;
 mod network;
 mod run;
 #[cfg(test)]
@@ -113,8 +124,9 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
 use crate::Cluster;
+use link::Link;
 pub use run::simulate;
-use world::World;
+use world::{Host, World};
 
 /// Pause between two checks of [`Simulation::wait_until`].
 const CHECK_EVERY: Duration = Duration::from_millis(10);
@@ -146,9 +158,7 @@ impl Simulation {
         host: &str,
         task: impl Future<Output = T> + Send + 'static,
     ) -> JoinHandle<T> {
-        let task = tokio::spawn(task);
-        self.0.add_task(host, task.abort_handle());
-        task
+        self.0.spawn_task(host, task)
     }
 
     /// Kills the host's process: aborts the tasks from [`spawn`](Self::spawn), and stops the host's members without a
@@ -190,7 +200,45 @@ impl Simulation {
         self.0.change_host(host, |host| host.loss_percent = percent);
     }
 
-    /// Ends all partitions, delays and packet loss. Crashed hosts stay down.
+    /// Drops all packets that the host `from` sends to the host `to`, until [`heal`](Self::heal). Datagrams still pass
+    /// in the other direction. Streams between the two hosts stall, because TCP needs both directions.
+    #[track_caller]
+    pub fn cut(&self, from: &str, to: &str) {
+        self.0.cut(from, to);
+    }
+
+    /// Limits a host's link to this many bits per second in each direction, until [`heal`](Self::heal).
+    ///
+    /// All datagrams and streams of the host share the link. A datagram is dropped if it would wait for over 200 ms.
+    ///
+    /// # Panics
+    ///
+    /// If `bits_per_second` is 0.
+    #[track_caller]
+    pub fn set_bandwidth(&self, host: &str, bits_per_second: u64) {
+        assert!(bits_per_second > 0, "a link needs some bandwidth: use `partition` to cut it");
+        self.0.change_host(host, |host| {
+            host.uplink = Some(Link::new(bits_per_second));
+            host.downlink = host.uplink;
+        });
+    }
+
+    /// Freezes the host's process until [`resume`](Self::resume), like `SIGSTOP` or a stalled virtual machine.
+    ///
+    /// The host's members and its tasks from [`spawn`](Self::spawn) stop running, while its clock goes on. Its kernel
+    /// still accepts connections and buffers what arrives. Tasks from `tokio::spawn` are not paused.
+    #[track_caller]
+    pub fn pause(&self, host: &str) {
+        self.0.change_host(host, Host::pause);
+    }
+
+    /// Lets a [paused](Self::pause) host continue. Does nothing if the host is running.
+    #[track_caller]
+    pub fn resume(&self, host: &str) {
+        self.0.change_host(host, Host::resume);
+    }
+
+    /// Ends all faults of the network. Crashed hosts stay down, and paused hosts stay paused.
     pub fn heal(&self) {
         self.0.heal();
     }

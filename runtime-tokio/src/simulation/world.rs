@@ -4,19 +4,22 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::poll_fn;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, Weak};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 use std::{array, fmt, io};
 
 use rumormill_mio::{NodeOptions, StartError};
 use tokio::sync::Notify;
-use tokio::task::AbortHandle;
+use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::{Instant, timeout};
 
 use super::endpoint::Endpoint;
+use super::link::Link;
 use crate::sync::lock;
 
 /// Wall clock at the start of each run, as time since the Unix epoch.
@@ -47,6 +50,8 @@ struct WorldState {
     addresses: BTreeMap<SocketAddr, (HostId, Weak<Endpoint>)>,
     /// The active partitions. Each set of hosts is cut off from all hosts outside the set.
     partitions: Vec<BTreeSet<HostId>>,
+    /// Pairs of a sender and a receiver between which no packet passes.
+    cuts: BTreeSet<(HostId, HostId)>,
     /// Names in DNS that stand for several hosts.
     dns: BTreeMap<String, Vec<String>>,
     ports_assigned: u16,
@@ -65,8 +70,23 @@ pub(super) struct Host {
     ip: Option<IpAddr>,
     pub(super) delay: Duration,
     pub(super) loss_percent: u8,
+    /// The two directions of the host's link. `None` means unlimited bandwidth.
+    pub(super) uplink: Option<Link>,
+    pub(super) downlink: Option<Link>,
+    /// The tasks that wait for the end of a pause. `None` while the host runs.
+    paused: Option<Vec<Waker>>,
     tasks: Vec<AbortHandle>,
     files: BTreeMap<PathBuf, Vec<u8>>,
+}
+
+impl Host {
+    pub(super) fn pause(&mut self) {
+        self.paused.get_or_insert_default();
+    }
+
+    pub(super) fn resume(&mut self) {
+        self.paused.take().into_iter().flatten().for_each(Waker::wake);
+    }
 }
 
 /// The random number generator `SplitMix64`. It works well even with small seeds such as 0 and 1.
@@ -147,6 +167,7 @@ impl World {
             hosts: Vec::new(),
             addresses: BTreeMap::new(),
             partitions: Vec::new(),
+            cuts: BTreeSet::new(),
             dns: BTreeMap::new(),
             ports_assigned: 0,
             time_limit: TIME_LIMIT,
@@ -210,11 +231,51 @@ impl World {
         change(&mut state.hosts[host]);
     }
 
-    pub(super) fn add_task(&self, name: &str, task: AbortHandle) {
+    /// Spawns a task that pauses and crashes with its host.
+    pub(super) fn spawn_task<T: Send + 'static>(
+        self: &Arc<Self>,
+        name: &str,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        let host = lock(&self.state).find_or_add_host(name);
+        let task = self.spawn_pausable(host, task);
+        let tasks = &mut lock(&self.state).hosts[host].tasks;
+        tasks.retain(|task| !task.is_finished());
+        tasks.push(task.abort_handle());
+        task
+    }
+
+    /// Spawns the task of a member. A member with a custom transport has no host, and never pauses.
+    pub(crate) fn spawn_member(
+        self: &Arc<Self>,
+        member: SocketAddr,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
+        match self.find_host_at(member) {
+            Some(host) => self.spawn_pausable(host, task),
+            None => tokio::spawn(task),
+        };
+    }
+
+    fn spawn_pausable<T: Send + 'static>(
+        self: &Arc<Self>,
+        host: HostId,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> JoinHandle<T> {
+        let world = Arc::clone(self);
+        let mut task = Box::pin(task);
+        tokio::spawn(poll_fn(move |cx| {
+            ready!(world.poll_running(host, cx));
+            task.as_mut().poll(cx)
+        }))
+    }
+
+    /// Returns `Pending` while the host is paused.
+    pub(super) fn poll_running(&self, host: HostId, cx: &Context<'_>) -> Poll<()> {
         let mut state = lock(&self.state);
-        let host = state.find_or_add_host(name);
-        state.hosts[host].tasks.retain(|task| !task.is_finished());
-        state.hosts[host].tasks.push(task);
+        let Some(waiting) = &mut state.hosts[host].paused else { return Poll::Ready(()) };
+        waiting.push(cx.waker().clone());
+        Poll::Pending
     }
 
     pub(super) fn crash(&self, name: &str) {
@@ -224,6 +285,7 @@ impl World {
         state.hosts[crashed].tasks.drain(..).for_each(|task| task.abort());
         let endpoints = state.addresses.values().filter(|(host, _)| *host == crashed);
         endpoints.filter_map(|(_, endpoint)| endpoint.upgrade()).for_each(|it| it.crash());
+        state.hosts[crashed].resume();
     }
 
     #[track_caller]
@@ -235,16 +297,42 @@ impl World {
         state.partitions.push(side);
     }
 
+    #[track_caller]
+    pub(super) fn cut(&self, from: &str, to: &str) {
+        let mut state = lock(&self.state);
+        let pair = (state.expect_host(from), state.expect_host(to));
+        state.cuts.insert(pair);
+    }
+
     pub(super) fn heal(&self) {
         let mut state = lock(&self.state);
         state.partitions.clear();
+        state.cuts.clear();
         for host in &mut state.hosts {
             (host.delay, host.loss_percent) = (Duration::ZERO, 0);
+            host.uplink = None;
+            host.downlink = None;
         }
     }
 
     pub(super) fn is_cut(&self, from: HostId, to: HostId) -> bool {
-        lock(&self.state).partitions.iter().any(|side| side.contains(&from) != side.contains(&to))
+        let state = lock(&self.state);
+        state.cuts.contains(&(from, to))
+            || state.partitions.iter().any(|side| side.contains(&from) != side.contains(&to))
+    }
+
+    /// Returns the links with limited bandwidth that a packet between two hosts must pass.
+    pub(super) fn links(&self, from: HostId, to: HostId) -> impl Iterator<Item = Link> + use<> {
+        let hosts = &lock(&self.state).hosts;
+        hosts[from].uplink.into_iter().chain(hosts[to].downlink)
+    }
+
+    /// Queues a packet on its links, and returns the time by which the slower link delays it.
+    pub(super) fn transmit(&self, from: HostId, to: HostId, len: usize) -> Duration {
+        let hosts = &mut lock(&self.state).hosts;
+        let up = hosts[from].uplink.as_mut().map(|link| link.transmit(len));
+        let down = hosts[to].downlink.as_mut().map(|link| link.transmit(len));
+        up.max(down).unwrap_or_default()
     }
 
     /// Draws the latency of a packet; `None` if the packet is lost.

@@ -46,7 +46,11 @@ impl Replica {
         let Some(peer) = self.peers.get_mut(to) else { return };
         if !peer.reads_summaries {
             // An older release needs a status request. We omit our version vector, which would make it start a fetch.
-            let question = ReplicaStatus { wall_ms: now.wall_ms, ..ReplicaStatus::default() };
+            let question = ReplicaStatus {
+                wall_ms: now.wall_ms,
+                role: self.own_role(),
+                ..ReplicaStatus::default()
+            };
             self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..question });
             return;
         }
@@ -83,8 +87,7 @@ impl Replica {
         let by_stream = core::mem::take(&mut self.by_stream);
         let mut held = core::mem::take(&mut self.held_ack_requests);
         held.retain(|HeldAckRequest { from, write: (origin, number) }| {
-            let known = self.store.origins.find(*origin).map(|it| self.store.origins.get(it));
-            let frontier = known.map_or(0, |known| known.received.frontier());
+            let frontier = self.store.origins.frontier(*origin);
             if frontier >= *number {
                 self.send(from, wire::encode_ack(&self.store.own().name, (*origin, frontier)));
             }

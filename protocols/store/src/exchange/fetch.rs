@@ -8,7 +8,8 @@
 //! list of the member's *current writes*, which are the writes that nothing has superseded. At the end of the fetch, we
 //! drop the local writes that are missing from that list.
 
-use super::{BATCH_LEN, Replica, STREAM_REPLY_TIMEOUT_MS, reply_timeout_ms};
+use super::pace::BatchSizer;
+use super::{REPLY_TIMEOUT_MS, Replica, STREAM_REPLY_TIMEOUT_MS};
 use crate::log::RowId;
 use crate::origin::{Dot, OriginId, OriginIndex};
 use crate::recency::OVERDUE_AFTER_MS;
@@ -48,6 +49,8 @@ pub(super) struct Fetch {
     end: Option<(Vec<(OriginIndex, u64)>, VersionVector)>,
     /// True if a stream carried the last request.
     is_by_stream: bool,
+    /// True if another member may take over when the first request stalls.
+    is_replaceable: bool,
     /// Greatest size of the store in bytes at which a record was skipped for lack of room. `None` if all have fitted.
     full_at: Option<usize>,
     pub(super) retry_at: u64,
@@ -113,7 +116,15 @@ impl Replica {
         // After a partition, the sender may not be a member here yet, so we cannot send it a request. We will request
         // its status when it becomes a member.
         let is_member = self.peers.contains_key(from);
-        if !is_member || self.fetch.is_some() || now.steady_ms < self.full_until {
+        // A member's reply may be queued behind a long backlog of other messages, which must not hold up the writes of
+        // everybody else. We switch only once, because the cause may also be our own link.
+        let is_stalled = self.fetch_timer.is_stalled(now.steady_ms);
+        let may_replace =
+            |fetch: &Fetch| fetch.is_replaceable && is_stalled && *fetch.from != *from;
+        if !is_member
+            || !self.fetch.as_ref().is_none_or(may_replace)
+            || now.steady_ms < self.full_until
+        {
             return false;
         }
         let (out_of_order, have) = (self.store.out_of_order_sum(), self.store.vector());
@@ -128,6 +139,7 @@ impl Replica {
             records: Vec::new(),
             end: None,
             is_by_stream: false,
+            is_replaceable: self.fetch.is_none() && !self.is_loading(),
             full_at: None,
             retry_at: 0,
         });
@@ -141,6 +153,7 @@ impl Replica {
     /// batches.
     fn request_next_batch(&mut self, now: Now) {
         self.exchanges += 1;
+        self.fetch_timer.on_request(now.steady_ms);
         self.fetch.iter_mut().for_each(|fetch| fetch.want.exchange = self.exchanges);
         self.send_request(now);
     }
@@ -157,12 +170,16 @@ impl Replica {
         let is_by_stream = self.send(&to, question);
         if let Some(fetch) = &mut self.fetch {
             fetch.is_by_stream = is_by_stream;
-            fetch.retry_at = now.steady_ms + reply_timeout_ms(is_by_stream);
+            let timeout_ms =
+                if is_by_stream { self.fetch_timer.stream_timeout_ms() } else { REPLY_TIMEOUT_MS };
+            fetch.retry_at = now.steady_ms + timeout_ms;
         }
     }
 
     pub(super) fn retry_request(&mut self, now: Now) {
-        if self.fetch.take_if(|fetch| fetch.is_by_stream).is_none() {
+        if self.fetch.take_if(|fetch| fetch.is_by_stream).is_some() {
+            self.fetch_timer.on_wait_ended(now.steady_ms);
+        } else {
             self.by_stream = true;
             self.send_request(now);
             self.by_stream = false;
@@ -184,7 +201,10 @@ impl Replica {
         if is_repeated && self.by_stream {
             return;
         }
-        let batch = self.store.next_batch(want, BATCH_LEN);
+        let mut stranger = BatchSizer::default();
+        let sizer = self.peers.get_mut(from).map_or(&mut stranger, |peer| &mut peer.batch_sizer);
+        let batch =
+            self.store.next_batch(want, sizer.next_len(now.steady_ms, !want.sent.is_empty()));
         if self.send(from, batch)
             && !self.by_stream
             && let Some(peer) = self.peers.get_mut(from)
@@ -210,7 +230,8 @@ impl Replica {
             self.store.merge_records(batch.records);
             return;
         };
-        self.note_progress(now);
+        self.fetch_timer.on_wait_ended(now.steady_ms);
+        fetch.is_replaceable = false;
         let holds_something = fetch.want.have != VersionVector::default();
         if holds_something && !fetch.is_above(&batch.floor) {
             // The member has dropped tombstones that we may never have seen, so we need its list of current writes
@@ -239,6 +260,7 @@ impl Replica {
             }
         } else if !self.store.merge_records(records) {
             self.full_until = now.steady_ms + FULL_PAUSE_MS;
+            self.finish_initial_sync();
             return;
         }
         let is_over = rest == 0 && fetch.end.is_none();
@@ -315,6 +337,8 @@ impl Replica {
                 && let Some((cover, floor)) = fetch.end
             {
                 self.store.complete(&cover, &floor);
+                self.fetch_timer.on_caught_up();
+                self.forget_source(&fetch.from);
                 for &(writer, _) in &cover {
                     self.store.origins.get_mut(writer).recency.on_fetched();
                     // Other members may also lack these writes, or may have newer ones, so we exchange statuses sooner.

@@ -1,27 +1,36 @@
-//! The handoff before a node leaves: the node waits until another member has every write in its store.
+//! The handoff before a node leaves: the node waits until a member that stays has every write in its store.
+//!
+//! Suppose that A and B have all keys and leave together, while C is still loading. If A and B accepted each other,
+//! the keys would be lost. So a leaving node says in each status that it is leaving. That alone is not enough, because
+//! statuses that A and B sent just before they began to leave may still be in flight. A member therefore counts as an
+//! *heir* only by a reply to the announcement. If an heir leaves too, its own handoff has started later and includes
+//! the inherited writes. So no chain of heirs can lead back to its beginning.
 
 use std::collections::BTreeSet;
 
 use super::Replica;
 use crate::vector::VersionVector;
+use crate::wire::{HandoffRole, ReplicaStatus};
 
 /// Progress of a handoff.
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
+    has_started: bool,
     /// Version vector of this store when the handoff started. Empty before that.
     target: VersionVector,
-    /// Members that have reported a vector which covers the target.
-    holders: BTreeSet<Box<[u8]>>,
+    /// Members that stay, and whose vector covers the target.
+    heirs: BTreeSet<Box<[u8]>>,
+    /// Whether a member that is leaving too has covered the target.
+    has_leaving_copy: bool,
     /// Whether any member has reported its status since the start.
-    has_contact: bool,
+    pub(super) has_contact: bool,
 }
 
 impl Replica {
     /// Starts the handoff. From now on, the replica tracks which members have all writes that are stored here now.
     pub fn start_handoff(&mut self) {
-        self.handoff.target = self.store.vector();
-        self.handoff.holders.clear();
-        self.handoff.has_contact = false;
+        self.handoff =
+            Handoff { has_started: true, target: self.store.vector(), ..Handoff::default() };
     }
 
     /// Returns whether there are other members, but none has answered since the handoff started. This node may be
@@ -31,23 +40,55 @@ impl Replica {
         !self.handoff.has_contact && !self.peers.is_empty()
     }
 
-    /// Returns whether a live member has all writes that were stored here when the handoff started.
+    /// Returns whether a member that stays has all writes that were stored here when the handoff started.
     ///
     /// Also returns true if the store has no writes, or if this node knows of no other member, live or recently
     /// departed.
     #[must_use]
     pub fn is_handed_off(&self) -> bool {
         let is_alone = self.peers.is_empty() && self.departed.is_empty();
-        is_alone
-            || self.handoff.target.is_empty()
-            || self.handoff.holders.iter().any(|holder| self.peers.contains_key(holder))
+        is_alone || !self.lacks_heir()
     }
 
-    /// Records the sender of a status as a holder if its vector covers the target.
-    pub(super) fn note_holder(&mut self, from: &[u8], vector: &VersionVector) {
+    /// Returns whether a handoff has started, and no member that stays has confirmed all writes yet.
+    ///
+    /// Unlike with [`is_handed_off`](Self::is_handed_off), there is no exception for a node that is alone.
+    #[must_use]
+    pub fn lacks_heir(&self) -> bool {
+        !self.handoff.target.is_empty()
+            && !self.handoff.heirs.iter().any(|heir| self.peers.contains_key(heir))
+    }
+
+    /// Returns whether all other members are leaving together with this node, and one of them has received all writes.
+    /// The whole cluster is shutting down in that case, so waiting for an heir is pointless.
+    #[must_use]
+    pub fn is_cluster_leaving(&self) -> bool {
+        self.handoff.has_leaving_copy
+            && self.peers.values().all(|peer| peer.role == Some(HandoffRole::Leaving))
+    }
+
+    /// Returns the role that this node announces in a status.
+    pub(super) const fn own_role(&self) -> HandoffRole {
+        if self.handoff.has_started { HandoffRole::Leaving } else { HandoffRole::Staying }
+    }
+
+    /// Records whether the sender of a status is an heir.
+    pub(super) fn note_heir(&mut self, from: &[u8], status: &ReplicaStatus) {
+        if !self.handoff.has_started {
+            return;
+        }
         self.handoff.has_contact = true;
-        if !self.handoff.target.is_empty() && vector.covers(&self.handoff.target) {
-            self.handoff.holders.insert(from.into());
+        let has_all = status.vector.covers(&self.handoff.target);
+        match status.role {
+            // We have to assume that a member of an older release stays.
+            HandoffRole::Heir | HandoffRole::Unannounced if has_all => {
+                self.handoff.heirs.insert(from.into());
+            }
+            HandoffRole::Leaving => {
+                self.handoff.heirs.remove(from);
+                self.handoff.has_leaving_copy |= has_all;
+            }
+            _ => {}
         }
     }
 }

@@ -2,7 +2,10 @@
 //!
 //! A new store lacks the keys that the cluster already has, so its clients would get wrong answers. The store therefore
 //! records the first version vector that each member reports. The union of these vectors is the *target*. The store
-//! counts as loading until it has all writes of the target, or until it stops making progress.
+//! counts as loading until it has all writes of the target.
+//!
+//! A *source* is a live member that has writes of the target which this store lacks. Loading continues while there is a
+//! source, however slow its link is. If the last source goes away, loading ends and the store is *incomplete*.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +13,9 @@ use super::Replica;
 use crate::store::Now;
 use crate::vector::VersionVector;
 
-/// Timeout in milliseconds. After this long without progress, the store serves clients although it may lack keys.
-const PROGRESS_TIMEOUT_MS: u64 = 10_000;
+/// Time in milliseconds for which a store without a source waits for silent members, or for a source to return.
+/// Afterwards the store serves clients although it may lack keys.
+const SOURCE_TIMEOUT_MS: u64 = 10_000;
 
 /// Progress of the first synchronization.
 #[derive(Debug, Default)]
@@ -23,9 +27,11 @@ pub(super) struct InitialSync {
     reported: BTreeSet<Box<[u8]>>,
     /// Union of the first version vector of each member. The store must reach this vector.
     target: VersionVector,
+    /// Members whose last report showed writes of the target that were missing here.
+    sources: BTreeSet<Box<[u8]>>,
     /// Whether a part of the target is missing.
     is_incomplete: bool,
-    /// End of the wait for progress, on the steady clock. `None` before the first member is known.
+    /// End of the wait for a source, on the steady clock. `None` before the first member is known.
     deadline: Option<u64>,
 }
 
@@ -43,7 +49,10 @@ impl Replica {
     pub fn finish_initial_sync(&mut self) {
         self.initial_sync.is_over = true;
         // Free the memory of the fields that are no longer needed.
-        self.initial_sync.target = VersionVector::default();
+        if !self.initial_sync.is_incomplete {
+            self.initial_sync.target = VersionVector::default();
+        }
+        self.initial_sync.sources.clear();
         self.initial_sync.reported.clear();
     }
 
@@ -69,35 +78,58 @@ impl Replica {
         !self.initial_sync.is_over && may_lack
     }
 
-    /// Adds the first vector that a member reports to the target.
-    pub(super) fn note_first_vector(&mut self, now: Now, from: &[u8], vector: &VersionVector) {
+    /// Returns whether loading has ended although writes that a member had reported are missing.
+    ///
+    /// That happens if all members with those writes have gone, or if the store is full. The result becomes `false` if
+    /// the writes arrive later.
+    #[must_use]
+    pub const fn is_incomplete(&self) -> bool {
+        self.initial_sync.is_over && self.initial_sync.is_incomplete
+    }
+
+    /// Adds the first vector that a member reports to the target, and decides anew whether the member is a source.
+    pub(super) fn note_whole_vector(&mut self, now: Now, from: &[u8], vector: &VersionVector) {
         if !self.initial_sync.is_over && self.initial_sync.reported.insert(from.into()) {
             self.initial_sync.target.join(vector);
-            self.initial_sync.deadline = Some(now.steady_ms + PROGRESS_TIMEOUT_MS);
+            self.initial_sync.deadline = Some(now.steady_ms + SOURCE_TIMEOUT_MS);
         }
+        self.forget_source(from);
+        self.note_source(from, vector);
+    }
+
+    /// Records a member as a source if it has missing writes. `vector` may be only a part of the member's vector.
+    pub(super) fn note_source(&mut self, from: &[u8], vector: &VersionVector) {
+        let is_missing = |(origin, number): (_, u64)| {
+            number.min(self.initial_sync.target.get(origin)) > self.store.origins.frontier(origin)
+        };
+        if !self.initial_sync.is_over && vector.iter().any(is_missing) {
+            self.initial_sync.sources.insert(from.into());
+        }
+    }
+
+    /// Records that a member has nothing more to offer.
+    pub(super) fn forget_source(&mut self, member: &[u8]) {
+        self.initial_sync.sources.remove(member);
     }
 
     /// Ends the first synchronization when all members have reported and the target is reached, or at the deadline.
     pub(super) fn check_initial_sync(&mut self, now: Now) {
-        if self.initial_sync.is_over || self.peers.is_empty() {
+        let sync = &mut self.initial_sync;
+        sync.is_incomplete = !self.store.origins.has_all(&sync.target);
+        if sync.is_over || self.peers.is_empty() && !sync.is_incomplete {
             return;
         }
-        let deadline = now.steady_ms + PROGRESS_TIMEOUT_MS;
-        let deadline = *self.initial_sync.deadline.get_or_insert(deadline);
-        self.initial_sync.is_incomplete = !self.store.vector().covers(&self.initial_sync.target);
+        sync.sources.retain(|name| self.peers.contains_key(name));
+        if sync.is_incomplete && !sync.sources.is_empty() {
+            sync.deadline = None;
+        }
+        let deadline = *sync.deadline.get_or_insert(now.steady_ms + SOURCE_TIMEOUT_MS);
         // This runs for each message: comparing the lengths first avoids most passes over all members.
         let reported = &self.initial_sync.reported;
         let have_reported = reported.len() >= self.peers.len()
             && self.peers.keys().all(|name| reported.contains(name));
         if have_reported && !self.initial_sync.is_incomplete || now.steady_ms >= deadline {
             self.finish_initial_sync();
-        }
-    }
-
-    /// Extends the deadline, since a batch has arrived.
-    pub(super) fn note_progress(&mut self, now: Now) {
-        if !self.initial_sync.is_over {
-            self.initial_sync.deadline = Some(now.steady_ms + PROGRESS_TIMEOUT_MS);
         }
     }
 }

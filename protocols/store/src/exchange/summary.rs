@@ -166,8 +166,11 @@ impl Replica {
         // Even if we cannot reconstruct the whole vector, the listed entries are a lower bound of what the member has.
         let listed = overlay(VersionVector::default(), &summary.entries);
         self.note_vector(from, whole.as_ref().unwrap_or(&listed));
-        self.note_holder(from, whole.as_ref().unwrap_or(&listed));
-        whole.iter().for_each(|vector| self.note_first_vector(now, from, vector));
+        self.handoff.has_contact = true;
+        match &whole {
+            Some(vector) => self.note_whole_vector(now, from, vector),
+            None => self.note_source(from, &listed),
+        }
         let is_fetch_started = self.is_lacking(now, summary) && self.start_fetch(now, from);
         self.note_unbroadcast(now, &summary.entries, is_fetch_started);
         if !matches!(summary.kind, SummaryKind::Reply { .. }) {

@@ -22,6 +22,14 @@ impl Store {
         Some(&self.origins.get(self.table.ephemeral_writer(id)?).origin)
     }
 
+    /// Returns whether another writer has set the key's last value, even if that value is deleted, expired or hidden.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn was_set_by_other(&self, key: &[u8]) -> bool {
+        let set = self.table.find(key).and_then(|id| self.table.item(id)?.set);
+        set.is_some_and(|set| set.stamp.writer != Origins::OWN)
+    }
+
     /// Sets the time after which this node deletes the keys of an absent writer, in milliseconds.
     #[doc(hidden)]
     pub const fn set_ephemeral_timeout(&mut self, timeout_ms: u64) {

@@ -1,5 +1,7 @@
 //! First synchronization of a store, and its handoff before it leaves.
 
+use kv_store::{Limits, SetOptions, Store};
+
 use crate::world::World;
 
 /// Three that know each other, and a key in each.
@@ -111,5 +113,49 @@ fn one_clock_that_jumps_misleads_nobody_else() {
             assert_eq!(node.replica.clock_behind_ms(), None);
             assert!(node.replica.clock_skew_ms() > 3_599_000);
         }
+    }
+}
+
+#[test]
+fn statuses_in_flight_do_not_make_leaving_nodes_heirs_of_each_other() {
+    let mut world = World::new(7, 2);
+    world.set(0, "k", "v");
+    world.run(5_000);
+    let now = world.now(0);
+    for node in &mut world.nodes {
+        node.replica.request_statuses(now);
+        node.replica.start_handoff();
+    }
+    for _ in 0..3_000 {
+        world.run(1);
+        assert!(world.nodes.iter().all(|node| !node.replica.is_handed_off()));
+    }
+    assert!(world.nodes.iter().all(|node| node.replica.is_cluster_leaving()));
+}
+
+#[test]
+fn only_a_fetch_that_drags_on_counts_as_being_behind() {
+    let mut world = trio();
+    world.set(1, "k", "v");
+    while !world.nodes[0].replica.is_fetching() {
+        world.run(1);
+    }
+    assert!(!world.nodes[0].replica.is_behind());
+    world.nodes[0].side = 1;
+    world.run(4_500);
+    assert!(world.nodes[0].replica.is_behind());
+}
+
+#[test]
+fn a_full_store_replaces_a_value_unless_the_new_one_needs_more_room() {
+    let world = World::new(7, 1);
+    let own = world.nodes[0].replica.store().own().clone();
+    let mut store = Store::new(own, Limits { bytes_max: 1_100, ..Limits::default() }, [1; 16]);
+    for (len, fits) in [(1_000, true), (1_000, true), (1_050, false), (500, true), (900, true)] {
+        assert_eq!(
+            store.set(world.now(0), b"k", &vec![0; len], SetOptions::default()).is_ok(),
+            fits,
+            "{len}"
+        );
     }
 }

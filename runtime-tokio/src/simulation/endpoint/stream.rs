@@ -10,7 +10,7 @@ use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -24,6 +24,8 @@ use crate::sync::lock;
 
 /// Maximum number of bytes that are written and not yet read, in each direction.
 const WINDOW: usize = 256 << 10;
+/// Length of a segment on the narrowest links, in bytes.
+const SEGMENT_LEN_MIN: usize = 1_400;
 /// Delay before the first retransmission. It doubles up to [`RETRANSMIT_MAX`]. All timeouts here are Linux's defaults.
 const RETRANSMIT_MIN: Duration = Duration::from_millis(200);
 const RETRANSMIT_MAX: Duration = Duration::from_secs(120);
@@ -61,6 +63,7 @@ struct Pipe {
 /// One end of a stream.
 pub(in crate::simulation) struct SimulatedStream {
     endpoint: Arc<Endpoint>,
+    peer: HostId,
     pipes: Pipes,
     /// Segments for the task that carries them, each with the time at which it was sent.
     segments: mpsc::UnboundedSender<(Instant, Segment)>,
@@ -100,7 +103,8 @@ async fn travel(
     while attempt_at - sent_at < DELIVERY_TIMEOUT {
         if let Some(latency) = world.draw_latency(from, to) {
             sleep_until(attempt_at + latency).await;
-            if !world.is_cut(from, to) {
+            // TCP needs acknowledgements, so a cut in either direction stalls the stream.
+            if !world.is_cut(from, to) && !world.is_cut(to, from) {
                 return Ok(());
             }
         }
@@ -151,6 +155,11 @@ async fn carry(
             lock(&pipes.incoming).is_abandoned = true;
             return pipes.fail(error);
         }
+        if let Segment::Data(data) = &segment
+            && world.links(from, to).next().is_some()
+        {
+            sleep(world.transmit(from, to, data.len())).await;
+        }
         if matches!(segment, Segment::Reset) {
             return pipes.reversed().fail(ErrorKind::ConnectionReset);
         }
@@ -178,7 +187,15 @@ impl SimulatedStream {
         let (segments, carried) = mpsc::unbounded_channel();
         let world = Arc::clone(&endpoint.world);
         tokio::spawn(carry(world, (endpoint.host, peer), pipes.clone(), carried));
-        Self { endpoint: Arc::clone(endpoint), pipes, segments, is_shut_down: false }
+        Self { endpoint: Arc::clone(endpoint), peer, pipes, segments, is_shut_down: false }
+    }
+
+    /// Returns the maximum length of a segment. On a narrow link a segment takes about 20 ms, so that datagrams and
+    /// other streams get their share of the link.
+    fn segment_len(&self) -> usize {
+        let links = self.endpoint.world.links(self.endpoint.host, self.peer);
+        let len = links.map(|link| link.bits_per_second / 8 / 50).min();
+        len.and_then(|len| usize::try_from(len).ok()).map_or(WINDOW, |len| len.max(SEGMENT_LEN_MIN))
     }
 
     fn send(&self, segment: Segment) {
@@ -193,6 +210,7 @@ impl AsyncRead for SimulatedStream {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        ready!(self.endpoint.world.poll_running(self.endpoint.host, cx));
         let pipe = &mut *lock(&self.pipes.incoming);
         if pipe.arrived.is_empty() && !pipe.has_fin_arrived {
             pipe.reader = Some(cx.waker().clone());
@@ -218,6 +236,7 @@ impl AsyncWrite for SimulatedStream {
         cx: &mut Context<'_>,
         data: &[u8],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.endpoint.world.poll_running(self.endpoint.host, cx));
         let mut pipe = lock(&self.pipes.outgoing);
         let is_closed = self.is_shut_down || self.endpoint.has_crashed();
         if let Some(error) = pipe.write_error.or(is_closed.then_some(ErrorKind::BrokenPipe)) {
@@ -230,7 +249,9 @@ impl AsyncWrite for SimulatedStream {
         let len = data.len().min(WINDOW - pipe.window_used);
         if len > 0 {
             pipe.window_used += len;
-            self.send(Segment::Data(Bytes::copy_from_slice(&data[..len])));
+            for segment in data[..len].chunks(self.segment_len()) {
+                self.send(Segment::Data(Bytes::copy_from_slice(segment)));
+            }
         }
         Poll::Ready(Ok(len))
     }

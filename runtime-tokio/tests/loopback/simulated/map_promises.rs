@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use rumormill::Channel;
 use rumormill_tokio::simulation::{Simulation, simulate};
 use rumormill_tokio::{Bytes, Map};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use super::map_entries::{keys, start_with_maps};
 use super::{HOSTS, MINUTE, SECOND};
@@ -111,6 +112,69 @@ fn a_later_removal_beats_a_write_behind_a_partition_of_nine_minutes() {
         sleep(9 * MINUTE).await;
         sim.heal();
         sim.wait_until(MINUTE, || maps.iter().all(|map| keys(map) == ["kept"])).await;
+        Ok(())
+    });
+}
+
+#[test]
+fn every_search_through_a_watch_finds_an_existing_key() {
+    simulate(0..1, async |sim| {
+        let (_ada, [map]) = start_with_maps(&sim, ["ada"]).await;
+        ["a", "b", "c"].into_iter().try_for_each(|key| map.set(key, ""))?;
+        for wanted in ["a", "a", "a", "b", "c", "a", "c", "b"] {
+            let mut watch = map.watch();
+            while timeout(3 * SECOND, watch.next()).await?.unwrap().0 != wanted {}
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn ownership_ends_even_if_the_owner_never_sees_the_replacement() {
+    simulate(0..2, async |sim| {
+        let (_members, maps) = start_with_maps(&sim, HOSTS).await;
+        maps[0].set_owned("removed", "old")?;
+        maps[0].set_owned("expired", "old")?;
+        sleep(SECOND).await;
+        maps[1].set("removed", "new")?;
+        maps[1].remove("removed")?;
+        maps[1].set_with_ttl("expired", "new", Duration::from_millis(1))?;
+        sleep(5 * SECOND).await;
+        assert!(maps.iter().all(|map| keys(map).is_empty()));
+        Ok(())
+    });
+}
+
+#[test]
+fn a_backlog_of_messages_from_one_member_does_not_hold_up_the_values_of_another() {
+    simulate(0..6, async |sim| {
+        let ([ada, bob, _eve], maps) = start_with_maps(&sim, HOSTS).await;
+        let mut events = bob.events();
+        sim.spawn("bob", async move {
+            while events.next().await.is_some() {
+                sleep(SECOND / 50).await;
+            }
+        });
+        for _ in 0..4_000 {
+            ada.send(&bob.name(), Channel(1), b"work").await?;
+        }
+        for key in ["first", "second", "third"] {
+            sleep(SECOND).await;
+            maps[2].set(key, [1; 8_000])?;
+            sim.wait_until(3 * SECOND, || maps[1].get(key).is_some()).await;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn the_tags_of_maps_are_not_among_the_tags_of_the_user() {
+    simulate(0..1, async |sim| {
+        let ([ada], _maps) = start_with_maps(&sim, ["ada"]).await;
+        ada.set_tags([("index", "7")])?;
+        let member = &ada.members()[0];
+        assert!(member.tags().iter().count() > 1);
+        assert!(member.user_tags().eq([("index", "7")]));
         Ok(())
     });
 }

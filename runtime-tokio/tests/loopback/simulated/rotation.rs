@@ -141,3 +141,17 @@ fn a_member_that_counts_as_failed_misses_the_key_and_rejoins_with_a_copy() {
         Ok(())
     });
 }
+
+#[test]
+fn a_rotation_finishes_without_its_caller() {
+    simulate(0..2, async |sim| {
+        let new_file =
+            || Arc::new(KeyFile { ring: Mutex::new(ring(1)), is_broken: AtomicBool::new(false) });
+        let ada = Member::start("ada", new_file()).await;
+        let bob = Member::start("bob", new_file()).await;
+        sleep(5 * SECOND).await;
+        let _rotation = super::futures::set_aside(&sim, ada.keys.rotate(key(2))).await;
+        sim.wait_until(MINUTE, || *bob.file.ring.lock().unwrap() == ring(2)).await;
+        Ok(())
+    });
+}

@@ -86,6 +86,9 @@ impl Startup {
         }
         if node.live_members() > 1 {
             if replica.members() == 0 {
+                replica.expect_members(false);
+            }
+            if replica.members() == 0 && !replica.is_loading() {
                 // No member has a store with sequence numbers, so any data came with the push/pull.
                 replica.finish_initial_sync();
             }
@@ -108,10 +111,15 @@ impl Startup {
                 }
             };
             self.unready = Some(reason);
-            if waited >= timeout {
+            if waited >= timeout && !replica.is_loading() {
                 replica.finish_initial_sync();
                 self.is_over = true;
             }
+        }
+        if self.is_over && replica.is_incomplete() {
+            tracing::warn!(
+                "loading has ended with keys missing: the nodes that had them are gone, or the store is full"
+            );
         }
         self.unready.take_if(|_| self.is_over);
     }

@@ -78,12 +78,17 @@ pub(crate) struct HandoffOutcome {
     acked_by: usize,
     members: usize,
     is_on_disk: bool,
+    /// True if the node has no disk, and no member that stays has confirmed all of the node's keys.
+    may_lose_keys: bool,
 }
 
 impl core::fmt::Display for HandoffOutcome {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        let Self { written, acked_by, members, is_on_disk } = self;
+        let Self { written, acked_by, members, is_on_disk, may_lose_keys } = self;
         match (written, acked_by, members) {
+            (0, ..) | (_, 1.., _) if *may_lose_keys => f.write_str(
+                "no member that stays has confirmed all of its keys, so some may be lost",
+            ),
             (0, ..) => f.write_str("it has written nothing that must be handed over"),
             (_, _, 0) if *is_on_disk => f.write_str("its disk has what it wrote"),
             (_, _, 0) => f.write_str("nobody is left who has what it wrote"),
@@ -173,10 +178,10 @@ impl StoreService {
         self.replica.store().digest()
     }
 
-    /// Returns whether the replica may lack writes of other nodes: it is fetching, or no member has reported yet.
+    /// Returns whether the replica may lack writes of other nodes: it lags, or no member has reported yet.
     pub(crate) fn is_behind(&self) -> bool {
         let members = self.replica.members();
-        self.replica.is_fetching() || members > 0 && self.replica.silent_members() == members
+        self.replica.is_behind() || members > 0 && self.replica.silent_members() == members
     }
 
     /// Returns the store's gauges: name, help text and value.
@@ -417,7 +422,7 @@ impl StoreService {
 
     /// Returns whether data would be lost if the node stopped now.
     pub(crate) fn needs_handoff(&self) -> bool {
-        self.disk.is_none() && !self.replica.is_handed_off()
+        self.disk.is_none() && !self.replica.is_handed_off() && !self.replica.is_cluster_leaving()
     }
 
     /// Returns the outcome once the handoff is complete or has timed out.
@@ -437,7 +442,8 @@ impl StoreService {
             self.draining_since = None;
             self.driver.stop_handoff();
             let is_on_disk = self.disk.is_some() && self.disk_fault().is_none();
-            return Some(HandoffOutcome { written, acked_by, members, is_on_disk });
+            let may_lose_keys = !is_on_disk && self.replica.lacks_heir();
+            return Some(HandoffOutcome { written, acked_by, members, is_on_disk, may_lose_keys });
         }
         self.driver.poll_handoff(&mut self.replica, now, store_time(now));
         None

@@ -1,0 +1,140 @@
+//! Maps whose members leave together, or go away while others load.
+
+use std::time::Duration;
+
+use rumormill_tokio::Map;
+use rumormill_tokio::simulation::simulate;
+use tokio::time::{Instant, sleep};
+
+use super::map_entries::start_with_maps;
+use super::{HOSTS, MINUTE, SECOND};
+
+fn fill(map: &Map, prefix: &str, count: usize, len: usize) {
+    (0..count).for_each(|key| map.set(&format!("{prefix}{key}"), vec![7; len]).unwrap());
+}
+
+#[test]
+fn every_loss_is_reported_and_a_handoff_with_enough_time_succeeds() {
+    let seeds = if std::env::var_os("RUMORMILL_WHOLE").is_some() { 2_000 } else { 20 };
+    let mut losses = 0;
+    simulate(0..seeds, async |sim| {
+        let hosts = ["ada", "bob", "eve", "new", "newer"];
+        let (members, maps) = start_with_maps(&sim, HOSTS).await;
+        let mut members = Vec::from(members);
+        let mut maps = Vec::from(maps);
+        fill(&maps[0], "old", 40, 4_000);
+        sleep(SECOND).await;
+        for host in &hosts[3..] {
+            let member = sim.start(host).await;
+            maps.push(member.map("flags").await?);
+            members.push(member.clone());
+            sim.spawn(host, async move { member.join_hosts(["ada:7946"]).await });
+        }
+        for host in hosts {
+            sim.set_bandwidth(host, [256_000, 1_000_000, 8_000_000][sim.random(3)]);
+        }
+        sleep(Duration::from_millis(sim.random(1_000) as u64)).await;
+
+        let survivor = sim.random(5);
+        let (staying, leaving): (Vec<_>, Vec<_>) =
+            (0..5).partition(|&index| index == survivor || sim.random(5) == 0);
+        let is_hurried = sim.random(3) == 0;
+        let mut tasks = Vec::new();
+        for &index in &leaving {
+            fill(&maps[index], hosts[index], 3, 2_000);
+            let member = members[index].clone();
+            let sim = sim.clone();
+            tasks.push(tokio::spawn(async move {
+                let result = member.hand_off(if is_hurried { SECOND } else { MINUTE }).await;
+                if is_hurried {
+                    sim.crash(hosts[index]).await
+                } else {
+                    member.leave().await
+                }
+                result.is_err()
+            }));
+        }
+        let mut is_reported = false;
+        for task in tasks {
+            is_reported |= task.await?;
+        }
+        let has_all = |&index: &usize| maps[index].iter().count() == 40 + 3 * leaving.len();
+        if is_reported {
+            assert!(is_hurried, "a minute is enough for a member that stays to get everything");
+            losses += u32::from(!staying.iter().any(has_all));
+        } else {
+            sim.wait_until(2 * MINUTE, || staying.iter().all(has_all)).await;
+        }
+        Ok(())
+    });
+    assert!(losses > 0, "no seed has tested the report of a loss");
+}
+
+#[test]
+fn members_that_leave_together_wait_for_their_successor() {
+    simulate(0..3, async |sim| {
+        let ([ada, bob, _eve], maps) = start_with_maps(&sim, HOSTS).await;
+        sim.set_bandwidth("eve", 500_000);
+        fill(&maps[0], "key", 100, 5_000);
+        tokio::join!(ada.leave(), bob.leave());
+        assert_eq!(maps[2].iter().count(), 100);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_cluster_that_shuts_down_reports_the_loss_and_does_not_linger() {
+    simulate(0..3, async |sim| {
+        let ([ada, bob], maps) = start_with_maps(&sim, ["ada", "bob"]).await;
+        maps[0].set("key", "value")?;
+        sleep(SECOND).await;
+        let start = Instant::now();
+        let (first, second) = tokio::join!(ada.hand_off(SECOND), bob.hand_off(SECOND));
+        assert_eq!(first.unwrap_err().maps, ["flags"]);
+        assert!(second.is_err());
+        tokio::join!(ada.leave(), bob.leave());
+        assert!(start.elapsed() < 4 * SECOND);
+        Ok(())
+    });
+}
+
+#[test]
+fn loading_on_a_narrow_link_lasts_until_all_values_have_arrived() {
+    // The link carries the megabyte in 33 s. A value of 250 kB takes longer than the first timeout of a fetch.
+    for (count, len, limit) in [(1_000, 1_000, 45), (4, 250_000, 75)] {
+        simulate(0..2, async |sim| {
+            let (_members, maps) = start_with_maps(&sim, ["ada", "bob"]).await;
+            fill(&maps[0], "key", count, len);
+            sleep(MINUTE).await;
+            let eve = sim.start("eve").await;
+            let map = eve.map("flags").await?;
+            sim.set_bandwidth("eve", 256_000);
+            let start = Instant::now();
+            eve.join_hosts(["ada:7946"]).await?;
+            assert_eq!((map.iter().count(), map.is_incomplete()), (count, false));
+            assert!((31..limit).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_map_whose_source_is_lost_is_incomplete_until_the_source_returns() {
+    simulate(0..2, async |sim| {
+        let (_ada, [source]) = start_with_maps(&sim, ["ada"]).await;
+        fill(&source, "key", 100, 5_000);
+        let bob = sim.start("bob").await;
+        let map = bob.map("flags").await?;
+        sim.set_bandwidth("bob", 256_000);
+        let lose_source = async {
+            sleep(3 * SECOND).await;
+            sim.partition(&["ada"]);
+        };
+        tokio::join!(bob.join_hosts(["ada:7946"]), lose_source).0?;
+        assert!(map.is_incomplete() && map.iter().count() < 100);
+        sim.heal();
+        sim.wait_until(MINUTE, || !map.is_incomplete()).await;
+        assert_eq!(map.iter().count(), 100);
+        Ok(())
+    });
+}
