@@ -17,15 +17,19 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::log::RowId;
-use crate::origin::{Dot, OriginId, OriginIndex, Origins};
+use crate::origin::{Dot, OriginId, OriginIndex, OriginState, Origins};
 use crate::store::Store;
 use crate::vector::VersionVector;
-use crate::wire::{self, BatchRequest, CurrentWrites, Record, RecordEncoder, WriteRange};
+use crate::wire::{
+    self, BatchRequest, CurrentWrites, LedgerPage, Record, RecordEncoder, WriteRange,
+};
 
 /// Size in bytes at which a batch is full, on a fast link.
 pub(crate) const BATCH_LEN_MAX: usize = 256 << 10;
 /// Maximum number of writes in one list of current writes. Each write takes about one byte in the message.
 const LISTED_WRITES_MAX: usize = 200_000;
+/// Approximate length of an origin in a list or a vector, in bytes.
+const ORIGIN_LEN: usize = 12;
 
 impl Store {
     /// Encodes this node's writes with numbers above `after` as messages for a broadcast.
@@ -68,10 +72,43 @@ impl Store {
         Some((Bytes::copy_from_slice(self.table.key(row)?), self.table.item(row)?))
     }
 
+    /// Returns the origins whose writes the sender of a request may lack, each with the number up to which it has them.
+    fn compared_origins(&self, want: &BatchRequest) -> Vec<(OriginIndex, &OriginState, u64)> {
+        let ledger = &self.origins.ledger;
+        let epoch = ledger.epoch_of(want.ledger);
+        let origins: Vec<_> = if want.ledger == ledger.checksum() {
+            self.origins.iter().collect()
+        } else {
+            self.origins.iter_held().collect()
+        };
+        let compared = origins.into_iter().filter_map(|(writer, known)| {
+            let have = want.have.get(known.id).max(ledger.get_at(known.id, epoch));
+            (known.is_active || have < known.retired).then_some((writer, known, have))
+        });
+        compared.collect()
+    }
+
+    /// Encodes up to `count` entries of the ledger from the origin `first` on, for a node with the ledger `theirs`.
+    pub(crate) fn ledger_page(&self, theirs: u64, first: OriginId, count: usize) -> Bytes {
+        let ledger = &self.origins.ledger;
+        let mut changed = ledger.changed_after(ledger.epoch_of(theirs), first);
+        let entries = changed.by_ref().take(count).collect();
+        let page = LedgerPage {
+            first,
+            ledger: ledger.checksum(),
+            entries,
+            is_last: changed.next().is_none(),
+        };
+        wire::encode_ledger_page(&self.own().name, &page)
+    }
+
     /// Encodes the next batch that answers a request.
     pub(crate) fn next_batch(&mut self, want: &BatchRequest, room: usize) -> Bytes {
         self.mark_published();
-        let BatchRequest { exchange, out_of_order, have, sent } = want;
+        let BatchRequest { exchange, out_of_order, sent, .. } = want;
+        // Every batch repeats `sent`, which must not outweigh the records.
+        let room = room.max(sent.len().min(Origins::MAX) * ORIGIN_LEN);
+        let compared = self.compared_origins(want);
         let mut records = RecordEncoder::default();
         let mut sent = sent.clone();
         let mut added = BTreeSet::new();
@@ -83,8 +120,11 @@ impl Store {
             }
         };
         let floor = self.collector.floor();
-        for (writer, known) in self.origins.iter() {
-            let after = have.get(known.id).max(sent.get(known.id));
+        let encode_part = |records, sent: &_| {
+            wire::encode_batch(*exchange, records, &self.origins, sent, floor, None)
+        };
+        for &(writer, known, have) in &compared {
+            let after = have.max(sent.get(known.id));
             let frontier = known.received.frontier();
             for (number, row) in known.log.after(after) {
                 if number > frontier {
@@ -92,14 +132,7 @@ impl Store {
                 }
                 if records.len() >= room {
                     sent.raise(known.id, number - 1);
-                    return wire::encode_batch(
-                        *exchange,
-                        records,
-                        &self.origins,
-                        &sent,
-                        floor,
-                        None,
-                    );
+                    return encode_part(records, &sent);
                 }
                 add(&mut records, row, writer, number);
             }
@@ -110,35 +143,37 @@ impl Store {
         let is_rest_known = *out_of_order == self.out_of_order_sum();
         let mut cover: Vec<(OriginIndex, u64)> = Vec::new();
         let mut is_in_parts = false;
-        for (writer, known) in self.origins.iter() {
+        for &(writer, known, have) in &compared {
             let frontier = known.received.frontier();
             let sent_before = sent.get(known.id);
             is_in_parts |= sent_before > frontier;
-            let after = frontier.max(sent_before).max(have.get(known.id));
+            let after = frontier.max(sent_before).max(have);
             for (number, row) in known.log.after(after).filter(|_| !is_rest_known) {
                 if records.len() >= 2 * BATCH_LEN_MAX {
                     sent.raise(known.id, number - 1);
-                    return wire::encode_batch(
-                        *exchange,
-                        records,
-                        &self.origins,
-                        &sent,
-                        floor,
-                        None,
-                    );
+                    return encode_part(records, &sent);
                 }
                 add(&mut records, row, writer, number);
             }
-            if frontier > have.get(known.id) {
+            if frontier > have {
                 cover.push((writer, frontier));
             }
+        }
+        if cover.is_empty() && want.ledger != self.origins.ledger.checksum() {
+            // The receiver adopts our ledger only together with a cover.
+            cover.push((Origins::OWN, self.last_write()));
+        }
+        // An older release has no ledger, so its floor must list the retired origins that its vector gains.
+        let mut floor = floor.clone();
+        for known in cover.iter().map(|&(writer, _)| self.origins.get(writer)) {
+            floor.raise(known.id, known.retired);
         }
         if is_in_parts {
             // The writes beyond a gap took several batches, and more may have arrived since the first batch. The
             // receiver may lack those writes, so it must not advance its vector before its next fetch.
             cover.clear();
         }
-        wire::encode_batch(*exchange, records, &self.origins, &sent, floor, Some(&cover))
+        wire::encode_batch(*exchange, records, &self.origins, &sent, &floor, Some(&cover))
     }
 
     /// Merges records. Returns `false` if there was no room for all.
@@ -166,22 +201,28 @@ impl Store {
             // only refers to origins that its batches have introduced.
             let is_known = |(id, _): &(OriginId, u64)| self.origins.find(*id).is_some();
             self.collector.raise_floor(&floor.iter().filter(is_known).collect());
+            self.collector.drop_retired(&self.origins.ledger);
         }
     }
 
     /// Lists the writes that are current at this node, starting after the given write.
     pub(crate) fn current_writes(&self, (origin, number): (OriginId, u64)) -> CurrentWrites {
-        let mut origins: Vec<(OriginId, OriginIndex)> =
-            self.origins.iter().map(|(writer, known)| (known.id, writer)).collect();
-        origins.sort_unstable();
         let mut left = CurrentWrites::default();
         let mut room = LISTED_WRITES_MAX;
-        for (id, writer) in origins.into_iter().filter(|&(id, _)| id >= origin) {
-            let known = self.origins.get(writer);
+        for (id, frontier) in self.vector().iter().filter(|&(id, _)| id >= origin) {
+            let Some(rest) = room.checked_sub(ORIGIN_LEN) else {
+                left.next = Some((id, 0));
+                break;
+            };
+            room = rest;
             let after = if id == origin { number } else { 0 };
-            let frontier = known.received.frontier();
             let mut run = WriteRange { origin: id, after, last: frontier, numbers: Vec::new() };
-            for (number, row) in known.log.after(after) {
+            let Some(writer) = self.origins.find(id) else {
+                // The writer is retired, and none of its writes is current.
+                left.runs.push(run);
+                continue;
+            };
+            for (number, row) in self.origins.get(writer).log.after(after) {
                 if number > frontier {
                     break;
                 }

@@ -24,6 +24,7 @@ mod fetch;
 mod handoff;
 mod initial_sync;
 mod pace;
+mod retirement;
 mod summary;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -93,6 +94,8 @@ struct Peer {
     /// Role in the member's last full status. `None` until such a status arrives.
     role: Option<HandoffRole>,
     batch_sizer: BatchSizer,
+    /// Checksum of the ledger that the member last reported.
+    ledger: u64,
     /// The last batch request that arrived by datagram and was answered over a stream, for deduplication.
     /// The format is `((request number, checksum of its vector), time)`.
     streamed_batch: Option<((u64, u64), u64)>,
@@ -137,6 +140,7 @@ pub struct Replica {
     /// Members that have left, each with its last state and the time of its departure on the steady clock.
     departed: BTreeMap<Box<[u8]>, (Peer, u64)>,
     next_status_at: u64,
+    next_retirement_at: u64,
     /// Earliest time at which the rate limit allows the next periodic status.
     earliest_status_at: u64,
     /// After a fetch, statuses are sent at the shorter interval until this time.
@@ -174,6 +178,7 @@ impl Replica {
             resume_below: 0,
             departed: BTreeMap::new(),
             next_status_at: 0,
+            next_retirement_at: 0,
             earliest_status_at: 0,
             busy_until: 0,
             last_rank: 0,
@@ -269,7 +274,7 @@ impl Replica {
         self.departed.retain(|_, (_, since)| now.steady_ms < *since + DEPARTED_TIMEOUT_MS);
         let peers = &self.peers;
         self.store.note_writers(|name| peers.contains_key(name));
-        if peers.keys().next().is_none_or(|least| self.store.own().name < *least) {
+        if self.has_lowest_name() {
             self.store.delete_ephemeral();
         }
         let earliest_ms = self.clocks().min().unwrap_or(0).min(0);
@@ -292,10 +297,20 @@ impl Replica {
             self.send_periodic_status(now);
         }
         self.send_due_acks();
+        self.check_writer_limit();
         self.check_initial_sync(now);
     }
 
+    /// Returns whether this node does the tasks that only one member should do.
+    fn has_lowest_name(&self) -> bool {
+        self.peers.keys().next().is_none_or(|least| self.store.own().name < *least)
+    }
+
     fn send_periodic_status(&mut self, now: Now) {
+        self.retire_departed(now);
+        if !self.fetch.as_ref().is_some_and(Fetch::refers_to_origins) {
+            self.store.sweep_origins();
+        }
         self.forget_unknown_origins();
         self.retry_silent(now);
         let len = self.next_member().map_or(0, |to| self.send_status(now, &to));
@@ -368,8 +383,10 @@ impl Replica {
     }
 
     fn status(&self, now: Now) -> ReplicaStatus {
-        let (out_of_order, vector) = (self.store.out_of_order_sum(), self.store.vector());
+        let (out_of_order, vector) =
+            (self.store.out_of_order_sum(), self.store.origins.short_vector());
         ReplicaStatus {
+            ledger: self.store.origins.ledger.checksum(),
             wants_reply: false,
             is_reply: false,
             role: self.own_role(),
@@ -384,7 +401,7 @@ impl Replica {
         // Only a full status carries the roles that a handoff needs.
         let is_known = |peer: &Peer| peer.reads_summaries && peer.role.is_some();
         let is_leaving = self.own_role() == HandoffRole::Leaving;
-        if !is_leaving && self.peers.get(to).is_some_and(is_known) {
+        if !is_leaving && !self.needs_held_vector(to) && self.peers.get(to).is_some_and(is_known) {
             return self.send_summary(now, to, SummaryKind::Recent);
         }
         let have = self.status(now);
@@ -401,8 +418,19 @@ impl Replica {
         self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..have });
     }
 
+    /// Returns whether a member of an older release has appeared after a retirement. It cannot read a short vector.
+    fn needs_held_vector(&self, member: &[u8]) -> bool {
+        !self.store.origins.ledger.is_empty()
+            && self.peers.get(member).is_some_and(Peer::lacks_ledger)
+    }
+
     fn queue_status(&mut self, now: Now, to: &[u8], have: &ReplicaStatus) {
-        let message = wire::encode_status(&self.store.own().name, have);
+        let held = self.needs_held_vector(to).then(|| ReplicaStatus {
+            ledger: 0,
+            vector: self.store.origins.held_vector(),
+            ..*have
+        });
+        let message = wire::encode_status(&self.store.own().name, held.as_ref().unwrap_or(have));
         if have.wants_reply {
             self.send_request_for_status(now, to, message);
         } else {
@@ -517,6 +545,7 @@ impl Replica {
             }
         }
         self.send_due_acks();
+        self.check_writer_limit();
         Ok(())
     }
 
@@ -554,6 +583,10 @@ impl Replica {
             wire::DirectMessage::CurrentWritesRequest { from: first_write } => {
                 self.on_current_writes_request(from, first_write);
             }
+            wire::DirectMessage::LedgerRequest { first, ledger } => {
+                self.on_ledger_request(from, first, ledger);
+            }
+            wire::DirectMessage::LedgerPage(page) => self.on_ledger_page(now, from, &page),
             wire::DirectMessage::CurrentWrites(left) => self.on_current_writes(now, from, left)?,
         }
         self.check_initial_sync(now);
@@ -572,19 +605,26 @@ impl Replica {
         if self.store.follow(latest) { Ok(()) } else { Err(WireError::Impossible("time")) }
     }
 
-    fn note_vector(&mut self, from: &[u8], vector: &VersionVector) {
+    /// Records that a member has the writes of a vector, and those of the ledger with the checksum `theirs`.
+    fn note_vector(&mut self, from: &[u8], vector: &VersionVector, theirs: u64) {
         if let Some(peer) = self.peers.get_mut(from) {
-            peer.acknowledged = peer.acknowledged.max(vector.get(self.store.own().id()));
-            self.store.collector.on_vector(from, vector);
+            let ledger = &self.store.origins.ledger;
+            let own = self.store.own().id();
+            let retired = ledger.get_at(own, ledger.epoch_of(theirs));
+            peer.acknowledged = peer.acknowledged.max(vector.get(own)).max(retired);
+            if theirs == ledger.checksum() {
+                self.store.collector.on_vector(from, vector);
+            }
         }
     }
 
     fn on_status(&mut self, now: Now, from: &[u8], have: &ReplicaStatus, reads_summaries: bool) {
-        self.note_vector(from, &have.vector);
+        self.note_vector(from, &have.vector, have.ledger);
         if let Some(peer) = self.peers.get_mut(from) {
             peer.reads_summaries = reads_summaries;
             peer.on_status(now, have.wall_ms, have.is_reply);
             peer.role = Some(have.role);
+            peer.ledger = have.ledger;
             self.note_heir(from, have);
             // A request may omit the vector, so an empty vector in a request does not mean that the sender's store is
             // empty.
@@ -592,16 +632,22 @@ impl Replica {
                 self.note_whole_vector(now, from, &have.vector);
             }
         }
-        let (own, out_of_order) = (self.store.vector(), self.store.out_of_order_sum());
+        let (own, out_of_order) =
+            (self.store.origins.short_vector(), self.store.out_of_order_sum());
         // The vector does not show writes beyond a gap, and the gap never closes if their writer has died. Those writes
         // must still reach all members, so we also fetch when their checksums differ.
         let is_more_out_of_order = have.out_of_order != 0 && have.out_of_order != out_of_order;
-        if !own.covers(&have.vector) || is_more_out_of_order {
+        let origins = &self.store.origins;
+        if !origins.has_all(&have.vector)
+            || !origins.ledger.includes(have.ledger)
+            || is_more_out_of_order
+        {
             self.start_fetch(now, from);
         }
         let is_behind =
             !have.vector.covers(&own) || out_of_order != 0 && out_of_order != have.out_of_order;
-        if have.wants_reply || is_behind && !have.is_reply {
+        let has_other_ledger = have.ledger != self.store.origins.ledger.checksum();
+        if have.wants_reply || (is_behind || has_other_ledger) && !have.is_reply {
             let mut answer = ReplicaStatus { is_reply: true, ..self.status(now) };
             if have.role == HandoffRole::Leaving && answer.role == HandoffRole::Staying {
                 answer.role = HandoffRole::Heir;

@@ -464,6 +464,16 @@ impl Item {
         set.chain(del).chain(added).filter(|dot| dot.number > 0)
     }
 
+    /// Returns every writer that the item mentions, once for each mention.
+    pub(crate) fn writers(&self) -> impl Iterator<Item = OriginIndex> + '_ {
+        let set = self.set.iter().flat_map(|set| [set.stamp.writer, set.end.stamp.writer]);
+        let slots = self
+            .slots
+            .iter()
+            .flat_map(|slot| [slot.since.writer, slot.deleted_by.writer, slot.end.stamp.writer]);
+        set.chain(self.del.map(|del| del.stamp.writer)).chain(slots)
+    }
+
     /// Removes the parts of a received item that this node has already garbage-collected.
     ///
     /// A node that was away for long may write to a key that the others have deleted and collected. Its item then still

@@ -20,7 +20,8 @@
 //! | `exchange::initial_sync`, `exchange::handoff` | the first synchronization, and the handoff before a node leaves |
 //! | `driver` | runs a replica on a gossip node |
 //! | [`hlc`] | the hybrid logical clock that orders writes |
-//! | [`vector`], [`origin`], `received` | version vectors, and the writes that have arrived from each origin |
+//! | [`vector`], [`origin`], `origin_id`, `received` | version vectors, and the writes that have arrived from each origin |
+//! | `ledger`, `store::retire`, `exchange::retirement` | retirement of departed writers |
 //! | `out_of_order` | checksum of the writes that arrived ahead of missing ones |
 //! | [`Element`] | elements of collections |
 //! | `item` | the state of a key as a CRDT |
@@ -60,9 +61,11 @@ mod former_names;
 pub mod hlc;
 mod index;
 mod item;
+mod ledger;
 mod listing;
 mod log;
 pub mod origin;
+mod origin_id;
 mod out_of_order;
 pub mod plain;
 mod ranked;

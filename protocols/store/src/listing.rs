@@ -69,7 +69,7 @@ impl Listing {
 
     /// Adds the keys that were written since the last call. Beyond the capacity, the highest keys leave the window.
     fn add_new_keys(&mut self, store: &Store) {
-        let listed = core::mem::replace(&mut self.listed, store.vector());
+        let listed = core::mem::replace(&mut self.listed, store.origins.held_vector());
         let new_keys = store.keys_beyond(&listed).filter(|key| **key >= *self.start);
         if self.keys.is_empty() && self.capacity >= store.table.len() {
             // Sorting all keys at once is faster than inserting them one by one.
@@ -138,7 +138,7 @@ impl Store {
         let plain = if self.has_plain { self.table.capacity() } else { 0 };
         let numbered = self
             .origins
-            .iter()
+            .iter_held()
             .flat_map(|(_, origin)| origin.log.after(listed.get(origin.id)).map(|(_, row)| row));
         let rows = (0..plain).map(RowId).chain(numbered);
         rows.filter(|&row| !self.is_element(row)).filter_map(|row| self.table.key(row))

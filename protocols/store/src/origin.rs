@@ -2,15 +2,20 @@
 //!
 //! An *origin* is one incarnation of a node that writes. Each origin numbers its writes from 1, so an origin and a
 //! sequence number identify a write in the whole cluster.
+//!
+//! Periodic work visits only the *active* origins. A retired origin keeps its state while an item refers to it. After
+//! that, only its entry in the ledger remains, from which the state is rebuilt if a message mentions the origin.
 
 use core::cmp::Ordering;
 use core::hash::Hasher as _;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use siphasher::sip::SipHasher13;
 
 use crate::hlc::Hlc;
+use crate::ledger::Ledger;
 use crate::log::DotLog;
+pub use crate::origin_id::OriginId;
 use crate::out_of_order::OutOfOrderSum;
 use crate::received::ReceivedWrites;
 use crate::recency::Recency;
@@ -40,10 +45,6 @@ impl Origin {
         OriginId(hash.finish())
     }
 }
-
-/// Hash of an [`Origin`], which stands for the origin in version vectors.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct OriginId(pub u64);
 
 /// Index of an origin in [`Origins`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -77,23 +78,47 @@ pub(crate) struct OriginState {
     /// Checksum of the writes that have arrived although earlier ones are missing.
     pub(crate) out_of_order: OutOfOrderSum,
     pub(crate) recency: Recency,
+    /// Copy of the origin's number in the ledger.
+    pub(crate) retired: u64,
+    /// Number of places in the store that hold the origin's index, nearly all of them in items.
+    references: usize,
+    pub(crate) is_active: bool,
+}
+
+impl OriginState {
+    /// Returns whether the origin belongs into the short vector.
+    pub(crate) const fn has_unretired_writes(&self) -> bool {
+        self.received.frontier() > self.retired
+    }
 }
 
 /// All origins that have ever written, this node first.
 #[derive(Clone, Debug)]
 pub(crate) struct Origins {
-    all: Vec<OriginState>,
+    /// The states by index. They are boxed, so that a freed index costs little memory.
+    all: Vec<Option<Box<OriginState>>>,
+    free: Vec<OriginIndex>,
+    active: BTreeSet<OriginIndex>,
+    pub(crate) ledger: Ledger,
     by_id: BTreeMap<OriginId, OriginIndex>,
 }
 
 impl Origins {
     /// This node's own origin.
     pub(crate) const OWN: OriginIndex = OriginIndex(0);
-    /// Maximum number of origins. Writes of further origins are refused.
-    pub(crate) const MAX: usize = 1 << 16;
+    /// Maximum number of origins with a state. Writes of further origins are refused.
+    pub(crate) const MAX: usize = 1 << 17;
+    /// Maximum number of origins in releases up to 0.1.4.
+    pub(crate) const FORMER_MAX: usize = 1 << 16;
 
     pub(crate) fn new(own: Origin) -> Self {
-        let mut origins = Self { all: Vec::new(), by_id: BTreeMap::new() };
+        let mut origins = Self {
+            all: Vec::new(),
+            free: Vec::new(),
+            active: BTreeSet::new(),
+            ledger: Ledger::default(),
+            by_id: BTreeMap::new(),
+        };
         origins.add(own);
         origins
     }
@@ -102,20 +127,79 @@ impl Origins {
     pub(crate) fn intern(&mut self, origin: &Origin) -> Option<OriginIndex> {
         match self.by_id.get(&origin.id()) {
             Some(&writer) => Some(writer),
-            None if self.all.len() >= Self::MAX => None,
+            None if self.len() >= Self::MAX => None,
             None => Some(self.add(origin.clone())),
         }
     }
 
     fn add(&mut self, origin: Origin) -> OriginIndex {
-        let writer = OriginIndex(u32::try_from(self.all.len()).expect("there are 2^16 at most"));
+        let writer = self.free.pop().unwrap_or_else(|| {
+            self.all.push(None);
+            OriginIndex(
+                u32::try_from(self.all.len() - 1).expect("the number of origins is limited"),
+            )
+        });
         let id = origin.id();
+        let retired = self.ledger.get(id);
+        let mut received = ReceivedWrites::default();
+        received.raise(retired);
+        self.all[writer.0 as usize] = Some(Box::new(OriginState {
+            origin,
+            id,
+            received,
+            log: DotLog::default(),
+            out_of_order: OutOfOrderSum::default(),
+            recency: Recency::default(),
+            retired,
+            references: 0,
+            is_active: false,
+        }));
         self.by_id.insert(id, writer);
-        let (received, log, out_of_order) =
-            (ReceivedWrites::default(), DotLog::default(), OutOfOrderSum::default());
-        let recency = Recency::default();
-        self.all.push(OriginState { origin, id, received, log, out_of_order, recency });
+        self.activate(writer);
         writer
+    }
+
+    /// Number of origins with a state.
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Includes an origin in the periodic work, at least until the next [`sweep`](Self::sweep).
+    pub(crate) fn activate(&mut self, writer: OriginIndex) {
+        if !core::mem::replace(&mut self.get_mut(writer).is_active, true) {
+            self.active.insert(writer);
+        }
+    }
+
+    pub(crate) fn add_reference(&mut self, writer: OriginIndex) {
+        self.get_mut(writer).references += 1;
+    }
+
+    pub(crate) fn remove_reference(&mut self, writer: OriginIndex) {
+        self.get_mut(writer).references -= 1;
+        // The next sweep may be able to free the state.
+        self.activate(writer);
+    }
+
+    /// Deactivates the origins whose writes are all retired, and frees the states to which no item refers.
+    ///
+    /// Returns the freed indexes. The caller must forget them, because they will be used for other origins.
+    pub(crate) fn sweep(&mut self) -> Vec<OriginIndex> {
+        let idle = self.iter().filter(|&(writer, known)| {
+            let has_gap = known.received.has_gap() || !known.out_of_order.is_empty();
+            writer != Self::OWN && !known.has_unretired_writes() && !has_gap
+        });
+        let mut idle: Vec<_> = idle.map(|(writer, _)| writer).collect();
+        for &writer in &idle {
+            self.active.remove(&writer);
+            self.get_mut(writer).is_active = false;
+        }
+        idle.retain(|&writer| self.get(writer).references == 0);
+        for known in idle.iter().filter_map(|writer| self.all[writer.0 as usize].take()) {
+            self.by_id.remove(&known.id);
+        }
+        self.free.extend(&idle);
+        idle
     }
 
     pub(crate) fn find(&self, id: OriginId) -> Option<OriginIndex> {
@@ -123,20 +207,30 @@ impl Origins {
     }
 
     pub(crate) fn get(&self, writer: OriginIndex) -> &OriginState {
-        &self.all[writer.0 as usize]
+        self.all[writer.0 as usize].as_ref().expect("only unused origins are freed")
     }
 
     pub(crate) fn get_mut(&mut self, writer: OriginIndex) -> &mut OriginState {
-        &mut self.all[writer.0 as usize]
+        self.all[writer.0 as usize].as_mut().expect("only unused origins are freed")
     }
 
+    /// Returns the active origins.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (OriginIndex, &OriginState)> {
-        (0..).map(OriginIndex).zip(&self.all)
+        self.active.iter().map(|&writer| (writer, self.get(writer)))
+    }
+
+    /// Returns the active origins, and the retired origins to which an item refers.
+    pub(crate) fn iter_held(&self) -> impl Iterator<Item = (OriginIndex, &OriginState)> {
+        (0..)
+            .map(OriginIndex)
+            .zip(&self.all)
+            .filter_map(|(writer, known)| Some((writer, known.as_deref()?)))
     }
 
     /// Returns the number up to which all writes of an origin have arrived.
     pub(crate) fn frontier(&self, id: OriginId) -> u64 {
-        self.find(id).map_or(0, |writer| self.get(writer).received.frontier())
+        self.find(id)
+            .map_or_else(|| self.ledger.get(id), |writer| self.get(writer).received.frontier())
     }
 
     /// Returns whether all writes of a vector have arrived.
@@ -158,9 +252,14 @@ impl Origins {
         })
     }
 
-    /// Version vector of this node: for each origin the number up to which no write is missing.
-    pub(crate) fn vector(&self) -> VersionVector {
-        let heard = self.all.iter().filter(|known| known.received.frontier() > 0);
-        heard.map(|known| (known.id, known.received.frontier())).collect()
+    /// Returns the entries of this node's version vector that are not in the ledger.
+    pub(crate) fn short_vector(&self) -> VersionVector {
+        let unretired = self.iter().filter(|(_, known)| known.has_unretired_writes());
+        unretired.map(|(_, known)| (known.id, known.received.frontier())).collect()
+    }
+
+    /// Returns the short vector together with the entries of the retired origins to which an item refers.
+    pub(crate) fn held_vector(&self) -> VersionVector {
+        self.iter_held().map(|(_, known)| (known.id, known.received.frontier())).collect()
     }
 }

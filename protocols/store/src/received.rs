@@ -21,6 +21,10 @@ impl ReceivedWrites {
         self.frontier
     }
 
+    pub(crate) const fn has_gap(&self) -> bool {
+        !self.out_of_order.is_empty()
+    }
+
     pub(crate) fn has(&self, number: u64) -> bool {
         let follows = self.out_of_order.partition_point(|&(first, _)| first <= number);
         number <= self.frontier || follows > 0 && number <= self.out_of_order[follows - 1].1

@@ -66,7 +66,7 @@ impl Recency {
         }
     }
 
-    fn has_advanced_within(&self, now_ms: u64, span_ms: u64) -> bool {
+    pub(crate) fn has_advanced_within(&self, now_ms: u64, span_ms: u64) -> bool {
         self.advanced_at.is_some_and(|at| now_ms < at + span_ms)
     }
 

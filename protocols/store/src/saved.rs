@@ -7,7 +7,7 @@
 use bytes::Bytes;
 
 use crate::hlc::Hlc;
-use crate::origin::{Origin, OriginIndex};
+use crate::origin::{Origin, OriginId, OriginIndex};
 use crate::store::{Limits, Store};
 use crate::wire::{self, Message, RecordEncoder, WireError};
 
@@ -18,6 +18,8 @@ const PREFETCHED_ROWS: usize = 64;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Changes {
     /// Changed keys, each with its encoded state. `None` means that the key's record must be removed from the disk.
+    ///
+    /// The record under the empty key, which no client can use, lists the retired writers.
     pub keys: Vec<(Bytes, Option<Bytes>)>,
     /// Encoded version vector, which replaces the saved one.
     pub known: Bytes,
@@ -46,7 +48,10 @@ impl Store {
     /// Returns whether [`take_changes`](Self::take_changes) has anything to return.
     #[must_use]
     pub fn has_changes(&self) -> bool {
-        !self.changed.is_empty() || !self.removed.is_empty() || self.is_cover_raised
+        !self.changed.is_empty()
+            || !self.removed.is_empty()
+            || self.is_cover_raised
+            || self.is_ledger_unsaved
     }
 
     /// Number of items that [`take_changes`](Self::take_changes) would examine. A key counts once for each change.
@@ -87,8 +92,16 @@ impl Store {
             let key = all.slice(core::mem::replace(&mut start, end)..key_end);
             (key, Some(all.slice(key_end..end)))
         });
-        let keys = removed.into_iter().map(|key| (key, None)).chain(written).collect();
+        let ledger = core::mem::take(&mut self.is_ledger_unsaved)
+            .then(|| (Bytes::new(), Some(self.ledger_record())));
+        let keys =
+            removed.into_iter().map(|key| (key, None)).chain(written).chain(ledger).collect();
         Some(Changes { keys, known: self.known() })
+    }
+
+    /// Encodes the ledger. It has a record of its own, because it is long and changes rarely.
+    pub(crate) fn ledger_record(&self) -> Bytes {
+        self.ledger_page(0, OriginId(0), usize::MAX)
     }
 
     pub(crate) fn known(&self) -> Bytes {
@@ -123,11 +136,18 @@ impl Store {
     ) -> Result<Self, WireError> {
         let mut store = Self::new(own, limits, hash_key);
         for record in records {
-            let Message::News(records) = wire::decode(&record, &mut store.origins)? else {
-                return Err(WireError::Unknown);
-            };
-            for (key, item) in records {
-                store.put(&key, item);
+            match wire::decode(&record, &mut store.origins)? {
+                Message::News(records) => {
+                    for (key, item) in records {
+                        store.put(&key, item);
+                    }
+                }
+                Message::Direct(_, wire::DirectMessage::LedgerPage(page)) => {
+                    if !store.retire(&page.entries) {
+                        return Err(WireError::Impossible("ledger"));
+                    }
+                }
+                Message::Direct(..) => return Err(WireError::Unknown),
             }
         }
         let Message::Direct(_, wire::DirectMessage::Batch(batch)) =
@@ -139,6 +159,7 @@ impl Store {
         // The clock continues from the last timestamp, however far that is ahead.
         store.clock.follow(Hlc::from_bits(batch.exchange), u64::MAX);
         store.changed.clear();
+        store.is_ledger_unsaved = false;
         store.mark_published();
         Ok(store)
     }

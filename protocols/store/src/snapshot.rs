@@ -70,6 +70,9 @@ pub fn encode(store: &Store, label: &str) -> Vec<u8> {
     let mut out = [MAGIC, &[VERSION]].concat();
     out.put_bytes(label.as_bytes());
     out.put_bytes(&store.known());
+    if !store.origins.ledger.is_empty() {
+        out.put_bytes(&store.ledger_record());
+    }
     let mut record = RecordEncoder::default();
     for id in (0..store.table.capacity()).map(RowId) {
         if let Some((key, item)) = store.table.key(id).zip(store.table.item(id)) {

@@ -20,6 +20,7 @@ mod limits;
 mod out_of_order;
 mod overflow;
 mod requested_expiry;
+mod retire;
 
 use bytes::Bytes;
 
@@ -35,7 +36,7 @@ use crate::digest::Digest;
 use crate::hlc::{Clock, Hlc};
 use crate::item::{Item, VisibleValue};
 use crate::log::RowId;
-use crate::origin::{Origin, Origins, Stamp};
+use crate::origin::{Origin, OriginId, Origins, Stamp};
 use crate::schedule::Schedule;
 use crate::state::bulk_writes::BulkWrites;
 use crate::state::collections::Collections;
@@ -106,6 +107,8 @@ pub struct Store {
     /// Keys whose items were removed from the table since that call.
     pub(crate) removed: Vec<Bytes>,
     pub(crate) is_cover_raised: bool,
+    pub(crate) is_ledger_unsaved: bool,
+    pub(crate) has_too_many_writers: bool,
     /// True if changes are recorded for the disk.
     records_changes: bool,
     /// Events since the last call of [`take_events`](Store::take_events). `None` while nobody asks for events.
@@ -146,6 +149,8 @@ impl Store {
             changed: Vec::new(),
             removed: Vec::new(),
             is_cover_raised: false,
+            is_ledger_unsaved: false,
+            has_too_many_writers: false,
             records_changes: false,
             events: None,
             ephemeral: EphemeralKeys::default(),
@@ -257,6 +262,7 @@ impl Store {
     ) -> Result<WriteReceipt, WriteError> {
         self.pass_time(now);
         check(key, value)?;
+        self.check_writers()?;
         if let Err(full) = self.check_room(key.len() + value.len() + KEY_OVERHEAD) {
             // The new value frees the memory of the old one, so even a full store can replace a value by a smaller one.
             let freed = self.table.find(key).map_or(0, |id| self.table.cost(id));
@@ -289,6 +295,7 @@ impl Store {
     pub fn delete_unseen(&mut self, now: Now, key: &[u8]) -> Result<WriteReceipt, WriteError> {
         self.pass_time(now);
         check(key, &[])?;
+        self.check_writers()?;
         let held = self.table.find(key);
         // A new tombstone takes memory. The tombstone of an existing key frees some.
         if held.is_none() && !self.has_room(key.len() + KEY_OVERHEAD) {
@@ -378,6 +385,7 @@ impl Store {
     ///
     /// Returns [`WriteError::Full`] if there is no room.
     pub fn check_room(&self, more: usize) -> Result<(), WriteError> {
+        self.check_writers()?;
         let Limits { bytes_max, when_full } = self.limits;
         let has_room = match when_full {
             FullPolicy::Refuse => self.table.bytes() + more <= bytes_max,
@@ -520,10 +528,11 @@ impl Store {
         self.schedule.next_expiry_ms()
     }
 
-    /// Version vector: for each origin the number up to which all writes have arrived.
+    /// Version vector: for each origin the number up to which all writes have arrived. It includes retired writers.
     #[must_use]
     pub fn vector(&self) -> VersionVector {
-        self.origins.vector()
+        let retired = self.origins.ledger.changed_after(0, OriginId(0));
+        retired.chain(self.origins.short_vector().iter()).collect()
     }
 
     /// Origin of this node's writes.

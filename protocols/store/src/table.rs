@@ -200,6 +200,18 @@ impl Table {
         }
     }
 
+    /// Visits every writer that an item mentions, including those of writes without a number.
+    pub(crate) fn for_each_writer(&self, id: RowId, mut visit: impl FnMut(OriginIndex)) {
+        let Some(row) = self.row(id) else { return };
+        match row.kind {
+            RowKind::Separate => {
+                self.separate(id).into_iter().flat_map(Item::writers).for_each(visit);
+            }
+            RowKind::DeletedKnown => row.deleted_known().writers().for_each(visit),
+            RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => visit(row.writer),
+        }
+    }
+
     /// Time of the last write to an item. `None` for counters.
     pub(crate) fn written_at(&self, id: RowId, origins: &Origins) -> Option<Hlc> {
         let row = self.row(id)?;

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use crate::digest::hash_numbers;
-use crate::origin::OriginId;
+use crate::origin_id::OriginId;
 
 /// Maps each origin to the number up to which all of its writes have arrived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,6 +30,11 @@ impl VersionVector {
     pub(crate) fn set(&mut self, origin: OriginId, number: u64) {
         self.0.remove(&origin);
         self.raise(origin, number);
+    }
+
+    /// Removes the entries for which `keep` returns false.
+    pub(crate) fn retain(&mut self, keep: impl Fn(OriginId, u64) -> bool) {
+        self.0.retain(|&origin, number| keep(origin, *number));
     }
 
     /// Returns a checksum that is the same at all nodes with this vector.

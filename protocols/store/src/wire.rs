@@ -16,6 +16,8 @@
 //! current writes:          ranges | optional next write
 //! summary:                 kind | wall clock | checksum of the vector | checksum | entries
 //! ack request, ack:        origin id | number
+//! ledger request:          origin id | checksum of a ledger      from this origin on, what that ledger lacks
+//! ledger page:             origin id | checksum of the ledger | vector | is last
 //!
 //! vector:    count | (origin id, number)...
 //! origins:   count | (name, generation)...                       records refer to them by position
@@ -28,6 +30,10 @@
 //!
 //! Numbers are varints with seven bits per byte. Ids, hybrid timestamps and checksums take eight bytes. The decoder
 //! never panics, whatever the input, and never allocates memory on the basis of a count.
+//!
+//! Once writers are retired, a status, a summary, a batch request and a floor have one more entry. Its id is
+//! [`LEDGER_ID`], and its number is the checksum of the [ledger](crate::ledger). An older release takes that entry for
+//! writes that it lacks, so it fetches and compares its keys, as it must.
 //!
 //! Releases up to 0.1.3 understand neither summaries nor acks. A node sends those messages only to members whose status
 //! has the flag `READS_SUMMARIES`. The older releases ignore that flag and never set it. Likewise, releases up to
@@ -63,6 +69,11 @@ const CURRENT_WRITES: u8 = 6;
 const SUMMARY: u8 = 7;
 const ACK_REQUEST: u8 = 8;
 const ACK: u8 = 9;
+const LEDGER_REQUEST: u8 = 10;
+const LEDGER_PAGE: u8 = 11;
+
+/// Id of the entry that stands for all retired writers.
+const LEDGER_ID: OriginId = OriginId(u64::from_be_bytes(*b"retired!"));
 
 /// Flags of a status.
 const WANTS_REPLY: u8 = 1;
@@ -128,6 +139,19 @@ pub(crate) enum DirectMessage {
     Batch(Batch),
     CurrentWritesRequest { from: (OriginId, u64) },
     CurrentWrites(CurrentWrites),
+    LedgerRequest { first: OriginId, ledger: u64 },
+    LedgerPage(LedgerPage),
+}
+
+/// Entries of the sender's ledger that the receiver may lack.
+#[derive(Debug)]
+pub(crate) struct LedgerPage {
+    /// Origin at which the request asked the page to begin.
+    pub(crate) first: OriginId,
+    /// Checksum of the sender's ledger.
+    pub(crate) ledger: u64,
+    pub(crate) entries: VersionVector,
+    pub(crate) is_last: bool,
 }
 
 impl DirectMessage {
@@ -172,6 +196,8 @@ impl HandoffRole {
 /// Status of a replica: the writes that it has, and its clock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ReplicaStatus {
+    /// Checksum of the sender's ledger.
+    pub(crate) ledger: u64,
     /// True if the sender needs a reply even if neither node lacks anything.
     pub(crate) wants_reply: bool,
     /// True if this message is a reply, so that it needs none.
@@ -187,6 +213,8 @@ pub(crate) struct ReplicaStatus {
 /// Short form of a status, which lists only some entries of the sender's version vector.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Summary {
+    /// Checksum of the sender's ledger.
+    pub(crate) ledger: u64,
     pub(crate) kind: SummaryKind,
     /// Wall clock of the sender.
     pub(crate) wall_ms: u64,
@@ -223,6 +251,8 @@ pub(crate) struct SummaryEntry {
 /// Request for the writes that the sender lacks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BatchRequest {
+    /// Checksum of a ledger whose writes the sender has, in addition to those in `have`.
+    pub(crate) ledger: u64,
     /// Sequence number of the request.
     pub(crate) exchange: u64,
     /// Checksum of the out-of-order writes when the fetch began.
@@ -236,6 +266,8 @@ pub(crate) struct BatchRequest {
 /// Batch of missing writes.
 #[derive(Debug, Default)]
 pub(crate) struct Batch {
+    /// Checksum of the sender's ledger.
+    pub(crate) ledger: u64,
     /// Number of the request.
     pub(crate) exchange: u64,
     pub(crate) records: Vec<Record>,
@@ -424,7 +456,7 @@ pub(crate) fn encode_status(from: &[u8], have: &ReplicaStatus) -> Bytes {
     out.push(READS_SUMMARIES | wants_reply | is_reply | have.role.to_flags());
     put_number(&mut out, have.wall_ms);
     out.extend_from_slice(&have.out_of_order.to_be_bytes());
-    put_vector(&mut out, &have.vector);
+    put_short_vector(&mut out, &have.vector, have.ledger);
     out.into()
 }
 
@@ -441,8 +473,11 @@ pub(crate) fn encode_summary(from: &[u8], summary: &Summary) -> Bytes {
     put_number(&mut out, summary.wall_ms);
     out.extend_from_slice(&summary.checksum.to_be_bytes());
     out.extend_from_slice(&summary.out_of_order.to_be_bytes());
-    put_number(&mut out, summary.entries.len() as u64);
-    for entry in &summary.entries {
+    let ledger =
+        SummaryEntry { origin: LEDGER_ID, number: summary.ledger, due: 0, is_unbroadcast: false };
+    let ledger = (summary.ledger != 0).then_some(&ledger);
+    put_number(&mut out, summary.entries.len() as u64 + u64::from(ledger.is_some()));
+    for entry in summary.entries.iter().chain(ledger) {
         put_write(&mut out, entry.origin, entry.number);
         put_number(&mut out, (entry.number - entry.due) << 1 | u64::from(entry.is_unbroadcast));
     }
@@ -461,7 +496,7 @@ pub(crate) fn encode_batch_request(from: &[u8], want: &BatchRequest) -> Bytes {
     let mut out = start_message(BATCH_REQUEST, from);
     put_number(&mut out, want.exchange);
     out.extend_from_slice(&want.out_of_order.to_be_bytes());
-    put_vector(&mut out, &want.have);
+    put_short_vector(&mut out, &want.have, want.ledger);
     put_vector(&mut out, &want.sent);
     out.into()
 }
@@ -482,7 +517,7 @@ pub(crate) fn encode_batch(
     });
     records.finish(&mut out, origins);
     put_vector(&mut out, sent);
-    put_vector(&mut out, floor);
+    put_short_vector(&mut out, floor, origins.ledger.checksum());
     out.push(u8::from(cover.is_some()));
     if let Some(cover) = cover {
         put_number(&mut out, cover.len() as u64);
@@ -496,6 +531,18 @@ pub(crate) fn encode_batch(
 
 pub(crate) fn encode_current_writes_request(from: &[u8], write: (OriginId, u64)) -> Bytes {
     encode_write_id(CURRENT_WRITES_REQUEST, from, write)
+}
+
+pub(crate) fn encode_ledger_request(from: &[u8], first: OriginId, ledger: u64) -> Bytes {
+    encode_write_id(LEDGER_REQUEST, from, (first, ledger))
+}
+
+pub(crate) fn encode_ledger_page(from: &[u8], page: &LedgerPage) -> Bytes {
+    let mut out = start_message(LEDGER_PAGE, from);
+    put_write(&mut out, page.first, page.ledger);
+    put_vector(&mut out, &page.entries);
+    out.push(page.is_last.into());
+    out.into()
 }
 
 /// Encodes a message whose body names one write.
@@ -542,8 +589,14 @@ fn put_write(out: &mut Vec<u8>, origin: OriginId, number: u64) {
 }
 
 fn put_vector(out: &mut Vec<u8>, vector: &VersionVector) {
-    put_number(out, vector.len() as u64);
-    vector.iter().for_each(|(origin, number)| put_write(out, origin, number));
+    put_short_vector(out, vector, 0);
+}
+
+/// Writes a vector with the checksum of a ledger, unless that ledger is empty.
+fn put_short_vector(out: &mut Vec<u8>, vector: &VersionVector, ledger: u64) {
+    let ledger = (ledger != 0).then_some((LEDGER_ID, ledger));
+    put_number(out, vector.len() as u64 + u64::from(ledger.is_some()));
+    vector.iter().chain(ledger).for_each(|(origin, number)| put_write(out, origin, number));
 }
 
 // ── Reading ─────────────────────────────────────────────────────────────────────────────────────────
@@ -648,6 +701,14 @@ impl MessageReader {
         Ok(vector)
     }
 
+    /// Reads a vector, and separates the checksum of the ledger from it.
+    fn short_vector(&mut self) -> Result<(VersionVector, u64), WireError> {
+        let mut vector = self.vector()?;
+        let ledger = vector.get(LEDGER_ID);
+        vector.set(LEDGER_ID, 0);
+        Ok((vector, ledger))
+    }
+
     /// Records, and the origins to which the records refer.
     fn records(
         &mut self,
@@ -739,10 +800,18 @@ impl MessageReader {
             STATUS => {
                 let (flags, wall_ms) = (self.byte()?, self.wall_clock()?);
                 let (wants_reply, is_reply) = (flags & WANTS_REPLY != 0, flags & IS_REPLY != 0);
-                let (out_of_order, vector) = (self.word()?, self.vector()?);
+                let out_of_order = self.word()?;
+                let (vector, ledger) = self.short_vector()?;
                 let role = HandoffRole::from_flags(flags);
-                let status =
-                    ReplicaStatus { wants_reply, is_reply, role, wall_ms, out_of_order, vector };
+                let status = ReplicaStatus {
+                    ledger,
+                    wants_reply,
+                    is_reply,
+                    role,
+                    wall_ms,
+                    out_of_order,
+                    vector,
+                };
                 DirectMessage::Status { status, reads_summaries: flags & READS_SUMMARIES != 0 }
             }
             SUMMARY => DirectMessage::Summary(self.summary()?),
@@ -750,12 +819,33 @@ impl MessageReader {
             ACK => DirectMessage::Ack { write: self.write_id()? },
             BATCH_REQUEST => {
                 let (exchange, out_of_order) = (self.number()?, self.word()?);
-                let (have, sent) = (self.vector()?, self.vector()?);
-                DirectMessage::BatchRequest(BatchRequest { exchange, out_of_order, have, sent })
+                let (have, ledger) = self.short_vector()?;
+                let sent = self.vector()?;
+                DirectMessage::BatchRequest(BatchRequest {
+                    ledger,
+                    exchange,
+                    out_of_order,
+                    have,
+                    sent,
+                })
             }
             BATCH => DirectMessage::Batch(self.batch(origins)?),
             CURRENT_WRITES_REQUEST => {
                 DirectMessage::CurrentWritesRequest { from: self.write_id()? }
+            }
+            LEDGER_REQUEST => {
+                let (first, ledger) = self.write_id()?;
+                DirectMessage::LedgerRequest { first, ledger }
+            }
+            LEDGER_PAGE => {
+                let (first, ledger) = self.write_id()?;
+                let entries = self.vector()?;
+                DirectMessage::LedgerPage(LedgerPage {
+                    first,
+                    ledger,
+                    entries,
+                    is_last: self.byte()? != 0,
+                })
             }
             CURRENT_WRITES => DirectMessage::CurrentWrites(self.current_writes()?),
             _ => return Err(WireError::Unknown),
@@ -781,14 +871,17 @@ impl MessageReader {
             let due = number.checked_sub(packed >> 1).ok_or(WireError::Impossible("number"))?;
             entries.push(SummaryEntry { origin, number, due, is_unbroadcast: packed & 1 != 0 });
         }
-        Ok(Summary { kind, wall_ms, checksum, out_of_order, entries })
+        let ledger =
+            entries.pop_if(|entry| entry.origin == LEDGER_ID).map_or(0, |entry| entry.number);
+        Ok(Summary { ledger, kind, wall_ms, checksum, out_of_order, entries })
     }
 
     fn batch(&mut self, origins: &mut Origins) -> Result<Batch, WireError> {
         let exchange = self.number()?;
         let (records, named) = self.records(origins)?;
-        let (sent, floor) = (self.vector()?, self.vector()?);
-        let mut batch = Batch { exchange, records, sent, floor, cover: None };
+        let sent = self.vector()?;
+        let (floor, ledger) = self.short_vector()?;
+        let mut batch = Batch { ledger, exchange, records, sent, floor, cover: None };
         if self.byte()? != 0 {
             let mut cover = Vec::new();
             for _ in 0..self.number()? {

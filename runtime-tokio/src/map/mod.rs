@@ -149,8 +149,8 @@ impl Map {
     ///
     /// Members delete the entries of an owner that has been dead for an hour, or for a minute if the map is three
     /// quarters full. Members of release 0.1.3 always delete them after a minute. An owner that was only partitioned
-    /// rewrites its entries as soon as it learns of the deletion, so they are missing only briefly. After a partition of
-    /// more than ten minutes, it may also rewrite an entry that another member has replaced and removed meanwhile.
+    /// rewrites its entries as soon as it learns of the deletion, so they are missing only briefly. After a partition
+    /// of more than ten minutes, it may also rewrite an entry that another member has replaced and removed meanwhile.
     ///
     /// # Errors
     ///
@@ -209,8 +209,8 @@ impl Map {
     /// Returns whether loading has ended with values missing, because all members that had them went away or this copy
     /// is full. A warning is logged in that case.
     ///
-    /// Check this after [`Cluster::map`](crate::Cluster::map) or [`Cluster::join`](crate::Cluster::join) if your service
-    /// must not run with a part of the map. The result becomes `false` if the missing values arrive later.
+    /// Check this after [`Cluster::map`](crate::Cluster::map) or [`Cluster::join`](crate::Cluster::join) if your
+    /// service must not run with a part of the map. The result becomes `false` if the missing values arrive later.
     #[must_use]
     pub fn is_incomplete(&self) -> bool {
         self.service.lock().replication.is_incomplete()
@@ -234,9 +234,9 @@ impl Map {
     /// ```
     ///
     /// A loop that calls `flags.watch().next()` in every iteration resumes the same watch, as with
-    /// [`Cluster::events`](crate::Cluster::events). A function that drops its watch after one item and is called again at
-    /// once looks the same at first. So a resumed watch repeats an entry after one or two seconds without a change, and
-    /// reports all other entries if you keep reading it.
+    /// [`Cluster::events`](crate::Cluster::events). A function that drops its watch after one item and is called again
+    /// at once looks the same at first. So a resumed watch repeats an entry after one or two seconds without a change,
+    /// and reports all other entries if you keep reading it.
     #[must_use]
     #[track_caller]
     pub fn watch(&self) -> MapWatch {

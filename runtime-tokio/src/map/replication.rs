@@ -183,6 +183,9 @@ impl Replication {
                 self.owned.release(key);
                 Ok(())
             }
+            Err(WriteError::Full { .. }) if store.has_too_many_writers() => {
+                Err(MapError::TooManyWriters)
+            }
             Err(WriteError::Full { .. }) => {
                 self.writes_refused += 1;
                 Err(MapError::Full)

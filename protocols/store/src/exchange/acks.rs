@@ -49,6 +49,7 @@ impl Replica {
             let question = ReplicaStatus {
                 wall_ms: now.wall_ms,
                 role: self.own_role(),
+                ledger: self.store.origins.ledger.checksum(),
                 ..ReplicaStatus::default()
             };
             self.queue_status(now, to, &ReplicaStatus { wants_reply: true, ..question });

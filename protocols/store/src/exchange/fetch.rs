@@ -7,15 +7,19 @@
 //! vector is below that floor, we may hold keys whose deletes we will never receive. In that case we first fetch the
 //! list of the member's *current writes*, which are the writes that nothing has superseded. At the end of the fetch, we
 //! drop the local writes that are missing from that list.
+//!
+//! If a batch shows an unknown [ledger](crate::ledger), we fetch its new entries before anything else. They count as a
+//! part of the member's floor, and we adopt them together with the vector.
 
 use super::pace::BatchSizer;
 use super::{REPLY_TIMEOUT_MS, Replica, STREAM_REPLY_TIMEOUT_MS};
+use crate::ledger::Ledger;
 use crate::log::RowId;
 use crate::origin::{Dot, OriginId, OriginIndex};
 use crate::recency::OVERDUE_AFTER_MS;
 use crate::store::{Now, VALUE_LEN_MAX};
 use crate::vector::VersionVector;
-use crate::wire::{self, Batch, BatchRequest, CurrentWrites, Record, WireError};
+use crate::wire::{self, Batch, BatchRequest, CurrentWrites, LedgerPage, Record, WireError};
 
 /// Pause before the next fetch after the store was full.
 const FULL_PAUSE_MS: u64 = 10_000;
@@ -30,12 +34,19 @@ const DROPPED_MAX: usize = 1_000;
 /// Maximum number of records that one call merges, which takes a few milliseconds.
 const MERGED_MAX: usize = 1_000;
 
+/// Maximum number of ledger entries in a message, which take about 40 kB.
+const LEDGER_PAGE_MAX: usize = 4_096;
+
 /// Progress of a fetch.
 #[derive(Debug)]
 pub(super) struct Fetch {
     pub(super) from: Box<[u8]>,
     want: BatchRequest,
     stage: Stage,
+    /// Checksum of the member's ledger, if that was unknown here.
+    ledger: Option<u64>,
+    /// The entries of that ledger that have arrived.
+    retired: VersionVector,
     /// The member's floor when we last requested its list of current writes. A higher floor requires a new list.
     checked: VersionVector,
     /// Local writes that are missing from the member's list of current writes. They are dropped at the end of the
@@ -71,15 +82,24 @@ impl Fetch {
         self.list.is_some() || self.end.is_some() || !self.records.is_empty()
     }
 
-    fn is_above(&self, floor: &VersionVector) -> bool {
-        let is_known =
-            |(origin, number)| self.want.have.get(origin).max(self.checked.get(origin)) >= number;
-        floor.iter().all(is_known)
+    /// Returns whether the fetch holds indexes of origins, which must therefore not be freed.
+    pub(super) const fn refers_to_origins(&self) -> bool {
+        self.is_busy() || !self.missing.is_empty()
+    }
+
+    fn is_above(&self, floor: &VersionVector, ledger: &Ledger) -> bool {
+        let is_known = |(origin, number)| {
+            self.want.have.get(origin).max(self.checked.get(origin)).max(ledger.get(origin))
+                >= number
+        };
+        floor.iter().chain(self.retired.iter()).all(is_known)
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
+    /// Fetches the member's ledger, from the given origin on.
+    Ledger(OriginId),
     /// Fetches the member's list of current writes, starting after the given write.
     CurrentWrites(OriginId, u64),
     /// Fetches the writes that this node lacks.
@@ -127,12 +147,24 @@ impl Replica {
         {
             return false;
         }
-        let (out_of_order, have) = (self.store.out_of_order_sum(), self.store.vector());
-        let want = BatchRequest { out_of_order, have, ..BatchRequest::default() };
+        let origins = &self.store.origins;
+        let theirs = self.peers[from].ledger;
+        // A member with another ledger may not recognize ours, and would send all items of retired writers again.
+        let have = if theirs == origins.ledger.checksum() {
+            origins.short_vector()
+        } else {
+            origins.held_vector()
+        };
+        let ledger =
+            if origins.ledger.includes(theirs) { theirs } else { origins.ledger.checksum() };
+        let out_of_order = self.store.out_of_order_sum();
+        let want = BatchRequest { ledger, out_of_order, have, ..BatchRequest::default() };
         self.fetch = Some(Fetch {
             from: from.into(),
             want,
             stage: Stage::Batches,
+            ledger: None,
+            retired: VersionVector::default(),
             checked: VersionVector::default(),
             missing: Vec::new(),
             list: None,
@@ -161,6 +193,7 @@ impl Replica {
     fn send_request(&mut self, now: Now) {
         let (Some(fetch), own) = (&self.fetch, &self.store.own().name) else { return };
         let question = match fetch.stage {
+            Stage::Ledger(first) => wire::encode_ledger_request(own, first, fetch.want.ledger),
             Stage::CurrentWrites(origin, number) => {
                 wire::encode_current_writes_request(own, (origin, number))
             }
@@ -192,7 +225,7 @@ impl Replica {
     /// its request over a stream. We ignore that repetition if the batch is already on a stream, because a second copy
     /// would only compete with the first for bandwidth.
     pub(super) fn on_batch_request(&mut self, now: Now, from: &[u8], want: &BatchRequest) {
-        self.note_vector(from, &want.have);
+        self.note_vector(from, &want.have, want.ledger);
         let request = (want.exchange, want.have.checksum());
         let streamed = self.peers.get_mut(from).and_then(|peer| peer.streamed_batch.take());
         let is_repeated = streamed.is_some_and(|(earlier, at)| {
@@ -220,6 +253,33 @@ impl Replica {
         self.send(from, wire::encode_current_writes(&self.store.own().name, &list));
     }
 
+    pub(super) fn on_ledger_request(&mut self, from: &[u8], first: OriginId, theirs: u64) {
+        let Some(peer) = self.peers.get_mut(from) else { return };
+        // The member has discarded the last batch, and will request it again after the ledger.
+        peer.streamed_batch = None;
+        self.send(from, self.store.ledger_page(theirs, first, LEDGER_PAGE_MAX));
+    }
+
+    pub(super) fn on_ledger_page(&mut self, now: Now, from: &[u8], page: &LedgerPage) {
+        let is_expected =
+            |fetch: &mut Fetch| *fetch.from == *from && fetch.stage == Stage::Ledger(page.first);
+        let Some(mut fetch) = self.fetch.take_if(is_expected) else { return };
+        // If the member's ledger has changed, the earlier pages are outdated. A later status starts a new fetch.
+        if fetch.ledger != Some(page.ledger)
+            || fetch.retired.len() + page.entries.len() > Ledger::MAX
+        {
+            return;
+        }
+        fetch.retired.join(&page.entries);
+        fetch.stage = match page.entries.iter().last() {
+            _ if page.is_last => Stage::Batches,
+            Some((last, _)) if last > page.first => Stage::Ledger(last),
+            _ => return,
+        };
+        self.fetch = Some(fetch);
+        self.request_next_batch(now);
+    }
+
     pub(super) fn on_batch(&mut self, now: Now, from: &[u8], batch: Batch) {
         let is_expected = |fetch: &mut Fetch| {
             let is_it = *fetch.from == *from && fetch.want.exchange == batch.exchange;
@@ -232,11 +292,21 @@ impl Replica {
         };
         self.fetch_timer.on_wait_ended(now.steady_ms);
         fetch.is_replaceable = false;
-        let holds_something = fetch.want.have != VersionVector::default();
-        if holds_something && !fetch.is_above(&batch.floor) {
+        let ledger = &self.store.origins.ledger;
+        if !ledger.includes(batch.ledger) && fetch.ledger != Some(batch.ledger) {
+            fetch.ledger = Some(batch.ledger);
+            fetch.retired = VersionVector::default();
+            fetch.stage = Stage::Ledger(OriginId(0));
+            self.fetch = Some(fetch);
+            self.send_request(now);
+            return;
+        }
+        let holds_something = !fetch.want.have.is_empty() || !ledger.is_empty();
+        if holds_something && !fetch.is_above(&batch.floor, ledger) {
             // The member has dropped tombstones that we may never have seen, so we need its list of current writes
             // first. If its floor rises during the fetch, we come here again.
             fetch.checked.join(&batch.floor);
+            fetch.checked.join(&fetch.retired);
             fetch.stage = Stage::CurrentWrites(OriginId(0), 0);
             self.fetch = Some(fetch);
             self.send_request(now);
@@ -337,6 +407,13 @@ impl Replica {
                 && let Some((cover, floor)) = fetch.end
             {
                 self.store.complete(&cover, &floor);
+                if let Some(ledger) = fetch.ledger
+                    && !cover.is_empty()
+                    && self.store.retire(&fetch.retired)
+                {
+                    self.store.origins.ledger.note_included(ledger);
+                    self.on_ledger_adopted();
+                }
                 self.fetch_timer.on_caught_up();
                 self.forget_source(&fetch.from);
                 for &(writer, _) in &cover {

@@ -16,7 +16,7 @@ use crate::wire::{HandoffRole, ReplicaStatus};
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     has_started: bool,
-    /// Version vector of this store when the handoff started. Empty before that.
+    /// Short vector of this store when the handoff started. Empty before that.
     target: VersionVector,
     /// Members that stay, and whose vector covers the target.
     heirs: BTreeSet<Box<[u8]>>,
@@ -29,8 +29,11 @@ pub(super) struct Handoff {
 impl Replica {
     /// Starts the handoff. From now on, the replica tracks which members have all writes that are stored here now.
     pub fn start_handoff(&mut self) {
-        self.handoff =
-            Handoff { has_started: true, target: self.store.vector(), ..Handoff::default() };
+        self.handoff = Handoff {
+            has_started: true,
+            target: self.store.origins.short_vector(),
+            ..Handoff::default()
+        };
     }
 
     /// Returns whether there are other members, but none has answered since the handoff started. This node may be
@@ -55,7 +58,9 @@ impl Replica {
     /// Unlike with [`is_handed_off`](Self::is_handed_off), there is no exception for a node that is alone.
     #[must_use]
     pub fn lacks_heir(&self) -> bool {
-        !self.handoff.target.is_empty()
+        let has_writes = !self.handoff.target.is_empty() || !self.store.origins.ledger.is_empty();
+        self.handoff.has_started
+            && has_writes
             && !self.handoff.heirs.iter().any(|heir| self.peers.contains_key(heir))
     }
 
@@ -78,7 +83,10 @@ impl Replica {
             return;
         }
         self.handoff.has_contact = true;
-        let has_all = status.vector.covers(&self.handoff.target);
+        let ledger = &self.store.origins.ledger;
+        let has_write = |(id, number)| status.vector.get(id).max(ledger.get(id)) >= number;
+        let has_all =
+            status.ledger == ledger.checksum() && self.handoff.target.iter().all(has_write);
         match status.role {
             // We have to assume that a member of an older release stays.
             HandoffRole::Heir | HandoffRole::Unannounced if has_all => {

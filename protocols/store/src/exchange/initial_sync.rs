@@ -9,7 +9,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Replica;
+use super::{Peer, Replica};
 use crate::store::Now;
 use crate::vector::VersionVector;
 
@@ -27,10 +27,14 @@ pub(super) struct InitialSync {
     reported: BTreeSet<Box<[u8]>>,
     /// Union of the first version vector of each member. The store must reach this vector.
     target: VersionVector,
+    /// A member whose ledger belongs to the target, and has not been fetched yet.
+    awaited_ledger: Option<Box<[u8]>>,
+    /// Whether an earlier synchronization has ended with writes missing that are still missing now.
+    has_given_up: bool,
     /// Members whose last report showed writes of the target that were missing here.
     sources: BTreeSet<Box<[u8]>>,
     /// Whether a part of the target is missing.
-    is_incomplete: bool,
+    lacks_writes: bool,
     /// End of the wait for a source, on the steady clock. `None` before the first member is known.
     deadline: Option<u64>,
 }
@@ -48,8 +52,9 @@ impl Replica {
     /// Without this call, the synchronization ends once the store has all writes that the members first reported.
     pub fn finish_initial_sync(&mut self) {
         self.initial_sync.is_over = true;
+        self.initial_sync.has_given_up = self.initial_sync.lacks_writes;
         // Free the memory of the fields that are no longer needed.
-        if !self.initial_sync.is_incomplete {
+        if !self.initial_sync.lacks_writes {
             self.initial_sync.target = VersionVector::default();
         }
         self.initial_sync.sources.clear();
@@ -74,7 +79,7 @@ impl Replica {
     /// Returns whether the store may still lack keys that other members had before this store started.
     #[must_use]
     pub const fn is_loading(&self) -> bool {
-        let may_lack = self.initial_sync.expects_members || self.initial_sync.is_incomplete;
+        let may_lack = self.initial_sync.expects_members || self.initial_sync.lacks_writes;
         !self.initial_sync.is_over && may_lack
     }
 
@@ -84,13 +89,16 @@ impl Replica {
     /// the writes arrive later.
     #[must_use]
     pub const fn is_incomplete(&self) -> bool {
-        self.initial_sync.is_over && self.initial_sync.is_incomplete
+        self.initial_sync.has_given_up
     }
 
     /// Adds the first vector that a member reports to the target, and decides anew whether the member is a source.
     pub(super) fn note_whole_vector(&mut self, now: Now, from: &[u8], vector: &VersionVector) {
         if !self.initial_sync.is_over && self.initial_sync.reported.insert(from.into()) {
             self.initial_sync.target.join(vector);
+            if self.has_unknown_ledger(from) {
+                self.initial_sync.awaited_ledger = Some(from.into());
+            }
             self.initial_sync.deadline = Some(now.steady_ms + SOURCE_TIMEOUT_MS);
         }
         self.forget_source(from);
@@ -102,9 +110,21 @@ impl Replica {
         let is_missing = |(origin, number): (_, u64)| {
             number.min(self.initial_sync.target.get(origin)) > self.store.origins.frontier(origin)
         };
-        if !self.initial_sync.is_over && vector.iter().any(is_missing) {
+        let has_ledger =
+            self.initial_sync.awaited_ledger.is_some() && self.has_unknown_ledger(from);
+        if !self.initial_sync.is_over && (has_ledger || vector.iter().any(is_missing)) {
             self.initial_sync.sources.insert(from.into());
         }
+    }
+
+    /// Returns whether a member has reported a ledger that may have entries which ours lacks.
+    pub(super) fn has_unknown_ledger(&self, member: &[u8]) -> bool {
+        self.peers.get(member).is_some_and(|peer| !self.store.origins.ledger.includes(peer.ledger))
+    }
+
+    /// Records that a ledger has been fetched, together with the writes that it stands for.
+    pub(super) fn on_ledger_adopted(&mut self) {
+        self.initial_sync.awaited_ledger = None;
     }
 
     /// Records that a member has nothing more to offer.
@@ -115,12 +135,18 @@ impl Replica {
     /// Ends the first synchronization when all members have reported and the target is reached, or at the deadline.
     pub(super) fn check_initial_sync(&mut self, now: Now) {
         let sync = &mut self.initial_sync;
-        sync.is_incomplete = !self.store.origins.has_all(&sync.target);
-        if sync.is_over || self.peers.is_empty() && !sync.is_incomplete {
+        // The member may have caught up with our ledger, so that there is nothing to fetch.
+        let is_included =
+            |peer: &Peer| peer.ledger != 0 && self.store.origins.ledger.includes(peer.ledger);
+        sync.awaited_ledger.take_if(|name| self.peers.get(name).is_some_and(is_included));
+        sync.lacks_writes =
+            sync.awaited_ledger.is_some() || !self.store.origins.has_all(&sync.target);
+        sync.has_given_up &= sync.lacks_writes;
+        if sync.is_over || self.peers.is_empty() && !sync.lacks_writes {
             return;
         }
         sync.sources.retain(|name| self.peers.contains_key(name));
-        if sync.is_incomplete && !sync.sources.is_empty() {
+        if sync.lacks_writes && !sync.sources.is_empty() {
             sync.deadline = None;
         }
         let deadline = *sync.deadline.get_or_insert(now.steady_ms + SOURCE_TIMEOUT_MS);
@@ -128,7 +154,7 @@ impl Replica {
         let reported = &self.initial_sync.reported;
         let have_reported = reported.len() >= self.peers.len()
             && self.peers.keys().all(|name| reported.contains(name));
-        if have_reported && !self.initial_sync.is_incomplete || now.steady_ms >= deadline {
+        if have_reported && !self.initial_sync.lacks_writes || now.steady_ms >= deadline {
             self.finish_initial_sync();
         }
     }

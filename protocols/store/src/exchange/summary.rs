@@ -1,6 +1,6 @@
 //! Summaries: short status messages from which the receiver reconstructs the sender's version vector.
 //!
-//! A version vector has an entry for every *origin* (writer) that has ever written, so it can be long. A summary
+//! A version vector has an entry for every *origin* (writer) that is not retired, so it can be long. A summary
 //! contains a checksum of the whole vector, and lists only the origins whose writes may still be in flight.
 //!
 //! For example, A and B know 500 origins, and only X is writing:
@@ -36,6 +36,8 @@ const SENT_VECTORS_MAX: usize = 8;
 pub(super) struct Summaries {
     /// The vectors behind our latest requests, with their checksums. A reply lists its differences from one of them.
     sent: VecDeque<(u64, VersionVector)>,
+    /// Checksum of the ledger to which the vectors in `sent` belong.
+    ledger: u64,
     /// Last local write that was not broadcast. `None` until the caller reports its broadcasts.
     own_unbroadcast: Option<u64>,
     /// For other origins, the last write that is known not to have been broadcast.
@@ -75,10 +77,13 @@ impl Replica {
         self.store.origins.iter().any(|(_, known)| self.entry(now, known.id).is_unbroadcast)
     }
 
-    /// Drops the `unbroadcast` entries of origins that the store still does not know after the fetch has ended.
+    /// Drops the `unbroadcast` entries of origins that are retired, or are still unknown after the fetch has ended.
     pub(super) fn forget_unknown_origins(&mut self) {
         if self.fetch.is_none() {
-            self.summaries.unbroadcast.retain(|&id, _| self.store.origins.find(id).is_some());
+            let origins = &self.store.origins;
+            self.summaries.unbroadcast.retain(|&id, _| {
+                origins.find(id).is_some_and(|writer| origins.get(writer).is_active)
+            });
         }
     }
 
@@ -87,7 +92,8 @@ impl Replica {
     }
 
     fn entry(&self, now: Now, origin: OriginId) -> SummaryEntry {
-        let Some(known) = self.origin_state(origin) else {
+        let Some(known) = self.origin_state(origin).filter(|known| known.has_unretired_writes())
+        else {
             return SummaryEntry { origin, number: 0, due: 0, is_unbroadcast: false };
         };
         let number = known.received.frontier();
@@ -121,6 +127,7 @@ impl Replica {
     fn summary(&self, now: Now, kind: SummaryKind, checksum: u64, listed: &[OriginId]) -> Summary {
         Summary {
             kind,
+            ledger: self.store.origins.ledger.checksum(),
             wall_ms: now.wall_ms,
             checksum,
             out_of_order: self.lasting_out_of_order_sum(now),
@@ -130,13 +137,17 @@ impl Replica {
 
     /// Sends a summary that requests a reply. Returns its length in bytes.
     pub(super) fn send_summary(&mut self, now: Now, to: &[u8], kind: SummaryKind) -> usize {
-        let vector = self.store.vector();
+        let vector = self.store.origins.short_vector();
         let listed = match kind {
             SummaryKind::Complete => vector.iter().map(|(origin, _)| origin).collect(),
             _ => self.recent_origins(now),
         };
         let checksum = vector.checksum();
         let sent = &mut self.summaries.sent;
+        let ledger = self.store.origins.ledger.checksum();
+        if core::mem::replace(&mut self.summaries.ledger, ledger) != ledger {
+            sent.clear();
+        }
         sent.retain(|(other, _)| *other != checksum);
         if sent.len() == SENT_VECTORS_MAX {
             sent.pop_front();
@@ -150,8 +161,9 @@ impl Replica {
     pub(super) fn on_summary(&mut self, now: Now, from: &[u8], summary: &Summary) {
         let Some(peer) = self.peers.get_mut(from) else { return };
         peer.reads_summaries = true;
+        peer.ledger = summary.ledger;
         peer.on_status(now, summary.wall_ms, matches!(summary.kind, SummaryKind::Reply { .. }));
-        let own = self.store.vector();
+        let own = self.store.origins.short_vector();
         let base = match summary.kind {
             SummaryKind::Recent => Some(own.clone()),
             SummaryKind::Complete => Some(VersionVector::default()),
@@ -165,13 +177,14 @@ impl Replica {
         let whole = rebuilt.filter(|vector| vector.checksum() == summary.checksum);
         // Even if we cannot reconstruct the whole vector, the listed entries are a lower bound of what the member has.
         let listed = overlay(VersionVector::default(), &summary.entries);
-        self.note_vector(from, whole.as_ref().unwrap_or(&listed));
+        self.note_vector(from, whole.as_ref().unwrap_or(&listed), summary.ledger);
         self.handoff.has_contact = true;
         match &whole {
             Some(vector) => self.note_whole_vector(now, from, vector),
             None => self.note_source(from, &listed),
         }
-        let is_fetch_started = self.is_lacking(now, summary) && self.start_fetch(now, from);
+        let is_lacking = self.is_lacking(now, summary) || self.has_unknown_ledger(from);
+        let is_fetch_started = is_lacking && self.start_fetch(now, from);
         self.note_unbroadcast(now, &summary.entries, is_fetch_started);
         if !matches!(summary.kind, SummaryKind::Reply { .. }) {
             self.reply_to_summary(now, from, summary, &own, whole.as_ref());
@@ -188,7 +201,9 @@ impl Replica {
     }
 
     fn is_missing(&self, now: Now, entry: &SummaryEntry) -> bool {
-        let Some(known) = self.origin_state(entry.origin) else { return entry.due > 0 };
+        let Some(known) = self.origin_state(entry.origin) else {
+            return entry.due > self.store.origins.ledger.get(entry.origin);
+        };
         let is_expected = !entry.is_unbroadcast && known.recency.is_arriving(now.steady_ms);
         known.received.frontier() < entry.due && !is_expected
     }

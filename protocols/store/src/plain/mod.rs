@@ -32,7 +32,7 @@ impl Store {
         self.pass_time(now);
         check(key, entry.value.as_deref().unwrap_or_default())?;
         let Version { at, origin } = entry.version;
-        let is_echo = self.origins.iter().any(|(_, known)| {
+        let is_echo = self.origins.iter_held().any(|(_, known)| {
             // Ignore the plain copy of a write from a node that numbers its writes. The numbered write will arrive too.
             let writer = &known.origin;
             writer.generation > 0 && *writer.name == *origin && at.ms() >= writer.generation

@@ -62,8 +62,8 @@ pub(crate) struct CollectionIndex {
     /// out.
     pub(crate) expiries: BTreeMap<u64, usize>,
     pub(crate) expiring: usize,
-    /// Expiry that the last bulk write gave to all elements, or 0 for never. In `expiries`, the elements that the write has
-    /// not reached yet are already counted under this expiry.
+    /// Expiry that the last bulk write gave to all elements, or 0 for never. In `expiries`, the elements that the write
+    /// has not reached yet are already counted under this expiry.
     pub(crate) bulk_expiry: u64,
     /// Length of the longest name that an element has had.
     name_len_max: usize,

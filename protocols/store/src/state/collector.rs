@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use crate::ledger::Ledger;
 use crate::log::RowId;
 use crate::vector::VersionVector;
 
@@ -51,6 +52,14 @@ impl Collector {
     /// Merges another node's floor into ours. After a fetch from that node, we lack the tombstones that it has dropped.
     pub(crate) fn raise_floor(&mut self, floor: &VersionVector) {
         self.floor.join(floor);
+    }
+
+    /// Removes the entries that the ledger implies from the floor and the checkpoints.
+    pub(crate) fn drop_retired(&mut self, ledger: &Ledger) {
+        let checkpoints = self.checkpoints.iter_mut().map(|checkpoint| &mut checkpoint.vector);
+        for vector in checkpoints.chain([&mut self.floor]) {
+            vector.retain(|origin, number| number > ledger.get(origin));
+        }
     }
 
     /// Returns whether there are new tombstones and the pause since the last checkpoint is over.

@@ -27,9 +27,11 @@ impl Store {
         let version = held.and_then(|id| self.version_before(id));
         let before = held.and_then(|id| {
             self.unschedule(id);
+            self.table.for_each_writer(id, |writer| self.origins.remove_reference(writer));
             self.remove_from_totals(id)
         });
         let (id, is_same) = self.table.put(held, key, item);
+        self.table.for_each_writer(id, |writer| self.origins.add_reference(writer));
         self.note_latest(id, held.is_some());
         let dots = self.sorted_dots(id);
         for dot in dots.iter().filter(|dot| dots_before.binary_search(dot).is_err()) {
@@ -155,6 +157,7 @@ impl Store {
         let before = self.remove_from_totals(id);
         self.count_element(id, before, None, false);
         self.unschedule(id);
+        self.table.for_each_writer(id, |writer| self.origins.remove_reference(writer));
         let dots = self.sorted_dots(id);
         let key = self.table.key(id).filter(|_| self.records_changes);
         self.removed.extend(key.map(Bytes::copy_from_slice));

@@ -7,6 +7,8 @@
 //! A then merges the checkpoint into its *floor*, the vector up to which it has dropped tombstones. If C returns after
 //! a long absence with a vector below the floor, C may hold keys whose tombstones are gone. C finds those keys by
 //! fetching the list of the writes that A still holds (see [`crate::batch`]).
+//!
+//! The [ledger](crate::ledger) counts as a part of the floor and of every checkpoint, so neither lists retired writers.
 
 use super::Store;
 use crate::state::collector::{COLLECTED_MAX, Tombstone};
@@ -33,7 +35,7 @@ impl Store {
             (AGE_MIN_MS, CHECKPOINT_EVERY_MS)
         };
         if self.collector.is_checkpoint_due(steady_ms) {
-            self.collector.add_checkpoint(steady_ms, pause_ms, self.vector());
+            self.collector.add_checkpoint(steady_ms, pause_ms, self.origins.short_vector());
         }
         let settled = self.collector.take_settled(steady_ms, age_min_ms, members);
         let Some((tombstones, vector)) = settled else { return false };
@@ -45,8 +47,10 @@ impl Store {
                 continue;
             }
             let mut dots = self.table.dots(tombstone.row).into_iter();
-            let are_known =
-                dots.all(|dot| dot.number <= vector.get(self.origins.get(dot.writer).id));
+            let are_known = dots.all(|dot| {
+                let known = self.origins.get(dot.writer);
+                dot.number <= vector.get(known.id).max(known.retired)
+            });
             if are_known
                 && self.last_expiry(tombstone.row).saturating_add(age_min_ms) <= earliest_ms
             {

@@ -84,7 +84,7 @@ impl Store {
         let is_later = |(_, known): (OriginIndex, &crate::origin::OriginState)| {
             known.origin.name == origin.name && known.origin.generation > origin.generation
         };
-        is_member(&origin.name) && !self.origins.iter().any(is_later)
+        is_member(&origin.name) && !self.origins.iter_held().any(is_later)
     }
 
     /// Deletes the keys of writers that have been absent for the timeout.

@@ -46,6 +46,7 @@ impl Store {
     /// Lets `learn` update a writer's received numbers, and removes from the checksum the writes that the frontier
     /// passes.
     pub(crate) fn learn(&mut self, writer: OriginIndex, learn: impl FnOnce(&mut ReceivedWrites)) {
+        self.origins.activate(writer);
         let OriginState { received, out_of_order, recency, .. } = self.origins.get_mut(writer);
         let before = received.frontier();
         learn(received);

@@ -26,6 +26,11 @@ impl Store {
     /// Records that an item was rejected for lack of room. `dots` identifies the item's writes.
     pub(super) fn note_refused(&mut self, dots: &[Dot]) {
         if let Some(&dot) = dots.iter().find(|&&dot| !self.origins.covers(dot)) {
+            // The reference keeps the writer known although none of its writes may be stored.
+            self.origins.add_reference(dot.writer);
+            if let Some(earlier) = self.refused {
+                self.origins.remove_reference(earlier.dot.writer);
+            }
             self.refused = Some(RefusedWrite { dot, at: self.now.steady_ms });
         }
     }

@@ -287,7 +287,7 @@ fn a_counter_of_thousands_of_writers_is_taken_in_time() {
 fn more_writers_than_are_remembered_are_refused_and_those_known_go_on() {
     let mut replica = victim();
     let mut refused = 0;
-    for part in 0..70_u64 {
+    for part in 0..136_u64 {
         let mut message = [&[2, 1][..], &number(1_000)].concat();
         (0..1_000).for_each(|n| message.extend(origin(&(part * 1_000 + n).to_be_bytes(), 1)));
         message.push(0);

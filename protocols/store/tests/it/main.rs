@@ -11,6 +11,7 @@ mod hostile;
 mod latest;
 mod lifecycle;
 mod plain;
+mod retirement;
 mod saved;
 mod semantics;
 mod traffic;

@@ -53,7 +53,7 @@ pub(crate) struct Node {
     /// How far its wall clock is ahead.
     pub(crate) skew_ms: i64,
     /// Its own writes up to here were told as they happened.
-    told: u64,
+    pub(crate) told: u64,
 }
 
 #[derive(Debug)]

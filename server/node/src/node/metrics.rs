@@ -16,6 +16,9 @@ pub(super) fn unready(node: &Node, store_service: &StoreService) -> Option<&'sta
     if node.live_members() == 1 && node.seeds_waiting() > 0 {
         return Some("the node has not reached anybody yet: see --join");
     }
+    if store_service.store().has_too_many_writers() {
+        return Some("the store has too many writers to accept this one: upgrade all nodes");
+    }
     store_service.is_behind().then_some("the node is still fetching what others have written")
 }
 

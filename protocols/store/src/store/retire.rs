@@ -1,0 +1,53 @@
+//! Moves writers into the [ledger](crate::ledger), and frees their state. No item changes in the process.
+
+use super::{Store, WriteError};
+use crate::vector::VersionVector;
+
+impl Store {
+    /// Number of departed writers that no longer take part in the comparison of version vectors.
+    #[must_use]
+    pub const fn retired_writers(&self) -> usize {
+        self.origins.ledger.len()
+    }
+
+    /// Returns whether a member knows too many writers to accept another one. Writes at this node then fail with
+    /// [`WriteError::Full`], because they would never reach that member.
+    #[must_use]
+    pub const fn has_too_many_writers(&self) -> bool {
+        self.has_too_many_writers
+    }
+
+    pub(super) const fn check_writers(&self) -> Result<(), WriteError> {
+        if self.has_too_many_writers {
+            Err(WriteError::Full { bytes_max: self.limits.bytes_max })
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Adds entries to the ledger. The store must already have their writes, or the writes that superseded them.
+    ///
+    /// Returns `false` and changes nothing if the ledger has no room.
+    pub(crate) fn retire(&mut self, retired: &VersionVector) -> bool {
+        let before = self.origins.ledger.checksum();
+        if !self.origins.ledger.join(retired) {
+            return false;
+        }
+        for (id, number) in retired.iter() {
+            let Some(writer) = self.origins.find(id) else { continue };
+            self.learn(writer, |received| received.raise(number));
+            self.origins.get_mut(writer).retired = self.origins.ledger.get(id);
+        }
+        self.collector.drop_retired(&self.origins.ledger);
+        self.is_ledger_unsaved |= self.origins.ledger.checksum() != before;
+        true
+    }
+
+    /// Frees the state of retired writers. The caller must not hold decoded records, which refer to writers by index.
+    pub(crate) fn sweep_origins(&mut self) {
+        for writer in self.origins.sweep() {
+            self.ephemeral.away.remove(&writer);
+            self.ephemeral.checked.remove(&writer);
+        }
+    }
+}

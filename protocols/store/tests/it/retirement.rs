@@ -1,0 +1,255 @@
+//! Long histories: writers come and go, are retired, and return from before their retirement.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kv_store::{Limits, Listing, Origin, Replica, SetOptions, Store, snapshot};
+
+use crate::convergence::seeds;
+use crate::world::{BATCH, DATAGRAM_LEN, EPOCH_MS, World};
+
+const LEDGER_PAGE: u8 = 11;
+const MINUTE: u64 = 60_000;
+
+fn store(world: &World, node: usize) -> &Store {
+    world.nodes[node].replica.store()
+}
+
+/// Lets a short-lived writer set a key at one node. Returns the writer's message.
+fn visit(world: &mut World, node: usize, key: &str) -> Bytes {
+    let own = Origin { name: world.rng.next().to_be_bytes().into(), generation: EPOCH_MS };
+    let mut visitor = Store::new(own, Limits::default(), [1; 16]);
+    let now = world.now(node);
+    visitor.set(now, key.as_bytes(), b"v", SetOptions::default()).unwrap();
+    let news = visitor.news(0, DATAGRAM_LEN).remove(0);
+    world.nodes[node].replica.receive(now, &news).unwrap();
+    news
+}
+
+/// Restarts a node as a new writer from a snapshot.
+fn restore(world: &mut World, node: usize, saved: &[u8]) {
+    let own = world.empty(node).store().own().clone();
+    let seed = u128::from(world.rng.next()).to_be_bytes();
+    let store = snapshot::decode(saved, "", own, Limits::default(), seed).unwrap();
+    world.nodes[node].replica = Replica::new(store, seed);
+    world.nodes[node].told = 0;
+    world.meet();
+}
+
+/// The values that clients were promised. Each key is set once, so every delete is final.
+#[derive(Default)]
+struct Model {
+    exists: Vec<bool>,
+    sums: [i64; 3],
+}
+
+impl Model {
+    fn write(&mut self, world: &mut World, node: usize) {
+        let key = self.exists.len().to_string();
+        if world.rng.happens(50) {
+            visit(world, node, &key);
+        } else {
+            world.set(node, &key, "v");
+        }
+        self.exists.push(true);
+        for _ in 0..2 {
+            let victim = pick(world, self.exists.len());
+            self.exists[victim] &= world.delete(node, &victim.to_string()).is_none();
+        }
+        if world.rng.happens(20) {
+            let counter = pick(world, 3);
+            world.add(node, &format!("sum{counter}"), 1).unwrap();
+            self.sums[counter] += 1;
+        }
+        world.broadcast(node);
+    }
+
+    fn check(&self, world: &World, seed: u64) {
+        for node in 0..world.nodes.len() {
+            for (key, &exists) in self.exists.iter().enumerate() {
+                assert_eq!(
+                    world.get(node, &key.to_string()).is_some(),
+                    exists,
+                    "seed {seed}: key {key} at {node}"
+                );
+            }
+            for (counter, sum) in self.sums.iter().enumerate() {
+                assert_eq!(
+                    world.get(node, &format!("sum{counter}")),
+                    Some(sum.to_string()),
+                    "seed {seed}"
+                );
+            }
+            let own = store(world, node);
+            assert!(own.vector() == store(world, 0).vector(), "seed {seed}: the vectors differ");
+            assert_eq!(own.retired_writers(), store(world, 0).retired_writers(), "seed {seed}");
+            assert_eq!(Listing::default().page(own, b"", b"", 100_000).len(), own.len());
+        }
+    }
+}
+
+fn pick(world: &mut World, count: usize) -> usize {
+    usize::try_from(world.rng.below(count as u64)).unwrap()
+}
+
+fn run_history(seed: u64, rounds: usize) {
+    let mut world = World::new(seed, 4);
+    let mut model = Model::default();
+    let mut backups = Vec::new();
+    for _ in 0..rounds {
+        for node in 0..4 {
+            world.nodes[node].side = world.rng.below(5).saturating_sub(2);
+        }
+        world.loss = world.rng.below(20);
+        world.meet();
+        for _ in 0..50 {
+            let node = pick(&mut world, 4);
+            if world.rng.happens(50) {
+                let saved = snapshot::encode(store(&world, node), "");
+                restore(&mut world, node, &saved);
+            }
+            model.write(&mut world, node);
+            let pause = world.rng.below(200);
+            world.run(pause);
+        }
+        backups.push(snapshot::encode(store(&world, 3), ""));
+        let pause = [0, 2 * MINUTE, 3 * MINUTE, 12 * MINUTE][pick(&mut world, 4)];
+        world.run(pause);
+    }
+    world.loss = 0;
+    world.nodes.iter_mut().for_each(|node| node.side = 0);
+    world.meet();
+    world.run(4 * MINUTE);
+    model.check(&world, seed);
+    assert!(store(&world, 0).retired_writers() > 30 * rounds, "seed {seed}");
+    assert_eq!(store(&world, 0).deleted(), 0, "seed {seed}");
+
+    world.lose_memory(2);
+    let backup = pick(&mut world, rounds);
+    restore(&mut world, 3, &backups[backup]);
+    model.write(&mut world, 3);
+    world.run(30_000);
+    model.check(&world, seed);
+}
+
+#[test]
+fn no_write_is_lost_and_no_key_revives_under_restarts_partitions_and_late_returns() {
+    seeds().step_by(8).for_each(|seed| run_history(seed, 8));
+    if std::env::var_os("RUMORMILL_WHOLE").is_some() {
+        run_history(1, 100);
+    }
+}
+
+/// Two nodes that have retired the writers of 100 keys, while a third node was down. Only that node has the key `0`.
+fn retired_world() -> (World, Bytes) {
+    let mut world = World::new(3, 3);
+    world.nodes[1].replica.store_mut().keep_changes();
+    let deleted = visit(&mut world, 0, "0");
+    world.run(5_000);
+    world.nodes[2].is_up = false;
+    world.meet();
+    world.delete(1, "0");
+    (1..=100).for_each(|key| drop(visit(&mut world, 0, &key.to_string())));
+    world.run(13 * MINUTE);
+    assert_eq!(store(&world, 1).retired_writers(), 101);
+    (world, deleted)
+}
+
+#[test]
+fn a_late_node_drops_deleted_keys_and_keeps_its_own_writes() {
+    let (mut world, _) = retired_world();
+    world.set(2, "own", "v");
+    world.nodes[2].is_up = true;
+    world.meet();
+    world.run_until_equal(5_000).unwrap();
+    assert_eq!((world.get(2, "0"), store(&world, 2).len()), (None, 101));
+}
+
+#[test]
+fn a_restored_disk_still_refuses_the_deleted_write_of_a_retired_writer() {
+    let (mut world, deleted) = retired_world();
+    let changes = world.nodes[1].replica.store_mut().take_changes().unwrap();
+    assert!(changes.known.len() < 200, "every commit repeats these bytes");
+    let records = BTreeMap::from_iter(changes.keys).into_values().flatten();
+    let own = store(&world, 1).own().clone();
+    let restored = Store::restore(&changes.known, records, own, Limits::default(), [1; 16]);
+    let mut replica = Replica::new(restored.unwrap(), [1; 16]);
+    replica.receive(world.now(1), &deleted).unwrap();
+    assert_eq!(replica.store().digest(), store(&world, 1).digest());
+}
+
+#[test]
+fn loading_and_the_handoff_include_the_keys_of_retired_writers() {
+    let mut world = World::new(3, 2);
+    (0..5_000).for_each(|key| drop(visit(&mut world, 0, &(key % 100).to_string())));
+    world.run(3 * MINUTE);
+    assert_eq!(store(&world, 1).retired_writers(), 5_000);
+    world.lose_memory(1);
+    world.meet();
+    let now = world.now(0);
+    world.nodes[0].replica.start_handoff();
+    world.nodes[0].replica.request_statuses(now);
+    let are_done = |world: &World| {
+        [world.nodes[0].replica.is_handed_off(), world.nodes[1].replica.has_synced()]
+    };
+    for _ in 0..3_000 {
+        world.run(1);
+        assert!(are_done(&world) == [false; 2] || store(&world, 1).len() == 100);
+    }
+    assert_eq!(are_done(&world), [true; 2]);
+}
+
+#[test]
+fn meetings_fetches_and_further_retirements_do_not_repeat_the_history() {
+    let (mut world, _) = retired_world();
+    let before = world.bytes_sent;
+    let now = world.now(0);
+    world.set(0, "new", "v");
+    world.nodes[0].replica.request_statuses(now);
+    world.run_until_equal(2_000).unwrap();
+    assert!(world.bytes_sent - before < 900, "{} bytes", world.bytes_sent - before);
+
+    (0..40).for_each(|_| drop(visit(&mut world, 0, "new")));
+    world.run(5_000);
+    world.bytes_by_type.clear();
+    world.run(3 * MINUTE);
+    assert_eq!(store(&world, 1).retired_writers(), 141);
+    let fetched = world.bytes_by_type[&BATCH] + world.bytes_by_type[&LEDGER_PAGE];
+    assert!(fetched < 900, "{fetched} bytes");
+}
+
+#[test]
+fn an_older_member_prevents_retirement_and_a_write_that_it_would_refuse_fails() {
+    let mut world = World::new(3, 2);
+    world.is_old = |node| node == 1;
+    (0..40).for_each(|_| drop(visit(&mut world, 0, "key")));
+    world.run(3 * MINUTE);
+    assert_eq!(store(&world, 0).retired_writers(), 0);
+    (0..65_500).for_each(|_| drop(visit(&mut world, 0, "key")));
+    assert!(world.add(0, "sum", 1).is_err() && store(&world, 0).has_too_many_writers());
+    world.is_old = |_| false;
+    world.run(2_000);
+    assert_eq!(world.add(0, "sum", 1), Ok(1));
+}
+
+#[test]
+fn a_late_node_learns_of_a_delete_whose_writer_has_left_no_item() {
+    let mut world = World::new(3, 3);
+    world.set(0, "deleted", "v");
+    world.run(5_000);
+    world.nodes[2].is_up = false;
+    world.delete(1, "deleted");
+    world.meet();
+    world.run(10_000);
+    world.nodes[1].is_up = false;
+    world.meet();
+    world.run(12 * MINUTE);
+    (0..40).for_each(|_| drop(visit(&mut world, 0, "kept")));
+    world.set(0, "kept", "v");
+    world.run(3 * MINUTE);
+    assert_eq!(store(&world, 0).retired_writers(), 41);
+    world.nodes[2].is_up = true;
+    world.meet();
+    world.run(5_000);
+    assert_eq!((world.get(2, "deleted"), store(&world, 2).len()), (None, 1));
+}
