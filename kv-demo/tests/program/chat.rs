@@ -175,7 +175,13 @@ fn pipes_end_when_everybody_has_every_line() {
 fn a_pipe_fails_if_a_member_is_lost_before_its_input_has_ended() {
     let dir = Dir::new("chat-lost");
     let [mut ann, mut bob, mut eve] =
-        three(&dir, &["--order", "total", "--stay", "--timeout", "2"]);
+        three(&dir, &["--order", "total", "--stay", "--timeout", "5"]);
+    // The short timeout also applies to a line that waits for members.
+    for member in [&ann, &bob, &eve] {
+        wait_for("all have met", || {
+            (member.read("err").matches("has joined").count() >= 2).then_some(())
+        });
+    }
     eve.say("the first of many");
     ann.wait_lines(1);
     bob.wait_lines(1);

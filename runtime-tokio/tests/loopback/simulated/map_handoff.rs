@@ -47,9 +47,9 @@ fn every_loss_is_reported_and_a_handoff_with_enough_time_succeeds() {
             tasks.push(tokio::spawn(async move {
                 let result = member.hand_off(if is_hurried { SECOND } else { MINUTE }).await;
                 if is_hurried {
-                    sim.crash(hosts[index]).await
+                    sim.crash(hosts[index]).await;
                 } else {
-                    member.leave().await
+                    member.leave().await;
                 }
                 result.is_err()
             }));

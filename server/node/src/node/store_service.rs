@@ -67,6 +67,8 @@ pub(crate) struct StoreService {
     warning_throttle: Throttle,
     /// Start of the handoff before the node leaves.
     draining_since: Option<Instant>,
+    /// Time since which the handoff has had members to ask.
+    asking_since: Option<Instant>,
     disk: Option<Persistence>,
     bulk_writes: BulkWriteTracker,
 }
@@ -132,6 +134,7 @@ impl StoreService {
             is_membership_new: true,
             warning_throttle: Throttle::default(),
             draining_since: None,
+            asking_since: None,
             disk,
             bulk_writes: BulkWriteTracker::default(),
         })
@@ -435,8 +438,10 @@ impl StoreService {
         let is_replicated =
             written == 0 || acked_by == members || acked_by > 0 && waited >= DRAIN_ALL_TIMEOUT;
         // An isolated node must not wait too long: the leave message should go out before members declare the node
-        // dead.
-        let is_isolated = waited >= ISOLATION_TIMEOUT && self.replica.is_isolated();
+        // dead. A member that has only just returned gets the full time to answer.
+        self.asking_since = (members > 0).then(|| self.asking_since.unwrap_or(now));
+        let is_isolated = self.asking_since.is_some_and(|since| now >= since + ISOLATION_TIMEOUT)
+            && self.replica.is_isolated();
         let is_over = is_replicated && (!needs_handoff || is_isolated) || waited >= DRAIN_TIMEOUT;
         if is_over {
             self.draining_since = None;
