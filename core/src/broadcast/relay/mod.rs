@@ -25,6 +25,7 @@
 //! | `origin` | this node's own broadcasts: backpressure, and heartbeats to skipped members |
 //! | `backlog`, `history` | the own broadcasts before and after they are sent |
 //! | `audience` | the members that are owed broadcasts, and those that are left behind |
+//! | `arrivals` | received pieces: storing, relaying and acknowledging them |
 //! | `layout` | the members, sorted by region and key |
 //! | `forwarder`, `duties` | the choice of relays, and the progress of each duty |
 //! | `transport`, `copies`, `lanes` | acks and retransmissions, the unfinished copies, and the send queues |
@@ -39,6 +40,7 @@
 
 mod anchors;
 mod archive;
+mod arrivals;
 mod audience;
 mod backlog;
 mod bbr;
@@ -69,7 +71,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::rumor::{Rumor, RumorKey};
+use super::rumor::Rumor;
 use crate::config::Params;
 use crate::context::Context;
 use crate::identity::NodeName;
@@ -79,20 +81,19 @@ use crate::rng::{Rng, RngStream};
 use crate::time::Instant;
 use crate::wire::control::Entries;
 use crate::wire::encoded;
-use crate::wire::relay::{AckEntry, Heartbeat, Piece, PieceAck, Position, RelayControl, Ticket};
+use crate::wire::relay::{AckEntry, Heartbeat, Piece, RelayControl, Ticket};
 use crate::wire::tags::Place;
 use archive::Archive;
 use audience::Audience;
 use backlog::Backlog;
 use controls::Controls;
-use duties::{Duty, DutyId};
+use duties::DutyId;
 use feeds::Feeds;
 use forwarder::Forwarder;
-use fragment::Fragment;
 use history::History;
 use repair::Requests;
 
-use reassembly::{NotStored, Reassembly};
+use reassembly::Reassembly;
 use regions::Regions;
 use sequencer::Sequencer;
 
@@ -104,9 +105,6 @@ const RUMOR_OVERHEAD: usize = 256;
 
 /// Maximum number of unfinished copies. At the limit this node accepts no new duty, so its parents choose other relays.
 const COPIES_MAX: usize = 32_768;
-
-/// Queueing delay above which this node's acks ask peers to choose other relays.
-const BUSY_QUEUE: Duration = Duration::from_millis(50);
 
 /// Maximum number of silent peers that are pinged at one tick, and of streams that are opened to such peers.
 const PINGS_PER_TICK: usize = 8;
@@ -145,16 +143,6 @@ impl OtherMembers {
 enum Via {
     Datagram,
     Stream,
-}
-
-/// The use that this node has itself made of a received piece.
-#[derive(Clone, Copy, Debug)]
-struct Reception {
-    key: RumorKey,
-    /// Whether this node had already received the whole broadcast, or had given it up.
-    is_known: bool,
-    /// Whether this node needs the piece, but had no room for it.
-    is_refused: bool,
 }
 
 /// The state of this node on the relay route.
@@ -245,172 +233,7 @@ impl RelayRoute {
         known.map_or_else(|| OtherMembers::of(table), |(_, others)| others)
     }
 
-    // ── Arrivals ────────────────────────────────────────────────────────────────────────────────
-
-    /// Stores, relays and acknowledges a received piece. Returns the payload if the piece completes it.
-    ///
-    /// `is_known` is true if this node has already received the whole broadcast. If a payload is returned, the caller
-    /// must pass its position to [`accept`](Self::accept).
-    pub(super) fn on_piece(
-        &mut self,
-        cx: &mut Context,
-        table: &Table,
-        from: SocketAddr,
-        piece: &Piece<'_>,
-        (key, is_known): (RumorKey, bool),
-    ) -> Option<Bytes> {
-        cx.stats.pieces_received += 1;
-        let position = piece.position;
-        let is_foreign = position.feed != self.backlog.feed();
-        if is_foreign {
-            self.feeds.on_piece(cx.now, table, piece);
-        }
-        let is_known = is_known || !is_foreign || self.feeds.is_closed(position);
-        let stored = if is_known {
-            cx.stats.rumor_duplicates += u64::from(piece.offset == 0);
-            self.feeds.on_complete(position);
-            Ok(None)
-        } else {
-            self.store(cx.now, key, piece).inspect(|_| self.on_useful_piece(cx.now, piece))
-        };
-        self.relay(
-            cx,
-            table,
-            from,
-            piece,
-            Reception { key, is_known, is_refused: stored.is_err() },
-        );
-        let payload = stored.ok().flatten();
-        if payload.is_none() && self.sequencer.is_holding() {
-            self.sequencer.release(position.feed, self.feeds.first_awaited(position.feed));
-        }
-        payload
-    }
-
-    /// Keeps the bytes of a piece. Returns the payload if the piece completes it.
-    fn store(
-        &mut self,
-        now: Instant,
-        key: RumorKey,
-        piece: &Piece<'_>,
-    ) -> Result<Option<Bytes>, NotStored> {
-        if piece.is_whole() {
-            return Ok(Some(Bytes::copy_from_slice(piece.data.payload)));
-        }
-        if piece.total as usize > self.bytes_max / 2 {
-            let Position { feed, serial } = piece.position;
-            self.feeds.give_up(feed, serial..serial + 1);
-            return Err(NotStored);
-        }
-        self.reassembly.insert(now, key, piece, self.bytes_max)
-    }
-
-    /// Forwards a piece to the members in its scope, and acknowledges the piece.
-    fn relay(
-        &mut self,
-        cx: &mut Context,
-        table: &Table,
-        from: SocketAddr,
-        piece: &Piece<'_>,
-        reception: Reception,
-    ) {
-        let Reception { key, is_known, is_refused } = reception;
-        let len = Fragment::wire_len_of(piece);
-        let mut plan = self.forwarder.plan(piece.scope, len);
-        if plan.len() == 0 {
-            let mut duty = Duty::default();
-            duty.skip(is_refused.then_some(self.forwarder.my_key));
-            return self.acknowledge(cx.now, from, piece.ticket, &duty, false);
-        }
-        if self.on_poll(cx.now, from, piece.ticket) {
-            return;
-        }
-        // When another relay fails, this node may be asked to relay a piece that it already has. The archive limits
-        // such repeats, so that a replayed datagram cannot trigger unlimited copies.
-        let is_allowed = !is_known
-            || self.backlog.is_sending(piece.position)
-            || self.archive.allow_repeat(piece.position, piece.data.payload.len());
-        let has_room = self.forwarder.duties.bytes() + len <= self.bytes_max
-            && self.forwarder.transport.len() < COPIES_MAX;
-        let Some(origin) = origin_name(table, piece).filter(|_| is_allowed && has_room) else {
-            // Without an ack, the parent gives the scope to another member.
-            cx.stats.pieces_abandoned += 1;
-            return;
-        };
-        let id = DutyId::Parent { ticket: piece.ticket.number, addr: from };
-        plan.skips_me = is_refused;
-        self.forwarder.serve(cx, table, id, Fragment::received(cx.now, piece, key, origin), plan);
-        // If the duty has finished already, the immediate ack below says so, and no second ack is needed.
-        self.forwarder.pop_finished();
-        self.on_poll(cx.now, from, piece.ticket);
-    }
-
-    /// Sends the parent an ack with the current state of a duty. This also answers a retransmitted piece.
-    ///
-    /// Returns `false` and sends nothing if the duty is unknown. The parent then times out and retransmits the piece.
-    fn on_poll(&mut self, now: Instant, from: SocketAddr, ticket: Ticket) -> bool {
-        let duty = self.forwarder.duties.get(DutyId::Parent { ticket: ticket.number, addr: from });
-        let Some(duty) = duty.cloned() else { return false };
-        self.acknowledge(now, from, ticket, &duty, false);
-        true
-    }
-
-    fn acknowledge(
-        &mut self,
-        now: Instant,
-        to: SocketAddr,
-        ticket: Ticket,
-        duty: &Duty,
-        is_deferred: bool,
-    ) {
-        self.controls.set_busy(
-            self.forwarder.is_slow()
-                || self.forwarder.transport.peers.are_lossy()
-                || self.forwarder.transport.has_queue_beyond(BUSY_QUEUE),
-        );
-        let ack = PieceAck {
-            ticket,
-            is_done: duty.is_done(),
-            is_congested: duty.is_congested,
-            is_deferred,
-            is_catching_up: self.requests.is_catching_up(now),
-        };
-        self.controls.acknowledge(now, to, ack, if ack.is_done { &duty.skipped } else { &[] });
-    }
-
-    /// Records that the broadcast at `position` is complete, and queues `rumor` for delivery in the order of its feed.
-    ///
-    /// Pass `None` if the application has already received the broadcast.
-    pub(super) fn accept(
-        &mut self,
-        cx: &mut Context,
-        position: Position,
-        rumor: Option<(Arc<Rumor>, SocketAddr)>,
-    ) {
-        self.feeds.on_complete(position);
-        let awaited = self.feeds.first_awaited(position.feed);
-        let Some((rumor, from)) = rumor else {
-            return self.sequencer.release(position.feed, awaited);
-        };
-        self.archive_received(cx, position, &rumor);
-        self.sequencer.push(cx, position, (rumor, from), awaited, self.bytes_max / 2);
-    }
-
-    /// Accepts a broadcast from an earlier boot of this node, without delivering it to the application.
-    ///
-    /// The payload is still archived, because members that lack a broadcast request it from its origin.
-    pub(super) fn accept_own(&mut self, cx: &mut Context, position: Position, rumor: &Arc<Rumor>) {
-        self.archive_received(cx, position, rumor);
-        self.accept(cx, position, None);
-        if let Some(feed) = self.feeds.get_mut(position.feed) {
-            feed.is_own = true;
-        }
-    }
-
-    fn archive_received(&mut self, cx: &Context, position: Position, rumor: &Arc<Rumor>) {
-        let started_at = cx.now.before(Duration::from_millis(rumor.age_ms.into()));
-        self.archive.insert(position, Arc::clone(rumor), started_at, self.bytes_max);
-    }
+    // ── Control messages ────────────────────────────────────────────────────────────────────────
 
     /// Handles a message without a payload.
     pub(super) fn on_control(
