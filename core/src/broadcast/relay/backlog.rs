@@ -14,7 +14,8 @@ use core::time::Duration;
 use super::duties::Duty;
 use super::fragment::{Fragment, message_room};
 use super::rumor_cost;
-use crate::broadcast::rumor::Rumor;
+use crate::broadcast::rumor::{Rumor, RumorId};
+use crate::broadcast::rumors::SEQUENCE_BLOCK_BITS;
 use crate::context::Context;
 use crate::hash::mix;
 use crate::time::Instant;
@@ -131,6 +132,14 @@ impl Backlog {
     ///
     /// A dropped broadcast still consumes a serial number, so that other members detect the gap and report the loss.
     pub(super) fn push(&mut self, rumor: Arc<Rumor>, bytes_max: usize) -> bool {
+        // A boot with the seed and the identity of an earlier one differs from it only in its sequence numbers. It must not
+        // continue the earlier feed, whose serials the members have closed.
+        if self.next.serial == 0
+            && self.bytes == 0
+            && let RumorId::Numbered { sequence, .. } = rumor.id
+        {
+            self.next.feed ^= mix(sequence >> SEQUENCE_BLOCK_BITS);
+        }
         let bytes = self.bytes + rumor_cost(&rumor);
         if bytes > bytes_max {
             self.take_position();
@@ -317,6 +326,19 @@ mod tests {
         assert_eq!(backlog.retain(|rumor| rumor.channel == Channel(2)), 2);
         assert_eq!((backlog.len(), backlog.bytes()), (1, cost));
         assert_eq!(backlog.pop_piece(&Context::sample()).unwrap().position.serial, 1);
+    }
+
+    #[test]
+    fn a_later_block_of_sequence_numbers_begins_another_feed() {
+        let [first, later] = [0, 1 << SEQUENCE_BLOCK_BITS].map(|start| {
+            let mut rumor = Rumor::sample(Channel(1));
+            let RumorId::Numbered { sequence, .. } = &mut rumor.id else { panic!("{rumor:?}") };
+            *sequence = start;
+            let mut backlog = Backlog::new(1, WINDOW_MAX);
+            backlog.push(Arc::new(rumor), usize::MAX);
+            backlog.feed()
+        });
+        assert_ne!(first, later);
     }
 
     #[test]
