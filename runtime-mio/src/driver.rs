@@ -21,7 +21,6 @@ use crate::node_io::NodeIo;
 use crate::nodes::Nodes;
 use crate::options::{ExtraOptions, NodeOptions};
 use crate::poller::{NodeKey, Target};
-use crate::receive_queue::RECEIVE_BATCH_MAX;
 
 /// Maximum number of readiness events per turn.
 const EVENTS_MAX: usize = 1_024;
@@ -278,12 +277,14 @@ impl<A: App> Runtime<A> {
 
     /// Reads a bounded number of datagrams, and sends the answers to each batch before reading the next.
     fn receive_datagrams(&mut self, key: NodeKey) {
-        for _ in 0..READS_MAX / RECEIVE_BATCH_MAX {
+        let mut reads = 0;
+        while reads < READS_MAX {
             let Nodes { all, common, .. } = &mut self.nodes;
-            let batch = (0..RECEIVE_BATCH_MAX).take_while(|_| all[key.0].receive(common));
-            if batch.count() == 0 {
+            let batch = all[key.0].receive_batch(common);
+            if batch == 0 {
                 return;
             }
+            reads += batch;
             self.drain(key);
         }
     }

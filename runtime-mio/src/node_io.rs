@@ -19,7 +19,7 @@ use crate::delay::DelayQueue;
 use crate::error::StartError;
 use crate::offload::enable_receive_offload;
 use crate::poller::{NodeKey, Target};
-use crate::receive_queue::has_room_for_input;
+use crate::receive_queue::{RECEIVE_BATCH_MAX, has_room_for_input};
 use crate::send_guard::RETRY_AFTER;
 use crate::tcp::Connection;
 use crate::udp::{DatagramSocket, ReceiveOutcome, UdpPort};
@@ -233,8 +233,25 @@ impl<S: DatagramSocket> NodeIo<S> {
         self.udp.is_readable() && has_room_for_input(&self.node)
     }
 
+    /// Reads the datagrams that the node should answer together, and returns their number.
+    ///
+    /// Only pieces of the relay route are batched. A flood that reads two copies at once would forward fewer, so the
+    /// copies that an experiment counts would depend on the load of the machine.
+    pub(crate) fn receive_batch(&mut self, common: &mut Common) -> usize {
+        for count in 0..RECEIVE_BATCH_MAX {
+            let pieces = self.node.stats().pieces_received;
+            if !self.receive(common) {
+                return count;
+            }
+            if self.node.stats().pieces_received == pieces {
+                return count + 1;
+            }
+        }
+        RECEIVE_BATCH_MAX
+    }
+
     /// Reads a datagram and passes it to the node. Returns `false` if there is none, or the node must be polled first.
-    pub(crate) fn receive(&mut self, common: &mut Common) -> bool {
+    fn receive(&mut self, common: &mut Common) -> bool {
         if !self.can_receive() {
             return false;
         }
