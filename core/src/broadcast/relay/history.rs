@@ -58,6 +58,13 @@ impl History {
         self.starting_at(serial).next().map(|sent| sent.serial)
     }
 
+    /// Returns the first kept serial that was not sent before `then`.
+    pub(super) fn first_since(&self, then: Instant) -> Option<u32> {
+        self.rumors
+            .get(self.rumors.partition_point(|sent| sent.sent_at < then))
+            .map(|sent| sent.serial)
+    }
+
     /// Returns the kept broadcasts among `serials`, each with its serial and the time at which it was sent.
     pub(super) fn find(&self, serials: Range<u32>) -> impl Iterator<Item = (u32, &Rumor, Instant)> {
         let found =

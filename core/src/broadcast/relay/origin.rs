@@ -193,9 +193,9 @@ impl RelayRoute {
         self.history.trim(cx.now.before(cx.params.payload_cache_for), usize::MAX);
         for (member, needs_stream) in self.audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
             self.forwarder.transport.peers.mark_strained(cx.now, member);
-            self.send_heartbeat(table, member, 0, Via::Datagram);
+            self.send_heartbeat(cx, table, member, 0, Via::Datagram);
             if needs_stream {
-                self.send_heartbeat(table, member, 0, Via::Stream);
+                self.send_heartbeat(cx, table, member, 0, Via::Stream);
             }
         }
         if self.history.pinned_bytes() == 0 && self.backlog.renew_exhausted_feed() {
@@ -206,10 +206,26 @@ impl RelayRoute {
         }
     }
 
+    /// Returns the first serial that a member may fetch. A broadcast that is kept beyond the usual time is only for the
+    /// members that are owed it, because a new member must not get arbitrarily old replays.
+    pub(super) fn first_available(&self, cx: &Context, member: MemberId) -> u32 {
+        let recent = self.history.first_since(cx.now.before(cx.params.payload_cache_for));
+        let owed = self.audience.listing(member).map(|listing| listing.owed_from);
+        recent.into_iter().chain(owed).min().unwrap_or(u32::MAX)
+    }
+
     /// Sends a heartbeat to a member that needs nothing below `needed_from`.
-    fn send_heartbeat(&mut self, table: &Table, to: MemberId, needed_from: u32, via: Via) {
+    fn send_heartbeat(
+        &mut self,
+        cx: &Context,
+        table: &Table,
+        to: MemberId,
+        needed_from: u32,
+        via: Via,
+    ) {
         let Some(me) = self.me.and_then(|me| table.get(me)) else { return };
         let Some(listing) = self.audience.listing(to) else { return };
+        let needed_from = needed_from.max(self.first_available(cx, to));
         let heartbeat = Heartbeat {
             feed: self.backlog.feed(),
             boot: listing.boot,
@@ -245,7 +261,7 @@ impl RelayRoute {
             && self.history.first_kept(needed_from) != Some(needed_from);
         // A report over a stream gets no reply, so that two members cannot open streams in a loop.
         if via == Via::Datagram && (is_gone || wants_heartbeat) {
-            self.send_heartbeat(table, from, if is_gone { needed_from } else { 0 }, via);
+            self.send_heartbeat(cx, table, from, if is_gone { needed_from } else { 0 }, via);
         }
     }
 

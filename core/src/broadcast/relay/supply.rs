@@ -94,10 +94,13 @@ impl RelayRoute {
         let transport = &self.forwarder.transport;
         let memory = (self.bytes_max / 2).saturating_sub(self.forwarder.duties.bytes());
         let mut budget = transport.room_for_answers(from).min(memory);
+        self.archive.expire(cx.now.before(cx.params.payload_cache_for));
+        let first_own = self.first_available(cx, from);
         let found = ranges.iter().take(ENTRIES_MAX).flat_map(|range| {
             let end = range.serial.saturating_add(range.count);
             let is_own = feed == self.backlog.feed();
-            let own = is_own.then(|| self.history.find(range.serial..end.min(self.settled)));
+            let own = is_own
+                .then(|| self.history.find(range.serial.max(first_own)..end.min(self.settled)));
             let cached = (!is_own).then(|| self.archive.find(feed, range.serial..end));
             own.into_iter().flatten().chain(cached.into_iter().flatten()).map(move |it| (it, range))
         });
