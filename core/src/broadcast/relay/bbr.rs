@@ -26,8 +26,11 @@ use crate::wire::relay::SAFE_DATAGRAM;
 /// Bytes that a node may send before its first ack. An uplink of 1 Mbit/s needs half a probe timeout for them.
 const INITIAL_WINDOW: usize = 32 << 10;
 
-/// The smallest window in bytes (`BBR.MinPipeCwnd`).
+/// The smallest window of a probe in bytes (`BBR.MinPipeCwnd`).
 const MIN_WINDOW: usize = 4 * SAFE_DATAGRAM;
+
+/// The smallest window between probes. It admits two full datagrams, because the last one may exceed the window.
+const TWO_DATAGRAMS: usize = SAFE_DATAGRAM * 3 / 2;
 
 /// Number of rounds over which the highest delivery rate is kept (`BtlBwFilterLen`).
 const FILTER_ROUNDS: usize = 10;
@@ -282,7 +285,7 @@ impl Bbr {
 
     /// The bytes in flight below which this node causes no queue: half a BDP (`BBR.ProbeRTTCwndGain`).
     fn drained(&self) -> usize {
-        (bytes_at(self.bandwidth, self.rtt()) / 2).max(MIN_WINDOW / 2)
+        (bytes_at(self.bandwidth, self.rtt()) / 2).max(TWO_DATAGRAMS)
     }
 
     fn round_rate(&self) -> u64 {
@@ -347,7 +350,14 @@ impl Bbr {
         let queue = (self.base_rtt + self.jitter / 2).min(QUEUE_MAX).max(rtt / 4);
         self.window = match self.phase {
             Phase::Drain => self.drained(),
-            _ => bytes_at(self.bandwidth, rtt + queue) + MIN_WINDOW,
+            Phase::Cruise => {
+                // The jitter may be another flow's queue. Flows share a link in proportion to their queued bytes, and
+                // Linux queues only about two packets of a local TCP connection, which a full window would starve.
+                let headroom = bytes_at(self.bandwidth, self.jitter).min(MIN_WINDOW);
+                (bytes_at(self.bandwidth, rtt + self.base_rtt.min(QUEUE_MAX)) - headroom)
+                    .max(TWO_DATAGRAMS)
+            }
+            _ => bytes_at(self.bandwidth, rtt + queue).max(MIN_WINDOW),
         };
         let gain_quarters = if self.phase == Phase::ProbeUp { 5 } else { 4 };
         self.rate = (self.bandwidth / 4 * gain_quarters).max(rate_of(MIN_WINDOW, rtt));
