@@ -66,7 +66,7 @@ NOT_RUN = [
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
     ("docs/how-to/upgrading.md", r"^sudo systemctl|^until ", "restarts this machine's systemd units; tests/rolling.py and tests/cell_upgrade.py restart one by one"),
     ("docs/benchmarks.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
-    ("docs/benchmarks.md", r"^tests/access_cost.py", "a benchmark: minutes of an idle machine"),
+    ("docs/benchmarks.md", r"^tests/access_cost.py|^lab/networks/", "a benchmark: minutes of an idle machine"),
     ("docs/benchmarks.md", r"^lab/footprint/", "a measurement: minutes of builds in a workspace of its own"),
     ("docs/benchmarks.md", r"^awk ", "writes the input of a benchmark"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
