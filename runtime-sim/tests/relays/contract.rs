@@ -118,6 +118,26 @@ fn the_writer_waits_if_most_members_are_slow() {
 }
 
 #[test]
+fn writers_that_overload_all_links_together_must_wait() {
+    const SIZE: usize = 8;
+    let mut cast = local(0, SIZE, |_, _| ());
+    let link = Some(Bandwidth { bytes_per_second: 125_000, queue_bytes_max: 32_768 });
+    for index in 0..SIZE {
+        cast.world.set_bandwidth(id(index), link);
+        cast.world.set_downlink(id(index), link);
+    }
+    for origin in (0..SIZE).cycle().take(3_000) {
+        while !cast.node(origin).is_backlogged() {
+            // The links carry under 4 MB in these 30 s, and each origin may be about 1 MB ahead.
+            assert!(cast.say_long(origin, CHANNEL, 1_000) < 12_000);
+        }
+        cast.run(10 * MS);
+    }
+    let end = cast.said.len();
+    assert_delivered(&mut cast, 120 * SECOND, 0..end);
+}
+
+#[test]
 fn a_paused_member_catches_up_at_once() {
     let mut cast = small(false);
     cast.world.pause(id(TROUBLED));

@@ -232,9 +232,12 @@ impl Audience {
         }
     }
 
-    /// Returns whether `holds` is true for a majority of the members that answer.
+    /// Returns whether `holds` is true for a majority of the members that answer, or have had no time to answer.
     fn holds_for_most(&self, now: Instant, holds: impl Fn(&Laggard) -> bool) -> bool {
-        let responsive = self.laggards.values().filter(|laggard| laggard.is_responsive(now));
+        let responsive = self
+            .laggards
+            .values()
+            .filter(|laggard| laggard.is_responsive(now) || now < laggard.since + TRIAL);
         let unreachable = self.laggards.len() - responsive.clone().count();
         responsive.filter(|laggard| holds(laggard)).count() * 2
             > self.live.saturating_sub(unreachable)
@@ -273,12 +276,13 @@ impl Audience {
     }
 
     /// Works out what the laggards mean for the origin.
-    pub(super) fn summarize(&mut self, now: Instant, history: &History, settled: u32) {
+    pub(super) fn summarize(&mut self, now: Instant, history: &History) {
         let mut awaited = self.laggards.values().filter(|laggard| !laggard.is_left_behind);
         self.awaited_from = awaited.clone().map(|laggard| laggard.lacks.start).min();
         self.awaits_unreachable = awaited.any(|laggard| !laggard.is_responsive(now));
         self.is_mostly_behind = self.holds_for_most(now, |laggard| {
-            history.offset_of(laggard.lacks.start) + COMMON_LAG_MAX < history.offset_of(settled)
+            history.offset_of(laggard.lacks.start) + COMMON_LAG_MAX
+                < history.offset_of(laggard.lacks.end)
         });
     }
 

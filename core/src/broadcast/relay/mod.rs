@@ -357,6 +357,8 @@ impl RelayRoute {
         }
         if has_own {
             self.update_pin();
+            // Pieces whose recipients are all skipped settle at once, so the origin cannot wait for a tick to pause.
+            self.audience.summarize(cx.now, &self.history);
         }
     }
 

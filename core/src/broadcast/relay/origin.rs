@@ -188,7 +188,7 @@ impl RelayRoute {
             let stalled = cx.params.gossip_interval.filter(|_| is_stalled).unwrap_or_default();
             self.audience.judge(cx.now, &self.history, self.settled, stalled);
         }
-        self.audience.summarize(cx.now, &self.history, self.settled);
+        self.audience.summarize(cx.now, &self.history);
         self.update_pin();
         self.history.trim(cx.now.before(cx.params.payload_cache_for), usize::MAX);
         for (member, needs_stream) in self.audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
@@ -254,7 +254,7 @@ impl RelayRoute {
         if has_heartbeat {
             self.audience.on_progress(from, needed_from, (via == Via::Datagram).then_some(cx.now));
         }
-        self.audience.summarize(cx.now, &self.history, self.settled);
+        self.audience.summarize(cx.now, &self.history);
         self.update_pin();
         let is_gone = has_heartbeat
             && needed_from < self.settled
