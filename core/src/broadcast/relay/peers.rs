@@ -1,4 +1,4 @@
-//! What this node has learned about the path to each peer: its round-trip time, its window, and the peer's fitness as a
+//! The measurements of the path to each peer: its round-trip time, its window, and the peer's fitness as a
 //! relay.
 //!
 //! A peer's *base* round-trip time is the shortest one measured recently. The *excess* of a measurement is the amount by
