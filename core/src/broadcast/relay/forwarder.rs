@@ -503,6 +503,8 @@ impl Forwarder {
                 }
                 Outcome::Failed(task) => {
                     let duty = task.duty;
+                    // The copies of a burst often fail together. Without a new turn, one relay would get all of them.
+                    self.take_turn(task.fragment.wire_len());
                     self.dispatch(cx, table, Task { failures: task.failures + 1, ..task });
                     self.end_task(cx, duty);
                 }
