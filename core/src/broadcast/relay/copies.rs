@@ -6,6 +6,7 @@ use hashbrown::HashTable;
 use super::bbr::Departure;
 use super::duties::Task;
 use super::lanes::Lane;
+use super::peers::WindowUse;
 use super::uplink::Burst;
 use crate::hash::mix;
 use crate::membership::member::MemberId;
@@ -23,8 +24,7 @@ pub(super) enum CopyState {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SentDatagram {
     pub(super) len: usize,
-    /// Bytes that were unacknowledged at the peer before this datagram.
-    pub(super) ahead: usize,
+    pub(super) window_use: WindowUse,
     pub(super) departure: Departure,
     pub(super) burst: Burst,
 }

@@ -42,6 +42,16 @@ const BUFFER_SHARE: usize = 128 << 10;
 /// The loss rate, in 65 536ths, from which a path is more than unreliable: an eighth.
 const HEAVY_LOSS: u32 = 1 << 13;
 
+/// Minimum number of datagrams over which the loss rate of one peer is averaged.
+const PEER_LOSS_SAMPLES: u32 = 16;
+
+/// Number of datagrams over which the loss rate of all peers together is averaged.
+const COMMON_LOSS_SAMPLES: u32 = 128;
+
+/// Number of samples from which their shortest round trip replaces a peer's base. The shortest of fewer samples may still
+/// contain a queue.
+const RENEWAL_SAMPLES: u8 = 64;
+
 /// A member's suitability as a relay, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fitness {
@@ -49,8 +59,11 @@ pub(super) enum Fitness {
     Good,
     /// The member has recently reported that its uplink is busy, and most others have not.
     Busy,
-    /// The member is much later than the others, or loses many more datagrams.
+    /// The member is much later than the others, or has recently lacked broadcasts.
     Strained,
+    /// The member loses many more datagrams than the others. As a relay it would lose their acks too, and skip healthy
+    /// members.
+    Unreliable,
     /// The member is suspected, or has not answered since a timeout.
     Doubtful,
     /// The member cannot keep up, and gets only the pieces that it requests.
@@ -99,17 +112,35 @@ struct Peer {
     next_ping_at: Instant,
     busy_until: Option<Instant>,
     strained_until: Instant,
+    unreliable_until: Instant,
     slow_until: Instant,
     used_at: Instant,
+}
+
+/// The place of a datagram in its peer's window.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct WindowUse {
+    /// Bytes that the datagram counts against the window.
+    pub(super) charge: usize,
+    /// Bytes that were unacknowledged at the peer when the datagram was sent.
+    pub(super) ahead: usize,
+}
+
+impl WindowUse {
+    /// Returns the number of datagrams over which the peer's loss rate is averaged.
+    ///
+    /// The average spans two flights. Otherwise a few losses in a row, which are common among thousands of datagrams a
+    /// second, would make every peer seem unreliable.
+    fn loss_weight(self) -> u32 {
+        PEER_LOSS_SAMPLES
+            .saturating_add(u32::try_from(2 * self.ahead / self.charge).unwrap_or(u32::MAX))
+    }
 }
 
 /// The facts about an acknowledged datagram that adjust its peer's window.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AckSample {
-    /// Bytes that the datagram counted against the window.
-    pub(super) charge: usize,
-    /// Bytes that were unacknowledged at the peer when the datagram was sent.
-    pub(super) ahead: usize,
+    pub(super) window_use: WindowUse,
     pub(super) excess: Duration,
     pub(super) is_requested: bool,
 }
@@ -123,6 +154,8 @@ pub(super) struct Peers {
     /// track changing queues.
     excess: Excess,
     loss: u32,
+    /// The peer of the last lost datagram.
+    last_lossy_peer: Option<MemberId>,
     /// The highest base round-trip time of any peer. It is assumed for peers that have not been measured.
     farthest: Option<Duration>,
     period_began_at: Instant,
@@ -147,6 +180,7 @@ impl Peers {
             Some(peer) if now < peer.slow_until => Fitness::Slow,
             _ if !is_alive => Fitness::Doubtful,
             Some(peer) if peer.timeouts > 0 => Fitness::Doubtful,
+            Some(peer) if now < peer.unreliable_until => Fitness::Unreliable,
             Some(peer) if now < peer.strained_until => Fitness::Strained,
             Some(peer) if Some(now) < peer.busy_until && !self.are_mostly_busy() => Fitness::Busy,
             _ => Fitness::Good,
@@ -263,45 +297,49 @@ impl Peers {
         ack: AckSample,
         rate: u64,
     ) {
+        let WindowUse { charge, ahead } = ack.window_use;
         let usual = self.excess.mean;
         let late = (usual + MARGIN) * 2;
         // A long answer to a slow peer fills that peer's queue, which says nothing about the other peers.
-        if !ack.is_requested || ack.ahead == 0 {
+        if !ack.is_requested || ahead == 0 {
             self.excess.measure(ack.excess.min(late));
         }
-        self.loss -= self.loss / 128;
+        self.loss -= self.loss / COMMON_LOSS_SAMPLES;
         let peer = self.entry(now, member);
-        peer.loss -= peer.loss / 16;
+        peer.loss -= peer.loss / ack.window_use.loss_weight();
         if ack.excess > late && peer.excess.mean > late / 2 {
-            peer.window =
-                (peer.window.min(ack.ahead + ack.charge)).saturating_sub(ack.charge / 2).max(1);
+            peer.window = (peer.window.min(ahead + charge)).saturating_sub(charge / 2).max(1);
             return self.mark_strained(now, member);
         }
-        if peer.window < (ack.ahead * 2).max(BUFFER_SHARE / 2) {
-            let growth = if peer.loss < HEAVY_LOSS { ack.charge } else { ack.charge / 4 };
+        if peer.window < (ahead * 2).max(BUFFER_SHARE / 2) {
+            let growth = if peer.loss < HEAVY_LOSS { charge } else { charge / 4 };
             let on_path = bytes_at(rate, peer.base_rtt.unwrap_or_default() + usual);
             peer.window = (peer.window + growth).min(BUFFER_SHARE + on_path);
         }
     }
 
-    /// Records the timeout of a datagram that was sent at `sent_at`, and takes its `charge` off the peer's window.
+    /// Records the timeout of a datagram that was sent at `sent_at`, and takes its charge off the peer's window.
     pub(super) fn on_timeout(
         &mut self,
         now: Instant,
         member: MemberId,
         sent_at: Instant,
-        charge: usize,
+        window_use: WindowUse,
     ) {
         // One lost message of acks makes a whole burst time out, which counts as one loss.
         let previous = core::mem::replace(&mut self.entry(now, member).lost_at, sent_at);
         let is_new_loss = u32::from(sent_at > previous + ACK_DELAY);
-        self.loss += is_new_loss * ((1 << 16) - self.loss) / 128;
+        // Consecutive losses at one peer count once for the common rate. In a small cluster, a single lossy peer would
+        // otherwise set the standard by which it is judged.
+        if self.last_lossy_peer.replace(member) != Some(member) {
+            self.loss += is_new_loss * ((1 << 16) - self.loss) / COMMON_LOSS_SAMPLES;
+        }
         let usual_loss = self.loss;
         let peer = self.entry(now, member);
-        peer.window = peer.window.saturating_sub(charge).max(1);
-        peer.loss += is_new_loss * ((1 << 16) - peer.loss) / 16;
+        peer.window = peer.window.saturating_sub(window_use.charge).max(1);
+        peer.loss += is_new_loss * ((1 << 16) - peer.loss) / window_use.loss_weight();
         if peer.loss > HEAVY_LOSS + 2 * usual_loss {
-            peer.strained_until = now + PERIOD;
+            peer.unreliable_until = now + PERIOD;
         }
         // The datagrams of one flight time out together, and count once.
         let is_next_flight = peer.timeouts == 0 || sent_at >= peer.timed_out_at;
@@ -344,8 +382,7 @@ impl Peers {
         }
         self.period_began_at = now;
         self.by_member.retain(|_, peer| {
-            // The shortest of a few samples may still contain a queue.
-            if peer.samples >= 64 {
+            if peer.samples >= RENEWAL_SAMPLES {
                 peer.base_rtt = peer.recent_rtt.take();
                 peer.samples = 0;
             }
@@ -376,7 +413,7 @@ mod tests {
         let mut peers = Peers::default();
         let verdicts = [0, 0, 0, 1, 2].map(|flight| {
             let sent_at = NOW + MS * flight;
-            peers.on_timeout(sent_at + MS, a, sent_at, 1);
+            peers.on_timeout(sent_at + MS, a, sent_at, WindowUse { charge: 1, ahead: 0 });
             peers.fitness(NOW, &table, a)
         });
         assert_eq!(verdicts[3..], [Fitness::Doubtful, Fitness::Silent]);

@@ -24,7 +24,7 @@ use super::copies::{Copies, CopyState, OutgoingCopy, SentDatagram};
 use super::duties::Task;
 use super::fragment::DATAGRAM_OVERHEAD;
 use super::lanes::{Lane, Lanes};
-use super::peers::{AckSample, Fitness, Peers};
+use super::peers::{AckSample, Fitness, Peers, WindowUse};
 use super::uplink::Uplink;
 use crate::log::debug;
 use crate::membership::member::MemberId;
@@ -241,8 +241,9 @@ impl Transport {
         let departure = self.bbr.depart(now, self.peers.base_rtt(table, copy.to));
         self.bbr.on_sent(now, departure, len);
         let burst = self.uplink.on_sent(now, len);
-        copy.datagram = Some(SentDatagram { len, ahead: lane.in_flight, departure, burst });
-        lane.in_flight += len + DATAGRAM_CHARGE;
+        let window_use = WindowUse { charge: len + DATAGRAM_CHARGE, ahead: lane.in_flight };
+        copy.datagram = Some(SentDatagram { len, window_use, departure, burst });
+        lane.in_flight += window_use.charge;
         if lane.deadline.is_none() {
             let deadline = now + self.peers.timeout(table, copy.to);
             lane.deadline = Some(deadline);
@@ -295,7 +296,9 @@ impl Transport {
         let excess = sent_at
             .and_then(|at| self.peers.measure(now, table, copy.to, now.saturating_since(at)));
         let overdue = core::mem::take(&mut self.lanes.entry(copy.to).overdue_bytes);
-        let Some(SentDatagram { len, ahead, departure, burst }) = copy.datagram else { return };
+        let Some(SentDatagram { len, window_use, departure, burst }) = copy.datagram else {
+            return;
+        };
         // An ack for an earlier attempt shows that the timeout was too short, and that nothing was lost.
         if attempts_ago == 0 {
             self.bbr.on_loss(overdue);
@@ -304,7 +307,7 @@ impl Transport {
         if let Some(excess) = excess {
             self.uplink.on_ack(now, burst, excess);
             let is_requested = copy.task.fragment.is_requested;
-            let sample = AckSample { charge: len + DATAGRAM_CHARGE, ahead, excess, is_requested };
+            let sample = AckSample { window_use, excess, is_requested };
             self.peers.on_delivery(now, copy.to, sample, self.bbr.rate());
         }
     }
@@ -342,9 +345,12 @@ impl Transport {
             let Some(mut copy) = self.take(number) else { break };
             if let Some(datagram) = copy.datagram {
                 self.bbr.release(datagram.departure);
-                self.peers.on_timeout(now, to, sent_at, datagram.len + DATAGRAM_CHARGE);
-                if !matches!(self.peers.fitness(now, table, to), Fitness::Strained | Fitness::Slow)
-                {
+                self.peers.on_timeout(now, to, sent_at, datagram.window_use);
+                let is_fault_of_peer = matches!(
+                    self.peers.fitness(now, table, to),
+                    Fitness::Strained | Fitness::Unreliable | Fitness::Slow
+                );
+                if !is_fault_of_peer {
                     self.lanes.entry(to).overdue_bytes += datagram.len;
                 }
             }
@@ -443,8 +449,7 @@ impl Transport {
         match copy.state {
             CopyState::Queued => lane.queued_bytes -= copy.queued_bytes(),
             CopyState::InFlight => {
-                lane.in_flight -=
-                    copy.datagram.map_or(0, |datagram| datagram.len + DATAGRAM_CHARGE);
+                lane.in_flight -= copy.datagram.map_or(0, |datagram| datagram.window_use.charge);
                 if lane.in_flight == 0
                     && self.copies.oldest_sent(lane).is_none()
                     && let Some(deadline) = lane.deadline.take()
