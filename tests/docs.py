@@ -68,7 +68,6 @@ NOT_RUN = [
     ("docs/benchmarks.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
     ("docs/benchmarks.md", r"^tests/access_cost.py|^lab/networks/", "a benchmark: minutes of an idle machine"),
     ("docs/benchmarks.md", r"^lab/footprint/", "a measurement: minutes of builds in a workspace of its own"),
-    ("docs/benchmarks.md", r"^awk ", "writes the input of a benchmark"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),
     ("docs/hacking.md", r"^lab/mutants/", "changes the sources, and builds the core dozens of times"),
