@@ -112,7 +112,8 @@ pub enum EventKind {
         name: NodeName,
         /// Last address of the member.
         addr: SocketAddr,
-        /// Member that declared it dead: the local node if the suspicion timed out here.
+        /// Member that declared it dead. This is always the local node, because a death that another member reports
+        /// only counts as a suspicion.
         reported_by: NodeName,
         /// Members that suspected it, as far as this node knows.
         accusers: Vec<NodeName>,

@@ -56,6 +56,7 @@ fn a_dead_name_comes_back_from_another_address_after_the_reclaim_time() {
     cluster.crash(2);
     let death = accusation(Accuse::Dead, 2, 1, 1);
     inject(&mut cluster, 0, addr(1), &death);
+    cluster.await_death(0, 2);
     let back = |incarnation| crate::util::alive_message(2, addr(50), incarnation);
     cluster.run_for(5 * SECOND);
     inject(&mut cluster, 0, addr(50), &back(1));

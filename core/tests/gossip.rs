@@ -69,6 +69,7 @@ fn the_dead_count_in_the_size_of_the_cluster() {
         }
         for index in 5..5 + dead {
             world.hear(0, 1, &accusation(Accuse::Dead, index, 1, 1));
+            world.await_death(0, index);
         }
         world.settle(0, 1);
         world.hear(0, 1, &alive(1, |alive| alive.incarnation = Incarnation(2)));
@@ -91,6 +92,9 @@ fn beside_the_doubtful(mode: Mode, doubtful: Accuse) -> Cluster {
     }
     for index in 2..=10 {
         world.hear(0, 1, &accusation(doubtful, index, 1, 1));
+    }
+    if matches!(doubtful, Accuse::Dead) {
+        (2..=10).for_each(|index| world.await_death(0, index));
     }
     world.run_for(SECOND);
     assert_eq!(world.node(0).updates_waiting(), 0, "all older news was told");
@@ -154,6 +158,7 @@ fn the_dead_are_told_for_a_while() {
         let mut world = gossiping();
         world.run_for(SECOND);
         world.hear(0, 2, &accusation(Accuse::Dead, 1, 2, 1));
+        world.await_death(0, 1);
         world.run_for(dead_for);
         world.sent.clear();
         world.hear(0, 2, &alive(2, |alive| alive.incarnation = Incarnation(2)));

@@ -185,12 +185,13 @@ fn a_refutation_that_has_not_arrived_is_repeated_to_who_answers_us_and_believes_
         gossip_interval: Config::lan().gossip_interval,
         ..still.clone()
     };
-    let mut cluster =
-        Cluster::with(2, |index| if index == 1 { lively.clone() } else { still.clone() });
+    let mut cluster = Cluster::new(2, &still);
     cluster.join_pairwise();
     cluster.cut_datagrams(1, 0);
     let death = accusation(Accuse::Dead, 1, 0, 1);
     cluster.hear(0, 1, &death);
+    cluster.await_death(0, 1);
+    cluster.act(1, |node, now| node.set_params(now, lively.try_into().unwrap()));
     cluster.hear(1, 0, &death);
     // It has said so as often as it should, and nothing of it arrived.
     cluster.settle(1, 0);

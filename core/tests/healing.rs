@@ -198,25 +198,18 @@ fn a_node_that_wakes_asks_before_it_condemns() {
 /// A death that waited in the socket is as old as the sleep, and its contradiction may have been
 /// lost.
 #[test]
-fn a_death_that_was_told_while_a_node_slept_is_a_suspicion_until_something_fresh_comes() {
+fn a_death_that_was_told_while_a_node_slept_is_a_suspicion() {
     let config = Config { probe_interval: Some(SECOND), ..crate::util::still(Config::lan()) };
-    for (pause, state) in [(60, MemberState::Suspect), (0, MemberState::Dead)] {
-        let mut cluster = Cluster::with(4, |index| match index {
-            0 => config.clone(),
-            _ => crate::util::still(Config::lan()),
-        });
-        cluster.join_pairwise();
-        cluster.run_for(5 * SECOND);
-        cluster.now += pause * SECOND;
-        let death = crate::util::accusation(crate::util::Accuse::Dead, 3, 1, 1);
-        cluster.hear(0, 1, &death);
-        assert_eq!(cluster.state(0, 3), Some(state), "after {pause} s");
-        // Two ticks: the probe that was under way may be answered from before.
-        cluster.run_for(3 * SECOND);
-        let death = crate::util::accusation(crate::util::Accuse::Dead, 2, 1, 1);
-        cluster.hear(0, 1, &death);
-        assert_eq!(cluster.state(0, 2), Some(MemberState::Dead), "something fresh has come");
-    }
+    let mut cluster = Cluster::with(4, |index| match index {
+        0 => config.clone(),
+        _ => crate::util::still(Config::lan()),
+    });
+    cluster.join_pairwise();
+    cluster.run_for(5 * SECOND);
+    cluster.now += 60 * SECOND;
+    let death = crate::util::accusation(crate::util::Accuse::Dead, 3, 1, 1);
+    cluster.hear(0, 1, &death);
+    assert_eq!(cluster.state(0, 3), Some(MemberState::Suspect));
 }
 
 /// Hundreds of members are news at the same time, here by their leave messages, so that nobody gossips with

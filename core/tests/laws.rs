@@ -370,12 +370,9 @@ proptest! {
                 meta: (badness == Badness::Alive).then(|| meta(last)),
             };
             prop_assert_eq!(&seen[member - 1], &expected);
-            // A list's dead are only suspect here.
-            let is_dead = cluster.state(0, member) == Some(MemberState::Dead);
-            if real().all(|&(.., claim)| claim != Claim::Dead && claim.badness() != Badness::Left) {
-                prop_assert!(!is_dead);
-            } else if badness == Badness::Accused && claim.contains(&(member, last, Claim::Dead)) {
-                prop_assert!(is_dead);
+            // A death that is only heard of is a suspicion, unless the member has left before.
+            if real().all(|&(.., claim)| claim.badness() != Badness::Left) {
+                prop_assert_ne!(cluster.state(0, member), Some(MemberState::Dead));
             }
         }
     }

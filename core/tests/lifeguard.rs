@@ -354,11 +354,17 @@ fn a_confirmation_is_passed_on_while_it_counts() {
 
 #[test]
 fn a_confirmation_by_the_dead_does_not_count() {
-    for (state, millis) in [(Accuse::Suspect, 7_500), (Accuse::Dead, 10_000)] {
+    for (is_accuser_dead, millis) in [(false, 7_500), (true, 10_000)] {
         let mut world = accused(6);
+        world.hear(0, 4, &accusation(Accuse::Suspect, 3, 4, 1));
+        // Node 1 refutes its first suspicion, and is accused again below.
+        world.hear(0, 1, &crate::util::alive_message(1, addr(1), 2));
+        if is_accuser_dead {
+            world.await_death(0, 3);
+        }
         let start = world.now;
-        world.hear(0, 4, &accusation(state, 3, 4, 1));
-        confirm(&mut world, 3);
+        world.hear(0, 2, &accusation(Accuse::Suspect, 1, 2, 2));
+        world.hear(0, 3, &accusation(Accuse::Suspect, 1, 3, 2));
         assert!(world.run_until(20_000 * MILLI, is_dead));
         assert_eq!(world.now.saturating_since(start).as_millis(), millis);
     }

@@ -298,19 +298,17 @@ fn a_loser_does_not_win_by_being_asked_first() {
 fn a_suspicion_counts_for_the_time_in_which_a_dead_name_is_not_free_on_its_host() {
     let port = SocketAddr::new(addr(1).ip(), 9_000);
     for (home, suspected_for, waits) in [
-        (port, 0, 5_000),
         (port, 1_000, 4_000),
         (port, 3_000, 2_000),
-        (addr(9), 0, 5_000),
+        (addr(9), 1_000, 5_000),
         (addr(9), 3_000, 5_000),
     ] {
-        let mut cluster = Cluster::with(3, |_| still(Config::lan()));
+        // The timeout of a suspicion is this many probe intervals.
+        let config = Config { suspicion_mult: suspected_for / 1_000, ..still(Config::lan()) };
+        let mut cluster = Cluster::new(3, &Config { suspicion_max_mult: 1, ..config });
         cluster.join_pairwise();
-        if suspected_for > 0 {
-            cluster.hear(0, 2, &accusation(Accuse::Suspect, 1, 2, 1));
-            cluster.run_for(suspected_for * MILLI);
-        }
-        cluster.hear(0, 2, &accusation(Accuse::Dead, 1, 2, 1));
+        cluster.hear(0, 2, &accusation(Accuse::Suspect, 1, 2, 1));
+        cluster.await_death(0, 1);
         cluster.hear(0, 9, &alive_message(1, home, 2));
         cluster.run_for(waits * MILLI);
         assert_eq!(home_of(&cluster, 0, 1), None, "{home}, {suspected_for} ms");

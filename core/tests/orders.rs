@@ -94,6 +94,7 @@ fn a_forged_incarnation_does_not_raise_the_record_of_a_member_that_is_gone() {
         for state in [MemberState::Suspect, MemberState::Dead, MemberState::Left] {
             let mut world = world();
             hear(&mut world, (MemberState::Dead, 1));
+            world.await_death(0, 1);
             world.run_for(Duration::from_secs(dead_for));
             hear(&mut world, (state, 4_000_000_000));
             assert_eq!(record(&world), (MemberState::Dead, 1), "{state:?} after {dead_for} s");
@@ -114,6 +115,9 @@ fn a_statement_from_before_a_move_does_not_revive_a_member() {
             world.run_for(Duration::from_secs(2));
             world.hear(0, 9, &alive_message(1, addr(9), 5));
             hear(&mut world, (gone, 5));
+            if gone == MemberState::Dead {
+                world.await_death(0, 1);
+            }
             world.run_for(Duration::from_secs(seconds));
             hear(&mut world, (MemberState::Alive, 2));
             world.run_for(Duration::from_millis(1));
@@ -130,6 +134,9 @@ fn a_new_owner_of_a_free_name_gets_it_though_it_starts_with_a_lower_incarnation(
             world.grow(4);
             world.crash(1);
             hear(&mut world, (gone, 500));
+            if gone == MemberState::Dead {
+                world.await_death(0, 1);
+            }
             world.run_for(Duration::from_secs(seconds));
             world.start_as(3, 1, Config::lan());
             assert!(world.node(3).local().incarnation.0 < 500);

@@ -49,6 +49,12 @@ fn dead(world: &mut Cluster, about: usize, incarnation: u32) {
     world.hear(0, 2, &accusation(Accuse::Dead, about, 2, incarnation));
 }
 
+/// Accuses a member, and waits until node 0 has declared it dead.
+fn kill(world: &mut Cluster, about: usize, incarnation: u32) {
+    suspect(world, about, incarnation);
+    world.await_death(0, about);
+}
+
 fn leave_message(world: &mut Cluster, about: usize, incarnation: u32) {
     world.hear(0, about, &accusation(Accuse::Dead, about, about, incarnation));
 }
@@ -109,7 +115,7 @@ fn alive_and_suspect_count_as_members_and_dead_does_not() {
     let mut world = world();
     suspect(&mut world, 1, 1);
     assert_eq!(world.node(0).live_members(), 3);
-    dead(&mut world, 2, 1);
+    world.await_death(0, 1);
     assert_eq!((world.node(0).live_members(), world.node(0).members().count()), (2, 3));
 }
 
@@ -206,7 +212,7 @@ fn another_address_is_a_conflict_until_the_dead_may_be_replaced() {
     world.hear(0, 9, &elsewhere);
     assert_eq!(told(&mut world), ["conflict"]);
     assert!(world.news(0, 2).is_empty());
-    dead(&mut world, 1, 1);
+    kill(&mut world, 1, 1);
     world.settle(0, 2);
     world.run_for(10 * MILLI);
     world.hear(0, 9, &elsewhere);
@@ -376,7 +382,7 @@ fn an_implausible_incarnation_is_believed_of_the_member_itself() {
 #[test]
 fn a_living_member_is_seen_again_wherever_it_is_and_whatever_it_counts_from() {
     let config = Config { reclaim_after: Some(5_000 * MILLI), ..still(Config::lan()) };
-    for gone in [dead, leave_message] {
+    for gone in [kill, leave_message] {
         let mut world = world_with(&config);
         gone(&mut world, 1, 1);
         let moved = alive_message(1, addr(9), 1 << 31);
@@ -435,24 +441,58 @@ fn a_member_at_the_highest_incarnation_is_still_found_dead() {
 // ── Dead and left ───────────────────────────────────────────────────────────────────────────────
 
 #[test]
+fn a_death_that_is_only_heard_of_is_a_suspicion_which_the_member_can_refute() {
+    let mut world = world();
+    dead(&mut world, 1, 1);
+    assert_eq!(belief(&world, 1), Some((MemberState::Suspect, 0, 1)));
+    assert_eq!(world.news(0, 2), ["suspect node-1 at 1 by node-2"]);
+    world.run_for(3_999 * MILLI);
+    dead(&mut world, 1, 1);
+    world.hear(0, 1, &alive_at(1, 2));
+    world.run_for(60_000 * MILLI);
+    assert_eq!(told(&mut world), ["suspected", "recovered"]);
+}
+
+#[test]
 fn a_death_is_told_and_passed_on_once() {
     let mut world = world();
     dead(&mut world, 1, 1);
+    world.run_for(4_000 * MILLI);
     assert_eq!(belief(&world, 1), Some((MemberState::Dead, 0, 1)));
-    assert_eq!(told(&mut world), ["failed"]);
-    assert_eq!(world.news(0, 2), ["dead node-1 at 1 by node-2"]);
+    assert_eq!(told(&mut world), ["suspected", "failed"]);
+    assert_eq!(world.news(0, 2), ["dead node-1 at 1 by node-0"]);
     world.settle(0, 2);
     dead(&mut world, 1, 1);
     assert!(told(&mut world).is_empty() && world.news(0, 2).is_empty());
 }
 
+/// A member of memberlist would believe a dead message at once.
 #[test]
-fn later_accusations_of_a_dead_member_are_passed_on_as_they_came_without_an_event() {
+fn a_node_that_doubts_its_own_view_passes_a_death_on_as_a_suspicion() {
+    for (confirmations, is_accused, kind) in
+        [(2, false, "dead"), (1, false, "suspect"), (2, true, "suspect")]
+    {
+        let mut world = world();
+        (3..=4).for_each(|index| world.hear(0, index, &alive_at(index, 1)));
+        if is_accused {
+            suspect(&mut world, 0, 1);
+        }
+        world.settle(0, 2);
+        for accuser in 2..=2 + confirmations {
+            world.hear(0, accuser, &accusation(Accuse::Suspect, 1, accuser, 1));
+        }
+        world.await_death(0, 1);
+        assert_eq!(world.news(0, 2), [format!("{kind} node-1 at 1 by node-0")]);
+    }
+}
+
+#[test]
+fn later_accusations_of_a_dead_member_are_passed_on_as_suspicions_without_an_event() {
     let mut world = world();
-    dead(&mut world, 1, 1);
-    assert_eq!(told(&mut world), ["failed"]);
+    kill(&mut world, 1, 1);
+    world.facts(0);
     dead(&mut world, 1, 2);
-    assert_eq!(world.news(0, 2), ["dead node-1 at 2 by node-2"]);
+    assert_eq!(world.news(0, 2), ["suspect node-1 at 2 by node-2"]);
     // Passed on as a death, it would leave the member no time to refute.
     suspect(&mut world, 1, 3);
     assert_eq!(world.news(0, 2), ["suspect node-1 at 3 by node-2"]);
@@ -463,7 +503,7 @@ fn later_accusations_of_a_dead_member_are_passed_on_as_they_came_without_an_even
 #[test]
 fn the_dead_are_not_revived_by_the_incarnation_that_died_but_by_a_higher_one() {
     let mut world = world();
-    dead(&mut world, 1, 10);
+    kill(&mut world, 1, 10);
     world.settle(0, 2);
     world.hear(0, 1, &alive_at(1, 10));
     assert_eq!(belief(&world, 1), Some((MemberState::Dead, 0, 10)));
@@ -481,9 +521,10 @@ fn a_leave_is_reported_as_a_leave_and_outranks_a_death() {
     assert_eq!(told(&mut world), ["left"]);
     assert_eq!(world.news(0, 2), ["dead node-1 at 1 by node-1"]);
     world.hear(0, 1, &accusation(Accuse::Dead, 2, 1, 1));
+    world.await_death(0, 2);
     leave_message(&mut world, 2, 1);
     assert_eq!(belief(&world, 2), Some((MemberState::Left, 0, 1)));
-    assert_eq!(told(&mut world), ["failed"]);
+    assert_eq!(told(&mut world), ["suspected", "failed"]);
 }
 
 // ── Push/pull ───────────────────────────────────────────────────────────────────────────────────

@@ -563,6 +563,10 @@ fn hand_to(checker: &mut Checker, id: ProcessId, node: &mut Node, statements: &[
         let bytes = packet(statement);
         checker.received(Instant::ZERO, id, stranger(), &bytes);
         node.handle_packet(Instant::ZERO, stranger(), &bytes).unwrap();
+        if matches!(statement, Message::Dead(_)) {
+            // A dead message only starts a suspicion, which must time out.
+            node.handle_tick(Instant::ZERO + Duration::from_secs(4));
+        }
         checker.turned(Instant::ZERO, id, node, 0);
     }
 }

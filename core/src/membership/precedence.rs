@@ -140,7 +140,8 @@ pub(crate) enum AccusationVerdict {
     Amend,
 }
 
-/// Decides what to do with a suspect message (`docs/reference/protocol.md#precedence`).
+/// Decides what to do with a suspect message, or with a dead message that is not a leave message
+/// (`docs/reference/protocol.md#precedence`).
 pub(super) fn judge_suspect(
     known: &Record,
     subject: Subject,
@@ -163,21 +164,19 @@ pub(super) fn judge_suspect(
     }
 }
 
-/// Decides what to do with a dead or leave message (`docs/reference/protocol.md#precedence`).
+/// Decides what to do with a leave message (`docs/reference/protocol.md#precedence`).
 ///
-/// `stated` is `Dead` or `Left`. A node that is leaving does not refute such a message about itself.
-pub(super) fn judge_dead(
+/// A node that is leaving does not refute such a message about itself.
+pub(super) fn judge_leave(
     known: &Record,
     subject: Subject,
     incarnation: Incarnation,
-    stated: MemberState,
 ) -> AccusationVerdict {
     if incarnation < known.incarnation {
         return AccusationVerdict::Stale;
     }
     // At the same incarnation, the member's own leave message overrides a report of its death.
-    let outranks = incarnation > known.incarnation
-        || (known.state, stated) == (MemberState::Dead, MemberState::Left);
+    let outranks = incarnation > known.incarnation || known.state == MemberState::Dead;
     match (known.state, subject) {
         (MemberState::Dead | MemberState::Left, Subject::Other) if outranks => {
             AccusationVerdict::Amend
@@ -245,14 +244,14 @@ mod tests {
                     other => panic!("{other:?}"),
                 });
             }
-            let accusations = [MemberState::Suspect, MemberState::Dead, MemberState::Left];
+            let accusations = [MemberState::Suspect, MemberState::Left];
             for (stated, incarnation) in accusations
                 .into_iter()
                 .flat_map(|stated| (4..=6).map(move |at| (stated, Incarnation(at))))
             {
                 let verdict = match stated {
                     MemberState::Suspect => judge_suspect(&known, Subject::Other, incarnation),
-                    _ => judge_dead(&known, Subject::Other, incarnation, stated),
+                    _ => judge_leave(&known, Subject::Other, incarnation),
                 };
                 row.push(match verdict {
                     AccusationVerdict::Amend => '^',
@@ -271,11 +270,11 @@ mod tests {
             picture.push('\n');
         }
         let expected = concat!(
-            // alive suspect dead left
-            " ..! .!! .!! .!!\n", // known alive
-            " ..! .+! .!! .!!\n", // known suspect
-            " ..! ..^ ..^ .^^\n", // known dead
-            " ..! ..^ ..^ ..^\n", // known left
+            // alive, suspect or dead, left
+            " ..! .!! .!!\n", // known alive
+            " ..! .+! .!!\n", // known suspect
+            " ..! ..^ .^^\n", // known dead
+            " ..! ..^ ..^\n", // known left
         );
         assert_eq!(picture, expected);
     }
@@ -295,7 +294,7 @@ mod tests {
         ] {
             let incarnation = Incarnation(incarnation);
             assert_eq!(judge_suspect(&me, Subject::Me, incarnation), verdict);
-            assert_eq!(judge_dead(&me, Subject::Me, incarnation, MemberState::Dead), verdict);
+            assert_eq!(judge_leave(&me, Subject::Me, incarnation), verdict);
         }
     }
 

@@ -3,6 +3,11 @@
 //! Such a message is called a *statement*. A *claim* is a validated alive message, and an *accusation* is a suspect or
 //! dead message. Each handler validates its message, and asks the module `precedence` whether it overrides what we
 //! know. If so, the handler updates the table, queues the change for gossip, and emits an event.
+//!
+//! A node declares a member dead only when its own suspicion of that member times out. A dead message from a peer
+//! counts as a suspect message, because the peer may be the one at fault. Suppose that A loses most of what it sends.
+//! A suspects the healthy member B, and nobody hears of the suspicion, so B cannot refute it. A then declares B dead.
+//! If that one message gets through to C, C only suspects B, and B refutes.
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -11,11 +16,10 @@ use core::time::Duration;
 
 use super::Membership;
 use super::claim::{Claim, can_exchange, is_refutable};
-use super::detection::suspicion::Suspicion;
 use super::member::{MemberId, MemberState};
 use super::plausibility::Provenance;
 use super::precedence::{
-    AccusationVerdict, AliveVerdict, Reclaim, Subject, judge_alive, judge_dead,
+    AccusationVerdict, AliveVerdict, Reclaim, Subject, judge_alive, judge_leave,
 };
 use super::table::{Record, Retention};
 use super::updates::Update;
@@ -216,7 +220,7 @@ impl Membership {
         self.suspect_member(cx, id, suspect.incarnation, accuser);
     }
 
-    /// Handles a dead message.
+    /// Handles a dead message. A member's own leave message takes effect at once, and any other is only a suspicion.
     ///
     /// `is_answer` is true if the same datagram acknowledges one of our probes, which proves that we can reach the
     /// sender.
@@ -239,13 +243,30 @@ impl Membership {
             }
             return;
         }
-        let is_leave = *dead.node == *dead.from;
-        // The member may have refuted this while the local process was paused, so only suspect it.
-        if self.prober.is_catching_up && !is_leave && id != self.me.id {
-            return self.suspect_member(cx, id, dead.incarnation, reporter);
+        if *dead.node == *dead.from {
+            self.on_leave(cx, id, dead.incarnation);
+        } else {
+            self.suspect_member(cx, id, dead.incarnation, reporter);
         }
-        let state = if is_leave { MemberState::Left } else { MemberState::Dead };
-        self.mark_gone(cx, id, dead.incarnation, state, reporter);
+    }
+
+    /// Applies the statement that a member has left.
+    fn on_leave(&mut self, cx: &mut Context, id: MemberId, incarnation: Incarnation) {
+        let Some(record) = self.table.get(id) else { return };
+        let name = record.name.clone();
+        let addr = record.addr.socket_addr();
+        let update = Update::Dead { member: id, from: name.clone() };
+        match judge_leave(record, self.subject(Some(id)), incarnation) {
+            AccusationVerdict::Stale | AccusationVerdict::Confirm => {}
+            AccusationVerdict::Refute => self.refute(cx, incarnation, Some(name)),
+            AccusationVerdict::Amend => {
+                self.amend_gone(cx, id, incarnation, MemberState::Left, update);
+            }
+            AccusationVerdict::Accept => {
+                self.mark_gone(cx, id, incarnation, MemberState::Left, update);
+                cx.emit(EventKind::Left { name, addr });
+            }
+        }
     }
 
     /// Applies a peer's view of a member, from a push/pull (`docs/reference/protocol.md#exchange-of-state`). A member
@@ -275,8 +296,7 @@ impl Membership {
             ) => {}
             WireState::LEFT => {
                 let Some(id) = self.table.find(&node.alive.node) else { return };
-                let Some(name) = self.table.name_of(id) else { return };
-                self.mark_gone(cx, id, incarnation, MemberState::Left, name);
+                self.on_leave(cx, id, incarnation);
             }
             WireState::DEAD | WireState::SUSPECT => {
                 let Some(id) = self.table.find(&node.alive.node) else { return };
@@ -405,49 +425,23 @@ impl Membership {
         }
     }
 
-    /// Marks a member as dead or left, after our own suspicion has expired or a peer has reported it.
+    /// Marks a live member as dead or left, and gossips `update`.
     pub(super) fn mark_gone(
         &mut self,
         cx: &mut Context,
         id: MemberId,
         incarnation: Incarnation,
         state: MemberState,
-        reported_by: NodeName,
+        update: Update,
     ) {
-        let Some(record) = self.table.get(id) else { return };
-        match judge_dead(record, self.subject(Some(id)), incarnation, state) {
-            AccusationVerdict::Stale | AccusationVerdict::Confirm => return,
-            AccusationVerdict::Refute => return self.refute(cx, incarnation, Some(reported_by)),
-            AccusationVerdict::Amend => {
-                let update = Update::Dead { member: id, from: reported_by };
-                return self.amend_gone(cx, id, incarnation, state, update);
-            }
-            AccusationVerdict::Accept => {}
-        }
-        let suspicion = self.table.suspicion(id);
-        let accused_at = suspicion.map(Suspicion::started_at);
-        let accusers = suspicion.map_or(&[][..], Suspicion::accusers).iter();
-        let accusers = accusers.filter_map(|&accuser| self.table.name_of(accuser)).collect();
         self.table.set_state(id, state, cx.now);
         let Some(record) = self.table.get_mut(id) else { return };
         record.incarnation = incarnation;
-        let (name, addr) = (record.name.clone(), record.addr.socket_addr());
         self.reachability.forget(id);
-        if state == MemberState::Dead {
-            self.healer.add_lost(addr, cx.now);
-            if let Some(at) = accused_at {
-                self.suspicions.record_duration(id, cx.now.saturating_since(at));
-            }
-        }
         if self.table.live() == 1 {
             self.name_claim.weaken();
         }
-        self.queue_update(cx, Update::Dead { member: id, from: reported_by.clone() });
-        cx.emit(if state == MemberState::Left {
-            EventKind::Left { name, addr }
-        } else {
-            EventKind::Failed { name, addr, reported_by, accusers }
-        });
+        self.queue_update(cx, update);
     }
 
     /// Records a later accusation of a member that is gone already, and gossips `update`. There is no event: the

@@ -1,13 +1,11 @@
 //! Recovery of a node from a pause: its process was suspended, its machine slept, or its scheduler was starved.
 //!
 //! A paused node cannot read answers. If it simply went by the clock on waking, all its timeouts would expire and it
-//! would declare healthy members dead. The node therefore takes three steps:
+//! would declare healthy members dead. The node therefore takes two steps:
 //!
 //! 1. It extends all timeouts by the length of the pause, and raises its local health score.
 //! 2. After a long pause, it starts a push/pull, because it has missed gossip that nobody will repeat. Running
 //!    suspicions are extended until the answer can arrive.
-//! 3. It treats incoming dead messages as mere suspicions, because they may have waited in the socket since the pause
-//!    began. That ends when a new probe is acknowledged, since that ack queues behind all the old datagrams.
 
 use core::time::Duration;
 

@@ -488,6 +488,12 @@ impl Cluster {
         }
     }
 
+    /// Runs until node `index` has declared the suspect `about` dead.
+    pub fn await_death(&mut self, index: usize, about: usize) {
+        let is_dead = |cluster: &Self| cluster.state(index, about) == Some(MemberState::Dead);
+        assert!(self.run_until(Duration::from_secs(120), is_dead), "the suspicion times out");
+    }
+
     fn next_step(&self) -> Option<Instant> {
         let parcel = self.parcels.keys().next().map(|key| key.0);
         let wake = self.wake.iter().flatten().min().copied();

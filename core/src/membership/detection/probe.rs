@@ -121,11 +121,6 @@ impl Probe {
         self.until
     }
 
-    /// Returns whether the local process was paused since the probe began.
-    pub(super) const fn is_interrupted(&self) -> bool {
-        self.interrupted
-    }
-
     /// Returns whether only the target has been asked so far.
     pub(crate) fn is_direct(&self) -> bool {
         self.phase == ProbePhase::Direct

@@ -38,9 +38,6 @@ pub(crate) struct Prober {
     probes: SmallVec<[Probe; 1]>,
     witnesses: Witnesses,
     pub(crate) awareness: Awareness,
-    /// Whether we may still be reading datagrams that queued up during a pause of the local process. The flag is
-    /// cleared when a probe that began after the pause is acknowledged.
-    pub(crate) is_catching_up: bool,
 }
 
 impl Prober {
@@ -50,7 +47,6 @@ impl Prober {
             probes: SmallVec::new(),
             witnesses: Witnesses::default(),
             awareness: Awareness::new(params.awareness_max),
-            is_catching_up: false,
         }
     }
 
@@ -103,6 +99,13 @@ impl Prober {
         (relays, witnesses)
     }
 
+    /// Returns whether this node has lately missed answers that it should have received, even from relays.
+    ///
+    /// The health score alone would not show that on the small side of a partition, whose witnesses lower the score.
+    pub(super) const fn has_missed_answers(&self) -> bool {
+        self.awareness.score() > 0 || self.witnesses.is_collecting()
+    }
+
     fn on_answered(&mut self) {
         self.awareness.apply(-1);
         self.witnesses.on_probe_answered();
@@ -127,7 +130,6 @@ impl Prober {
     /// Handles a pause of the local process.
     pub(crate) fn postpone(&mut self, by: core::time::Duration) {
         self.awareness.apply(1);
-        self.is_catching_up = true;
         for probe in &mut self.probes {
             probe.postpone(by);
         }
@@ -269,7 +271,6 @@ impl Membership {
         let Some(probe) = self.end_probe(cx, streams, ack.seq) else { return };
         self.prober.on_answered();
         self.note_witness(from);
-        self.prober.is_catching_up &= probe.is_interrupted();
         let Some(rtt) = probe.round_trip(cx.now) else { return };
         self.reachability.on_datagram_ack(cx, &self.table, probe.target);
         self.source_addresses.record_source(&self.table, probe.target, from);

@@ -10,6 +10,7 @@ use super::suspicion::{Bounds, Suspicion};
 use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::{Incarnation, NodeName};
+use crate::log::debug;
 use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::precedence::{AccusationVerdict, judge_suspect};
@@ -71,11 +72,6 @@ impl Suspicions {
     /// Duration of the suspicion of a dead member.
     pub(crate) fn lasted(&self, dead: MemberId) -> Duration {
         self.lasted.get(&dead).copied().unwrap_or_default()
-    }
-
-    /// Records how long a member was suspected before it was declared dead.
-    pub(crate) fn record_duration(&mut self, dead: MemberId, lasted: Duration) {
-        self.lasted.insert(dead, lasted);
     }
 
     /// Forgets a member that has returned or been reaped.
@@ -158,12 +154,10 @@ impl Membership {
     /// The minimum timeout allows for gossip to carry the accusation to the suspect, and the refutation back. Here only
     /// the way back remains, so half of the minimum is enough. We never leave less than the minimum timeout of the
     /// smallest cluster.
-    ///
-    /// Does nothing right after a pause of the local process, because the other member's report may be stale.
     pub(in crate::membership) fn shorten_suspicion(&mut self, cx: &Context, id: MemberId) {
         let rest = (self.suspicion_bounds(cx).min / 2).max(Bounds::new(&cx.params, 1).min);
         let Some(suspicion) = self.table.suspicion_mut(id) else { return };
-        if !self.prober.is_catching_up && suspicion.shorten(cx.now + rest) {
+        if suspicion.shorten(cx.now + rest) {
             let deadline = suspicion.deadline();
             self.suspicions.schedule(&self.table, deadline, id);
         }
@@ -172,13 +166,36 @@ impl Membership {
     /// Declares suspects dead after their timeout.
     pub(crate) fn run_suspicions(&mut self, cx: &mut Context) {
         while let Some(id) = self.suspicions.pop_due(&self.table, cx.now) {
-            let Some(record) = self.table.get(id) else { continue };
-            let lacks_confirmations =
-                self.table.suspicion(id).is_some_and(Suspicion::lacks_confirmations);
-            cx.stats.suspicions_expired += 1;
-            cx.stats.suspicions_expired_lonely += u64::from(lacks_confirmations);
-            let incarnation = record.incarnation;
-            self.mark_gone(cx, id, incarnation, MemberState::Dead, self.me.name.clone());
+            self.declare_dead(cx, id);
         }
+    }
+
+    /// Declares a member dead whose suspicion has timed out.
+    ///
+    /// Members of memberlist and of our earlier releases believe a dead message at once. A node that may itself be at
+    /// fault therefore gossips only the suspicion again, which a healthy member can refute.
+    fn declare_dead(&mut self, cx: &mut Context, id: MemberId) {
+        let Some((record, suspicion)) = self.table.get(id).zip(self.table.suspicion(id)) else {
+            return;
+        };
+        let name = record.name.clone();
+        let addr = record.addr.socket_addr();
+        let incarnation = record.incarnation;
+        let accusers = suspicion.accusers().iter();
+        let accusers = accusers.filter_map(|&accuser| self.table.name_of(accuser)).collect();
+        let lacks_confirmations = suspicion.lacks_confirmations();
+        cx.stats.suspicions_expired += 1;
+        cx.stats.suspicions_expired_lonely += u64::from(lacks_confirmations);
+        self.suspicions.lasted.insert(id, cx.now.saturating_since(suspicion.started_at()));
+        self.healer.add_lost(addr, cx.now);
+        let me = self.me.name.clone();
+        let update = if lacks_confirmations || self.prober.has_missed_answers() {
+            debug!(member = %name, "death gossiped as a suspicion: this node may be at fault");
+            Update::Suspect { member: id, from: me.clone() }
+        } else {
+            Update::Dead { member: id, from: me.clone() }
+        };
+        self.mark_gone(cx, id, incarnation, MemberState::Dead, update);
+        cx.emit(EventKind::Failed { name, addr, reported_by: me, accusers });
     }
 }
