@@ -13,7 +13,7 @@ pub enum Cause {
     /// Our own probe.
     #[default]
     Probe,
-    /// An indirect probe on behalf of another member.
+    /// An indirect probe on behalf of another member, or a ping that checks the source address or the loss of a member.
     RelayedProbe,
     /// A request that another member probe a target on our behalf.
     ProbeRequest,

@@ -21,6 +21,7 @@ use crate::broadcast::rumor::RumorId;
 use crate::delivery::{MessageFailure, MessageId};
 use crate::identity::{AskId, BootEpoch, Channel, Incarnation, NodeName};
 use crate::membership::member::{MemberState, Reach};
+use crate::membership::steady::ExclusionReason;
 use crate::time::Instant;
 use crate::wire::keyring::KeyChange;
 
@@ -366,6 +367,24 @@ pub enum EventKind {
     BootEpochReused {
         /// The epoch of both boots.
         epoch: BootEpoch,
+    },
+    /// A live member was excluded from the [steady view](crate::Node::steady_members). It remains a member.
+    ///
+    /// The exclusion ends with [`Readmitted`](Self::Readmitted), [`Failed`](Self::Failed) or [`Left`](Self::Left). If a
+    /// failed member returns and is still excluded, this event directly follows its [`Joined`](Self::Joined).
+    #[non_exhaustive]
+    Excluded {
+        /// Name of the member.
+        name: NodeName,
+        /// Reason of the exclusion.
+        reason: ExclusionReason,
+    },
+    /// An excluded member is back in the [steady view](crate::Node::steady_members), because nothing has counted
+    /// against it for 45 probe intervals.
+    #[non_exhaustive]
+    Readmitted {
+        /// Name of the member.
+        name: NodeName,
     },
 }
 

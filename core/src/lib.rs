@@ -31,6 +31,9 @@
 //! Members publish their roles with [`Node::set_tags`]. For example, `node.members().live().with("role", "web")`
 //! returns the current web servers. A [`Watch`] detects when that set changes.
 //!
+//! To avoid members that flap or lose much of their traffic, start from [`Node::steady_members`] instead, and use
+//! [`Watch::steady`].
+//!
 //! # Who receives a broadcast
 //!
 //! A broadcast is a message, not replicated state: members cache it only briefly for others that are absent. The times
@@ -215,6 +218,7 @@ pub use membership::approvals::{ASK_MEMBERS_MAX, ASK_TIMEOUT, ASKED_JOINS_MAX, V
 pub use membership::coordinates::vivaldi::Coordinate;
 pub use membership::member::{Member, MemberState, Members, OwnedMember, Reach};
 pub use membership::push_pull::SEEDS_MAX;
+pub use membership::steady::{Exclusion, ExclusionReason};
 pub use node::{Node, Roster};
 pub use output::Output;
 pub use stats::Stats;

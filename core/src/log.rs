@@ -56,6 +56,12 @@ pub(crate) fn log_fact(fact: &EventKind) {
             debug!(member = %name, %addr, %reported_by, ?accusers, "member declared dead");
         }
         EventKind::Left { name, addr } => debug!(member = %name, %addr, "member left"),
+        EventKind::Excluded { name, reason } => {
+            debug!(member = %name, %reason, "member excluded from the steady view");
+        }
+        EventKind::Readmitted { name } => {
+            debug!(member = %name, "member readmitted to the steady view");
+        }
         EventKind::Reaped { name } => debug!(member = %name, "dead member forgotten"),
         EventKind::Conflict { name, existing, other } => {
             debug!(member = %name, %existing, %other, "two nodes claim one name");

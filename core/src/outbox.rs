@@ -35,7 +35,7 @@ pub(crate) struct Asker {
 pub(crate) enum Intent {
     /// Send a direct probe.
     Ping { target: MemberId, seq: SeqNo },
-    /// Probe `target` on behalf of another member.
+    /// Ping `target` outside this node's own probes: for another member, or to check its source address or its loss.
     RelayedPing { target: MemberId, seq: SeqNo },
     /// Ask `relay` to probe `target` for us.
     AskRelay { relay: MemberId, target: MemberId, seq: SeqNo },

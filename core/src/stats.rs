@@ -86,6 +86,10 @@ pub struct Stats {
     pub suspicions_expired: u64,
     /// Suspicions that timed out with fewer accusers than expected. A high count suggests that this node is at fault.
     pub suspicions_expired_lonely: u64,
+    /// Measurements of a member's packet loss that were begun, because the member had missed a direct ping.
+    pub loss_checks: u64,
+    /// Times that a member was excluded from the [steady view](crate::Node::steady_members).
+    pub exclusions: u64,
 
     /// Rumours that this node started.
     pub rumors_started: u64,

@@ -30,6 +30,7 @@ use crate::membership::member::OwnedMember;
 pub struct Watch {
     key: String,
     value: String,
+    is_steady: bool,
     /// The version of the node's member table at the last call of `look`, or `None` before the first call.
     version: Option<u64>,
     /// The list that was returned last.
@@ -40,7 +41,20 @@ impl Watch {
     /// Watches the members whose tag `key` has this value.
     #[must_use]
     pub fn new(key: impl Into<String>, value: impl Into<String>) -> Self {
-        Self { key: key.into(), value: value.into(), version: None, members: Vec::new() }
+        Self {
+            key: key.into(),
+            value: value.into(),
+            is_steady: false,
+            version: None,
+            members: Vec::new(),
+        }
+    }
+
+    /// Restricts the watch to the [steady view](Node::steady_members), which excludes members that flap or lose much of
+    /// their traffic.
+    #[must_use]
+    pub fn steady(self) -> Self {
+        Self { is_steady: true, version: None, ..self }
     }
 
     /// Returns the live members that have the tag, sorted by name, if that list has changed since the last call.
@@ -57,7 +71,11 @@ impl Watch {
             return None;
         }
         self.version = version;
-        let members = node.members().live().with(&self.key, &self.value).by_name();
+        let members = if self.is_steady {
+            node.steady_members().with(&self.key, &self.value).by_name()
+        } else {
+            node.members().live().with(&self.key, &self.value).by_name()
+        };
         let is_same = members.len() == self.members.len()
             && members.iter().zip(&self.members).all(|(new, old)| is_unchanged(new, old));
         self.members = members;

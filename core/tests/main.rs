@@ -33,6 +33,7 @@ mod rumors;
 mod serf;
 mod speakers;
 mod statements;
+mod steady;
 mod streams;
 mod util;
 mod watch;

@@ -17,6 +17,7 @@ mod pipes;
 mod properties;
 mod relays;
 mod replay;
+mod steady;
 mod swarm;
 mod trees;
 mod world;

@@ -355,6 +355,28 @@ impl Cluster {
         Watch { inner: self.inner.watch(key, value), runtime: self.runtime.clone() }
     }
 
+    /// Returns the [`members`](Self::members) without those that flap or lose much of their traffic.
+    ///
+    /// Use this *steady view* to choose the members that get requests or own keys. The view is not consensus: see
+    /// [`Node::steady_members`](rumormill::Node::steady_members).
+    #[must_use]
+    pub fn steady_members(&self) -> Vec<Member> {
+        self.inner.steady_members()
+    }
+
+    /// The [`steady_members`](Self::steady_members) whose tag `key` has this value.
+    #[must_use]
+    pub fn steady_members_with(&self, key: &str, value: &str) -> Vec<Member> {
+        self.inner.steady_members_with(key, value)
+    }
+
+    /// Like [`watch`](Self::watch), but yields only [`steady_members`](Self::steady_members).
+    #[must_use]
+    #[track_caller]
+    pub fn watch_steady(&self, key: impl Into<String>, value: impl Into<String>) -> Watch {
+        Watch { inner: self.inner.watch_steady(key, value), runtime: self.runtime.clone() }
+    }
+
     /// Subscribes to all future events of the cluster. Each subscription gets its own copy of every event.
     ///
     /// To track all members, subscribe first and then read [`members`](Self::members). In the opposite order you would

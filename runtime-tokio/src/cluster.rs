@@ -177,7 +177,30 @@ impl Cluster {
     #[must_use]
     #[track_caller]
     pub fn watch(&self, key: impl Into<String>, value: impl Into<String>) -> Watch {
-        Watch::new(Arc::clone(&self.shared), &self.watches, &key.into(), &value.into())
+        Watch::new(Arc::clone(&self.shared), &self.watches, rumormill::Watch::new(key, value))
+    }
+
+    /// Returns the [`members`](Self::members) without those that flap or lose much of their traffic.
+    ///
+    /// Use this *steady view* to choose the members that get requests or own keys. The view is not consensus: see
+    /// [`Node::steady_members`].
+    #[must_use]
+    pub fn steady_members(&self) -> Vec<OwnedMember> {
+        self.shared.lock().node.steady_members().by_name()
+    }
+
+    /// The [`steady_members`](Self::steady_members) whose tag `key` has this value.
+    #[must_use]
+    pub fn steady_members_with(&self, key: &str, value: &str) -> Vec<OwnedMember> {
+        self.shared.lock().node.steady_members().with(key, value).by_name()
+    }
+
+    /// Like [`watch`](Self::watch), but yields only [`steady_members`](Self::steady_members).
+    #[must_use]
+    #[track_caller]
+    pub fn watch_steady(&self, key: impl Into<String>, value: impl Into<String>) -> Watch {
+        let watch = rumormill::Watch::new(key, value).steady();
+        Watch::new(Arc::clone(&self.shared), &self.watches, watch)
     }
 
     /// Subscribes to all future events of the cluster, including the broadcasts of other members.

@@ -49,10 +49,10 @@ pub(crate) fn new_watch_registry() -> Watches {
 
 impl Watch {
     #[track_caller]
-    pub(crate) fn new(shared: Arc<Shared>, watches: &Watches, key: &str, value: &str) -> Self {
+    pub(crate) fn new(shared: Arc<Shared>, watches: &Watches, fresh: rumormill::Watch) -> Self {
         let changed = Box::pin(Arc::clone(&shared.changed).notified_owned());
-        let new_watch = || rumormill::Watch::new(key, value);
-        let subscription = watches.subscribe(format!("{key:?}={value:?}"), new_watch);
+        // The text tells watches of different tags or views apart, so that only an equal watch is resumed.
+        let subscription = watches.subscribe(format!("{fresh:?}"), || fresh.clone());
         if subscription.is_resumed {
             static WARNING: Once = Once::new();
             let at = subscription.location();
@@ -63,7 +63,7 @@ impl Watch {
                 );
             });
         }
-        let fallback = subscription.is_resumed.then(|| (new_watch(), None));
+        let fallback = subscription.is_resumed.then_some((fresh, None));
         Self { shared, subscription, changed, fallback }
     }
 

@@ -16,6 +16,7 @@ impl Membership {
         self.approvals.check(streams.held_bytes());
         self.prober.check();
         self.reachability.check();
+        self.steady.check(&self.table, self.me.id);
         self.source_addresses.check(&self.table);
         self.coordinates.check(&self.table);
         self.suspicions.check(&self.table);

@@ -13,6 +13,7 @@
 //! |---|---|
 //! | `member`, `claim` | a member as programs see it; a statement of a member about itself |
 //! | `table` | the records of all members, dead ones included |
+//! | `steady` | the steady view, which excludes members that flap or lose many packets |
 //! | `local_node`, `leaving` | this node's own statements; its leave message |
 //! | `names`, `plausibility` | name conflicts; implausibly high incarnations |
 //! | `source_addresses`, `coordinates` | source addresses behind NAT; network coordinates |
@@ -41,6 +42,7 @@ pub(crate) mod precedence;
 pub(crate) mod push_pull;
 pub(crate) mod source_addresses;
 pub(crate) mod statements;
+pub(crate) mod steady;
 pub(crate) mod table;
 pub(crate) mod updates;
 
@@ -68,6 +70,7 @@ use names::NameClaim;
 use plausibility::Plausibility;
 use push_pull::Seeds;
 use source_addresses::SourceAddresses;
+use steady::SteadyView;
 use table::{Record, Table};
 use updates::Updates;
 
@@ -86,6 +89,7 @@ pub(crate) struct Membership {
     suspicions: Suspicions,
     refutations: Refutations,
     reachability: Reachability,
+    steady: SteadyView,
 
     // Checks of statements.
     plausibility: Plausibility,
@@ -133,6 +137,7 @@ impl Membership {
             suspicions: Suspicions::default(),
             refutations: Refutations::default(),
             reachability: Reachability::default(),
+            steady: SteadyView::default(),
             plausibility: Plausibility::new(now, first),
             name_claim: NameClaim::default(),
             source_addresses: SourceAddresses::default(),

@@ -260,9 +260,11 @@ impl Membership {
             AccusationVerdict::Stale | AccusationVerdict::Confirm => {}
             AccusationVerdict::Refute => self.refute(cx, incarnation, Some(name)),
             AccusationVerdict::Amend => {
+                self.steady.forget(id);
                 self.amend_gone(cx, id, incarnation, MemberState::Left, update);
             }
             AccusationVerdict::Accept => {
+                self.steady.forget(id);
                 self.mark_gone(cx, id, incarnation, MemberState::Left, update);
                 cx.emit(EventKind::Left { name, addr });
             }
@@ -382,7 +384,9 @@ impl Membership {
             return;
         }
         let Some(record) = self.table.get_mut(id) else { return };
-        let (name, old_state) = (record.name.clone(), record.state);
+        let name = record.name.clone();
+        let old_state = record.state;
+        let old_since = record.since;
         let changed =
             (*record.meta() != *claim.meta).then(|| MetaChange::begin(record, claim.meta));
         let has_same_versions = record.versions == claim.versions;
@@ -395,7 +399,9 @@ impl Membership {
             self.coordinates.forget(id);
             self.table.forget_rtt(id);
             self.suspicions.forget(id);
+            self.cancel_loss_check(id);
         }
+        let accuser = self.find_credible_accuser(id);
         if moved && let Some(seq) = self.prober.seq_of(id) {
             // The running probe went to the old address, so its failure would prove nothing.
             self.end_probe(cx, streams, seq);
@@ -410,10 +416,16 @@ impl Membership {
         if !old_state.is_live() {
             let fact = self.joined_fact(id);
             cx.emit(fact);
+            if old_state == MemberState::Dead {
+                self.record_return(cx, id, old_since);
+            }
             return;
         }
         if old_state == MemberState::Suspect {
             cx.emit(EventKind::Recovered { name: name.clone(), incarnation: claim.incarnation });
+        }
+        if let Some(accuser) = accuser {
+            self.record_strike(cx, id, accuser);
         }
         if let Some(change) = changed {
             let restarted = change.is_restart();
@@ -524,6 +536,7 @@ impl Membership {
 
     fn on_reaped(&mut self, cx: &mut Context, id: MemberId, name: NodeName) {
         self.updates.remove(id);
+        self.steady.forget(id);
         self.suspicions.forget(id);
         self.source_addresses.forget(id);
         self.coordinates.forget(id);

@@ -167,11 +167,12 @@ impl Table {
     }
 
     /// Returns a counter that increases whenever a member joins, goes away, moves, or changes its meta or versions.
+    /// The counter also increases when a member is excluded from the steady view or readmitted.
     pub(crate) fn version(&self) -> u64 {
         self.version
     }
 
-    /// Increments the table's version. Call this after changing a member's meta or protocol versions.
+    /// Increments the table's version. Call this after changing a member's meta, protocol versions or exclusion.
     pub(super) fn note_change(&mut self) {
         self.version += 1;
     }

@@ -36,8 +36,9 @@ impl Node {
 
     /// Returns a number that changes whenever the member list does.
     ///
-    /// The number changes when any member, including this node, joins, goes away, moves or changes its metadata. While
-    /// the number stays the same, you need not read the list again.
+    /// The number changes when any member, including this node, joins, goes away, moves or changes its metadata. It
+    /// also changes with the [steady view](Self::steady_members). While the number stays the same, you need not read
+    /// the list again.
     #[must_use]
     pub fn members_version(&self) -> u64 {
         // Both terms only grow. Every change of our own record raises our incarnation, and so changes the sum.

@@ -7,6 +7,7 @@ use core::fmt::Write as _;
 use core::time::Duration;
 
 use super::Node;
+use crate::identity::NodeName;
 use crate::time::Instant;
 
 /// Time for which a rejected packet counts as recent. A misconfigured node retries its seeds every 30 s by default, so
@@ -34,6 +35,7 @@ impl Node {
         for (state, members) in states {
             let _ = writeln!(out, "rumormill_members{{state=\"{state}\"}} {members}");
         }
+        self.add_steady_view(&mut out);
         self.add_counters(&mut out);
         self.add_relay_gauges(&mut out);
         self.add_left_behind(&mut out);
@@ -44,6 +46,22 @@ impl Node {
         out
     }
 
+    fn add_steady_view(&self, out: &mut String) {
+        let help = "Hash of the names in the steady view. Members that agree have the same hash.";
+        add(out, "steady_view_hash", "gauge", help, self.steady_view_hash().into());
+        let help = "Live members that are excluded from the steady view, because they flap or lose packets.";
+        add(out, "members_excluded", "gauge", help, self.excluded_members().count() as u64);
+        let name = "rumormill_member_excluded";
+        let help =
+            "1 for each of the first 16 excluded members, with the labels `member` and `reason`.";
+        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
+        for (member, exclusion) in self.excluded_members().take(NAMED_MAX) {
+            let member = escape_label(member.name);
+            let reason = exclusion.reason;
+            let _ = writeln!(out, "{name}{{member=\"{member}\",reason=\"{reason}\"}} 1");
+        }
+    }
+
     fn add_left_behind(&self, out: &mut String) {
         let help = "Members that cannot keep up with the broadcasts of this member.";
         add(out, "members_left_behind", "gauge", help, self.members_left_behind().count() as u64);
@@ -51,9 +69,7 @@ impl Node {
         let help = "1 for each of the first 16 members that are left behind, with its name in the label `member`.";
         let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
         for member in self.members_left_behind().take(NAMED_MAX) {
-            let label =
-                member.to_string().replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-            let _ = writeln!(out, "{name}{{member=\"{label}\"}} 1");
+            let _ = writeln!(out, "{name}{{member=\"{}\"}} 1", escape_label(member));
         }
     }
 
@@ -77,6 +93,11 @@ impl Node {
             ("undecryptable", "Datagrams and streams that no key decrypts.", stats.undecryptable),
             ("probes_failed", "Probes of other members that got no ack.", stats.probes_failed),
             ("refutations", "Suspicions about this member that it refuted.", stats.refutations),
+            (
+                "exclusions",
+                "Times that a member was excluded from the steady view.",
+                stats.exclusions,
+            ),
             (
                 "name_conflicts",
                 "Times that a node claimed the name of another member.",
@@ -163,6 +184,10 @@ impl Node {
             add(out, name, "gauge", help, value);
         }
     }
+}
+
+fn escape_label(name: &NodeName) -> String {
+    name.to_string().replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }
 
 fn add(out: &mut String, name: &str, kind: &str, help: &str, value: u64) {

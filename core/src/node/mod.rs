@@ -24,7 +24,7 @@
 //! | `timers` | periodic actions and deadlines |
 //! | `pause` | recovery from a pause of the process |
 //! | `roster` | nodes that know each other from the start |
-//! | `accessors`, `metrics` | read access for programs |
+//! | `accessors`, `steady_view`, `metrics` | read access for programs |
 //! | `invariants` | consistency checks |
 
 mod accessors;
@@ -36,6 +36,7 @@ mod metrics;
 mod packets;
 mod pause;
 mod roster;
+mod steady_view;
 mod stream_inputs;
 mod timers;
 mod user_messages;
@@ -468,6 +469,9 @@ impl Node {
         self.ticks.change(*now, old, &params, self.membership.table().len(), rngs);
         self.broadcast.set_params(old, &params);
         self.cx.params = params;
+        if self.cx.params.probe_interval.is_none() {
+            self.membership.reset_steady_view(&mut self.cx);
+        }
     }
 
     /// The keys in force.

@@ -175,6 +175,7 @@ impl Node {
 
     fn on_probe_tick(&mut self) {
         advance(&mut self.ticks.probe, self.cx.params.probe_interval, self.cx.now);
+        self.membership.review_steady_view(&mut self.cx);
         self.membership.probe_next_member(&mut self.cx, &mut self.streams);
     }
 

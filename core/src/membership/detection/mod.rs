@@ -12,13 +12,16 @@
 //! | `witnesses` | relays that are known to be alive, and extra probes, after most members have died |
 //! | `suspicion`, `suspicions` | the timeout of one suspicion; all suspicions and their expiry |
 //! | `refutation` | refutation of accusations against this node |
+//! | `reception`, `loss_check` | how well this node's probes are answered; the packet loss of one member |
 //! | `reach` | whether datagrams or streams get through to a member |
 
 pub(crate) mod awareness;
+mod loss_check;
 pub(crate) mod pings;
 pub(crate) mod probe;
 pub(crate) mod prober;
 pub(crate) mod reach;
+mod reception;
 pub(crate) mod refutation;
 pub(crate) mod relays;
 pub(crate) mod ring;

@@ -197,6 +197,9 @@ impl Membership {
             answers.has_our_ack = true;
             return self.on_probe_ack(cx, streams, from, ack);
         }
+        if self.prober.loss_check.as_mut().is_some_and(|check| check.on_ack(ack.seq)) {
+            return;
+        }
         let Some(relay) = self.relays.take(ack.seq) else {
             cx.stats.acks_unmatched += 1;
             return;

@@ -9,7 +9,9 @@ use bytes::Bytes;
 use smallvec::SmallVec;
 
 use super::awareness::Awareness;
+use super::loss_check::LossCheck;
 use super::probe::{Probe, ProbeStep};
+use super::reception::Reception;
 use super::ring::{Draw, Next, Round, Sampling, sample};
 use super::witnesses::Witnesses;
 use crate::config::Params;
@@ -30,6 +32,12 @@ use crate::wire::message::{Ack, Nack};
 /// Maximum number of extra probes at a time. Each costs up to ten datagrams and a stream.
 const EXTRA_PROBES_MAX: usize = 31;
 
+/// The highest health score at which this node may still blame other members for lost packets.
+///
+/// A false accusation raises the score of a healthy node by 1. A node that is cut off gains 3 with its first probe, and
+/// then probes so slowly that its misses alone would hardly show.
+const BLAMELESS_SCORE_MAX: u32 = 2;
+
 /// The running probes, the order of probes, and the local health derived from both.
 #[derive(Debug)]
 pub(crate) struct Prober {
@@ -38,6 +46,9 @@ pub(crate) struct Prober {
     probes: SmallVec<[Probe; 1]>,
     witnesses: Witnesses,
     pub(crate) awareness: Awareness,
+    reception: Reception,
+    /// The running check of a member's packet loss. There is at most one, which limits the additional traffic.
+    pub(super) loss_check: Option<LossCheck>,
 }
 
 impl Prober {
@@ -47,6 +58,8 @@ impl Prober {
             probes: SmallVec::new(),
             witnesses: Witnesses::default(),
             awareness: Awareness::new(params.awareness_max),
+            reception: Reception::default(),
+            loss_check: None,
         }
     }
 
@@ -106,6 +119,11 @@ impl Prober {
         self.awareness.score() > 0 || self.witnesses.is_collecting()
     }
 
+    /// Returns whether this node is healthy, and the members for which `counts` returns true answer its probes well.
+    pub(crate) fn has_good_reception(&self, counts: impl Fn(MemberId) -> bool) -> bool {
+        self.awareness.score() <= BLAMELESS_SCORE_MAX && self.reception.is_good(counts)
+    }
+
     fn on_answered(&mut self) {
         self.awareness.apply(-1);
         self.witnesses.on_probe_answered();
@@ -125,11 +143,16 @@ impl Prober {
         assert!(extra <= EXTRA_PROBES_MAX, "extra probes stay within their limit");
         assert!(self.probes.len() <= extra + 1, "a single regular probe runs at a time");
         self.witnesses.check();
+        if let Some(loss_check) = &self.loss_check {
+            loss_check.check();
+        }
     }
 
     /// Handles a pause of the local process.
     pub(crate) fn postpone(&mut self, by: core::time::Duration) {
         self.awareness.apply(1);
+        // The socket's buffer may have overflowed meanwhile.
+        self.loss_check = None;
         for probe in &mut self.probes {
             probe.postpone(by);
         }
@@ -144,6 +167,7 @@ impl Membership {
     /// Begins the next regular probe. If the last one is still running, because this node is slow, this tick is
     /// skipped.
     pub(crate) fn probe_next_member(&mut self, cx: &mut Context, streams: &mut Streams) {
+        self.continue_loss_check(cx);
         if self.prober.probes.iter().all(|probe| probe.is_extra) {
             self.begin_probe(cx, streams, false);
         }
@@ -219,6 +243,7 @@ impl Membership {
         seq: SeqNo,
     ) -> Option<Probe> {
         let probe = self.prober.take(seq)?;
+        self.prober.reception.record(probe.target, !probe.is_direct());
         if let Some(stream) = probe.stream {
             streams.close(cx, stream);
         }
@@ -271,6 +296,9 @@ impl Membership {
         let Some(probe) = self.end_probe(cx, streams, ack.seq) else { return };
         self.prober.on_answered();
         self.note_witness(from);
+        if !probe.is_direct() {
+            self.begin_loss_check(cx, probe.target);
+        }
         let Some(rtt) = probe.round_trip(cx.now) else { return };
         self.reachability.on_datagram_ack(cx, &self.table, probe.target);
         self.source_addresses.record_source(&self.table, probe.target, from);

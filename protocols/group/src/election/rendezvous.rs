@@ -31,6 +31,9 @@ pub fn weight(key: &[u8], member: &NodeName) -> u64 {
 ///
 /// Members agree on the owner only while their member lists agree, so the result is a [`Hint`](super::Basis::Hint).
 ///
+/// Pass the names of [`Node::steady_members`](rumormill::Node::steady_members) if keys should stay away from a member
+/// that flaps or loses much of its traffic.
+///
 /// ```
 /// use rumormill::NodeName;
 /// use rumormill_group::election::owner;

@@ -28,6 +28,27 @@ fn a_paused_host_runs_nothing_and_returns_when_it_resumes() {
 }
 
 #[test]
+fn a_host_that_keeps_being_cut_off_is_excluded_from_the_steady_view_for_a_while() {
+    simulate(0..2, async |sim| {
+        let [ada, _bob, eve] = start_joined(&sim, HOSTS).await;
+        eve.set_tags([("role", "web")])?;
+        for is_steady in [true, false] {
+            sim.partition(&["eve"]);
+            sim.wait_until(MINUTE, || ada.members().len() == 2).await;
+            sim.heal();
+            sim.wait_until(MINUTE, || ada.members_with("role", "web").len() == 1).await;
+            assert_eq!(ada.steady_members() == ada.members(), is_steady);
+        }
+        assert!(ada.steady_members_with("role", "web").is_empty());
+        let mut watch = ada.watch_steady("role", "web");
+        assert_eq!(watch.next().await, Some(Vec::new()));
+        let readmitted = timeout(MINUTE, watch.next()).await?;
+        assert_eq!(readmitted, Some(ada.members_with("role", "web")));
+        Ok(())
+    });
+}
+
+#[test]
 fn a_cut_drops_datagrams_in_one_direction_and_stalls_streams() {
     simulate(0..2, async |sim| {
         let [ada, bob, _eve] = start_joined(&sim, HOSTS).await;
