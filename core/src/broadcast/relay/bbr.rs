@@ -47,6 +47,10 @@ const GRANULARITY: Duration = Duration::from_millis(4);
 /// Maximum queue that the window allows after `Startup`. Probes wait in the same queue, and must not time out.
 const QUEUE_MAX: Duration = Duration::from_millis(100);
 
+/// The bandwidth is lowered if more than one of this many bytes is lost. It replaces `BBR.LossThresh`, whose 2 % an
+/// unreliable link exceeds without any congestion.
+const LOSS_SHARE: usize = 5;
+
 /// Time without a full uplink after which the bandwidth counts as unknown again.
 const VALID_FOR: Duration = Duration::from_secs(10);
 
@@ -253,7 +257,7 @@ impl Bbr {
         if self.settled < self.window.max(2 * INITIAL_WINDOW) {
             return;
         }
-        if self.lost * 5 > self.settled {
+        if self.lost * LOSS_SHARE > self.settled {
             if self.phase != Phase::Startup {
                 self.bandwidth = (self.bandwidth / 10 * 7).max(self.rates[0]).max(self.rates[1]);
                 self.rates = self.rates.map(|rate| rate.min(self.bandwidth));

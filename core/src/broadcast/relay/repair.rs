@@ -34,6 +34,9 @@ use crate::wire::relay::{Heartbeat, MissingRange, Offer, Piece, Progress, RelayC
 const LATE_MIN: Duration = Duration::from_secs(1);
 const LATE_MAX: Duration = Duration::from_secs(8);
 
+/// Number of kinds of source that are asked in turn: a nearby member, the origin, and the sender of an offer.
+const SOURCE_KINDS: u8 = 3;
+
 /// Pause between requests, once each kind of source has been asked in vain.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
 
@@ -218,7 +221,7 @@ impl RelayRoute {
             state.source = state.source.next();
             self.requests.source.take_if(|source| *source == request.to);
         }
-        if state.failures >= 3 {
+        if state.failures >= SOURCE_KINDS {
             state.next_request_at = cx.now + RETRY_AFTER;
         }
         self.requests.due.push_back(feed);
