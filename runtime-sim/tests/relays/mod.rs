@@ -5,6 +5,7 @@
 //! | `capacity` | narrow uplinks, overload, and members that are slower than the rest |
 //! | `contract` | writers that must wait, members that are left behind, and exact counts of losses |
 //! | `faults` | cut links, crashes, partitions, and members that join or leave |
+//! | `jitter` | jitter together with loss, where a relay easily takes a healthy member for a slow one |
 //! | `payloads` | large payloads, their limits, and the order of delivery |
 //! | `regions` | direct paths between distant members, also after crashes, losses and partitions |
 //!
@@ -13,6 +14,7 @@
 mod capacity;
 mod contract;
 mod faults;
+mod jitter;
 mod payloads;
 mod regions;
 
