@@ -208,7 +208,7 @@ impl Broadcast {
             return Err(BroadcastError::NotUnderstood);
         }
         if let Some(route) = &mut self.relay {
-            route.reconcile(cx, membership.table(), membership.me().id);
+            route.reconcile(cx, membership);
         }
         let (len, max) = (payload.len(), self.rumor_payload_max(cx, membership));
         if len > max {

@@ -191,3 +191,21 @@ fn a_member_that_lost_datagrams_while_it_joined_gets_no_special_share() {
         assert!(cast.node(0).figures().contains("\nrumormill_hubs 1\n"), "there is one region");
     }
 }
+
+/// The member's network is flawless, so only the steady view can know that the member is unreliable.
+#[test]
+fn a_member_that_the_steady_view_excludes_gets_all_broadcasts_and_relays_none() {
+    const FLAPPING: usize = 5;
+    let mut cast = narrow(0, SIZE);
+    let name = cast.world.name(id(FLAPPING)).clone();
+    for _ in 0..2 {
+        cast.crash(FLAPPING);
+        assert!(cast.meet(30 * SECOND), "the member is declared dead");
+        cast.restart(FLAPPING);
+        assert!(cast.meet(10 * SECOND));
+    }
+    let sent = shares_at_10_mbit(&mut cast, FLAPPING);
+    assert!(cast.node(0).exclusion(name.as_bytes()).is_some());
+    let share = sent[FLAPPING] / mean(&sent);
+    assert!(share < 0.3, "the excluded member sends {share:.2} times the mean");
+}

@@ -138,7 +138,7 @@ impl Broadcast {
             return;
         }
         if let Some(route) = &mut self.relay {
-            route.reconcile(cx, membership.table(), membership.me().id);
+            route.reconcile(cx, membership);
         }
         if self.overlay.reconciled_version != Some(membership.table().version()) {
             self.overlay.reconciled_version = Some(membership.table().version());

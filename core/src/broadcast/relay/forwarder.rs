@@ -14,7 +14,7 @@
 //! 5. If that fails too, or the members are too slow, the forwarder *skips* them. Its ack names them to the origin, and
 //!    they request the piece through repair.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -28,6 +28,7 @@ use super::layout::{Layout, Spans};
 use super::peers::Fitness;
 use super::transport::{Outcome, Transport};
 use crate::context::Context;
+use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
 use crate::wire::relay::{Scope, Span};
@@ -87,6 +88,8 @@ pub(super) struct Forwarder {
     pub(super) transport: Transport,
     pub(super) duties: Duties,
     layout: Layout,
+    /// The members that the steady view excludes. They receive every piece, but relay only if no other member can.
+    excluded: BTreeSet<MemberId>,
     /// This node's key and region.
     pub(super) my_key: u32,
     my_region: u8,
@@ -106,6 +109,7 @@ impl Forwarder {
             transport: Transport::new(first_ticket),
             duties: Duties::default(),
             layout: Layout::default(),
+            excluded: BTreeSet::new(),
             my_key: 0,
             my_region: 0,
             regions: Vec::new(),
@@ -119,9 +123,12 @@ impl Forwarder {
         &self.layout
     }
 
-    /// Rebuilds the sorted member list from the member table.
-    pub(super) fn set_members(&mut self, table: &Table, me: MemberId) {
+    /// Reads the member table and the steady view again.
+    pub(super) fn set_members(&mut self, membership: &Membership) {
+        let table = membership.table();
+        let me = membership.me().id;
         self.layout = Layout::new(table, me);
+        self.excluded = membership.exclusions().map(|(member, _)| member).collect();
         self.transport.peers.retain_members(table);
         if let Some(record) = table.get(me) {
             (self.my_key, self.my_region) = (record.name_key, record.place().region);
@@ -172,7 +179,8 @@ impl Forwarder {
     }
 
     fn fitness(&self, cx: &Context, table: &Table, member: MemberId) -> Fitness {
-        self.transport.peers.fitness(cx.now, table, member)
+        let measured = self.transport.peers.fitness(cx.now, table, member);
+        if self.excluded.contains(&member) { measured.max(Fitness::Unreliable) } else { measured }
     }
 
     /// Returns the turn for a piece of `len` bytes. On a fast link, consecutive pieces share a turn and so take the same

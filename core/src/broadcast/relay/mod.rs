@@ -75,6 +75,7 @@ use super::rumor::Rumor;
 use crate::config::Params;
 use crate::context::Context;
 use crate::identity::NodeName;
+use crate::membership::Membership;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
 use crate::rng::{Rng, RngStream};
@@ -215,7 +216,9 @@ impl RelayRoute {
     // ── Members ─────────────────────────────────────────────────────────────────────────────────
 
     /// Reads the member table, if it has changed.
-    pub(super) fn reconcile(&mut self, cx: &Context, table: &Table, me: MemberId) {
+    pub(super) fn reconcile(&mut self, cx: &Context, membership: &Membership) {
+        let table = membership.table();
+        let me = membership.me().id;
         if self.members.is_none_or(|(version, _)| version != table.version()) {
             self.members = Some((table.version(), OtherMembers::of(table)));
             self.regions.reconcile(cx, table, me);
@@ -223,7 +226,7 @@ impl RelayRoute {
             if self.started_at.is_some() {
                 self.reconcile_audience(cx, table);
             }
-            self.forwarder.set_members(table, me);
+            self.forwarder.set_members(membership);
             self.forwarder.set_distances(&self.regions.anchors.distances());
         }
     }

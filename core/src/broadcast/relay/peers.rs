@@ -61,8 +61,8 @@ pub(super) enum Fitness {
     Busy,
     /// The member is much later than the others, or has recently lacked broadcasts.
     Strained,
-    /// The member loses many more datagrams than the others. As a relay it would lose their acks too, and skip healthy
-    /// members.
+    /// The member loses many more datagrams than the others, or the steady view excludes it. As a relay it would lose
+    /// the acks of healthy members too, and would skip those members.
     Unreliable,
     /// The member is suspected, or has not answered since a timeout.
     Doubtful,
