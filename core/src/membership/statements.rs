@@ -203,12 +203,14 @@ impl Membership {
         }
     }
 
+    /// Handles a suspect message. `is_probe` is true if the same datagram has a ping that this node answers.
     pub(crate) fn on_suspect(
         &mut self,
         cx: &mut Context,
         streams: &mut Streams,
         from: SocketAddr,
         suspect: &Accusation<'_>,
+        is_probe: bool,
     ) {
         self.note_witness(from);
         // An unknown accuser can start a suspicion but cannot confirm one, so it matters only if the member is alive.
@@ -217,6 +219,13 @@ impl Membership {
         else {
             return;
         };
+        let is_refuted = id == self.me.id && suspect.incarnation < self.my_record().incarnation;
+        if is_refuted && is_probe && !self.updates.has(id) && !self.leaving.has_begun() {
+            // The prober has missed every copy of our refutation, and a bare ack would not end its suspicion. This
+            // repetition has no pause, because the prober may have missed the last repetition too.
+            cx.stats.refutations_repeated += 1;
+            self.announce_myself(cx);
+        }
         self.suspect_member(cx, id, suspect.incarnation, accuser);
     }
 
