@@ -17,7 +17,7 @@ use crate::broadcast::rumor::{Rumor, RumorKey};
 use crate::context::Context;
 use crate::membership::table::Table;
 use crate::time::Instant;
-use crate::wire::relay::{Piece, PieceAck, Position, Ticket};
+use crate::wire::relay::{Piece, PieceAck, Position, Scope, Ticket};
 
 /// Queueing delay above which this node's acks ask peers to choose other relays.
 const BUSY_QUEUE: Duration = Duration::from_millis(50);
@@ -102,6 +102,12 @@ impl RelayRoute {
     ) {
         let Reception { key, is_known, is_refused } = reception;
         let len = Fragment::wire_len_of(piece);
+        if self.forwarder.layout().len() == 0 && !matches!(piece.scope, Scope::Recipient) {
+            // A node that has just restarted lists nobody, so it cannot tell who is in the scope. An ack would claim that
+            // all those members have the piece. Without an ack, the parent gives the scope to another member.
+            cx.stats.pieces_abandoned += 1;
+            return;
+        }
         let mut plan = self.forwarder.plan(piece.scope, len);
         if plan.len() == 0 {
             let mut duty = Duty::default();
