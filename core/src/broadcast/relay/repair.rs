@@ -18,7 +18,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use super::audience::boot_of;
-use super::feeds::Loss;
+use super::feeds::{Loss, RepairSource};
 use super::fragment::message_room;
 use super::supply::ENTRIES_MAX;
 use super::{RelayRoute, Via};
@@ -145,6 +145,14 @@ impl RelayRoute {
             heartbeat.kept_from = heartbeat.settled;
         }
         self.feeds.on_heartbeat(cx.now, origin, &heartbeat);
+        // A heartbeat shows that the origin can be reached and keeps what is missing, so the pause between requests ends.
+        if via == Via::Datagram
+            && let Some(state) = self.feeds.get_mut(heartbeat.feed)
+            && state.next_request_at > cx.now
+        {
+            state.next_request_at = cx.now;
+            state.source = RepairSource::Origin;
+        }
 
         self.report_progress(table, heartbeat.feed, false, via);
         if self.requests.due.is_empty() {
