@@ -62,6 +62,8 @@
 // | `fields` | reproductions of failures that users have reported |
 // | `crowd` | formation, broadcasts, churn and gray failures of a large cluster |
 // | `mutants` | mutation testing |
+//
+// The feature `program` adds `commands`, the command line, and `explore`, which tries every schedule of a small cluster.
 #[doc(hidden)]
 pub mod chance;
 #[cfg(feature = "tools")]
@@ -78,6 +80,8 @@ pub mod contract;
 #[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod crowd;
+#[cfg(feature = "program")]
+mod explore;
 #[cfg(feature = "tools")]
 #[doc(hidden)]
 pub mod fields;

@@ -165,7 +165,7 @@ fn describe_panic(panic: &(dyn core::any::Any + Send)) -> (Kind, String, String)
     (Kind::Panic, rule.to_owned(), what)
 }
 
-fn words(panic: &(dyn core::any::Any + Send)) -> String {
+pub(crate) fn words(panic: &(dyn core::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     let text = text.or_else(|| panic.downcast_ref::<&str>().copied());
     text.unwrap_or("it panicked").to_owned()

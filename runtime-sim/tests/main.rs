@@ -8,6 +8,7 @@ mod bursts;
 mod check;
 mod contract;
 mod direct;
+mod explore;
 mod faults;
 mod fields;
 mod known;

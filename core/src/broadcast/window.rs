@@ -3,7 +3,8 @@
 //! Neither mechanism tells the origin when all members have a rumour. The origin therefore limits what it can observe:
 //!
 //! - **On a tree**, a rumour is outstanding until the neighbours have confirmed it. The window is a small part of the
-//!   payload cache, so a writer cannot evict a payload that a neighbour has yet to fetch.
+//!   payload cache, so a writer cannot evict a payload that a neighbour has requested. The writer does not wait for a
+//!   silent neighbour.
 //! - **With gossip**, a rumour is outstanding while it is queued. The window is what a few seconds of ticks can send.
 //!
 //! Rumours of other origins do not count, so a member that ignores backpressure cannot stop this node's writers. Every

@@ -115,6 +115,7 @@ impl Node {
                 &mut self.streams,
                 self.membership.resolve_source(from),
                 accusation,
+                answers.given > 0,
             ),
             Message::Dead(accusation) => {
                 self.membership.on_dead(

@@ -17,6 +17,7 @@ macro_rules! eprintln {
 }
 
 mod crowd;
+mod explore;
 mod fields;
 mod gray;
 mod mutants;
@@ -84,6 +85,13 @@ enum Command {
     ///
     /// Exit codes as of `swarm`; 1 if the files cannot be added up.
     Merge(swarm::MergeArgs),
+    /// Try every schedule of a few faults in a small cluster, and tell the shortest one that fails as a story.
+    ///
+    /// Without --members, --faults or --kinds, this runs the short form: every combination of two faults among three
+    /// members. Schedules with fewer faults come first, and the search ends at the first failure.
+    ///
+    /// Exit codes: 0 all is well, 2 bad arguments, 3 no recovery, 4 a rule was broken or a node panicked.
+    Explore(explore::ExploreArgs),
     /// Put bugs into a copy of the core, one after the other, and tell which test sees each.
     ///
     /// The copy and its build lie in the folder for temporary files and are removed at the end, unless --target names a
@@ -277,6 +285,7 @@ pub fn main() -> ExitCode {
         Command::Run(args) => run(args),
         Command::Swarm(args) => swarm::swarm(&args),
         Command::Merge(args) => swarm::merge(&args),
+        Command::Explore(args) => explore::explore(&args),
         Command::Mutants(args) => mutants::mutants(&args),
         Command::Fields(args) => fields::fields(&args),
         Command::Crowd(args) => crowd::crowd(&args),

@@ -14,6 +14,7 @@
 //! | `paths` | path MTUs, jitter that keeps the order, bursts of loss |
 //! | `known` | processes that share one table of members |
 //! | `faults` | closed and slow links, distortion, pauses, forgeries |
+//! | `intercept` | faults that an observer chooses for single datagrams and writes |
 //! | `queue` | the event queue |
 //! | `watch` | hooks for observers |
 
@@ -21,6 +22,7 @@ mod bandwidth;
 mod bottleneck;
 mod dispatch;
 mod faults;
+pub(crate) mod intercept;
 mod known;
 mod paths;
 mod queue;
@@ -35,6 +37,7 @@ use rumormill::{BootEpoch, Identity, Incarnation, Instant, Node, NodeName, Param
 
 use self::bottleneck::Bottleneck;
 use self::faults::{ClosedLink, ProcessFaults};
+use self::intercept::Interceptor;
 use self::paths::Paths;
 use self::queue::{Direction, Queue, StreamEvent, WorldEvent};
 use crate::chance::{Chance, Part, Ratio};
@@ -193,6 +196,7 @@ pub struct World<A, W = Unwatched> {
     /// Maximum random delay that is added to a distance, as a fraction of that distance.
     distance_jitter: Ratio,
     paths: Paths,
+    interceptor: Option<Interceptor<W>>,
     tracer: Tracer,
     watch: W,
     stats: WorldStats,
@@ -229,6 +233,7 @@ impl<A: App, W: Watch> World<A, W> {
             distances: Vec::new(),
             distance_jitter: Ratio::ZERO,
             paths: Paths::default(),
+            interceptor: None,
             tracer: Tracer::default(),
             watch,
             stats: WorldStats::default(),

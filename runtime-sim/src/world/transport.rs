@@ -6,6 +6,7 @@ use core::time::Duration;
 use rumormill::StreamId;
 
 use super::faults::{DATA_RTO, HANDSHAKE_RTO};
+use super::intercept::StreamFault;
 use super::queue::Direction;
 use super::{Link, Pipe, PipeEnd, StreamEvent, Watch, World, WorldEvent};
 use crate::network::{Copies, PIECE_LEN, Path};
@@ -56,6 +57,9 @@ impl<A: App, W: Watch> World<A, W> {
                 let event = WorldEvent::Packet { from: sender, to, bytes: bytes.into() };
                 return if self.wait(from, to, event) { Sent::Waits } else { Sent::Overflowed };
             }
+        }
+        if let Some(fate) = self.intercept_datagram(from, sender, to, bytes) {
+            return fate;
         }
         if self.loses(from, to) {
             self.stats.lost += 1;
@@ -124,7 +128,11 @@ impl<A: App, W: Watch> World<A, W> {
     pub(super) fn write(&mut self, from: ProcessId, stream: StreamId, bytes: &[u8]) {
         self.stats.stream_bytes += bytes.len() as u64;
         let (end, faults) = ((from, stream), self.network.streams);
-        if self.fault_rng.happens(faults.black_holes) {
+        let chosen = self.intercept_write(end, bytes.len());
+        if chosen == Some(StreamFault::Reset) {
+            return self.reset(end);
+        }
+        if chosen == Some(StreamFault::BlackHole) || self.fault_rng.happens(faults.black_holes) {
             self.stats.black_holes += u64::from(self.make_black_hole(end));
         }
         if self.fault_rng.happens(faults.resets) && self.pipes.contains_key(&end) {

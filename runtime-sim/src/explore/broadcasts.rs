@@ -1,0 +1,268 @@
+//! The subjects *relay* and *trees*: member `a` starts two broadcasts at once, and the caches soon evict the first one.
+//!
+//! No cache can be so small that it holds only one broadcast, because a payload of several datagrams may take at most a
+//! quarter of the cache. The origin therefore writes *fillers* after the window, which push the first broadcast out of
+//! every cache that may evict it. The writer obeys backpressure, and the fillers are checked like the two broadcasts.
+
+use core::time::Duration;
+use std::sync::LazyLock;
+
+use rumormill::{Channel, Config, EventKind, ExtraConfig, Node, Params};
+
+use super::cluster::SmallCluster;
+use super::fault::{FaultKind, name_of};
+use super::subject::{Subject, Timing};
+use crate::process::{ProcessId, Spawn};
+
+const ORIGIN: ProcessId = ProcessId(0);
+const CHANNEL: Channel = Channel(1);
+
+/// Number of broadcasts that are due at the start of the window. The others are the fillers.
+const FIRST_BROADCASTS: usize = 2;
+const FILLERS_AT: Duration = Duration::from_millis(500);
+
+const RELAY_TIMING: Timing = Timing {
+    // The members measure their round trips, and so get the timeouts of a running cluster.
+    warm_up: Duration::from_secs(2),
+    // The window includes the retransmissions to a member, up to the time at which that member counts as silent.
+    window: Duration::from_millis(400),
+    // At the second moment, a relay is about to get a piece. Outages at the later moments leave a member behind.
+    moments: &[
+        Duration::ZERO,
+        Duration::from_micros(4_500),
+        Duration::from_secs(1),
+        Duration::from_secs(2),
+    ],
+    calls: &[Duration::ZERO, FILLERS_AT],
+    recovery_max: Duration::from_secs(30),
+    calm: Duration::from_secs(1),
+};
+
+const TREE_TIMING: Timing = Timing {
+    // The window includes the confirmations of both broadcasts, and the first digests.
+    window: Duration::from_millis(200),
+    // At the second moment, the second broadcast has been requested, but its stream is not open yet.
+    moments: &[Duration::ZERO, Duration::from_micros(24_500), Duration::from_secs(1)],
+    ..RELAY_TIMING
+};
+
+/// The smallest memory that the relay route accepts, in bytes. It has room for three of the longest payloads.
+const RELAY_BYTES: usize = 64 << 10;
+const RELAYED_LENS: [usize; 4] = [RELAY_BYTES / 4; 4];
+/// A size of jumbo frames in bytes that cuts such a payload into three pieces. Fourteen would allow too many schedules.
+const RELAY_PACKET_SIZE: usize = 6_000;
+
+/// The cache of the trees in bytes. The first broadcast is pushed in a datagram, and the others are fetched over streams.
+const TREE_CACHE_BYTES: usize = 8_000;
+const TREE_LENS: [usize; 5] = [1_000, 2_000, 2_000, 2_000, 2_000];
+/// Number of broadcasts that the later ones push out of that cache.
+const TREE_EVICTED: usize = 2;
+
+/// Number of mute, deaf or paused seconds from which a member does not keep up, and may be left behind.
+const LEFT_BEHIND_AFTER: usize = 2;
+
+/// The source of all payloads. Its period is a prime, so a piece in the wrong place changes the payload.
+static PATTERN: LazyLock<Vec<u8>> = LazyLock::new(|| (0..251).cycle().take(RELAY_BYTES).collect());
+
+/// The way in which the broadcasts travel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Carrier {
+    Relays,
+    Trees,
+}
+
+/// The account of one boot of a member. Broadcasts are identified by their index.
+#[derive(Clone, Debug, Default)]
+struct Account {
+    /// The broadcasts that the origin accepted while it listed this boot.
+    owed: Vec<usize>,
+    delivered: Vec<usize>,
+    missed: usize,
+}
+
+#[derive(Debug)]
+pub(super) struct Broadcasts {
+    carrier: Carrier,
+    lens: &'static [usize],
+    /// Number of broadcasts that the origin has accepted.
+    accepted: usize,
+    accounts: Vec<Account>,
+}
+
+impl Broadcasts {
+    pub(super) fn new(carrier: Carrier, members: usize) -> Self {
+        let lens: &[usize] = match carrier {
+            Carrier::Relays => &RELAYED_LENS,
+            Carrier::Trees => &TREE_LENS,
+        };
+        Self { carrier, lens, accepted: 0, accounts: vec![Account::default(); members] }
+    }
+
+    /// Returns the payload of a broadcast, whose first byte is its index.
+    fn payload(&self, index: usize) -> &'static [u8] {
+        &PATTERN[index..index + self.lens[index]]
+    }
+
+    fn may_write(&self, cluster: &SmallCluster) -> bool {
+        let due = if cluster.elapsed() < FILLERS_AT { FIRST_BROADCASTS } else { self.lens.len() };
+        self.accepted < due
+            && cluster.can_act(ORIGIN)
+            && !cluster.has_ended(ORIGIN)
+            && cluster.world.node(ORIGIN).is_some_and(|node| !node.is_backlogged())
+    }
+
+    /// Returns whether a member may lack a broadcast without reporting it.
+    ///
+    /// Trees report no losses, and their writers do not wait for a silent neighbour. After an outage, trees therefore
+    /// promise only the broadcasts that are still cached.
+    fn may_lack(&self, cluster: &SmallCluster, member: ProcessId, index: usize) -> bool {
+        self.carrier == Carrier::Trees
+            && index < TREE_EVICTED
+            && cluster.count_outages(member) + cluster.count_outages(ORIGIN) > 0
+    }
+
+    fn on_delivery(
+        &mut self,
+        cluster: &mut SmallCluster,
+        member: ProcessId,
+        payload: &[u8],
+    ) -> Result<(), String> {
+        let name = name_of(member);
+        let index = (0..self.accepted).find(|&index| self.payload(index) == payload);
+        let index = index.ok_or_else(|| format!("{name} receives a payload that nobody sent"))?;
+        cluster.narrate(format_args!("{name} receives broadcast {index}"));
+        let delivered = &mut self.accounts[member.index()].delivered;
+        if member == ORIGIN || delivered.contains(&index) {
+            return Err(format!("{name} has had broadcast {index} before"));
+        }
+        delivered.push(index);
+        Ok(())
+    }
+}
+
+impl Subject for Broadcasts {
+    fn timing(&self) -> Timing {
+        match self.carrier {
+            Carrier::Relays => RELAY_TIMING,
+            Carrier::Trees => TREE_TIMING,
+        }
+    }
+
+    fn params(&self, member: ProcessId, members: usize) -> Params {
+        let mut config = Config::quick();
+        let mut extra = ExtraConfig::default();
+        match self.carrier {
+            Carrier::Relays => {
+                config.packet_size_max = RELAY_PACKET_SIZE;
+                config.payload_cache_bytes_max = RELAY_BYTES;
+                extra.relay_bytes_max = RELAY_BYTES;
+            }
+            Carrier::Trees => {
+                // The links form a ring, so with four members a broadcast needs two hops.
+                let mut neighbors = vec![1, members - 1];
+                neighbors.dedup();
+                let addr_at =
+                    |step| Spawn::numbered((member.index() + step) % members, Params::lan()).addr;
+                config.neighbors = neighbors.into_iter().map(addr_at).collect();
+                config.payload_cache_bytes_max = TREE_CACHE_BYTES;
+            }
+        }
+        Params::try_from(config).and_then(|it| it.with(extra)).expect("the settings are valid")
+    }
+
+    fn act(&mut self, cluster: &mut SmallCluster) {
+        while self.may_write(cluster) {
+            let index = self.accepted;
+            let origin = cluster.world.node(ORIGIN).expect("the origin runs");
+            for (member, node) in cluster.running() {
+                if member != ORIGIN && lists_present_boot(origin, node) {
+                    self.accounts[member.index()].owed.push(index);
+                }
+            }
+            cluster.narrate(format_args!("{} starts broadcast {index}", name_of(ORIGIN)));
+            let payload = self.payload(index);
+            let started = cluster
+                .world
+                .call(ORIGIN, |ctl, _| ctl.call(|node, now| node.broadcast(now, CHANNEL, payload)));
+            started.expect("the payload is within the limit");
+            self.accepted += 1;
+        }
+    }
+
+    fn on_restart(&mut self, member: ProcessId) {
+        self.accounts[member.index()] = Account::default();
+    }
+
+    fn on_event(
+        &mut self,
+        cluster: &mut SmallCluster,
+        member: ProcessId,
+        event: &EventKind,
+    ) -> Result<(), String> {
+        let name = name_of(member);
+        match event {
+            EventKind::Rumor { payload, .. } => self.on_delivery(cluster, member, payload)?,
+            EventKind::RumorsMissed { count, .. } => {
+                cluster.narrate(format_args!("{name} reports {count} of the broadcasts as missed"));
+                self.accounts[member.index()].missed +=
+                    usize::try_from(*count).unwrap_or(usize::MAX);
+                // A restarted member may learn of broadcasts that it is not owed, and may report those as missed.
+                let Account { owed, missed, .. } = &self.accounts[member.index()];
+                if keeps_up(cluster, member) && *missed > self.accepted - owed.len() {
+                    return Err(format!("{name} misses a broadcast, although {name} keeps up"));
+                }
+            }
+            _ => return Ok(()),
+        }
+        let Account { delivered, missed, .. } = &self.accounts[member.index()];
+        if delivered.len() + missed > self.accepted {
+            return Err(format!(
+                "{name} counts a broadcast as missed that has arrived or never existed"
+            ));
+        }
+        Ok(())
+    }
+
+    fn check_recovery(&self, cluster: &SmallCluster) -> Result<(), String> {
+        // Delivery is promised only while the origin lives.
+        if cluster.has_ended(ORIGIN) {
+            return Ok(());
+        }
+        if self.accepted < self.lens.len() {
+            return Err(format!("the writer still waits to start broadcast {}", self.accepted));
+        }
+        for (member, _) in cluster.running() {
+            let Account { owed, delivered, missed } = &self.accounts[member.index()];
+            let mut lacks = owed.clone();
+            lacks.retain(|&it| !delivered.contains(&it) && !self.may_lack(cluster, member, it));
+            let excused = if keeps_up(cluster, member) { 0 } else { *missed };
+            if lacks.len() > excused {
+                let name = name_of(member);
+                return Err(format!(
+                    "{name} lacks the broadcasts {lacks:?}, and has reported {missed} as missed"
+                ));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns whether the faults so far are so mild that a member must receive every broadcast that it is owed.
+fn keeps_up(cluster: &SmallCluster, member: ProcessId) -> bool {
+    // A known gap: two restarted members can list each other before anybody else. Such a relay omits the members that it
+    // does not know, and its ack does not name them.
+    let has_restarted =
+        |&other: &ProcessId| cluster.count_faults_of(other, &[FaultKind::Restart]) > 0;
+    let restarted = cluster.world.ids().filter(|&other| other != member).filter(has_restarted);
+    !cluster.has_ended(ORIGIN)
+        && cluster.count_outages(member) < LEFT_BEHIND_AFTER
+        && restarted.count() < 2
+}
+
+/// Returns whether `origin` lists the present boot of `member` as live.
+fn lists_present_boot(origin: &Node, member: &Node) -> bool {
+    let own = member.local();
+    origin.member(own.name.as_bytes()).is_some_and(|listed| {
+        listed.state.is_live() && listed.advert.map(|it| it.epoch) == own.advert.map(|it| it.epoch)
+    })
+}
