@@ -1,0 +1,373 @@
+//! Decodes messages in the format that the [parent module](super) describes, and checks their limits.
+
+use bytes::Bytes;
+use thiserror::Error;
+
+use super::format::{
+    ACCEPTS_HANDOFF, ACK, ACK_REQUEST, ANNOUNCES_LEAVING, BATCH, BATCH_REQUEST, COMPLETE_SUMMARY,
+    CURRENT_WRITES, CURRENT_WRITES_REQUEST, FORMAT, HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS,
+    IS_EPHEMERAL, IS_LEAVING, IS_REPLY, LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, NEWS,
+    READS_SUMMARIES, RECENT_SUMMARY, REPLY_SUMMARY, STATUS, SUMMARY, WANTS_REPLY,
+};
+use super::message::{
+    Batch, BatchRequest, CurrentWrites, DirectMessage, HandoffRole, LedgerPage, Message, Record,
+    ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
+};
+use crate::hlc::Hlc;
+use crate::item::{CounterSlot, Expiry, Item, LastDelete, LastSet};
+use crate::origin::{Dot, Origin, OriginId, OriginIndex, Origins, Stamp};
+use crate::store::{KEY_LEN_MAX, VALUE_LEN_MAX};
+use crate::vector::VersionVector;
+
+/// Highest sequence number of a write: a billion writes a second for a century.
+const NUMBER_MAX: u64 = 1 << 62;
+/// Highest sequence number that a peer may report for one of our own writes.
+///
+/// Our next write continues from the reported number, so there must be headroom below [`NUMBER_MAX`].
+const OWN_NUMBER_MAX: u64 = NUMBER_MAX / 2;
+/// Maximum length of a node's name, as in memberlist.
+const NAME_LEN_MAX: usize = 255;
+
+/// Error for an invalid message from a peer.
+///
+/// Records before the error may have been applied. That is harmless, since each record is valid on its own.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+pub enum WireError {
+    /// The input ends within a field.
+    #[error("the message ends too early")]
+    Truncated,
+    /// Bytes follow the end of the message.
+    #[error("the message goes on after its end")]
+    Trailing,
+    /// The format or the type of message is unknown.
+    #[error("the message is of another version")]
+    Unknown,
+    /// A field has a value that no node writes.
+    #[error("the message has an impossible {0}")]
+    Impossible(&'static str),
+    /// The limit of origins is reached.
+    #[error("more than {} nodes have written", Origins::MAX)]
+    TooManyOrigins,
+}
+
+/// Decodes a message. New origins are added to `origins`.
+pub(crate) fn decode(input: &Bytes, origins: &mut Origins) -> Result<Message, WireError> {
+    let mut reader = MessageReader { input: input.clone() };
+    if reader.byte()? != FORMAT {
+        return Err(WireError::Unknown);
+    }
+    let kind = reader.byte()?;
+    let message = if kind == NEWS {
+        Message::News(reader.records(origins)?.0)
+    } else {
+        let from = reader.bytes(NAME_LEN_MAX, "name")?;
+        Message::Direct(from, reader.direct_message(kind, origins)?)
+    };
+    if reader.input.is_empty() { Ok(message) } else { Err(WireError::Trailing) }
+}
+
+/// The first origin that a batch names.
+pub(crate) fn first_origin(batch: &Bytes) -> Result<Origin, WireError> {
+    let mut reader = MessageReader { input: batch.clone() };
+    if (reader.byte()?, reader.byte()?) != (FORMAT, BATCH) {
+        return Err(WireError::Unknown);
+    }
+    let _from = reader.bytes(NAME_LEN_MAX, "name")?;
+    let (_exchange, _origins) = (reader.number()?, reader.number()?);
+    reader.origin()
+}
+
+impl HandoffRole {
+    const fn from_flags(flags: u8) -> Self {
+        match flags {
+            _ if flags & ANNOUNCES_LEAVING == 0 => Self::Unannounced,
+            _ if flags & IS_LEAVING != 0 => Self::Leaving,
+            _ if flags & ACCEPTS_HANDOFF != 0 => Self::Heir,
+            _ => Self::Staying,
+        }
+    }
+}
+
+struct MessageReader {
+    input: Bytes,
+}
+
+impl MessageReader {
+    fn take(&mut self, len: usize) -> Result<Bytes, WireError> {
+        if len > self.input.len() {
+            return Err(WireError::Truncated);
+        }
+        Ok(self.input.split_to(len))
+    }
+
+    fn byte(&mut self) -> Result<u8, WireError> {
+        Ok(self.take(1)?[0])
+    }
+
+    fn word(&mut self) -> Result<u64, WireError> {
+        let bytes = self.take(8)?;
+        Ok(bytes.iter().fold(0, |word, &byte| word << 8 | u64::from(byte)))
+    }
+
+    fn number(&mut self) -> Result<u64, WireError> {
+        let mut number = 0_u64;
+        for shift in (0..64).step_by(7) {
+            let byte = self.byte()?;
+            let bits = u64::from(byte & 0x7f);
+            if bits << shift >> shift != bits {
+                return Err(WireError::Impossible("number"));
+            }
+            number |= bits << shift;
+            if byte < 0x80 {
+                return Ok(number);
+            }
+        }
+        Err(WireError::Impossible("number"))
+    }
+
+    fn bytes(&mut self, len_max: usize, what: &'static str) -> Result<Bytes, WireError> {
+        let len = usize::try_from(self.number()?).unwrap_or(usize::MAX);
+        if len > len_max {
+            return Err(WireError::Impossible(what));
+        }
+        self.take(len)
+    }
+
+    /// Number of a write, at most [`NUMBER_MAX`].
+    fn write_number(&mut self) -> Result<u64, WireError> {
+        let number = self.number()?;
+        if number <= NUMBER_MAX { Ok(number) } else { Err(WireError::Impossible("number")) }
+    }
+
+    /// Number of an origin's write. For this node's own writes the limit is lower.
+    fn write_number_of(&mut self, writer: OriginIndex) -> Result<u64, WireError> {
+        let number = self.write_number()?;
+        if writer == Origins::OWN && number > OWN_NUMBER_MAX {
+            return Err(WireError::Impossible("number"));
+        }
+        Ok(number)
+    }
+
+    fn write_id(&mut self) -> Result<(OriginId, u64), WireError> {
+        Ok((OriginId(self.word()?), self.write_number()?))
+    }
+
+    fn vector(&mut self) -> Result<VersionVector, WireError> {
+        let mut vector = VersionVector::default();
+        for _ in 0..self.number()? {
+            let (origin, number) = self.write_id()?;
+            vector.raise(origin, number);
+        }
+        Ok(vector)
+    }
+
+    /// Reads a vector, and separates the checksum of the ledger from it.
+    fn short_vector(&mut self) -> Result<(VersionVector, u64), WireError> {
+        let mut vector = self.vector()?;
+        let ledger = vector.get(LEDGER_ID);
+        vector.set(LEDGER_ID, 0);
+        Ok((vector, ledger))
+    }
+
+    /// Records, and the origins to which the records refer.
+    fn records(
+        &mut self,
+        origins: &mut Origins,
+    ) -> Result<(Vec<Record>, Vec<OriginIndex>), WireError> {
+        let mut named = Vec::new();
+        for _ in 0..self.number()? {
+            let origin = self.origin()?;
+            named.push(origins.intern(&origin).ok_or(WireError::TooManyOrigins)?);
+        }
+        let mut records = Vec::new();
+        for _ in 0..self.number()? {
+            records.push(self.record(&named)?);
+        }
+        Ok((records, named))
+    }
+
+    fn origin(&mut self) -> Result<Origin, WireError> {
+        let name = self.bytes(NAME_LEN_MAX, "name")?;
+        Ok(Origin { name: name[..].into(), generation: self.number()? })
+    }
+
+    fn record(&mut self, named: &[OriginIndex]) -> Result<Record, WireError> {
+        let flags = self.byte()?;
+        let has = |flag| flags & flag != 0;
+        let key = self.bytes(KEY_LEN_MAX, "key")?;
+        if key.is_empty() {
+            return Err(WireError::Impossible("key"));
+        }
+        let mut item = Item::default();
+        if has(HAS_SET) {
+            let (stamp, number) = self.write(named)?;
+            let end = self.end(stamp, named)?;
+            let bytes = has(HAS_BYTES).then(|| self.bytes(VALUE_LEN_MAX, "value")).transpose()?;
+            let is_ephemeral = has(IS_EPHEMERAL);
+            item.set = Some(LastSet { stamp, number, end, is_ephemeral, bytes });
+        }
+        if has(HAS_DEL) {
+            let (stamp, number) = self.write(named)?;
+            item.del = Some(LastDelete { stamp, number });
+        }
+        if has(HAS_SLOTS) {
+            for _ in 0..self.number()? {
+                item.slots.push(self.slot(named)?);
+            }
+            // Slots are sorted by the local index of their origin, and those indexes differ between nodes.
+            item.slots.sort_by_key(|slot| slot.since.writer);
+            if !item.slots.is_sorted_by(|a, b| a.since.writer < b.since.writer) {
+                return Err(WireError::Impossible("counter"));
+            }
+        }
+        Ok((key, item))
+    }
+
+    fn slot(&mut self, named: &[OriginIndex]) -> Result<CounterSlot, WireError> {
+        let (since, number) = self.write(named)?;
+        let deleted_number = self.write_number()?;
+        let writer = self.writer(named)?;
+        let deleted_by = Dot { writer, number: self.write_number_of(writer)? };
+        let (sum, deleted_sum) = (self.word()?.cast_signed(), self.word()?.cast_signed());
+        let end = self.end(since, named)?;
+        Ok(CounterSlot { since, number, sum, deleted_number, deleted_sum, deleted_by, end })
+    }
+
+    fn end(&mut self, began: Stamp, named: &[OriginIndex]) -> Result<Expiry, WireError> {
+        let expires = self.number()?;
+        let has_stamp = self.write_number()? > 0;
+        let (stamp, number) = if has_stamp { self.write(named)? } else { (began, 0) };
+        Ok(Expiry { expires, stamp, number })
+    }
+
+    fn write(&mut self, named: &[OriginIndex]) -> Result<(Stamp, u64), WireError> {
+        let at = Hlc::from_bits(self.word()?);
+        let writer = self.writer(named)?;
+        Ok((Stamp { at, writer }, self.write_number_of(writer)?))
+    }
+
+    fn writer(&mut self, named: &[OriginIndex]) -> Result<OriginIndex, WireError> {
+        let position = usize::try_from(self.number()?).unwrap_or(usize::MAX);
+        named.get(position).copied().ok_or(WireError::Impossible("writer"))
+    }
+
+    fn direct_message(
+        &mut self,
+        kind: u8,
+        origins: &mut Origins,
+    ) -> Result<DirectMessage, WireError> {
+        Ok(match kind {
+            STATUS => {
+                let (flags, wall_ms) = (self.byte()?, self.wall_clock()?);
+                let (wants_reply, is_reply) = (flags & WANTS_REPLY != 0, flags & IS_REPLY != 0);
+                let out_of_order = self.word()?;
+                let (vector, ledger) = self.short_vector()?;
+                let role = HandoffRole::from_flags(flags);
+                let status = ReplicaStatus {
+                    ledger,
+                    wants_reply,
+                    is_reply,
+                    role,
+                    wall_ms,
+                    out_of_order,
+                    vector,
+                };
+                DirectMessage::Status { status, reads_summaries: flags & READS_SUMMARIES != 0 }
+            }
+            SUMMARY => DirectMessage::Summary(self.summary()?),
+            ACK_REQUEST => DirectMessage::AckRequest { write: self.write_id()? },
+            ACK => DirectMessage::Ack { write: self.write_id()? },
+            BATCH_REQUEST => {
+                let (exchange, out_of_order) = (self.number()?, self.word()?);
+                let (have, ledger) = self.short_vector()?;
+                let sent = self.vector()?;
+                DirectMessage::BatchRequest(BatchRequest {
+                    ledger,
+                    exchange,
+                    out_of_order,
+                    have,
+                    sent,
+                })
+            }
+            BATCH => DirectMessage::Batch(self.batch(origins)?),
+            CURRENT_WRITES_REQUEST => {
+                DirectMessage::CurrentWritesRequest { from: self.write_id()? }
+            }
+            LEDGER_REQUEST => {
+                let (first, ledger) = self.write_id()?;
+                DirectMessage::LedgerRequest { first, ledger }
+            }
+            LEDGER_PAGE => {
+                let (first, ledger) = self.write_id()?;
+                let entries = self.vector()?;
+                DirectMessage::LedgerPage(LedgerPage {
+                    first,
+                    ledger,
+                    entries,
+                    is_last: self.byte()? != 0,
+                })
+            }
+            CURRENT_WRITES => DirectMessage::CurrentWrites(self.current_writes()?),
+            _ => return Err(WireError::Unknown),
+        })
+    }
+
+    fn wall_clock(&mut self) -> Result<u64, WireError> {
+        let wall_ms = self.number()?;
+        if wall_ms <= Hlc::MS_MAX { Ok(wall_ms) } else { Err(WireError::Impossible("clock")) }
+    }
+
+    fn summary(&mut self) -> Result<Summary, WireError> {
+        let kind = match self.byte()? {
+            RECENT_SUMMARY => SummaryKind::Recent,
+            COMPLETE_SUMMARY => SummaryKind::Complete,
+            REPLY_SUMMARY => SummaryKind::Reply { request: self.word()? },
+            _ => return Err(WireError::Unknown),
+        };
+        let (wall_ms, checksum, out_of_order) = (self.wall_clock()?, self.word()?, self.word()?);
+        let mut entries = Vec::new();
+        for _ in 0..self.number()? {
+            let ((origin, number), packed) = (self.write_id()?, self.number()?);
+            let due = number.checked_sub(packed >> 1).ok_or(WireError::Impossible("number"))?;
+            entries.push(SummaryEntry { origin, number, due, is_unbroadcast: packed & 1 != 0 });
+        }
+        let ledger =
+            entries.pop_if(|entry| entry.origin == LEDGER_ID).map_or(0, |entry| entry.number);
+        Ok(Summary { ledger, kind, wall_ms, checksum, out_of_order, entries })
+    }
+
+    fn batch(&mut self, origins: &mut Origins) -> Result<Batch, WireError> {
+        let exchange = self.number()?;
+        let (records, named) = self.records(origins)?;
+        let sent = self.vector()?;
+        let (floor, ledger) = self.short_vector()?;
+        let mut batch = Batch { ledger, exchange, records, sent, floor, cover: None };
+        if self.byte()? != 0 {
+            let mut cover = Vec::new();
+            for _ in 0..self.number()? {
+                let writer = self.writer(&named)?;
+                cover.push((writer, self.write_number_of(writer)?));
+            }
+            batch.cover = Some(cover);
+        }
+        Ok(batch)
+    }
+
+    fn current_writes(&mut self) -> Result<CurrentWrites, WireError> {
+        let mut left = CurrentWrites::default();
+        for _ in 0..self.number()? {
+            let (origin, after) = self.write_id()?;
+            let last = self.write_number()?;
+            let (mut numbers, mut before) = (Vec::new(), after);
+            for _ in 0..self.number()? {
+                before = before.checked_add(self.number()?).ok_or(WireError::Impossible("run"))?;
+                numbers.push(before);
+            }
+            left.runs.push(WriteRange { origin, after, last, numbers });
+        }
+        if self.byte()? != 0 {
+            left.next = Some(self.write_id()?);
+        }
+        Ok(left)
+    }
+}

@@ -1,0 +1,42 @@
+//! The constants that the encoder and the decoder share.
+
+use crate::origin::OriginId;
+
+/// First byte of every message. [Plain entries](crate::plain) begin with 1.
+pub const FORMAT: u8 = 2;
+
+/// Types of messages.
+pub(super) const NEWS: u8 = 1;
+pub(super) const STATUS: u8 = 2;
+pub(super) const BATCH_REQUEST: u8 = 3;
+pub(super) const BATCH: u8 = 4;
+pub(super) const CURRENT_WRITES_REQUEST: u8 = 5;
+pub(super) const CURRENT_WRITES: u8 = 6;
+pub(super) const SUMMARY: u8 = 7;
+pub(super) const ACK_REQUEST: u8 = 8;
+pub(super) const ACK: u8 = 9;
+pub(super) const LEDGER_REQUEST: u8 = 10;
+pub(super) const LEDGER_PAGE: u8 = 11;
+
+/// Id of the entry that stands for all retired writers.
+pub(super) const LEDGER_ID: OriginId = OriginId(u64::from_be_bytes(*b"retired!"));
+
+/// Flags of a status.
+pub(super) const WANTS_REPLY: u8 = 1;
+pub(super) const IS_REPLY: u8 = 1 << 1;
+pub(super) const READS_SUMMARIES: u8 = 1 << 2;
+pub(super) const ANNOUNCES_LEAVING: u8 = 1 << 3;
+pub(super) const IS_LEAVING: u8 = 1 << 4;
+pub(super) const ACCEPTS_HANDOFF: u8 = 1 << 5;
+
+/// Kinds of summaries.
+pub(super) const RECENT_SUMMARY: u8 = 0;
+pub(super) const COMPLETE_SUMMARY: u8 = 1;
+pub(super) const REPLY_SUMMARY: u8 = 2;
+
+/// Flags of a record.
+pub(super) const HAS_SET: u8 = 1;
+pub(super) const HAS_BYTES: u8 = 1 << 1;
+pub(super) const IS_EPHEMERAL: u8 = 1 << 2;
+pub(super) const HAS_DEL: u8 = 1 << 3;
+pub(super) const HAS_SLOTS: u8 = 1 << 4;

@@ -1,0 +1,183 @@
+//! The messages between stores, in their decoded form.
+
+use bytes::Bytes;
+
+use crate::item::Item;
+use crate::origin::{OriginId, OriginIndex};
+use crate::vector::VersionVector;
+
+/// Key and item.
+pub(crate) type Record = (Bytes, Item);
+
+/// Received message.
+#[derive(Debug)]
+pub(crate) enum Message {
+    /// New writes, for all nodes.
+    News(Vec<Record>),
+    /// Sender and message, for this node alone.
+    Direct(Bytes, DirectMessage),
+}
+
+/// Message for a single member.
+#[derive(Debug)]
+pub(crate) enum DirectMessage {
+    Status { status: ReplicaStatus, reads_summaries: bool },
+    Summary(Summary),
+    AckRequest { write: (OriginId, u64) },
+    Ack { write: (OriginId, u64) },
+    BatchRequest(BatchRequest),
+    Batch(Batch),
+    CurrentWritesRequest { from: (OriginId, u64) },
+    CurrentWrites(CurrentWrites),
+    LedgerRequest { first: OriginId, ledger: u64 },
+    LedgerPage(LedgerPage),
+}
+
+/// Entries of the sender's ledger that the receiver may lack.
+#[derive(Debug)]
+pub(crate) struct LedgerPage {
+    /// Origin at which the request asked the page to begin.
+    pub(crate) first: OriginId,
+    /// Checksum of the sender's ledger.
+    pub(crate) ledger: u64,
+    pub(crate) entries: VersionVector,
+    pub(crate) is_last: bool,
+}
+
+impl DirectMessage {
+    /// Returns whether a fetch waits for the reply to this message.
+    pub(crate) const fn is_fetch_request(&self) -> bool {
+        matches!(self, Self::BatchRequest(_) | Self::CurrentWritesRequest { .. })
+    }
+}
+
+/// The part that the sender of a status can play when a node leaves.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum HandoffRole {
+    /// The sender runs release 0.1.4 or earlier, and does not say whether it is leaving.
+    Unannounced,
+    #[default]
+    Staying,
+    Leaving,
+    /// The sender stays, and replies to a status in which the receiver said that it is leaving.
+    Heir,
+}
+
+/// Status of a replica: the writes that it has, and its clock.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct ReplicaStatus {
+    /// Checksum of the sender's ledger.
+    pub(crate) ledger: u64,
+    /// True if the sender needs a reply even if neither node lacks anything.
+    pub(crate) wants_reply: bool,
+    /// True if this message is a reply, so that it needs none.
+    pub(crate) is_reply: bool,
+    pub(crate) role: HandoffRole,
+    /// Wall clock of the sender.
+    pub(crate) wall_ms: u64,
+    /// Checksum of the writes that the sender has received out of order.
+    pub(crate) out_of_order: u64,
+    pub(crate) vector: VersionVector,
+}
+
+/// Short form of a status, which lists only some entries of the sender's version vector.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Summary {
+    /// Checksum of the sender's ledger.
+    pub(crate) ledger: u64,
+    pub(crate) kind: SummaryKind,
+    /// Wall clock of the sender.
+    pub(crate) wall_ms: u64,
+    /// Checksum of the sender's whole version vector.
+    pub(crate) checksum: u64,
+    /// Checksum of the out-of-order writes of origins from which nothing has arrived lately.
+    pub(crate) out_of_order: u64,
+    pub(crate) entries: Vec<SummaryEntry>,
+}
+
+/// Selection of the origins in a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum SummaryKind {
+    /// Request that lists the origins whose writes have arrived lately.
+    Recent,
+    /// Request that lists all origins.
+    Complete,
+    /// Reply that lists the differences to the vector with the checksum `request`.
+    Reply { request: u64 },
+}
+
+/// Entry of a version vector in a summary.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct SummaryEntry {
+    pub(crate) origin: OriginId,
+    /// Number up to which the sender has all writes of the origin.
+    pub(crate) number: u64,
+    /// Number up to which the receiver should fetch the writes that it lacks. At most `number`.
+    pub(crate) due: u64,
+    /// True if the write `due` was never broadcast, and false if its broadcast is overdue.
+    pub(crate) is_unbroadcast: bool,
+}
+
+/// Request for the writes that the sender lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct BatchRequest {
+    /// Checksum of a ledger whose writes the sender has, in addition to those in `have`.
+    pub(crate) ledger: u64,
+    /// Sequence number of the request.
+    pub(crate) exchange: u64,
+    /// Checksum of the out-of-order writes when the fetch began.
+    pub(crate) out_of_order: u64,
+    /// Version vector of the sender when the fetch began.
+    pub(crate) have: VersionVector,
+    /// Writes that earlier batches have covered.
+    pub(crate) sent: VersionVector,
+}
+
+/// Batch of missing writes.
+#[derive(Debug, Default)]
+pub(crate) struct Batch {
+    /// Checksum of the sender's ledger.
+    pub(crate) ledger: u64,
+    /// Number of the request.
+    pub(crate) exchange: u64,
+    pub(crate) records: Vec<Record>,
+    /// Writes that the batches so far have covered.
+    pub(crate) sent: VersionVector,
+    /// Floor of the sender: a node with a lower vector may have keys whose tombstones all others have dropped.
+    pub(crate) floor: VersionVector,
+    /// In the last batch: the vector that the receiver may adopt now.
+    pub(crate) cover: Option<Vec<(OriginIndex, u64)>>,
+}
+
+/// List of the writes that the sender still holds, because nothing has overwritten or deleted them.
+#[derive(Debug, Default)]
+pub(crate) struct CurrentWrites {
+    pub(crate) runs: Vec<WriteRange>,
+    /// The write from which the next list continues.
+    pub(crate) next: Option<(OriginId, u64)>,
+}
+
+impl CurrentWrites {
+    /// Returns whether the ranges are ascending, do not overlap, and begin no earlier than `start`.
+    ///
+    /// Without this check, a short message could make the receiver scan all of its keys a thousand times.
+    pub(crate) fn is_ascending_from(&self, start: (OriginId, u64)) -> bool {
+        let mut reached = start;
+        let are_ascending = self.runs.iter().all(|run| {
+            let begins = (run.origin, run.after);
+            let is_next = begins >= reached;
+            reached = begins.max((run.origin, run.last));
+            is_next
+        });
+        are_ascending && self.next.is_none_or(|next| next > start && next >= reached)
+    }
+}
+
+/// The current writes of one origin with numbers above `after` and up to `last`, in ascending order.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct WriteRange {
+    pub(crate) origin: OriginId,
+    pub(crate) after: u64,
+    pub(crate) last: u64,
+    pub(crate) numbers: Vec<u64>,
+}
