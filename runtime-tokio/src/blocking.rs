@@ -25,7 +25,7 @@ use rumormill_group::multicast::Order;
 use rumormill_mio::{ExtraOptions, NodeOptions, StartError};
 use tokio::runtime::{Builder, Handle};
 
-use crate::{ElectionMethod, GroupEvent, JoinError, MapError, Member, RotateError};
+use crate::{ElectionMethod, FlushError, GroupEvent, JoinError, MapError, Member, RotateError};
 pub use direct::Receipt;
 pub use request::Requests;
 
@@ -218,9 +218,18 @@ impl Group {
         self.runtime.block_on(self.inner.next())
     }
 
-    /// Blocks until all live members of the group have received this member's messages. Call it before leaving.
+    /// Blocks until all live members of the group have received this member's messages.
     pub fn settled(&self) {
         self.runtime.block_on(self.inner.settled());
+    }
+
+    /// Blocks until this member's messages are delivered; see [`rumormill_tokio::Group`](crate::Group::flush).
+    ///
+    /// # Errors
+    ///
+    /// [`FlushError`] after the timeout, or if the member has stopped.
+    pub fn flush(&self, timeout: Duration) -> Result<(), FlushError> {
+        self.runtime.block_on(self.inner.flush(timeout))
     }
 }
 

@@ -61,7 +61,7 @@
 //!
 //! | future | effect of dropping it |
 //! |---|---|
-//! | every `next`, [`Election::changed`], [`Group::settled`] | None. No item is lost. |
+//! | every `next`, [`Election::changed`], [`Group::settled`], [`Group::flush`] | None. No item is lost. |
 //! | [`Cluster::start`], [`Cluster::start_with`] | None. No member has started. |
 //! | [`Cluster::broadcast`], [`Cluster::send`], [`Group::send`] | None. Nothing was sent. |
 //! | [`Receipt`] | The message is still delivered. |
@@ -129,7 +129,7 @@ pub use events::{EVENT_BYTES_MAX, EVENTS_MAX, Events};
 pub use join::JoinError;
 pub use keys::{Keys, RotateError};
 pub use map::{HandoffError, MAP_BYTES_MAX, Map, MapError, MapWatch};
-pub use multicast::{Group, GroupEvent};
+pub use multicast::{FlushError, Group, GroupEvent};
 pub use participation::ParticipationError;
 pub use receipts::Receipt;
 pub use request::{AlreadyServed, Request, RequestError, Requests};

@@ -6,10 +6,12 @@
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use rumormill_group::Peer;
 use rumormill_group::multicast::{Event, Multicast, Order, Refused, Settings};
+use thiserror::Error;
 
 use crate::Cluster;
 use crate::environment::entropy;
@@ -49,7 +51,28 @@ impl GroupEvent {
     }
 }
 
+/// Error of [`Group::flush`]: messages of this member may be lost if it stops now.
+#[derive(Clone, Copy, PartialEq, Eq, Error)]
+#[non_exhaustive]
+pub enum FlushError {
+    /// The group has not delivered the last messages of this member. A total order stalls without a majority.
+    #[error(
+        "the group has not delivered the last {count} messages of this member: wait until a majority is reachable"
+    )]
+    Undelivered {
+        /// Number of these messages.
+        count: usize,
+    },
+    /// All messages were delivered here, but a live member has not acknowledged them.
+    #[error("a live member has not acknowledged all messages of this member: wait longer")]
+    Unacknowledged,
+}
+
+rumormill::debug_as_message!(FlushError);
+
 /// Handle to a multicast group; see [`Cluster::group`]. Dropping the handle removes this member from the group.
+///
+/// A warning is logged if messages of this member are still undelivered then. Call [`flush`](Self::flush) first.
 pub struct Group(MachineHandle<Multicast, GroupEvent>);
 
 impl Cluster {
@@ -136,7 +159,7 @@ impl Group {
     ///
     /// Waits while too many earlier messages are undelivered, or while the node's broadcasts are backlogged. `Ok` means
     /// only that the message is queued. The message may still be lost if this member is partitioned for a long time, or
-    /// if it crashes or leaves before [`settled`](Self::settled) has returned.
+    /// if it crashes or leaves before [`flush`](Self::flush) has succeeded.
     ///
     /// # Errors
     ///
@@ -160,13 +183,59 @@ impl Group {
         self.0.next().await
     }
 
-    /// Waits until all live members of the group have received this member's messages. Call it before leaving.
+    /// Waits until all live members of the group have received this member's messages.
     ///
     /// The call does not wait for dead members. If this member is partitioned from all others, the call therefore
     /// returns once it has declared them dead, although nobody has its messages. The call also returns when this member
-    /// stops.
+    /// stops. Use [`flush`](Self::flush) to learn whether the messages were delivered.
     pub async fn settled(&self) {
         self.0.retry(|multicast, _| multicast.is_settled().then_some(())).await;
+    }
+
+    /// Waits until this member's messages are delivered here, and all live members have them. Call it before leaving.
+    ///
+    /// With a total order, `Ok` means that a majority has agreed on the position of every message. The other orders
+    /// need no majority, so the call also succeeds at a member that has declared all others dead. Cancel safe.
+    ///
+    /// ```no_run
+    /// # async fn stop(cluster: rumormill_tokio::Cluster, log: rumormill_tokio::Group) {
+    /// if let Err(error) = log.flush(std::time::Duration::from_secs(20)).await {
+    ///     eprintln!("{error}");
+    /// }
+    /// cluster.leave().await;
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    ///
+    /// [`FlushError`] after the timeout, or if the member has stopped. A running member keeps trying to deliver the
+    /// messages, so you can call this method again.
+    pub async fn flush(&self, timeout: Duration) -> Result<(), FlushError> {
+        let flushed = self.0.retry(|multicast, _| check_flushed(multicast).ok());
+        match tokio::time::timeout(timeout, flushed).await {
+            Ok(Some(())) => Ok(()),
+            Ok(None) | Err(_) => self.0.inspect(check_flushed),
+        }
+    }
+}
+
+fn check_flushed(multicast: &Multicast) -> Result<(), FlushError> {
+    match multicast.count_undelivered() {
+        0 if multicast.is_settled() => Ok(()),
+        0 => Err(FlushError::Unacknowledged),
+        count => Err(FlushError::Undelivered { count }),
+    }
+}
+
+impl Drop for Group {
+    fn drop(&mut self) {
+        let count = self.0.inspect(Multicast::count_undelivered);
+        if count > 0 {
+            tracing::warn!(
+                count,
+                "this member has left a group before its last messages were delivered, so they may be lost"
+            );
+        }
     }
 }
 

@@ -454,6 +454,11 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {
         (!running.has_ended).then(|| read(&running.driver.machine, self.shared.now()))
     }
 
+    /// Runs a read-only closure on the machine, even if the machine has ended. Does not lock the node.
+    pub(crate) fn inspect<R>(&self, read: impl FnOnce(&M) -> R) -> R {
+        read(&lock(&self.running).driver.machine)
+    }
+
     /// Waits for the next event for the application; `None` if there will be none.
     pub(crate) async fn next(&self) -> Option<T> {
         poll_fn(|cx| {

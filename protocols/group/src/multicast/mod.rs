@@ -271,6 +271,17 @@ impl Multicast {
         self.open.is_empty() && (log.is_empty() || others.all(has_all))
     }
 
+    /// Returns the number of messages that this member has sent, but has not delivered to its own application yet.
+    ///
+    /// With a total order, these messages have no position yet. They are lost if the group does not regain a majority,
+    /// even if [`is_settled`](Self::is_settled) returns true. So check both before this member stops.
+    #[must_use]
+    pub fn count_undelivered(&self) -> usize {
+        let log = self.logs.get(&self.own).into_iter();
+        let parcels = log.flat_map(|log| log.between(log.delivered + 1, u64::MAX));
+        self.open.len() + parcels.map(|parcel| parcel.messages.len()).sum::<usize>()
+    }
+
     /// State of the total order, if used.
     #[must_use]
     pub const fn total(&self) -> Option<&Total> {

@@ -131,8 +131,10 @@ fn groups_and_elections_serve_other_callers() {
         }
         let _send = set_aside(&sim, group.send(vec![0; 100_000])).await;
         let _settled = set_aside(&sim, group.settled()).await;
+        let _flush = set_aside(&sim, group.flush(MINUTE)).await;
         timeout(MINUTE, group.send("last")).await??;
         timeout(MINUTE, group.settled()).await?;
+        group.flush(SECOND).await?;
         let mut received = 0;
         while let Ok(Some(event)) = timeout(SECOND, group.next()).await {
             received += u32::from(matches!(event, GroupEvent::Message { .. }));

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use rumormill_group::multicast::{Order, total::Way};
 use rumormill_tokio::simulation::simulate;
-use rumormill_tokio::{Group, GroupEvent};
+use rumormill_tokio::{FlushError, Group, GroupEvent};
 use tokio::time::{sleep, timeout};
 
 use super::*;
@@ -169,4 +169,32 @@ fn messages_settle_without_members_that_count_as_dead() {
         assert_eq!((members[0].members().len(), read(&bob).await.numbers.len()), (1, 0));
         Ok(())
     });
+}
+
+#[test]
+fn a_flush_reports_the_messages_that_a_total_order_could_not_deliver() {
+    for order in [TOTAL, Order::Total(Way::Stamps)] {
+        simulate(0..2, async |sim| {
+            let members = start_joined(&sim, HOSTS).await;
+            let [ada, bob, eve] = join_group(&members, order).await;
+            send_all(&ada, 0..10).await;
+            ada.flush(SECOND).await?;
+            sim.partition(&["ada"]);
+            send_all(&ada, 10..17).await;
+            ada.settled().await;
+            assert_eq!(ada.flush(SECOND).await, Err(FlushError::Undelivered { count: 7 }));
+            sim.heal();
+            ada.flush(2 * MINUTE).await?;
+
+            sim.partition(&["ada"]);
+            send_all(&ada, 17..18).await;
+            sim.crash("ada").await;
+            assert_eq!(ada.flush(MINUTE).await, Err(FlushError::Undelivered { count: 1 }));
+            sleep(MINUTE).await;
+            for group in [bob, eve] {
+                assert_eq!(read(&group).await.numbers, Vec::from_iter(0..17), "{order:?}");
+            }
+            Ok(())
+        });
+    }
 }
