@@ -9,8 +9,11 @@
 //! never accepts `k` from A, because B's vector shows that B has already seen that write.
 //!
 //! ```text
-//! snapshot:  "RMSS" | version 1 | label | vector and floor | record... | checksum
+//! snapshot:  "RMSS" | version | label | vector and floor | record... | checksum
 //! ```
+//!
+//! In version 2, the first record is the ledger of retired writers. A store without retired writers writes version 1,
+//! which release 0.1.4 reads too.
 //!
 //! The label, the vector and each record are prefixed with their length as a varint. The vector and the records have
 //! the [disk encoding](crate::saved). The checksum is the big-endian SipHash-1-3 of all earlier bytes, with an all-zero
@@ -28,7 +31,8 @@ use crate::store::{Limits, Store};
 use crate::wire::{self, RecordEncoder, WireError};
 
 const MAGIC: &[u8] = b"RMSS";
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
+const VERSION_WITHOUT_LEDGER: u8 = 1;
 
 /// Reason why bytes cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -38,7 +42,7 @@ pub enum SnapshotError {
     #[error("the bytes are not a snapshot: pass exactly what `snapshot` returned")]
     NotASnapshot,
     /// A later release wrote the snapshot.
-    #[error("the snapshot has format {0}, and this release reads format {VERSION}: upgrade")]
+    #[error("the snapshot has format {0}, and this release reads formats up to {VERSION}: upgrade")]
     Version(u8),
     /// The checksum or the content is wrong.
     #[error("the snapshot is damaged or cut off: restore another one, or start without")]
@@ -67,10 +71,11 @@ fn checksum(bytes: &[u8]) -> [u8; 8] {
 /// Encodes a store. The label identifies the data set, so that the snapshot cannot be restored into an unrelated one.
 #[must_use]
 pub fn encode(store: &Store, label: &str) -> Vec<u8> {
-    let mut out = [MAGIC, &[VERSION]].concat();
+    let has_ledger = !store.origins.ledger.is_empty();
+    let mut out = [MAGIC, &[if has_ledger { VERSION } else { VERSION_WITHOUT_LEDGER }]].concat();
     out.put_bytes(label.as_bytes());
     out.put_bytes(&store.known());
-    if !store.origins.ledger.is_empty() {
+    if has_ledger {
         out.put_bytes(&store.ledger_record());
     }
     let mut record = RecordEncoder::default();
@@ -101,8 +106,8 @@ pub fn decode(
     hash_key: [u8; 16],
 ) -> Result<Store, SnapshotError> {
     match snapshot.strip_prefix(MAGIC).ok_or(SnapshotError::NotASnapshot)? {
-        [version, ..] if *version != VERSION => return Err(SnapshotError::Version(*version)),
-        _ => {}
+        [] | [VERSION_WITHOUT_LEDGER | VERSION, ..] => {}
+        [version, ..] => return Err(SnapshotError::Version(*version)),
     }
     let checked = snapshot.split_last_chunk().filter(|(content, sum)| checksum(content) == **sum);
     let body = checked.and_then(|(content, _)| content.get(MAGIC.len() + 1..));
@@ -118,4 +123,30 @@ pub fn decode(
         records.push(reader.owned(usize::MAX, "record")?);
     }
     Ok(Store::restore(&known, records, own, limits, hash_key)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::store::{Now, SetOptions};
+
+    /// Snapshot of `bob`, which has retired `ada` after that writer had set the key `kept`.
+    const SNAPSHOT_2: &[u8] = b"RMSS\x02\x05flags-\x02\x04\x03bob\x80\x80\x80\xc0\xd6\xfc\xf3\xc5\x01\x01\x03bob\x02\x00\x00\x01retired!\
+        \xfb\xc6\xa9\xb0\x81\x9c\x87\x97\x01\x01\x01\x00\x00\"\x02\x0b\x03bob\x00\x00\x00\x00\x00\x00\x00\x00\
+        \xfb\xc6\xa9\xb0\x81\x9c\x87\x97\x01\x01f\x7f\xdd\xa7kqi\x90\x01\x01\x1d\x02\x01\x01\x03ada\x01\x01\x03\
+        \x04kept\x01\x8b\xcf\xe5h\x00\x00\x00\x00\x01\x00\x00\x011\xe4\x17nX/r\x84\xc6";
+
+    #[test]
+    fn a_snapshot_of_format_2_is_restored_with_its_ledger() {
+        let origin = |name: &[u8]| Origin { name: name.into(), generation: 1 };
+        let mut ada = Store::new(origin(b"ada"), Limits::default(), [1; 16]);
+        let now = Now { wall_ms: 1_700_000_000_000, steady_ms: 0 };
+        ada.set(now, b"kept", b"1", SetOptions::default()).unwrap();
+        let store =
+            decode(SNAPSHOT_2, "flags", origin(b"bob"), Limits::default(), [1; 16]).unwrap();
+        assert_eq!((store.digest(), store.vector()), (ada.digest(), ada.vector()));
+        assert_eq!(store.retired_writers(), 1);
+        assert!(encode(&store, "flags").starts_with(b"RMSS\x02"));
+        assert!(encode(&ada, "flags").starts_with(b"RMSS\x01"));
+    }
 }
