@@ -26,8 +26,6 @@ use crate::wire::{
 
 /// Size in bytes at which a batch is full, on a fast link.
 pub(crate) const BATCH_LEN_MAX: usize = 256 << 10;
-/// Maximum number of writes in one list of current writes. Each write takes about one byte in the message.
-const LISTED_WRITES_MAX: usize = 200_000;
 /// Approximate length of an origin in a list or a vector, in bytes.
 const ORIGIN_LEN: usize = 12;
 
@@ -88,11 +86,11 @@ impl Store {
         compared.collect()
     }
 
-    /// Encodes up to `count` entries of the ledger from the origin `first` on, for a node with the ledger `theirs`.
-    pub(crate) fn ledger_page(&self, theirs: u64, first: OriginId, count: usize) -> Bytes {
+    /// Encodes about `room` bytes of the ledger from the origin `first` on, for a node with the ledger `theirs`.
+    pub(crate) fn ledger_page(&self, theirs: u64, first: OriginId, room: usize) -> Bytes {
         let ledger = &self.origins.ledger;
         let mut changed = ledger.changed_after(ledger.epoch_of(theirs), first);
-        let entries = changed.by_ref().take(count).collect();
+        let entries = changed.by_ref().take(room / ORIGIN_LEN).collect();
         let page = LedgerPage {
             first,
             ledger: ledger.checksum(),
@@ -206,10 +204,18 @@ impl Store {
     }
 
     /// Lists the writes that are current at this node, starting after the given write.
-    pub(crate) fn current_writes(&self, (origin, number): (OriginId, u64)) -> CurrentWrites {
+    ///
+    /// The list takes about `room` bytes in a message, at one byte for each write.
+    pub(crate) fn current_writes(
+        &self,
+        (origin, number): (OriginId, u64),
+        mut room: usize,
+    ) -> CurrentWrites {
         let mut left = CurrentWrites::default();
-        let mut room = LISTED_WRITES_MAX;
-        for (id, frontier) in self.vector().iter().filter(|&(id, _)| id >= origin) {
+        // The ledger may be long, so we read only one entry more than the list can hold.
+        let retired = self.origins.ledger.changed_after(0, origin).take(room / ORIGIN_LEN + 1);
+        let vector: VersionVector = retired.chain(self.origins.short_vector().iter()).collect();
+        for (id, frontier) in vector.iter().filter(|&(id, _)| id >= origin) {
             let Some(rest) = room.checked_sub(ORIGIN_LEN) else {
                 left.next = Some((id, 0));
                 break;

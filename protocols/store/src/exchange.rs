@@ -25,6 +25,7 @@ mod handoff;
 mod initial_sync;
 mod pace;
 mod retirement;
+mod serve;
 mod summary;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -36,7 +37,8 @@ use early_requests::EarlyRequest;
 use fetch::Fetch;
 use handoff::Handoff;
 use initial_sync::InitialSync;
-use pace::{BatchSizer, FetchTimer, STREAM_REPLY_TIMEOUT_MS};
+use pace::{FetchTimer, ReplySizer, STREAM_REPLY_TIMEOUT_MS};
+use serve::StreamedReply;
 use summary::Summaries;
 
 use crate::digest::random_number;
@@ -93,12 +95,13 @@ struct Peer {
     ack_requests: AckRequests,
     /// Role in the member's last full status. `None` until such a status arrives.
     role: Option<HandoffRole>,
-    batch_sizer: BatchSizer,
+    /// True if a fetch has brought all writes of the member since the member announced that it is leaving.
+    is_inherited: bool,
+    reply_sizer: ReplySizer,
     /// Checksum of the ledger that the member last reported.
     ledger: u64,
-    /// The last batch request that arrived by datagram and was answered over a stream, for deduplication.
-    /// The format is `((request number, checksum of its vector), time)`.
-    streamed_batch: Option<((u64, u64), u64)>,
+    /// Our last reply to the member's fetch, if the member may repeat its request.
+    streamed_reply: Option<StreamedReply>,
 }
 
 impl Peer {
@@ -220,6 +223,7 @@ impl Replica {
                     rank: random_number(self.seed, self.draws),
                     reads_summaries: false,
                     role: None,
+                    is_inherited: false,
                     ..peer
                 }
             });
@@ -259,8 +263,7 @@ impl Replica {
         if self.is_busy || is_fetch_busy || store.has_due() || store.has_bulk_step() {
             return 0;
         }
-        let again = self.fetch.as_ref().map_or(u64::MAX, |fetch| fetch.retry_at);
-        self.next_status_at.min(again)
+        self.next_status_at.min(self.fetch_deadline())
     }
 
     /// Handles expired timers, and does a bounded amount of background work.
@@ -290,9 +293,7 @@ impl Replica {
             self.store.collect(peers.keys().chain(awaited).map(AsRef::as_ref), earliest_ms);
         self.resume_fetching_if_room();
         self.continue_fetch(now);
-        if self.fetch.as_ref().is_some_and(|fetch| fetch.retry_at <= now.steady_ms) {
-            self.retry_request(now);
-        }
+        self.check_fetch_deadline(now);
         if self.next_status_at <= now.steady_ms {
             self.send_periodic_status(now);
         }
@@ -538,7 +539,9 @@ impl Replica {
                 self.store.merge_records(records);
             }
             Message::Direct(from, direct) => {
-                if direct.is_fetch_request() && !self.peers.contains_key(&*from) {
+                if matches!(direct, wire::DirectMessage::FetchRequest(_))
+                    && !self.peers.contains_key(&*from)
+                {
                     self.keep_early_request(now, &from, message);
                 }
                 self.on_direct_message(now, &from, direct)?;
@@ -575,16 +578,10 @@ impl Replica {
             wire::DirectMessage::Summary(summary) => self.on_summary(now, from, &summary),
             wire::DirectMessage::AckRequest { write } => self.on_ack_request(from, write),
             wire::DirectMessage::Ack { write } => self.on_ack(from, write),
-            wire::DirectMessage::BatchRequest(want) => self.on_batch_request(now, from, &want),
+            wire::DirectMessage::FetchRequest(request) => self.on_fetch_request(now, from, request),
             wire::DirectMessage::Batch(batch) => {
                 self.check_times(&batch.records)?;
                 self.on_batch(now, from, batch);
-            }
-            wire::DirectMessage::CurrentWritesRequest { from: first_write } => {
-                self.on_current_writes_request(from, first_write);
-            }
-            wire::DirectMessage::LedgerRequest { first, ledger } => {
-                self.on_ledger_request(from, first, ledger);
             }
             wire::DirectMessage::LedgerPage(page) => self.on_ledger_page(now, from, &page),
             wire::DirectMessage::CurrentWrites(left) => self.on_current_writes(now, from, left)?,
@@ -624,6 +621,7 @@ impl Replica {
             peer.reads_summaries = reads_summaries;
             peer.on_status(now, have.wall_ms, have.is_reply);
             peer.role = Some(have.role);
+            peer.is_inherited &= have.role == HandoffRole::Leaving;
             peer.ledger = have.ledger;
             self.note_heir(from, have);
             // A request may omit the vector, so an empty vector in a request does not mean that the sender's store is
@@ -648,11 +646,12 @@ impl Replica {
             !have.vector.covers(&own) || out_of_order != 0 && out_of_order != have.out_of_order;
         let has_other_ledger = have.ledger != self.store.origins.ledger.checksum();
         if have.wants_reply || (is_behind || has_other_ledger) && !have.is_reply {
-            let mut answer = ReplicaStatus { is_reply: true, ..self.status(now) };
-            if have.role == HandoffRole::Leaving && answer.role == HandoffRole::Staying {
-                answer.role = HandoffRole::Heir;
-            }
-            self.queue_status(now, from, &answer);
+            let role = self.role_in_reply(from, have);
+            self.queue_status(
+                now,
+                from,
+                &ReplicaStatus { is_reply: true, role, ..self.status(now) },
+            );
         }
     }
 }

@@ -14,7 +14,7 @@
 //! | [`exchange`] | anti-entropy between replicas |
 //! | `exchange::summary` | short status messages |
 //! | `recency` | distinguishes delayed writes from lost writes |
-//! | `exchange::fetch` | fetches missing writes |
+//! | `exchange::fetch`, `exchange::serve` | fetches missing writes, and answers the fetches of other members |
 //! | `exchange::pace` | adapts fetches to the speed of a link |
 //! | `exchange::acks` | acknowledgements of local writes |
 //! | `exchange::initial_sync`, `exchange::handoff` | the first synchronization, and the handoff before a node leaves |

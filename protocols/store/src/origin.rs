@@ -186,15 +186,18 @@ impl Origins {
     /// Returns the freed indexes. The caller must forget them, because they will be used for other origins.
     pub(crate) fn sweep(&mut self) -> Vec<OriginIndex> {
         let idle = self.iter().filter(|&(writer, known)| {
-            let has_gap = known.received.has_gap() || !known.out_of_order.is_empty();
-            writer != Self::OWN && !known.has_unretired_writes() && !has_gap
+            writer != Self::OWN && !known.has_unretired_writes() && known.out_of_order.is_empty()
         });
         let mut idle: Vec<_> = idle.map(|(writer, _)| writer).collect();
         for &writer in &idle {
             self.active.remove(&writer);
             self.get_mut(writer).is_active = false;
         }
-        idle.retain(|&writer| self.get(writer).references == 0);
+        // Only the state knows which writes have arrived beyond a gap. Without it, they could be accepted again.
+        idle.retain(|&writer| {
+            let known = self.get(writer);
+            known.references == 0 && !known.received.has_gap()
+        });
         for known in idle.iter().filter_map(|writer| self.all[writer.0 as usize].take()) {
             self.by_id.remove(&known.id);
         }

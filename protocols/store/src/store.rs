@@ -280,6 +280,8 @@ impl Store {
     }
 
     /// Deletes a key. `None` if the key has no value here.
+    ///
+    /// This method cannot fail, so check [`has_too_many_writers`](Self::has_too_many_writers) first.
     pub fn delete(&mut self, now: Now, key: &[u8]) -> Option<WriteReceipt> {
         self.pass_time(now);
         self.settle(key);
@@ -355,6 +357,8 @@ impl Store {
     /// Sets the expiry of a key in milliseconds since the Unix epoch, or removes it with `None`. The expiry also
     /// applies to values that other nodes have written before and that arrive later. Returns `None` if the key has no
     /// value here.
+    ///
+    /// This method cannot fail, so check [`has_too_many_writers`](Self::has_too_many_writers) first.
     pub fn expire(&mut self, now: Now, key: &[u8], expires: Option<u64>) -> Option<WriteReceipt> {
         self.pass_time(now);
         let expires = expires.unwrap_or(0);

@@ -53,6 +53,6 @@ pub(crate) use encode::{
 };
 pub use format::FORMAT;
 pub(crate) use message::{
-    Batch, BatchRequest, CurrentWrites, DirectMessage, HandoffRole, LedgerPage, Message, Record,
-    ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
+    Batch, BatchRequest, CurrentWrites, DirectMessage, FetchRequest, HandoffRole, LedgerPage,
+    Message, Record, ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
 };

@@ -8,7 +8,7 @@
 use super::{REPLY_TIMEOUT_MS, Replica};
 use crate::origin::{OriginId, Origins};
 use crate::store::Now;
-use crate::wire::{self, ReplicaStatus, SummaryKind};
+use crate::wire::{self, HandoffRole, ReplicaStatus, SummaryKind};
 
 /// Maximum number of held ack requests. Beyond that, the oldest is dropped, and its sender retries after a timeout.
 const HELD_REQUESTS_MAX: usize = 256;
@@ -43,12 +43,17 @@ impl Replica {
     }
 
     fn request_ack(&mut self, now: Now, to: &[u8], number: u64) {
+        let is_leaving = self.own_role() == HandoffRole::Leaving;
         let Some(peer) = self.peers.get_mut(to) else { return };
+        if !peer.reads_summaries && is_leaving {
+            // The reply can make the member an heir, so the request must show all of our writes.
+            self.request_status(now, to);
+            return;
+        }
         if !peer.reads_summaries {
             // An older release needs a status request. We omit our version vector, which would make it start a fetch.
             let question = ReplicaStatus {
                 wall_ms: now.wall_ms,
-                role: self.own_role(),
                 ledger: self.store.origins.ledger.checksum(),
                 ..ReplicaStatus::default()
             };

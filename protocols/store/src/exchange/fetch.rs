@@ -11,15 +11,16 @@
 //! If a batch shows an unknown [ledger](crate::ledger), we fetch its new entries before anything else. They count as a
 //! part of the member's floor, and we adopt them together with the vector.
 
-use super::pace::BatchSizer;
-use super::{REPLY_TIMEOUT_MS, Replica, STREAM_REPLY_TIMEOUT_MS};
+use super::{REPLY_TIMEOUT_MS, Replica};
 use crate::ledger::Ledger;
 use crate::log::RowId;
 use crate::origin::{Dot, OriginId, OriginIndex};
 use crate::recency::OVERDUE_AFTER_MS;
 use crate::store::{Now, VALUE_LEN_MAX};
 use crate::vector::VersionVector;
-use crate::wire::{self, Batch, BatchRequest, CurrentWrites, LedgerPage, Record, WireError};
+use crate::wire::{
+    self, Batch, BatchRequest, CurrentWrites, HandoffRole, LedgerPage, Record, WireError,
+};
 
 /// Pause before the next fetch after the store was full.
 const FULL_PAUSE_MS: u64 = 10_000;
@@ -34,9 +35,6 @@ const DROPPED_MAX: usize = 1_000;
 /// Maximum number of records that one call merges, which takes a few milliseconds.
 const MERGED_MAX: usize = 1_000;
 
-/// Maximum number of ledger entries in a message, which take about 40 kB.
-const LEDGER_PAGE_MAX: usize = 4_096;
-
 /// Progress of a fetch.
 #[derive(Debug)]
 pub(super) struct Fetch {
@@ -47,6 +45,8 @@ pub(super) struct Fetch {
     ledger: Option<u64>,
     /// The entries of that ledger that have arrived.
     retired: VersionVector,
+    /// True if we lack writes of those entries, and have not requested the list of current writes since.
+    lacks_retired: bool,
     /// The member's floor when we last requested its list of current writes. A higher floor requires a new list.
     checked: VersionVector,
     /// Local writes that are missing from the member's list of current writes. They are dropped at the end of the
@@ -62,9 +62,13 @@ pub(super) struct Fetch {
     is_by_stream: bool,
     /// True if another member may take over when the first request stalls.
     is_replaceable: bool,
+    /// The member that takes over in that case, because it has offered missing writes in the meantime.
+    fallback: Option<Box<[u8]>>,
+    /// True if the member was leaving when the fetch began.
+    is_handoff: bool,
     /// Greatest size of the store in bytes at which a record was skipped for lack of room. `None` if all have fitted.
     full_at: Option<usize>,
-    pub(super) retry_at: u64,
+    retry_at: u64,
 }
 
 /// Comparison of a list of current writes with this store, a part at a time.
@@ -87,12 +91,18 @@ impl Fetch {
         self.is_busy() || !self.missing.is_empty()
     }
 
-    fn is_above(&self, floor: &VersionVector, ledger: &Ledger) -> bool {
-        let is_known = |(origin, number)| {
-            self.want.have.get(origin).max(self.checked.get(origin)).max(ledger.get(origin))
-                >= number
+    /// Returns whether we had a write when the fetch began, or have compared it with a list of current writes since.
+    fn has_checked(&self, origin: OriginId, number: u64, ledger: &Ledger) -> bool {
+        self.want.have.get(origin).max(self.checked.get(origin)).max(ledger.get(origin)) >= number
+    }
+
+    /// Returns whether the member may have dropped tombstones that we have never seen.
+    fn needs_list(&self, floor: &VersionVector, ledger: &Ledger) -> bool {
+        // `lacks_retired` accounts for the entries of the floor that are retired.
+        let is_checked = |(origin, number)| {
+            self.has_checked(origin, number, ledger) || self.retired.get(origin) >= number
         };
-        floor.iter().chain(self.retired.iter()).all(is_known)
+        self.lacks_retired || !floor.iter().all(is_checked)
     }
 }
 
@@ -136,16 +146,19 @@ impl Replica {
         // After a partition, the sender may not be a member here yet, so we cannot send it a request. We will request
         // its status when it becomes a member.
         let is_member = self.peers.contains_key(from);
+        if !is_member || now.steady_ms < self.full_until {
+            return false;
+        }
         // A member's reply may be queued behind a long backlog of other messages, which must not hold up the writes of
         // everybody else. We switch only once, because the cause may also be our own link.
-        let is_stalled = self.fetch_timer.is_stalled(now.steady_ms);
-        let may_replace =
-            |fetch: &Fetch| fetch.is_replaceable && is_stalled && *fetch.from != *from;
-        if !is_member
-            || !self.fetch.as_ref().is_none_or(may_replace)
-            || now.steady_ms < self.full_until
-        {
-            return false;
+        if let Some(fetch) = &mut self.fetch {
+            if !fetch.is_replaceable || *fetch.from == *from {
+                return false;
+            }
+            if now.steady_ms < self.fetch_timer.stalls_at() {
+                fetch.fallback = Some(from.into());
+                return false;
+            }
         }
         let origins = &self.store.origins;
         let theirs = self.peers[from].ledger;
@@ -165,6 +178,7 @@ impl Replica {
             stage: Stage::Batches,
             ledger: None,
             retired: VersionVector::default(),
+            lacks_retired: false,
             checked: VersionVector::default(),
             missing: Vec::new(),
             list: None,
@@ -172,18 +186,20 @@ impl Replica {
             end: None,
             is_by_stream: false,
             is_replaceable: self.fetch.is_none() && !self.is_loading(),
+            fallback: None,
+            is_handoff: self.peers[from].role == Some(HandoffRole::Leaving),
             full_at: None,
             retry_at: 0,
         });
-        self.request_next_batch(now);
+        self.send_next_request(now);
         true
     }
 
-    /// Requests the next batch with a new request number.
+    /// Sends the request of the fetch's present stage, with a new request number.
     ///
     /// The number identifies duplicate replies. Without it, one duplicate would double the requests for all later
     /// batches.
-    fn request_next_batch(&mut self, now: Now) {
+    fn send_next_request(&mut self, now: Now) {
         self.exchanges += 1;
         self.fetch_timer.on_request(now.steady_ms);
         self.fetch.iter_mut().for_each(|fetch| fetch.want.exchange = self.exchanges);
@@ -209,7 +225,29 @@ impl Replica {
         }
     }
 
-    pub(super) fn retry_request(&mut self, now: Now) {
+    /// Returns the time at which a fetch repeats its request or turns to another member, on the steady clock.
+    pub(super) fn fetch_deadline(&self) -> u64 {
+        match &self.fetch {
+            Some(fetch) if fetch.fallback.is_some() => {
+                fetch.retry_at.min(self.fetch_timer.stalls_at())
+            }
+            Some(fetch) => fetch.retry_at,
+            None => u64::MAX,
+        }
+    }
+
+    pub(super) fn check_fetch_deadline(&mut self, now: Now) {
+        if now.steady_ms >= self.fetch_timer.stalls_at()
+            && let Some(fallback) = self.fetch.as_mut().and_then(|fetch| fetch.fallback.take())
+        {
+            self.start_fetch(now, &fallback);
+        }
+        if self.fetch.as_ref().is_some_and(|fetch| fetch.retry_at <= now.steady_ms) {
+            self.retry_request(now);
+        }
+    }
+
+    fn retry_request(&mut self, now: Now) {
         if self.fetch.take_if(|fetch| fetch.is_by_stream).is_some() {
             self.fetch_timer.on_wait_ended(now.steady_ms);
         } else {
@@ -217,47 +255,6 @@ impl Replica {
             self.send_request(now);
             self.by_stream = false;
         }
-    }
-
-    /// Answers a request with the next batch.
-    ///
-    /// On a slow link, a batch takes longer than the timeout of the datagram that requested it. The member then repeats
-    /// its request over a stream. We ignore that repetition if the batch is already on a stream, because a second copy
-    /// would only compete with the first for bandwidth.
-    pub(super) fn on_batch_request(&mut self, now: Now, from: &[u8], want: &BatchRequest) {
-        self.note_vector(from, &want.have, want.ledger);
-        let request = (want.exchange, want.have.checksum());
-        let streamed = self.peers.get_mut(from).and_then(|peer| peer.streamed_batch.take());
-        let is_repeated = streamed.is_some_and(|(earlier, at)| {
-            earlier == request && now.steady_ms < at + STREAM_REPLY_TIMEOUT_MS
-        });
-        if is_repeated && self.by_stream {
-            return;
-        }
-        let mut stranger = BatchSizer::default();
-        let sizer = self.peers.get_mut(from).map_or(&mut stranger, |peer| &mut peer.batch_sizer);
-        let batch =
-            self.store.next_batch(want, sizer.next_len(now.steady_ms, !want.sent.is_empty()));
-        if self.send(from, batch)
-            && !self.by_stream
-            && let Some(peer) = self.peers.get_mut(from)
-        {
-            peer.streamed_batch = Some((request, now.steady_ms));
-        }
-    }
-
-    pub(super) fn on_current_writes_request(&mut self, from: &[u8], first_write: (OriginId, u64)) {
-        // The member has discarded the last batch, and will request it again after the lists.
-        self.peers.get_mut(from).into_iter().for_each(|peer| peer.streamed_batch = None);
-        let list = self.store.current_writes(first_write);
-        self.send(from, wire::encode_current_writes(&self.store.own().name, &list));
-    }
-
-    pub(super) fn on_ledger_request(&mut self, from: &[u8], first: OriginId, theirs: u64) {
-        let Some(peer) = self.peers.get_mut(from) else { return };
-        // The member has discarded the last batch, and will request it again after the ledger.
-        peer.streamed_batch = None;
-        self.send(from, self.store.ledger_page(theirs, first, LEDGER_PAGE_MAX));
     }
 
     pub(super) fn on_ledger_page(&mut self, now: Now, from: &[u8], page: &LedgerPage) {
@@ -270,6 +267,9 @@ impl Replica {
         {
             return;
         }
+        let ledger = &self.store.origins.ledger;
+        fetch.lacks_retired |=
+            !page.entries.iter().all(|(origin, number)| fetch.has_checked(origin, number, ledger));
         fetch.retired.join(&page.entries);
         fetch.stage = match page.entries.iter().last() {
             _ if page.is_last => Stage::Batches,
@@ -277,7 +277,7 @@ impl Replica {
             _ => return,
         };
         self.fetch = Some(fetch);
-        self.request_next_batch(now);
+        self.send_next_request(now);
     }
 
     pub(super) fn on_batch(&mut self, now: Now, from: &[u8], batch: Batch) {
@@ -291,25 +291,25 @@ impl Replica {
             return;
         };
         self.fetch_timer.on_wait_ended(now.steady_ms);
-        fetch.is_replaceable = false;
+        (fetch.is_replaceable, fetch.fallback) = (false, None);
         let ledger = &self.store.origins.ledger;
         if !ledger.includes(batch.ledger) && fetch.ledger != Some(batch.ledger) {
             fetch.ledger = Some(batch.ledger);
             fetch.retired = VersionVector::default();
             fetch.stage = Stage::Ledger(OriginId(0));
             self.fetch = Some(fetch);
-            self.send_request(now);
+            self.send_next_request(now);
             return;
         }
         let holds_something = !fetch.want.have.is_empty() || !ledger.is_empty();
-        if holds_something && !fetch.is_above(&batch.floor, ledger) {
+        if holds_something && fetch.needs_list(&batch.floor, ledger) {
             // The member has dropped tombstones that we may never have seen, so we need its list of current writes
             // first. If its floor rises during the fetch, we come here again.
             fetch.checked.join(&batch.floor);
-            fetch.checked.join(&fetch.retired);
+            fetch.lacks_retired = false;
             fetch.stage = Stage::CurrentWrites(OriginId(0), 0);
             self.fetch = Some(fetch);
-            self.send_request(now);
+            self.send_next_request(now);
             return;
         }
         fetch.want.sent = batch.sent;
@@ -336,7 +336,7 @@ impl Replica {
         let is_over = rest == 0 && fetch.end.is_none();
         self.fetch = Some(fetch);
         if is_over {
-            self.request_next_batch(now);
+            self.send_next_request(now);
         } else if rest == 0 {
             self.continue_fetch(now);
         }
@@ -355,7 +355,7 @@ impl Replica {
             return Ok(());
         };
         if !left.is_ascending_from((origin, number)) {
-            self.fetch = None;
+            // The fetch continues, because the message may be a second copy of the previous list.
             return Err(WireError::Impossible("list"));
         }
         fetch.list = Some(ListComparison { left, run: 0, after: 0 });
@@ -393,7 +393,7 @@ impl Replica {
                 });
                 fetch.list = None;
                 self.fetch = Some(fetch);
-                self.send_request(now);
+                self.send_next_request(now);
                 return;
             }
         } else {
@@ -416,6 +416,9 @@ impl Replica {
                 }
                 self.fetch_timer.on_caught_up();
                 self.forget_source(&fetch.from);
+                if let Some(peer) = self.peers.get_mut(&fetch.from) {
+                    peer.is_inherited |= fetch.is_handoff;
+                }
                 for &(writer, _) in &cover {
                     self.store.origins.get_mut(writer).recency.on_fetched();
                     // Other members may also lack these writes, or may have newer ones, so we exchange statuses sooner.

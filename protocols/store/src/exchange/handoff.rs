@@ -5,6 +5,9 @@
 //! statuses that A and B sent just before they began to leave may still be in flight. A member therefore counts as an
 //! *heir* only by a reply to the announcement. If an heir leaves too, its own handoff has started later and includes
 //! the inherited writes. So no chain of heirs can lead back to its beginning.
+//!
+//! The leaving node checks the heir's version vector. A vector does not show the writes beyond a gap, so the heir
+//! itself checks that it has those writes before it replies as an heir.
 
 use std::collections::BTreeSet;
 
@@ -16,6 +19,8 @@ use crate::wire::{HandoffRole, ReplicaStatus};
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     has_started: bool,
+    /// Whether the store had any writes when the handoff started.
+    has_writes: bool,
     /// Short vector of this store when the handoff started. Empty before that.
     target: VersionVector,
     /// Members that stay, and whose vector covers the target.
@@ -29,11 +34,11 @@ pub(super) struct Handoff {
 impl Replica {
     /// Starts the handoff. From now on, the replica tracks which members have all writes that are stored here now.
     pub fn start_handoff(&mut self) {
-        self.handoff = Handoff {
-            has_started: true,
-            target: self.store.origins.short_vector(),
-            ..Handoff::default()
-        };
+        let target = self.store.origins.short_vector();
+        let has_writes = !target.is_empty()
+            || !self.store.origins.ledger.is_empty()
+            || self.store.out_of_order_sum() != 0;
+        self.handoff = Handoff { has_started: true, has_writes, target, ..Handoff::default() };
     }
 
     /// Returns whether there are other members, but none has answered since the handoff started. This node may be
@@ -58,9 +63,7 @@ impl Replica {
     /// Unlike with [`is_handed_off`](Self::is_handed_off), there is no exception for a node that is alone.
     #[must_use]
     pub fn lacks_heir(&self) -> bool {
-        let has_writes = !self.handoff.target.is_empty() || !self.store.origins.ledger.is_empty();
-        self.handoff.has_started
-            && has_writes
+        self.handoff.has_writes
             && !self.handoff.heirs.iter().any(|heir| self.peers.contains_key(heir))
     }
 
@@ -75,6 +78,18 @@ impl Replica {
     /// Returns the role that this node announces in a status.
     pub(super) const fn own_role(&self) -> HandoffRole {
         if self.handoff.has_started { HandoffRole::Leaving } else { HandoffRole::Staying }
+    }
+
+    /// Returns the role that this node announces in its reply to a member's status.
+    pub(super) fn role_in_reply(&self, to: &[u8], status: &ReplicaStatus) -> HandoffRole {
+        if self.handoff.has_started || status.role != HandoffRole::Leaving {
+            return self.own_role();
+        }
+        // While other members keep writing, the checksums may never be equal. A whole fetch is then the proof.
+        let has_writes_beyond_gaps = [0, self.store.out_of_order_sum()]
+            .contains(&status.out_of_order)
+            || self.peers.get(to).is_some_and(|peer| peer.is_inherited);
+        if has_writes_beyond_gaps { HandoffRole::Heir } else { HandoffRole::Staying }
     }
 
     /// Records whether the sender of a status is an heir.

@@ -154,7 +154,9 @@ impl Replica {
         let reported = &self.initial_sync.reported;
         let have_reported = reported.len() >= self.peers.len()
             && self.peers.keys().all(|name| reported.contains(name));
-        if have_reported && !self.initial_sync.lacks_writes || now.steady_ms >= deadline {
+        // The target does not include the writes beyond gaps, which come in the last batch of a fetch.
+        let has_all = !self.initial_sync.lacks_writes && !self.is_fetching();
+        if have_reported && has_all || now.steady_ms >= deadline {
             self.finish_initial_sync();
         }
     }

@@ -6,37 +6,53 @@
 
 use crate::batch::BATCH_LEN_MAX;
 
-/// Size of the first batch for a member, in bytes.
-const BATCH_LEN_FIRST: usize = 32 << 10;
-const BATCH_LEN_MIN: usize = 8 << 10;
-/// Time in milliseconds that a batch should take, including the round trip.
-const BATCH_DURATION_MS: usize = 1_500;
+/// Size of the first reply to a member, in bytes.
+const REPLY_LEN_FIRST: usize = 32 << 10;
+/// Minimum size of a full reply in bytes, so that a fetch also makes progress on a link with a long round trip.
+const REPLY_LEN_MIN: usize = 8 << 10;
+/// Time in milliseconds that a reply should take, including the round trip.
+const REPLY_DURATION_MS: usize = 1_500;
 /// Timeout for the reply to a request by stream, unless replies have been slow.
 pub(super) const STREAM_REPLY_TIMEOUT_MS: u64 = 5_000;
 /// Maximum timeout of a fetch. A value of the maximum length takes this long at about 100 kbit/s.
 const TIMEOUT_MAX_MS: u64 = 80_000;
 /// A store counts as behind when it has fetched for this many milliseconds without catching up.
 const BEHIND_AFTER_MS: u64 = 3_000;
+/// Minimum time in milliseconds after which a request counts as stalled. A switch to another member may transfer a
+/// batch twice, so the time exceeds that of a first batch on all but the slowest links.
+const STALLED_AFTER_MS: u64 = 1_000;
 
-/// Size of the batches for one member.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct BatchSizer {
-    /// Size limit of the last batch in bytes. `None` before the first batch.
-    len: Option<usize>,
+/// Size of the replies to one member's fetches.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReplySizer {
+    /// Size in bytes at which a reply is full.
+    len: usize,
+    /// Real size of the last reply in bytes. A single large value can exceed `len`.
+    sent_len: usize,
     sent_at: u64,
 }
 
-impl BatchSizer {
-    /// Returns the size of the next batch. Only a request that continues a fetch shows how long the last batch took.
+impl Default for ReplySizer {
+    fn default() -> Self {
+        Self { len: REPLY_LEN_FIRST, sent_len: 0, sent_at: 0 }
+    }
+}
+
+impl ReplySizer {
+    /// Returns the size of the next reply. Only a request that continues a fetch shows how long the last reply took.
     pub(super) fn next_len(&mut self, now_ms: u64, continues_fetch: bool) -> usize {
-        let len = self.len.get_or_insert(BATCH_LEN_FIRST);
-        if continues_fetch {
+        // The time of a short reply shows only the latency of the link.
+        if continues_fetch && self.sent_len >= REPLY_LEN_MIN / 2 {
             let took_ms =
                 usize::try_from(now_ms.saturating_sub(self.sent_at)).unwrap_or(usize::MAX);
-            *len = (*len * BATCH_DURATION_MS / took_ms.max(1)).clamp(BATCH_LEN_MIN, BATCH_LEN_MAX);
+            let len = self.sent_len.saturating_mul(REPLY_DURATION_MS) / took_ms.max(1);
+            self.len = len.clamp(REPLY_LEN_MIN, BATCH_LEN_MAX);
         }
-        self.sent_at = now_ms;
-        *len
+        self.len
+    }
+
+    pub(super) const fn on_sent(&mut self, now_ms: u64, len: usize) {
+        (self.sent_at, self.sent_len) = (now_ms, len);
     }
 }
 
@@ -73,9 +89,9 @@ impl FetchTimer {
         (2 * self.waited_ms).clamp(STREAM_REPLY_TIMEOUT_MS, TIMEOUT_MAX_MS)
     }
 
-    /// Returns whether the pending request has taken much longer than the previous one, and at least a second.
-    pub(super) const fn is_stalled(&self, now_ms: u64) -> bool {
-        now_ms >= self.requested_at + 1_000 + 2 * self.waited_ms
+    /// Returns the time at which the pending request has taken much longer than the previous one.
+    pub(super) const fn stalls_at(&self) -> u64 {
+        self.requested_at + STALLED_AFTER_MS + 2 * self.waited_ms
     }
 
     pub(super) fn is_behind(&self, now_ms: u64) -> bool {

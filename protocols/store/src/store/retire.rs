@@ -12,6 +12,9 @@ impl Store {
 
     /// Returns whether a member knows too many writers to accept another one. Writes at this node then fail with
     /// [`WriteError::Full`], because they would never reach that member.
+    ///
+    /// Deletes and changes of an expiry would not reach that member either. Their methods return no error, so the
+    /// caller must reject such requests itself.
     #[must_use]
     pub const fn has_too_many_writers(&self) -> bool {
         self.has_too_many_writers

@@ -10,8 +10,8 @@ use super::format::{
     READS_SUMMARIES, RECENT_SUMMARY, REPLY_SUMMARY, STATUS, SUMMARY, WANTS_REPLY,
 };
 use super::message::{
-    Batch, BatchRequest, CurrentWrites, DirectMessage, HandoffRole, LedgerPage, Message, Record,
-    ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
+    Batch, BatchRequest, CurrentWrites, DirectMessage, FetchRequest, HandoffRole, LedgerPage,
+    Message, Record, ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
 };
 use crate::hlc::Hlc;
 use crate::item::{CounterSlot, Expiry, Item, LastDelete, LastSet};
@@ -281,21 +281,16 @@ impl MessageReader {
                 let (exchange, out_of_order) = (self.number()?, self.word()?);
                 let (have, ledger) = self.short_vector()?;
                 let sent = self.vector()?;
-                DirectMessage::BatchRequest(BatchRequest {
-                    ledger,
-                    exchange,
-                    out_of_order,
-                    have,
-                    sent,
-                })
+                let want = BatchRequest { ledger, exchange, out_of_order, have, sent };
+                DirectMessage::FetchRequest(FetchRequest::Batch(want))
             }
             BATCH => DirectMessage::Batch(self.batch(origins)?),
             CURRENT_WRITES_REQUEST => {
-                DirectMessage::CurrentWritesRequest { from: self.write_id()? }
+                DirectMessage::FetchRequest(FetchRequest::CurrentWrites { after: self.write_id()? })
             }
             LEDGER_REQUEST => {
                 let (first, ledger) = self.write_id()?;
-                DirectMessage::LedgerRequest { first, ledger }
+                DirectMessage::FetchRequest(FetchRequest::Ledger { first, ledger })
             }
             LEDGER_PAGE => {
                 let (first, ledger) = self.write_id()?;

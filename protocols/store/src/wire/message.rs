@@ -25,12 +25,25 @@ pub(crate) enum DirectMessage {
     Summary(Summary),
     AckRequest { write: (OriginId, u64) },
     Ack { write: (OriginId, u64) },
-    BatchRequest(BatchRequest),
+    FetchRequest(FetchRequest),
     Batch(Batch),
-    CurrentWritesRequest { from: (OriginId, u64) },
     CurrentWrites(CurrentWrites),
-    LedgerRequest { first: OriginId, ledger: u64 },
     LedgerPage(LedgerPage),
+}
+
+/// Request for whose reply a fetch waits.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FetchRequest {
+    Batch(BatchRequest),
+    /// Requests the list of current writes that follow the given write.
+    CurrentWrites {
+        after: (OriginId, u64),
+    },
+    /// Requests the entries, from the origin `first` on, that the ledger with this checksum lacks.
+    Ledger {
+        first: OriginId,
+        ledger: u64,
+    },
 }
 
 /// Entries of the sender's ledger that the receiver may lack.
@@ -42,13 +55,6 @@ pub(crate) struct LedgerPage {
     pub(crate) ledger: u64,
     pub(crate) entries: VersionVector,
     pub(crate) is_last: bool,
-}
-
-impl DirectMessage {
-    /// Returns whether a fetch waits for the reply to this message.
-    pub(crate) const fn is_fetch_request(&self) -> bool {
-        matches!(self, Self::BatchRequest(_) | Self::CurrentWritesRequest { .. })
-    }
 }
 
 /// The part that the sender of a status can play when a node leaves.

@@ -210,7 +210,8 @@ fn what_others_claim_to_have_forgotten_of_strangers_is_not_remembered() {
     replica.receive(now(1), &batch(1)).unwrap();
     // It asks what is left, and gets nothing.
     replica.receive(now(1), &letter(6, &[&[0, 0]])).unwrap();
-    replica.receive(now(1), &batch(1)).unwrap();
+    // The request for the list had the number 2.
+    replica.receive(now(1), &batch(3)).unwrap();
     let vector = replica.store().vector();
     assert_eq!(vector.get(Origin { name: (*b"x").into(), generation: 1 }.id()), 1);
     while replica.poll().is_some() {}

@@ -2,7 +2,7 @@
 
 use kv_store::{Limits, SetOptions, Store};
 
-use crate::world::World;
+use crate::world::{DATAGRAM_LEN, World};
 
 /// Three that know each other, and a key in each.
 fn trio() -> World {
@@ -157,5 +157,62 @@ fn a_full_store_replaces_a_value_unless_the_new_one_needs_more_room() {
             fits,
             "{len}"
         );
+    }
+}
+
+/// Node 1 holds the only copy of the key `k`. Its writer has died, and the write lies beyond a gap.
+fn world_with_gap() -> World {
+    let mut world = World::new(7, 3);
+    world.nodes[2].is_up = false;
+    world.meet();
+    world.set(0, "k", "superseded");
+    world.set(0, "k", "v");
+    let news = world.nodes[0].replica.store_mut().news(0, DATAGRAM_LEN).remove(0);
+    world.nodes[0].is_up = false;
+    world.meet();
+    let now = world.now(1);
+    world.nodes[1].replica.receive(now, &news).unwrap();
+    world.run(5_000);
+    assert!(world.nodes[1].replica.store().vector().is_empty());
+    world.nodes[2].is_up = true;
+    world.meet();
+    world
+}
+
+#[test]
+fn loading_includes_the_writes_beyond_a_gap() {
+    let mut world = world_with_gap();
+    while !world.nodes[2].replica.has_synced() {
+        world.run(1);
+    }
+    assert!(world.get(2, "k").is_some() && world.now_ms < 7_000);
+}
+
+#[test]
+fn an_heir_has_the_writes_beyond_a_gap_even_if_it_keeps_receiving_others() {
+    for is_busy in [false, true] {
+        let mut world = world_with_gap();
+        world.nodes[1].replica.start_handoff();
+        for step in 0.. {
+            if world.nodes[1].replica.is_handed_off() {
+                break;
+            }
+            assert!(step < 1_000);
+            let now = world.now(1);
+            if is_busy {
+                // Each message of this writer opens another gap at the heir.
+                world.set(0, "busy", "superseded");
+                let last = world.set(0, "busy", "v").number;
+                let news =
+                    world.nodes[0].replica.store_mut().news(last - 1, DATAGRAM_LEN).remove(0);
+                world.nodes[2].replica.receive(now, &news).unwrap();
+            }
+            if step % 100 == 0 {
+                world.nodes[1].replica.request_statuses(now);
+                world.send_all(1);
+            }
+            world.run(1);
+        }
+        assert!(world.get(2, "k").is_some());
     }
 }

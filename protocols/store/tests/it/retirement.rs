@@ -36,7 +36,7 @@ fn restore(world: &mut World, node: usize, saved: &[u8]) {
     world.meet();
 }
 
-/// The values that clients were promised. Each key is set once, so every delete is final.
+/// The values that clients were promised. Only the first writer of a key sets it, so every delete is final.
 #[derive(Default)]
 struct Model {
     exists: Vec<bool>,
@@ -49,6 +49,10 @@ impl Model {
         if world.rng.happens(50) {
             visit(world, node, &key);
         } else {
+            // A superseded write is never sent, and leaves a gap at the receivers of the broadcast.
+            if world.rng.happens(30) {
+                world.set(node, &key, "superseded");
+            }
             world.set(node, &key, "v");
         }
         self.exists.push(true);
@@ -68,8 +72,8 @@ impl Model {
         for node in 0..world.nodes.len() {
             for (key, &exists) in self.exists.iter().enumerate() {
                 assert_eq!(
-                    world.get(node, &key.to_string()).is_some(),
-                    exists,
+                    world.get(node, &key.to_string()).as_deref(),
+                    exists.then_some("v"),
                     "seed {seed}: key {key} at {node}"
                 );
             }
@@ -197,6 +201,29 @@ fn loading_and_the_handoff_include_the_keys_of_retired_writers() {
         assert!(are_done(&world) == [false; 2] || store(&world, 1).len() == 100);
     }
     assert_eq!(are_done(&world), [true; 2]);
+}
+
+#[test]
+fn a_long_ledger_is_loaded_over_a_slow_link_without_repetition() {
+    const WRITERS: usize = 20_000;
+    const BYTES_PER_MS: u64 = 16;
+    let mut world = World::new(3, 2);
+    world.nodes[1].is_up = false;
+    world.meet();
+    (0..WRITERS).for_each(|_| drop(visit(&mut world, 0, "key")));
+    world.run(3 * MINUTE);
+    assert_eq!(store(&world, 0).retired_writers(), WRITERS);
+    // A node that holds a write also needs the list of current writes, which names every retired writer again.
+    world.lose_memory(1);
+    world.set(1, "own", "v");
+    world.nodes[1].is_up = true;
+    world.bandwidth = Some(BYTES_PER_MS);
+    world.meet();
+    let before = world.bytes_sent;
+    world.run(40_000);
+    assert!(world.nodes[1].replica.has_synced() && !world.nodes[1].replica.is_incomplete());
+    assert_eq!((store(&world, 1).len(), store(&world, 1).retired_writers()), (2, WRITERS));
+    assert!(world.bytes_sent - before < 22 * WRITERS, "{} bytes", world.bytes_sent - before);
 }
 
 #[test]

@@ -67,6 +67,10 @@ pub(crate) struct World {
     pub(crate) is_silent: fn(usize, usize) -> bool,
     /// Maximum extra delay of a broadcast, in milliseconds.
     pub(crate) lateness_ms: u64,
+    /// Speed of each node's downlink in bytes per millisecond, or `None` without a limit.
+    pub(crate) bandwidth: Option<u64>,
+    /// Time until which each node's downlink is busy.
+    busy_until: BTreeMap<usize, u64>,
     /// Whether the nodes report their broadcasts to their replicas, as the driver does.
     reports_broadcasts: bool,
     /// Whether a node behaves like release 0.1.3, which does not read summaries.
@@ -100,6 +104,8 @@ impl World {
             loss: 0,
             is_silent: |_, _| false,
             lateness_ms: 0,
+            bandwidth: None,
+            busy_until: BTreeMap::new(),
             reports_broadcasts: false,
             is_old: |_| false,
             unreadable: 0,
@@ -226,7 +232,12 @@ impl World {
         if !is_lost && self.hears(from, to) {
             self.letters += 1;
             let lateness_ms = if message[1] == NEWS { self.lateness_ms } else { 0 };
-            let at = self.now_ms + 1 + self.rng.below(20 + lateness_ms);
+            let mut at = self.now_ms + 1 + self.rng.below(20 + lateness_ms);
+            if let Some(bandwidth) = self.bandwidth {
+                let busy_until = self.busy_until.entry(to).or_default();
+                at = at.max(*busy_until) + message.len() as u64 / bandwidth;
+                *busy_until = at;
+            }
             self.mail.insert((at, self.letters), (from, to, message, by_stream));
         }
     }
@@ -286,7 +297,7 @@ impl World {
         self.now_ms = end;
     }
 
-    fn send_all(&mut self, from: usize) {
+    pub(crate) fn send_all(&mut self, from: usize) {
         while let Some(letter) = self.nodes[from].replica.poll() {
             let to = (0..self.nodes.len()).find(|&node| name(node)[..] == letter.to[..]).unwrap();
             self.post(from, to, letter.message, letter.by_stream);

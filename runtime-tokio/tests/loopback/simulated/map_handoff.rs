@@ -9,6 +9,9 @@ use tokio::time::{Instant, sleep};
 use super::map_entries::start_with_maps;
 use super::{HOSTS, MINUTE, SECOND};
 
+/// Time in which a leaving member must learn that a member has its values, although the links are congested.
+const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
+
 fn fill(map: &Map, prefix: &str, count: usize, len: usize) {
     (0..count).for_each(|key| map.set(&format!("{prefix}{key}"), vec![7; len]).unwrap());
 }
@@ -38,15 +41,18 @@ fn every_loss_is_reported_and_a_handoff_with_enough_time_succeeds() {
         let survivor = sim.random(5);
         let (staying, leaving): (Vec<_>, Vec<_>) =
             (0..5).partition(|&index| index == survivor || sim.random(5) == 0);
-        let is_hurried = sim.random(3) == 0;
+        let limit = [SECOND / 20, SECOND, 4 * SECOND, MINUTE, MINUTE][sim.random(5)];
+        let count = 40 + 3 * leaving.len();
         let mut tasks = Vec::new();
         for &index in &leaving {
-            fill(&maps[index], hosts[index], 3, 2_000);
+            // The second round supersedes the first, so other members receive the values beyond a gap.
+            fill(&maps[index], hosts[index], 3, 100);
+            fill(&maps[index], hosts[index], 3, [100, 2_000][sim.random(2)]);
             let member = members[index].clone();
             let sim = sim.clone();
             tasks.push(tokio::spawn(async move {
-                let result = member.hand_off(if is_hurried { SECOND } else { MINUTE }).await;
-                if is_hurried {
+                let result = member.hand_off(limit).await;
+                if limit < MINUTE {
                     sim.crash(hosts[index]).await;
                 } else {
                     member.leave().await;
@@ -54,20 +60,27 @@ fn every_loss_is_reported_and_a_handoff_with_enough_time_succeeds() {
                 result.is_err()
             }));
         }
+        let has_all = |&index: &usize| maps[index].iter().count() == count;
+        let mut was_safe = false;
+        if limit < MINUTE {
+            sleep(limit.saturating_sub(CONFIRMED_WITHIN)).await;
+            was_safe = staying.iter().any(has_all);
+        }
         let mut is_reported = false;
         for task in tasks {
             is_reported |= task.await?;
         }
-        let has_all = |&index: &usize| maps[index].iter().count() == 40 + 3 * leaving.len();
         if is_reported {
-            assert!(is_hurried, "a minute is enough for a member that stays to get everything");
+            assert!(limit < MINUTE, "a minute is enough for a member that stays to get everything");
+            assert!(!was_safe, "a loss is reported although a member that stays had everything");
             losses += u32::from(!staying.iter().any(has_all));
         } else {
             sim.wait_until(2 * MINUTE, || staying.iter().all(has_all)).await;
         }
         Ok(())
     });
-    assert!(losses > 0, "no seed has tested the report of a loss");
+    let is_one_seed = std::env::var_os("RUMORMILL_SEED").is_some();
+    assert!(losses > 0 || is_one_seed, "no seed has tested the report of a loss");
 }
 
 #[test]

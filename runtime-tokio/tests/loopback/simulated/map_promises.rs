@@ -161,7 +161,7 @@ fn a_backlog_of_messages_from_one_member_does_not_hold_up_the_values_of_another(
         for key in ["first", "second", "third"] {
             sleep(SECOND).await;
             maps[2].set(key, [1; 8_000])?;
-            sim.wait_until(3 * SECOND, || maps[1].get(key).is_some()).await;
+            sim.wait_until(SECOND * 3 / 2, || maps[1].get(key).is_some()).await;
         }
         Ok(())
     });
