@@ -57,7 +57,7 @@ fn processes_load_the_same_links_as_simulated_nodes() {
 #[ignore = "takes a minute on a quiet machine, and random targets can differ by chance"]
 fn the_command_without_flags_agrees_with_virtual_time() {
     let dir = Dir::new("compare-default");
-    let (real, simulated) = (compare(&dir, ""), compare(&dir, "--runtime sim"));
+    let (real, simulated) = (compare(&dir, ""), compare(&dir, "--runtime sim --repeat 5"));
     println!("{}\n{}", real.to_text(80), simulated.to_text(80));
     let counts = |row: &RowFigures| [row.copies, row.crossings, row.busiest_link, row.bytes];
     let figures = |row: &RowFigures| counts(row).into_iter().chain([row.time_ms]);

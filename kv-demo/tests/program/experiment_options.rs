@@ -144,10 +144,15 @@ fn the_summary_names_whom_and_when_each_mode_forwards() {
         let flags = format!("--runtime sim --dim 3 --modes classic,matching {flag}");
         let text = stdout(&mut experiment(&Dir::new("varied"), &flags)).replace('\n', " ");
         assert!(
-            text.starts_with("matching (along the links, at once) reached all 8 in "),
+            text.starts_with(
+                "How fast is each mode? - matching (along the links, at once) reached all 8 in "
+            ),
             "{text}"
         );
-        assert!(text.contains(&format!("; classic (to random members, {when}) took ")), "{text}");
+        assert!(
+            text.contains(&format!("- classic (to random members, {when}) reached ")),
+            "{text}"
+        );
         assert!(text.contains(varied) && text.contains("`kv-demo compare`"), "{text}");
     }
 }

@@ -38,6 +38,7 @@ pub mod page;
 pub mod peer;
 pub mod plot;
 pub mod plumtree;
+mod prose;
 mod quantities;
 pub mod replica;
 pub mod report;

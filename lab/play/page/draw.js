@@ -13,7 +13,7 @@ function ageOf({ at, arrives }, now, stretch) {
   return stretch(now) - stretch(arrives === LOST ? at + LOST_AFTER_US : arrives);
 }
 
-const WAYS = { classic: "to members chosen at random", matching: "along the network’s links" };
+const WAYS = { classic: "to random members, at ticks", matching: "along the links, at once" };
 
 const colours = {};
 

@@ -13,7 +13,7 @@ use super::experiment::next_free_dir;
 use super::network::FileArgs;
 use super::report::{PAGE_NAME, Page, finish_comparison};
 use super::study::Progress;
-use super::values::OutputFormat;
+use super::values::{OutputFormat, SMALL_NETWORK_MAX, default_repeats};
 use crate::compare::{Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setup, Testbed};
 use crate::experiment::{self, Bandwidth, Payload};
 use crate::metrics::Runtime;
@@ -22,8 +22,8 @@ use crate::topology::{Graph, Source, SourceError};
 
 /// Number of nodes if the user names none.
 const NODES_DEFAULT: usize = 16;
-/// Largest network that gets the full number of broadcasts per run by default.
-const SMALL_NETWORK_MAX: usize = 128;
+/// Default number of runs in virtual time. Fewer runs often miss the small gain of matching at ticks.
+const SIMULATED_REPEATS: u32 = 60;
 /// Number of lines that report the progress where no bar can be drawn.
 const PROGRESS_LINES: u64 = 5;
 
@@ -63,9 +63,9 @@ pub struct CompareArgs {
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     rows: Vec<Row>,
     /// Number of runs for each row, each with new nodes and another random overlay. More runs narrow the
-    /// intervals
-    #[arg(long, value_name = "R", default_value_t = 5, value_parser = value_parser!(u32).range(2..=1_000))]
-    repeat: u32,
+    /// intervals [default: 5, in virtual time with up to 128 nodes 60]
+    #[arg(long, value_name = "R", value_parser = value_parser!(u32).range(2..=1_000))]
+    repeat: Option<u32>,
     /// Number of measured broadcasts in each run [default: 8, with more than 128 nodes 2]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=1_000))]
     broadcasts: Option<u32>,
@@ -152,10 +152,11 @@ impl CompareArgs {
         };
         // A broadcast in a large network already averages over many paths.
         let broadcasts = if graph.nodes() <= SMALL_NETWORK_MAX { 8 } else { 2 };
+        let repeats = default_repeats(self.runtime, graph.nodes(), SIMULATED_REPEATS);
         let setup = Setup {
             runtime: self.runtime,
             seed: self.seed,
-            repeats: self.repeat,
+            repeats: self.repeat.unwrap_or(repeats),
             broadcasts: self.broadcasts.unwrap_or(broadcasts),
             interval_ms: self.interval,
             payload_bytes: self.payload.bytes(),

@@ -19,7 +19,7 @@ use super::multicast::MulticastArgs;
 use super::network::FileArgs;
 use super::plumtree::PlumtreeArgs;
 use super::report::{PAGE_NAME, Page, finish};
-use super::values::{OutputFormat, dimension, given_or};
+use super::values::{OutputFormat, default_repeats, dimension, given_or};
 use crate::experiment::{
     self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, Keep,
     Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan,
@@ -29,6 +29,9 @@ use crate::topology::{
     Graph, RoundTrips, RoundTripsError, Source, SourceError, Topology, delay_names, node_count,
 };
 use crate::trace::TraceFormat;
+
+/// Default number of runs in virtual time. With as many runs, Student's interval also holds for skewed times.
+const SIMULATED_REPEATS: u32 = 30;
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -54,7 +57,8 @@ pub struct ExperimentArgs {
     /// commas [default: all]
     #[arg(long, value_name = "LIST", value_parser = flag_values::modes)]
     modes: Vec<Listed<Mode>>,
-    /// Number of runs for each mode and network [default: 3, with --quick 1, with --suite 20]
+    /// Number of runs for each mode and network [default: 5, in virtual time with up to 128 nodes 30, with
+    /// --quick 1, with --suite 20]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..))]
     repeat: Option<u32>,
     /// Defaults for intervals, fan-out and limits
@@ -319,11 +323,6 @@ impl ExperimentArgs {
             return Err(RuntimeMismatch::NoIds.into());
         }
         let is_suite = self.suite.is_some();
-        let repeats = match (self.suite, self.quick) {
-            (Some(Suite::Thesis), _) => 20,
-            (None, true) => 1,
-            (None, false) => 3,
-        };
         let (keep, go_on) = match (is_suite, self.resume) {
             (true, _) => (Keep::Figures, Continue::Finished),
             (false, true) => (Keep::Traces, Continue::Finished),
@@ -338,6 +337,12 @@ impl ExperimentArgs {
         if self.delay == Delay::File {
             graphs.iter().try_for_each(|graph| check_delays(graph))?;
         }
+        let nodes = graphs.iter().map(|graph| graph.nodes()).max().unwrap_or_default();
+        let repeats = match (self.suite, self.quick) {
+            (Some(Suite::Thesis), _) => 20,
+            (None, true) => 1,
+            (None, false) => default_repeats(place.runtime(), nodes, SIMULATED_REPEATS),
+        };
         Ok(Options {
             graphs,
             seed: self.seed(),
@@ -487,6 +492,15 @@ pub(super) mod tests {
         let Overrides { immediate, prune, repair, floor, .. } = options.overrides;
         assert_eq!((immediate, prune), (Some(true), Some(false)));
         assert_eq!((repair, floor), (Some(false), Some(false)));
+    }
+
+    #[test]
+    fn only_cheap_runs_are_repeated_often() {
+        let repeats = |flags: &str| {
+            parse(&format!("kv-demo experiment {flags}")).unwrap().options().unwrap().repeats
+        };
+        let flags = ["", "--runtime sim", "--runtime sim --dim 4,8", "--runtime sim --quick"];
+        assert_eq!(flags.map(repeats), [5, 30, 5, 1]);
     }
 
     #[test]

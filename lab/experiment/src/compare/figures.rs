@@ -1,19 +1,11 @@
 //! Evaluation of runs: the load of the links, the figures of each row, and the differences between rows.
-//!
-//! A run is one sample. Its broadcasts share an overlay and the phases of the nodes' ticks, so an interval over
-//! broadcasts would be too narrow.
 
 use super::log::{RunLog, Traffic};
 use super::network::Flow;
 use super::plan::RunSpec;
-use super::result::{Difference, Effect, Estimate, Gain, RowFigures, Verdict};
+use super::result::{Effect, Gain, RowFigures};
 use super::row::Row;
-
-/// Largest difference between two values that only rounding can have caused.
-pub(super) const ROUNDING: f64 = 1e-6;
-
-/// Largest difference in the percentage of reached nodes at which times and loads can still be compared.
-const REACH_TOLERANCE: f64 = 1.0;
+use crate::summary::estimate::{Better, Difference, Estimate, REACH_TOLERANCE, Verdict};
 
 /// The pairs of rows that differ in one effect, the row without the effect first.
 const CONTRASTS: [(Effect, Row, Row); 8] = [
@@ -118,7 +110,7 @@ pub(super) fn gains(rows: &[RowRuns]) -> Vec<Gain> {
         let pairs = runs_of(before)?.iter().zip(runs_of(after)?);
         let compare = |figure: fn(&RunMeans) -> f64, better| {
             let values: Vec<_> = pairs.clone().map(|(a, b)| (figure(a), figure(b))).collect();
-            difference(&values, better)
+            Difference::of_pairs(&values, better)
         };
         let reached_percent = compare(|run| run.reached_percent, Better::Higher);
         let mut time_ms = compare(|run| run.time_ms, Better::Lower);
@@ -129,50 +121,4 @@ pub(super) fn gains(rows: &[RowRuns]) -> Vec<Gain> {
         Some(Gain { effect, before, after, reached_percent, time_ms, crossings })
     };
     CONTRASTS.into_iter().filter_map(gain).collect()
-}
-
-/// The direction in which a figure improves.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Better {
-    Higher,
-    Lower,
-}
-
-/// Judges the values of one figure without and with an effect, one pair per repeat.
-fn difference(pairs: &[(f64, f64)], better: Better) -> Difference {
-    let before: Estimate = pairs.iter().map(|pair| pair.0).collect();
-    let after: Estimate = pairs.iter().map(|pair| pair.1).collect();
-    let change: Estimate = pairs.iter().map(|(before, after)| after - before).collect();
-    let verdict = if pairs.iter().all(|(before, after)| (after - before).abs() < ROUNDING) {
-        Verdict::Equal
-    } else if change.mean.abs() <= before.ci95 + after.ci95 {
-        Verdict::NotShown
-    } else if (change.mean > 0.0) == (better == Better::Higher) {
-        Verdict::Gain
-    } else {
-        Verdict::Loss
-    };
-    Difference { before, after, change, verdict }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_difference_is_shown_only_if_the_intervals_are_apart() {
-        // Each row has an interval of ± 2.48.
-        let shifted = |by: f64| [9.0, 10.0, 11.0].map(|value| (value, value + by));
-        let verdict = |by, better| difference(&shifted(by), better).verdict;
-        assert_eq!(verdict(-5.0, Better::Lower), Verdict::Gain);
-        assert_eq!(verdict(-4.9, Better::Lower), Verdict::NotShown);
-        assert_eq!(verdict(0.0, Better::Lower), Verdict::Equal);
-        assert_eq!(verdict(5.0, Better::Lower), Verdict::Loss);
-        assert_eq!(verdict(5.0, Better::Higher), Verdict::Gain);
-    }
-
-    #[test]
-    fn equal_means_of_different_runs_are_not_called_equal() {
-        assert_eq!(difference(&[(1.0, 2.0), (2.0, 1.0)], Better::Lower).verdict, Verdict::NotShown);
-    }
 }

@@ -35,8 +35,10 @@ mod wires;
 pub use error::{CompareError, PlanError, ReadError, RunFailure};
 pub use plan::{Plan, Testbed};
 pub use result::{
-    Comparison, Difference, Effect, Estimate, FILE_NAME, FORMAT_VERSION, Failure, Gain, Link,
-    NetworkMap, RowFigures, Setup, Verdict,
+    Comparison, Effect, FILE_NAME, FORMAT_VERSION, Failure, Gain, Link, NetworkMap, RowFigures,
+    Setup,
 };
 pub use row::{Row, Targets};
 pub use text::Finding;
+
+pub use crate::summary::estimate::{Difference, Estimate, Verdict};

@@ -126,21 +126,30 @@ impl Testbed {
 
     /// Returns the number of copies that a node sends of each broadcast, in the rows without trees.
     pub(super) fn copies_per_node(&self) -> u32 {
-        self.retransmit_mult() * self.size_digits()
+        copies_per_node(self.nodes(), self.degree_max())
     }
 
-    /// Returns the preset's multiplier of transmissions, or a higher one if some node has more links than copies. A
-    /// flood sends a copy along every link in any case, and the other rows would otherwise send fewer copies.
-    fn retransmit_mult(&self) -> u32 {
-        let degree = u32::try_from(self.degrees().max().unwrap_or(1)).unwrap_or(u32::MAX);
-        let usual = kv_config::settings::preset_config(PRESET).rumor_retransmit_mult;
-        usual.max(degree.div_ceil(self.size_digits()))
+    fn degree_max(&self) -> usize {
+        self.degrees().max().unwrap_or(1)
     }
+}
 
-    /// Returns the factor by which the number of transmissions grows with the cluster: ⌈log10 (nodes + 1)⌉.
-    const fn size_digits(&self) -> u32 {
-        self.nodes().ilog10() + 1
-    }
+/// Returns the number of copies that each of so many nodes sends, if no node has more than `degree_max` links.
+pub(super) fn copies_per_node(nodes: usize, degree_max: usize) -> u32 {
+    retransmit_mult(nodes, degree_max) * size_digits(nodes)
+}
+
+/// Returns the preset's multiplier of transmissions, or a higher one if some node has more links than copies. A flood
+/// sends a copy along every link in any case, and the other rows would otherwise send fewer copies.
+fn retransmit_mult(nodes: usize, degree_max: usize) -> u32 {
+    let degree = u32::try_from(degree_max).unwrap_or(u32::MAX);
+    let usual = kv_config::settings::preset_config(PRESET).rumor_retransmit_mult;
+    usual.max(degree.div_ceil(size_digits(nodes)))
+}
+
+/// Returns the factor by which the number of transmissions grows with the cluster: ⌈log10 (nodes + 1)⌉.
+fn size_digits(nodes: usize) -> u32 {
+    nodes.max(1).ilog10() + 1
 }
 
 fn check_setup(setup: &Setup, graph: &Graph) -> Result<(), PlanError> {
@@ -258,7 +267,7 @@ impl<'a> RunSpec<'a> {
         let overrides = Overrides {
             gossip_interval_ms: Some(interval_ms),
             fanout: u32::try_from(self.neighbors[node].len()).ok(),
-            retransmit_mult: Some(self.testbed.retransmit_mult()),
+            retransmit_mult: Some(retransmit_mult(self.testbed.nodes(), self.testbed.degree_max())),
             packet_size_max: (needed_size as usize > usual_size).then_some(needed_size),
             immediate: Some(self.row.is_immediate()),
             prune: Some(self.row.has_trees()),

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::row::Row;
 use crate::metrics::Runtime;
-use crate::summary::Statistics;
+use crate::summary::estimate::{Difference, Estimate};
 use crate::topology::Topology;
 
 /// Version of the format of [`Comparison`]. Added fields do not change the version.
@@ -89,23 +89,6 @@ pub struct Link {
     pub delay_ms: f64,
 }
 
-/// A mean over runs, with its uncertainty.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Estimate {
-    /// Mean of the runs' values.
-    pub mean: f64,
-    /// Half the width of the 95 % confidence interval of the mean, by Student's t.
-    pub ci95: f64,
-}
-
-impl FromIterator<f64> for Estimate {
-    /// Estimates the mean from one value per run. The caller must supply at least two values.
-    fn from_iter<I: IntoIterator<Item = f64>>(values: I) -> Self {
-        let sample: Statistics = values.into_iter().collect();
-        Self { mean: sample.mean().unwrap_or_default(), ci95: sample.ci95().unwrap_or_default() }
-    }
-}
-
 /// Figures of one row. All figures are per broadcast.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RowFigures {
@@ -163,33 +146,4 @@ pub struct Gain {
     pub time_ms: Difference,
     /// Difference in [`RowFigures::crossings`].
     pub crossings: Difference,
-}
-
-/// The difference between two rows in one figure.
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Difference {
-    /// The figure without the effect.
-    pub before: Estimate,
-    /// The figure with the effect.
-    pub after: Estimate,
-    /// `after` minus `before`, estimated from pairs of runs with the same origins.
-    pub change: Estimate,
-    /// The conclusion that the two intervals allow.
-    pub verdict: Verdict,
-}
-
-/// The conclusion from a [`Difference`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Verdict {
-    /// The intervals are apart, and the row with the effect is better.
-    Gain,
-    /// The intervals are apart, and the row with the effect is worse.
-    Loss,
-    /// The intervals overlap, so the runs do not show a difference.
-    NotShown,
-    /// Both rows had the same value in every run.
-    Equal,
-    /// The rows reached different shares of the nodes. Reaching fewer nodes is faster and cheaper, but no gain.
-    NotComparable,
 }

@@ -7,6 +7,7 @@ use serde::Deserialize;
 
 use super::error::ReadError;
 use super::result::{Comparison, FORMAT_VERSION, Failure};
+use crate::summary::estimate::{Better, Verdict};
 
 /// Maximum length of the file, in bytes.
 const FILE_LEN_MAX: u64 = 256 << 20;
@@ -40,7 +41,7 @@ impl Comparison {
                 "has format {format}, and this version reads format {FORMAT_VERSION}: use the version that wrote it"
             ));
         }
-        let comparison: Self = serde_json::from_str(text).map_err(|error| damaged(&error))?;
+        let mut comparison: Self = serde_json::from_str(text).map_err(|error| damaged(&error))?;
         let (nodes, links) = (comparison.network.nodes.len(), &comparison.network.links);
         let loads = comparison.rows.iter().flat_map(|row| [&row.link_copies, &row.link_bytes]);
         let has_wrong_load = loads.into_iter().any(|load| load.len() != links.len());
@@ -55,6 +56,23 @@ impl Comparison {
         {
             return Err(damaged(&"its links, nodes and loads do not fit together"));
         }
+        comparison.renew_verdicts();
         Ok(comparison)
+    }
+
+    /// Judges the open differences by their own intervals. Release 0.1.4 stored a difference as not shown whenever the
+    /// intervals of its two rows overlapped.
+    fn renew_verdicts(&mut self) {
+        for gain in &mut self.gains {
+            for (difference, better) in [
+                (&mut gain.reached_percent, Better::Higher),
+                (&mut gain.time_ms, Better::Lower),
+                (&mut gain.crossings, Better::Lower),
+            ] {
+                if difference.verdict == Verdict::NotShown {
+                    difference.verdict = Verdict::of(difference.change, better);
+                }
+            }
+        }
     }
 }

@@ -211,6 +211,22 @@ fn the_rows_of_a_repeat_share_their_origins_and_the_overlay_keeps_the_degrees() 
     assert_ne!(overlay.origins, spec(Row::OverlayTicks, 1).origins);
 }
 
+#[test]
+fn the_conditions_name_the_fanout_unless_it_is_that_of_classic_gossip() {
+    let conditions = |topology, nodes| {
+        let mut plan = Plan { rows: vec![Row::MembersTicks], ..plan(topology, nodes) };
+        (plan.setup.repeats, plan.setup.broadcasts) = (2, 1);
+        run(plan).conditions()
+    };
+    assert!(!conditions(Topology::Hypercube, 8).contains("fanout"));
+    assert!(
+        conditions(Topology::Bus, 4)
+            .contains("its number of links (1 to 2), and it sends 4 copies")
+    );
+    let full = conditions(Topology::Full, 12);
+    assert!(full.contains("sends 12 copies") && full.ends_with("fanout of 3 and send 8 copies."));
+}
+
 /// A result in the first version of the format, which every later version must open.
 const FIRST_FORMAT: &str = r#"{"format":1,
 "setup":{"runtime":"sim","seed":1,"repeats":2,"broadcasts":1,"interval_ms":200,"payload_bytes":100,
@@ -225,6 +241,16 @@ const FIRST_FORMAT: &str = r#"{"format":1,
 fn a_stored_result_is_opened_and_a_damaged_one_is_refused() {
     let cells = Comparison::from_json(FIRST_FORMAT).unwrap().sheet().rows.remove(0);
     assert_eq!(cells, ["random members", "at ticks", "90 ± 32", "8", "8", "8.0 ± 0.1", "1.6"]);
+    // Release 0.1.4 did not show this difference, because the intervals of the two rows overlap.
+    let open = r#"{"before":{"mean":90,"ci95":30},"after":{"mean":80,"ci95":30},
+        "change":{"mean":-10,"ci95":2},"verdict":"not-shown"}"#;
+    let gains = format!(
+        r#""gains":[{{"effect":"matching","before":"members-ticks","after":"neighbours-ticks",
+        "reached_percent":{open},"time_ms":{open},"crossings":{open}}}]"#
+    );
+    let stored = Comparison::from_json(&FIRST_FORMAT.replace(r#""gains":[]"#, &gains)).unwrap();
+    let Gain { reached_percent, time_ms, .. } = stored.gains[0];
+    assert_eq!((reached_percent.verdict, time_ms.verdict), (Verdict::Loss, Verdict::Gain));
     for (good, bad, reason) in [
         (r#""format":1"#, r#""format":2"#, "has format 2"),
         (r#""ends":[0,1]"#, r#""ends":[0,2]"#, "do not fit"),

@@ -3,16 +3,17 @@
 
 use core::fmt;
 
-use kv_config::table::{Column, Sheet, wrapped};
+use kv_config::settings::preset_config;
+use kv_config::table::{Column, Sheet};
 
-use super::figures::ROUNDING;
-use super::plan::WARM_UP_BROADCASTS;
-use super::result::{
-    Comparison, Difference, Effect, Estimate, Failure, Gain, RowFigures, Setup, Verdict,
-};
+use super::plan::{PRESET, WARM_UP_BROADCASTS, copies_per_node};
+use super::result::{Comparison, Effect, Failure, Gain, RowFigures, Setup};
 use super::row::Row;
 use crate::columns::{Field, sheet};
 use crate::metrics::Runtime;
+use crate::prose::{list, wrap};
+use crate::report::range;
+use crate::summary::estimate::{Difference, Estimate, ROUNDING, Verdict};
 
 /// Factor by which a flood among processes may exceed the longest path without a remark.
 const MACHINE_FACTOR_MAX: f64 = 1.25;
@@ -71,12 +72,42 @@ impl Comparison {
         format!(
             "{nodes} {kind} on the physical network {topology}, which has {} of {}{}.{failure} Each row is the \
              mean of {repeats} runs of {} with a value of {payload_bytes} bytes, from varied origins (seed {seed}). \
-             Ticks come every {interval_ms} ms.",
+             Ticks come every {interval_ms} ms.{}",
             counted(self.network.links.len(), "link"),
             self.link_delays(),
             capacity.unwrap_or_default(),
             counted(broadcasts as usize, "broadcast"),
+            self.fanout_remark().unwrap_or_default(),
         )
+    }
+
+    /// Returns the number of links of each node, which is that node's fanout in every row.
+    fn fanouts(&self) -> Vec<usize> {
+        let mut fanouts = vec![0; self.network.nodes.len()];
+        for &(a, b) in self.network.links.iter().map(|link| &link.ends) {
+            fanouts[a] += 1;
+            fanouts[b] += 1;
+        }
+        fanouts
+    }
+
+    /// Returns the fanout of the rows, such as `4` or `1 to 29`. `None` if it is the fanout of classic gossip.
+    pub(crate) fn unusual_fanout(&self) -> Option<String> {
+        let fanout = range(self.fanouts().into_iter());
+        (fanout != preset_config(PRESET).gossip_fanout.to_string()).then_some(fanout)
+    }
+
+    /// Says how the row with random members differs from classic gossip, if it does.
+    fn fanout_remark(&self) -> Option<String> {
+        let fanout = self.unusual_fanout()?;
+        let nodes = self.network.nodes.len();
+        let copies = copies_per_node(nodes, self.fanouts().into_iter().max()?);
+        Some(format!(
+            " In every row, a node's fanout is its number of links ({fanout}), and it sends {copies} copies unless \
+             it prunes. Classic gossip would have a fanout of {} and send {} copies.",
+            preset_config(PRESET).gossip_fanout,
+            copies_per_node(nodes, 1)
+        ))
     }
 
     pub(crate) fn link_delays(&self) -> String {
@@ -199,23 +230,10 @@ impl Comparison {
             wrap(&self.legend(), width)
         );
         for finding in self.findings() {
-            text += &format!("\n{}", wrap(&finding.heading, width));
-            for sentence in &finding.sentences {
-                let lines = wrap(sentence, width.saturating_sub(2));
-                text += &format!("- {}\n", lines.trim_end().replace('\n', "\n  "));
-            }
+            text += &format!("\n{}", list(&finding.heading, &finding.sentences, width));
         }
         text
     }
-}
-
-/// Wraps a paragraph without separating a number from its uncertainty or its unit.
-fn wrap(paragraph: &str, width: usize) -> String {
-    // Stands for a blank at which no line may end. Names from files contain no control characters.
-    const TIE: &str = "\u{1}";
-    let tie = |text: String, gap: &str| text.replace(gap, &gap.replace(' ', TIE));
-    let tied = [" ± ", " %", " ms", " kB"].into_iter().fold(paragraph.to_owned(), tie);
-    wrapped(&tied, width).replace(TIE, " ")
 }
 
 fn heading(effect: Effect) -> String {
@@ -232,17 +250,15 @@ fn heading(effect: Effect) -> String {
 /// Describes the difference in a figure for which less is better.
 fn clause(difference: &Difference, figure: &str, unit: &str) -> String {
     let Difference { before, after, change, verdict } = *difference;
+    let size = Estimate { mean: change.mean.abs(), ..change };
     let verb = match verdict {
         Verdict::Gain => "saves",
         Verdict::Loss => "adds",
         Verdict::Equal => return format!("equal {figure} ({after}{unit})"),
         Verdict::NotShown | Verdict::NotComparable => {
-            return format!(
-                "a difference in {figure} is not shown ({before} and {after}{unit} overlap)"
-            );
+            return format!("a difference in {figure} is not shown ({size}{unit} includes zero)");
         }
     };
-    let size = Estimate { mean: change.mean.abs(), ..change };
     let share = match before.mean > ROUNDING {
         true => format!("{} %, ", difference.percent()),
         false => String::new(),

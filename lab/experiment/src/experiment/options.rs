@@ -70,7 +70,7 @@ pub enum Place {
 }
 
 impl Place {
-    pub(super) const fn runtime(self) -> Runtime {
+    pub(crate) const fn runtime(self) -> Runtime {
         match self {
             Self::Processes | Self::Delayed(_) => Runtime::Udp,
             Self::World(_) => Runtime::Sim,

@@ -1,9 +1,9 @@
-//! Part of the page below the runs: a summary in words, and the tables of the report.
+//! Part of the page below the runs: the tables of the report.
 
 use kv_config::table::{Column, Sheet};
 
 use crate::markup::escaped;
-use crate::report::table::{lead, notes, sheets};
+use crate::report::table::{notes, sheets};
 use crate::report::{ExtraResults, Results, Section, sections};
 
 /// Formats the tables and notes of `report` as HTML.
@@ -12,14 +12,9 @@ pub(super) fn tables(results: &Results, extra: &ExtraResults) -> String {
     let tables: String = sheets(&sections).iter().map(|sheet| table(sheet, &sections)).collect();
     let paragraph = |note: &String| format!("<p>{}</p>\n", escaped(note.trim_end()));
     let notes: String = notes(results, extra).iter().map(paragraph).collect();
-    format!("{tables}<div class=\"notes\">\n{notes}</div>\n")
-}
-
-/// Summarises the results in the paragraphs that also precede the printed tables.
-pub(super) fn outcome(results: &Results, extra: &ExtraResults) -> String {
-    let sentences = lead(results, extra);
-    let paragraph = |sentence: &String| format!("<p class=\"outcome\">{}</p>\n", escaped(sentence));
-    sentences.iter().map(paragraph).collect()
+    format!(
+        "<p class=\"notes\">Wide tables scroll sideways.</p>\n{tables}<div class=\"notes\">\n{notes}</div>\n"
+    )
 }
 
 fn table(sheet: &Sheet, sections: &[Section<'_>]) -> String {

@@ -1,5 +1,5 @@
-//! Page of an experiment: the [interactive page](PLAY), starting with recorded runs, with the tables of the report
-//! below.
+//! Page of an experiment: the [interactive page](PLAY), starting with recorded runs. The summary of the report stands
+//! above the runs, and its tables below.
 //!
 //! This module is pure: the same results and histories give the same bytes.
 //!
@@ -10,6 +10,7 @@
 mod below;
 pub mod comparison;
 mod film;
+mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,15 +93,16 @@ pub(crate) fn render_with(results: &Results, extra: &ExtraResults, shown: &[Show
     let recorded = Recorded { networks: networks.collect() };
     let data = serde_json::to_string(&recorded).expect("lists and names have no keys of their own");
     let (head, rest) = PLAY.split_once(BELOW).expect("the page has a place below");
+    let (top, head) = head.split_once("<body>").expect("the page has a body");
     let (middle, tail) = rest.split_once(DATA).expect("the page has a place for data");
     let place = DATA.trim_end_matches("null<");
     let below = format!(
-        "<section aria-labelledby=\"figures\">\n<h2 id=\"figures\">Figures</h2>\n{}{}{}</section>",
-        below::outcome(results, extra),
+        "<section aria-labelledby=\"figures\">\n<h2 id=\"figures\">Figures</h2>\n{}{}</section>",
         left_out(results, shown),
         below::tables(results, extra)
     );
-    [head, &below, middle, place, &script_safe(&data), "<", tail].concat()
+    let summary = summary::render(results, extra);
+    [top, "<body>", &summary, head, &below, middle, place, &script_safe(&data), "<", tail].concat()
 }
 
 /// Recorded runs in the format of the page.

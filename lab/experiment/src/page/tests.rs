@@ -90,6 +90,14 @@ fn the_link_to_the_simulator_has_the_same_network() {
 }
 
 #[test]
+fn the_answers_stand_above_the_replay() {
+    let page = page(&results(), 0);
+    let (top, _) = page.split_once("<header>").unwrap();
+    assert!(top.contains("<h2>hypercube 4: How fast is each mode?</h2>\n<ul>\n<li>matching ("));
+    assert!(top.contains("<li>hypercube 4: matching is faster than thesis-classic by "));
+}
+
+#[test]
 fn the_same_results_give_the_same_page() {
     assert_eq!(page(&results(), 10), page(&results(), 10));
 }

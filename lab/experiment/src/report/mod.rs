@@ -7,6 +7,7 @@ mod caveats;
 mod clocks;
 mod csv;
 mod delivery;
+mod differences;
 mod extra;
 mod grid;
 pub mod original;
@@ -34,6 +35,7 @@ use crate::world::{Delay, WorldPlan};
 pub(crate) use extra::Setup;
 pub(crate) use grid::{Section, sections};
 pub(crate) use placement::{HostCopies, HostedRun, Placement};
+pub(crate) use sentences::Answer;
 pub(crate) use short::{range, short};
 
 pub use crate::summary::summarise;

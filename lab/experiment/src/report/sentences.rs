@@ -9,6 +9,13 @@ use crate::metrics::Overlay;
 use crate::summary::GroupSummary;
 use crate::topology;
 
+/// A question that a reader has about the results, with the sentences that answer it.
+#[derive(Debug)]
+pub(crate) struct Answer {
+    pub(crate) heading: String,
+    pub(crate) sentences: Vec<String>,
+}
+
 /// Returns the largest network of each topology. The summary is about these.
 pub(super) fn largest(results: &Results) -> Vec<Section<'_>> {
     let mut largest = BTreeMap::new();
@@ -29,14 +36,15 @@ pub(super) fn prefix(results: &Results, section: &Section<'_>) -> String {
     format!("{}: ", topology::short_title(*topology, *nodes as usize))
 }
 
-/// Returns a sentence about the largest network of each topology. Every figure is that of a column, or a sum of columns.
-pub(super) fn of(results: &Results) -> Vec<String> {
-    let sentence = |section: &Section<'_>| {
-        let text = prefix(results, section) + &sentence(&section.groups, &results.header);
-        let floor = super::world::sentence(&section.groups);
-        floor.into_iter().fold(text, |text, floor| format!("{text} {floor}"))
+/// Describes the largest network of each topology. Every figure is that of a column, or a sum of columns.
+pub(super) fn of(results: &Results) -> Vec<Answer> {
+    let answer = |section: &Section<'_>| {
+        // The reverse order of the table puts `matching` first.
+        let modes = section.groups.iter().rev().map(|group| sentence(group, &results.header));
+        let sentences = modes.chain(super::world::sentence(&section.groups)).collect();
+        Answer { heading: prefix(results, section) + "How fast is each mode?", sentences }
     };
-    largest(results).iter().map(sentence).collect()
+    largest(results).iter().map(answer).collect()
 }
 
 /// Names the recipients of a mode's copies.
@@ -62,32 +70,22 @@ pub(super) fn has_churn(header: &Header) -> bool {
     header.conditions.is_some_and(|conditions| conditions.churn.is_some())
 }
 
-/// Describes all modes of one network in reverse order of the table, so that `matching` comes first.
-fn sentence(groups: &[&GroupSummary], header: &Header) -> String {
-    let has_deaths = has_churn(header) || header.conditions.is_some_and(|it| it.kill.is_some());
-    let mut parts: Vec<String> = Vec::new();
-    let mut former = None;
-    for group in groups.iter().rev() {
-        let mode = format!("{} ({}, {})", group.mode, recipients(group), timing(group, header));
-        let whom = whom(group, has_deaths);
-        let copies = copies(group).map(|copies| short(copies.round()));
-        let part = match time_ms(group, header) {
-            _ if group.median.is_none() => format!("{mode} reached nobody"),
-            Some(ms) if former.as_ref() == Some(&whom) => {
-                let copies = copies.map(|copies| format!(" and {copies}"));
-                format!("{mode} took {} ms{}", short(ms), copies.unwrap_or_default())
-            }
-            ms => {
-                let time = ms.map(|ms| format!(" in {} ms", short(ms))).unwrap_or_default();
-                let unit = if former.is_none() { " copies" } else { "" };
-                let copies = copies.map(|copies| format!(" with {copies}{unit}"));
-                format!("{mode} reached {whom}{time}{}", copies.unwrap_or_default())
-            }
-        };
-        former = Some(whom);
-        parts.push(part);
+/// Describes one mode: how it forwards, whom it reached, how fast, and with how many copies.
+fn sentence(group: &GroupSummary, header: &Header) -> String {
+    let mode = format!("{} ({}, {})", group.mode, recipients(group), timing(group, header));
+    if group.median.is_none() {
+        return format!("{mode} reached nobody.");
     }
-    parts.join("; ") + "."
+    let has_deaths = has_churn(header) || header.conditions.is_some_and(|it| it.kill.is_some());
+    let kind = if has_churn(header) || group.delivery.messages == 1 { "" } else { " (median)" };
+    let time = time_ms(group, header).map(|ms| format!(" in {} ms{kind}", short(ms)));
+    let copies = copies(group).map(|copies| format!(" with {} copies", short(copies.round())));
+    format!(
+        "{mode} reached {}{}{}.",
+        whom(group, has_deaths),
+        time.unwrap_or_default(),
+        copies.unwrap_or_default()
+    )
 }
 
 /// Time in which a mode reached the nodes that the sentence names: the column `median`, or under churn the column `full`.
@@ -132,39 +130,35 @@ mod tests {
     use super::*;
     use crate::conditions::Conditions;
 
-    /// Sentence about the hypercube.
+    /// Sentences about the hypercube.
     fn last(results: &Results) -> String {
-        of(results).pop().unwrap()
+        of(results).pop().unwrap().sentences.join(" ")
     }
 
     #[test]
-    fn the_largest_network_of_each_topology_has_a_sentence() {
+    fn the_largest_network_of_each_topology_has_a_sentence_for_each_mode() {
+        let headings =
+            |results: &Results| Vec::from_iter(of(results).into_iter().map(|it| it.heading));
         let mut results = results();
-        let of_two = of(&results);
-        assert!(
-            of_two[0]
-                .starts_with("bus of 4: matching (along the links, at once) reached all 4 in "),
-            "{of_two:?}"
+        assert_eq!(
+            headings(&results),
+            ["bus of 4: How fast is each mode?", "hypercube 4: How fast is each mode?"]
         );
         results.summary.retain(|group| group.nodes == 16);
+        assert_eq!(headings(&results), ["How fast is each mode?"]);
         assert_eq!(
-            of(&results),
+            of(&results)[0].sentences,
             [
-                "matching (along the links, at once) reached all 16 in 1.52 ms with 20 copies; classic (to \
-              random members, at ticks) took 1220 ms and 292; thesis-matching (along the links, at ticks) \
-              took 1372 ms and 321; thesis-classic (to random members, at ticks) took 1068 ms and 11.4k."
+                "matching (along the links, at once) reached all 16 in 1.52 ms (median) with 20 copies.",
+                "classic (to random members, at ticks) reached all 16 in 1220 ms (median) with 292 copies.",
+                "thesis-matching (along the links, at ticks) reached all 16 in 1372 ms (median) with 321 copies.",
+                "thesis-classic (to random members, at ticks) reached all 16 in 1068 ms (median) with 11.4k copies."
             ]
         );
         let mut larger = results.summary.clone();
         larger.iter_mut().for_each(|group| (group.nodes, group.dim) = (32, 5));
         results.summary.extend(larger);
-        let of_one = of(&results);
-        assert_eq!(of_one.len(), 1);
-        assert!(
-            of_one[0]
-                .starts_with("hypercube 5: matching (along the links, at once) reached all 32 in "),
-            "{of_one:?}"
-        );
+        assert_eq!(headings(&results), ["hypercube 5: How fast is each mode?"]);
     }
 
     #[test]
@@ -172,7 +166,10 @@ mod tests {
         let mut results = results();
         let classic = results.summary.iter_mut().rev().nth(1).unwrap();
         (classic.delivery.atomic_rate, classic.delivery.reliability) = (0.5, 0.999_99);
-        assert!(last(&results).contains(" at ticks) reached 99.9 % of 16 in 1220 ms with 292; "));
+        assert!(
+            last(&results)
+                .contains(" at ticks) reached 99.9 % of 16 in 1220 ms (median) with 292 copies. ")
+        );
         results.header.conditions =
             Some(Conditions { kill: "1".parse().ok(), ..Conditions::default() });
         let told = last(&results);
@@ -180,7 +177,7 @@ mod tests {
         let classic = results.summary.iter_mut().rev().nth(1).unwrap();
         classic.median = None;
         assert!(
-            last(&results).contains("; classic (to random members, at ticks) reached nobody; ")
+            last(&results).contains(". classic (to random members, at ticks) reached nobody. ")
         );
     }
 
@@ -198,13 +195,13 @@ mod tests {
         );
         let delivery = &mut results.summary.last_mut().unwrap().delivery;
         (delivery.atomic_rate, delivery.reliability) = (0.5, 0.75);
-        assert!(last(&results).contains(" reached 75 % of those who lived with 20 copies; "));
+        assert!(last(&results).contains(" reached 75 % of those who lived with 20 copies. "));
     }
 
     #[test]
     fn repairs_are_copies_too() {
         let mut results = results();
         results.summary.last_mut().unwrap().delivery.repair_copies = Some(5.0);
-        assert!(last(&results).contains(" with 25 copies; "), "{}", last(&results));
+        assert!(last(&results).contains(" with 25 copies. "), "{}", last(&results));
     }
 }

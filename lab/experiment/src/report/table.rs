@@ -6,10 +6,11 @@ use kv_config::terminal::escape;
 use super::grid::{self, Section, cell, groups, sections};
 use super::short::short;
 use super::{
-    Barrier, ExtraResults, Flood, Header, Placement, Results, caveats, clocks, delivery, sentences,
-    world,
+    Answer, Barrier, ExtraResults, Flood, Header, Placement, Results, caveats, clocks, delivery,
+    differences, sentences, world,
 };
 use crate::columns::{Field, sheet};
+use crate::prose;
 use crate::summary::GroupSummary;
 use crate::topology;
 
@@ -29,7 +30,7 @@ const COLUMNS: [Field<GroupSummary>; 12] = [
 ];
 
 const LEGEND: &str = "\
-Convergence: creation to latest first receipt, mean over messages ± 95 % confidence. Copies of the
+Convergence: creation to latest first receipt, mean ± 95 % confidence over the runs. Copies of the
 rumour: sent by gossip ticks, until convergence and in the window; forwarded at once; riding on
 probes. Datagrams and bytes carried them. RMR = copies in the window / (nodes reached − 1) − 1.
 ";
@@ -42,11 +43,14 @@ pub(crate) fn sheets(sections: &[Section<'_>]) -> Vec<Sheet> {
     sheets
 }
 
-/// Returns the paragraphs above the tables: the outcome, the hosts, and what a reader must not conclude.
-pub(crate) fn lead(results: &Results, extra: &ExtraResults) -> Vec<String> {
-    let mut paragraphs = sentences::of(results);
-    paragraphs.extend(caveats::varied(results));
-    paragraphs.extend(caveats::unproven(results));
+/// Returns the outcome that stands above the tables: how fast each mode is, and which differences are shown.
+pub(crate) fn answers(results: &Results) -> Vec<Answer> {
+    sentences::of(results).into_iter().chain(differences::answer(results)).collect()
+}
+
+/// Returns the paragraphs after the answers: the hosts, and what a reader must not conclude.
+pub(crate) fn remarks(results: &Results, extra: &ExtraResults) -> Vec<String> {
+    let mut paragraphs = Vec::from_iter(caveats::varied(results));
     paragraphs.extend(caveats::unsettled(results));
     paragraphs.extend(extra.placements.iter().map(Placement::describe));
     paragraphs.extend(clocks::warning(results));
@@ -92,8 +96,16 @@ impl Results {
         // A paragraph may contain text of a user, so it is escaped and wrapped again.
         let paragraph =
             |text: &String| wrapped(&escape(&text.trim_end().replace('\n', " ")), width);
-        let mut text: String = lead(self, extra).iter().map(paragraph).collect();
-        text.push('\n');
+        let mut text = String::new();
+        for Answer { heading, sentences } in answers(self) {
+            let sentences: Vec<_> = sentences.iter().map(|it| escape(it).into_owned()).collect();
+            text += &prose::list(&escape(&heading), &sentences, width);
+            text.push('\n');
+        }
+        let remarks: String = remarks(self, extra).iter().map(paragraph).collect();
+        if !remarks.is_empty() {
+            text += &format!("{remarks}\n");
+        }
         text.push_str(&grid::render(sheets(&sections), &sections, width));
         text.push('\n');
         text.extend(notes(self, extra).iter().map(paragraph));
@@ -166,7 +178,11 @@ bus: 4 nodes, 3 repeats, udp, preset lan
 hypercube of dimension 4: 16 nodes, 3 repeats, udp, preset lan
   thesis-classic   1.000  1068 ± 43.5   1068   2848  11.4k    0      1   5696  684k   758    4
 ";
-        assert!(table.starts_with("bus of 4: matching ") && table.contains(start), "{table}");
+        assert!(
+            table.starts_with("bus of 4: How fast is each mode?\n- matching ")
+                && table.contains(start),
+            "{table}"
+        );
     }
 
     #[test]

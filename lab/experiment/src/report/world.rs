@@ -74,7 +74,7 @@ pub(super) fn sentence(groups: &[&GroupSummary]) -> Option<String> {
     Some(if modes.is_empty() { floor + "." } else { format!("{floor}: {}.", modes.join("; ")) })
 }
 
-/// `None` if most messages missed a node, as the previous sentence says.
+/// `None` if most messages missed a node, as the sentence on the mode says.
 fn nearness(group: &GroupSummary) -> Option<String> {
     let (mode, delivery) = (group.mode, &group.delivery);
     let half = short(delivery.t_full_p50_over_floor?);
@@ -139,7 +139,7 @@ hypercube of dimension 4: 16 nodes, 3 repeats, udp, preset lan
     #[test]
     fn a_sentence_compares_the_modes_with_the_minimum_time() {
         let mut results = in_a_world();
-        let told = super::super::sentences::of(&results).pop().unwrap();
+        let told = super::super::sentences::of(&results).pop().unwrap().sentences.join(" ");
         let start = " Direct datagrams to all would take 112 ms: matching took 1.04 times that for half of \
              the messages and 1.25 for 99 %, with 20 copies of each between regions; classic took 1.04 \
              times that for half of the messages, with ";
@@ -147,7 +147,7 @@ hypercube of dimension 4: 16 nodes, 3 repeats, udp, preset lan
         for group in &mut results.summary {
             group.delivery.t_full_p50_over_floor = None;
         }
-        let told = super::super::sentences::of(&results).pop().unwrap();
+        let told = super::super::sentences::of(&results).pop().unwrap().sentences.join(" ");
         assert!(told.ends_with(" Direct datagrams to all would take 112 ms."), "{told}");
     }
 }

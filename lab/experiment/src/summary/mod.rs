@@ -2,9 +2,10 @@
 //!
 //! [`Statistics`] contains the arithmetic, and [`GroupSummary`] applies it to the runs of one configuration. Mean,
 //! trimmed mean, best-quartile mean and variance are those reported by the original program; median, standard deviation
-//! and confidence interval are additions.
+//! and confidence interval are additions. The module `estimate` explains the intervals.
 
 mod delivery;
+pub(crate) mod estimate;
 mod statistics;
 
 use std::collections::BTreeSet;
@@ -53,7 +54,7 @@ pub struct GroupSummary {
     pub variance: Option<f64>,
     /// See [`Statistics::std`].
     pub std: Option<f64>,
-    /// See [`Statistics::ci95`].
+    /// Half the width of the 95 % confidence interval of `mean`. Each run is one sample, so a single run has none.
     pub ci95: Option<f64>,
     /// See [`Statistics::median`].
     pub median: Option<f64>,
@@ -146,6 +147,8 @@ impl GroupSummary {
     fn of(runs: &[&RunFigures]) -> Self {
         let first = runs[0];
         let convergence = over(runs, |run| run.convergence_ms);
+        let times = runs.iter().filter_map(|run| Some((run.repeat, run.convergence_ms?)));
+        let run_means: Statistics = estimate::run_means(times).into_values().collect();
         let rate = MeanStd::of(runs, |run| Some(run.convergence_rate));
         let tick_until = MeanStd::of_counts(runs, |run| run.tick_copies_until_convergence);
         let tick_window = MeanStd::of_counts(runs, |run| Some(run.tick_copies_in_window));
@@ -171,7 +174,7 @@ impl GroupSummary {
             best_quartile_mean: convergence.best_quartile_mean().map(rounded),
             variance: convergence.variance().map(rounded),
             std: convergence.std().map(rounded),
-            ci95: convergence.ci95().map(rounded),
+            ci95: run_means.ci95().map(rounded),
             median: convergence.median().map(rounded),
             tick_copies_until_convergence: tick_until.mean,
             tick_copies_in_window: tick_window.mean,
@@ -373,6 +376,7 @@ mod tests {
         let group = &summarise(&runs)[0];
         assert_eq!((group.repeats, group.delivery.messages), (2, 40));
         assert_eq!(group.rmr, Some(9.5));
+        assert_eq!(summarise(&runs[..20])[0].ci95, None);
         assert_eq!(group.delivery.rmr_last_decile, Some(18.5));
         let shares = [
             group.delivery.reliability,

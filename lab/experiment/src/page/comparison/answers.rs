@@ -180,8 +180,8 @@ fn certainty(comparison: &Comparison) -> String {
         Runtime::Udp => "The processes shared one machine, whose load adds to the times.",
     };
     format!(
-        "<p>A difference counts as shown if the 95&nbsp;% confidence intervals of its two rows, over {} runs \
-         each, do not overlap. {counts}. A difference that is not shown may still exist.</p>\n\
+        "<p>A difference counts as shown if its own 95&nbsp;% confidence interval, over {} pairs of runs, \
+         excludes zero. {counts}. A difference that is not shown may still exist.</p>\n\
          <p class=\"way\">A range such as “a to b” spans several pairs of rows, and is no confidence interval: \
          <a href=\"#pairs\">each pair</a> has its own. The intervals hold for this network only. {runtime}</p>\n",
         comparison.setup.repeats

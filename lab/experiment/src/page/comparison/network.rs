@@ -90,8 +90,10 @@ impl<'a> NetworkDrawing<'a> {
 
     /// Renders the drawing of one row, with its title and figures.
     fn panel(&self, figures: &RowFigures) -> String {
+        let fanout = self.comparison.unusual_fanout().map(|it| format!(", but with fanout {it}"));
+        let classic = format!("Classic gossip{}", fanout.unwrap_or_default());
         let title = match figures.row {
-            Row::MembersTicks => "Classic gossip",
+            Row::MembersTicks => &classic,
             Row::Pruned => "Matching, with pruning",
             Row::Repaired => "Matching, with pruning and repair",
             row if row.targets() == Targets::Neighbours => "Matching",

@@ -79,7 +79,9 @@ pub enum EdgeListProblem {
     #[error("a quote is not closed: close it on the same line")]
     OpenQuote,
     /// A line of a list does not name two nodes.
-    #[error("not two names but {found}: write two nodes per line, separated by blanks")]
+    #[error(
+        "not two names but {found}: write two nodes per line, and names with blanks or commas in quotes"
+    )]
     NoPair {
         /// Number of names found.
         found: usize,

@@ -32,6 +32,15 @@ use top::FirstRow;
 
 pub(super) fn read(text: &str) -> Result<Raw<'_>, Found> {
     let sheet = Sheet::new(text).map_err(|problem| (None, problem))?;
+    read_sheet(text, sheet).or_else(|error| {
+        // A comma separates fields wherever that makes sense, so commas in names are only the second guess.
+        let mut raw = read_sheet(text, sheet.with_commas_in_names().ok_or(error)?)?;
+        raw.remarks.push("commas were taken for parts of the names".to_owned());
+        Ok(raw)
+    })
+}
+
+fn read_sheet<'a>(text: &'a str, sheet: Sheet<'a>) -> Result<Raw<'a>, Found> {
     if shape::is_matrix(|| sheet.rows()) {
         return Err((None, EdgeListProblem::NotRead { form: "a matrix of links" }));
     }

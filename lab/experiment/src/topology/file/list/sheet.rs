@@ -93,6 +93,16 @@ impl<'a> Sheet<'a> {
         Ok(Self { text, style, brackets, has_units })
     }
 
+    /// Reads a text with commas as fields between blanks instead, as in `Dale,+XB22 Hill,+XB21 7`.
+    ///
+    /// `None` unless that gives two names and a number in every row.
+    pub(super) fn with_commas_in_names(self) -> Option<Self> {
+        let is_name = |field: &str| !field.starts_with(',') && !field.ends_with(',');
+        let is_link = |row: Row<'_>| matches!(&row.fields[..], [a, b, number] if is_name(a) && is_name(b) && number.parse::<f64>().is_ok());
+        let sheet = Self { style: Style::Blanks, ..self };
+        (self.style == Style::Mark(',') && sheet.rows().all(is_link)).then_some(sheet)
+    }
+
     /// Returns whether each line contains a node with all its neighbours.
     pub(super) fn has_heads(&self) -> bool {
         matches!(self.style, Style::Colon(_))

@@ -224,6 +224,14 @@ fn names_with_blanks_need_another_separator_or_quotes() {
 }
 
 #[test]
+fn names_may_have_commas_if_blanks_separate_them_from_a_delay() {
+    let text = "Elm,+N1 Oak,+N2 2\nOak,+N2 Ash,+S1 7.5\nOak,+N2 Elm,+N1 2\n";
+    assert_eq!(names(text), ["Elm,+N1", "Oak,+N2", "Ash,+S1"]);
+    assert!(told(text).ends_with("3 nodes, 2 links; commas were taken for parts of the names"));
+    assert!(refusal(&text.replace("7.5", "far")).ends_with("with blanks or commas in quotes"));
+}
+
+#[test]
 fn a_name_is_the_same_however_its_accents_are_stored() {
     for end in ["", " 5ms"] {
         let text = format!("M\u{fc}nchen Wien{end}\nWien Graz{end}\nMu\u{308}nchen Graz{end}\n");

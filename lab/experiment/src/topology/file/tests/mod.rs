@@ -123,11 +123,11 @@ fn every_mistake_names_its_line_and_its_fix() {
         ("# a b\n", "links.txt: contains no link: write two nodes per line, separated by blanks"),
         (
             "1 2\n3\n",
-            "links.txt:2: not two names but 1: write two nodes per line, separated by blanks",
+            "links.txt:2: not two names but 1: write two nodes per line, and names with blanks or commas in quotes",
         ),
         (
             "1 2 x\n",
-            "links.txt:1: not two names but 3: write two nodes per line, separated by blanks",
+            "links.txt:1: not two names but 3: write two nodes per line, and names with blanks or commas in quotes",
         ),
         (
             "\n2 2\n",
