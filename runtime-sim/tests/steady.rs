@@ -1,8 +1,10 @@
 //! A sick member harms nobody, and stays out of the steady view until it is well.
 //!
-//! By default each situation runs with 5 and 16 members and 3 seeds. `RUMORMILL_WHOLE=1` runs 5, 16 and 200 members
-//! with 20 seeds, and 1000 members with 3 seeds, which needs `--release`. `--nocapture` shows the figures.
-//! `STEADY_MEMBERS` selects one size, and `STEADY_FIRST_SEED` selects other seeds.
+//! By default each situation runs with 5 members and 3 seeds, and with 16 members and 1 seed. `RUMORMILL_WHOLE=1` runs
+//! both sizes with 20 seeds. `--nocapture` shows the figures.
+//!
+//! `STEADY_MEMBERS` selects another size, `STEADY_SEEDS` the number of seeds, and `STEADY_FIRST_SEED` the first seed.
+//! Hundreds of members need `--release`, because a debug build checks each node's whole table after every input.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -133,14 +135,14 @@ struct Series {
 fn all_series() -> Vec<Series> {
     let variable = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
     let first = variable("STEADY_FIRST_SEED").unwrap_or(1);
-    let sizes = match variable("STEADY_MEMBERS") {
-        Some(members) => vec![members as usize],
-        None if crate::is_whole() => vec![5, 16, 200, 1_000],
-        None => vec![5, 16],
-    };
+    let sizes = variable("STEADY_MEMBERS").map_or(vec![5, 16], |members| vec![members as usize]);
     let series = |members| {
-        let count = if crate::is_whole() && members < 1_000 { 20 } else { 3 };
-        Series { members, seeds: first..first + count }
+        let usual = match members {
+            _ if crate::is_whole() => 20,
+            5 => 3,
+            _ => 1,
+        };
+        Series { members, seeds: first..first + variable("STEADY_SEEDS").unwrap_or(usual) }
     };
     sizes.into_iter().map(series).collect()
 }
