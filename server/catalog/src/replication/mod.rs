@@ -4,6 +4,11 @@
 //! In case a broadcast gets lost, each node also compares its lists with those of a random member once a second, by a
 //! digest of hashes (anti-entropy). Newer entries are passed on by any node, not only by their owner.
 //!
+//! A list belongs to one run of its owner. Suppose that node A crashes, and returns without the service that it had.
+//! Node B still holds A's old list, and may even pass that list on to a newcomer C. But the list names A's old boot
+//! epoch, and gossip has brought the new epoch together with A's return. So B and C both ignore the list until A's new
+//! list replaces it. If A was only cut off, its epoch is unchanged, and its services are back at once.
+//!
 //! Sans-IO: the caller sends the messages, passes received ones to [`ServiceLists::receive`], and calls
 //! [`ServiceLists::tick`] at [`ServiceLists::wake_at`]. A cluster without services causes no traffic.
 
@@ -101,6 +106,8 @@ pub struct ServiceLists {
     len: usize,
     /// Names of the other live members, ascending.
     members: Vec<String>,
+    /// The present boot epoch of each member that advertises one, including this node.
+    boot_epochs: BTreeMap<String, u32>,
     has_begun: bool,
     /// Last own change that was broadcast.
     last_broadcast: u64,
@@ -130,6 +137,7 @@ impl ServiceLists {
             lists: BTreeMap::from([(own.to_owned(), Replica { list, seen_at: 0 })]),
             len: 0,
             members: Vec::new(),
+            boot_epochs: BTreeMap::new(),
             has_begun: false,
             last_broadcast: 0,
             budget_used_until: 0,
@@ -141,10 +149,15 @@ impl ServiceLists {
         }
     }
 
-    /// Encoded definition of a service.
+    /// Encoded definition of a service. `None` also if only an earlier run of the owner has announced the service.
     #[must_use]
     pub fn get(&self, owner: &str, id: &str) -> Option<&str> {
-        self.lists.get(owner)?.list.entries.get(id)?.record.as_deref()
+        let list = &self.lists.get(owner)?.list;
+        let epochs = list.boot_epoch().zip(self.boot_epochs.get(owner).copied());
+        if epochs.is_some_and(|(of_list, of_owner)| of_list != of_owner) {
+            return None;
+        }
+        list.entries.get(id)?.record.as_deref()
     }
 
     /// Number that the owner gave the last change of an entry. 0 if there is no such entry.
@@ -234,9 +247,15 @@ impl ServiceLists {
         is_there
     }
 
+    fn own_boot_epoch(&self) -> Option<u32> {
+        self.boot_epochs.get(&self.own_name).copied()
+    }
+
     fn write(&mut self, id: &str, record: Option<String>) {
+        let boot_epoch = self.own_boot_epoch();
         self.update_own(|list| {
             list.last_change += 1;
+            list.record_boot_epoch(boot_epoch, list.last_change);
             list.insert(id.to_owned(), ServiceEntry { change: list.last_change, record });
         });
         if self.own_list().entries.len() >= LIST_ENTRIES_MAX || self.own_list().len() > LIST_LEN_MAX
@@ -249,6 +268,7 @@ impl ServiceLists {
     /// Replaces the own list by one with a later start number and without entries of removed services.
     fn restart_list(&mut self, last_start: u64) {
         let start = (((last_start >> BOOT_ID_BITS) + 1) << BOOT_ID_BITS) | self.boot_id;
+        let boot_epoch = self.own_boot_epoch();
         self.update_own(|list| {
             let entries = list.clear().into_iter();
             for (change, (id, entry)) in
@@ -258,6 +278,9 @@ impl ServiceLists {
             }
             list.last_change = (list.entries.len() as u64).max(1);
             list.start = start.min(NUMBER_MAX);
+            if !list.entries.is_empty() {
+                list.record_boot_epoch(boot_epoch, 1);
+            }
         });
         self.last_broadcast = 0;
         // The entries have new numbers.
@@ -288,6 +311,18 @@ impl ServiceLists {
         if before.is_empty() {
             // Earlier broadcasts have reached no one.
             self.last_broadcast = 0;
+        }
+    }
+
+    /// Sets the boot epochs that gossip lists for the members, including this node.
+    ///
+    /// Call this before the first registration. Otherwise other nodes cannot tell to which run the services belong.
+    pub fn set_boot_epochs(&mut self, epochs: BTreeMap<String, u32>) {
+        let before = core::mem::replace(&mut self.boot_epochs, epochs);
+        for (owner, replica) in &self.lists {
+            if before.get(owner) != self.boot_epochs.get(owner) {
+                self.changed.extend(replica.list.live().map(|(id, _)| (owner.clone(), id.clone())));
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 //! Only the owner changes the list, and numbers the changes. Versions are therefore compared by the number of known
 //! changes, and of two versions of an entry the later change wins, regardless of the order of arrival.
 
+use core::ops::Bound;
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -22,6 +23,10 @@ pub(super) const CHECK_RESULTS_LEN_MAX: usize = 512 << 10;
 pub(super) const LIST_LEN_MAX: usize = 2 * SERVICES_LEN_MAX;
 /// Approximate size of an entry without its texts, in bytes.
 const ENTRY_OVERHEAD_LEN: usize = 64;
+/// Prefix of the id of the entry that holds the boot epoch of a list's owner. No id of a service has a control character.
+///
+/// The entry is a tombstone, so nodes of 0.1.4 and earlier pass it on without interpreting it.
+const BOOT_EPOCH_PREFIX: &str = "\rboot ";
 
 /// Entry of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,6 +109,22 @@ impl ServiceList {
         }
         self.len = self.len - self.entries.get(&id).map_or(0, |entry| entry.len(&id)) + len;
         self.entries.insert(id, entry);
+    }
+
+    /// Returns the boot epoch of the process that wrote this list. Nodes of 0.1.4 and earlier do not record it.
+    pub(super) fn boot_epoch(&self) -> Option<u32> {
+        let from_prefix = (Bound::Included(BOOT_EPOCH_PREFIX), Bound::Unbounded);
+        let (id, _) = self.entries.range::<str, _>(from_prefix).next()?;
+        id.strip_prefix(BOOT_EPOCH_PREFIX)?.parse().ok()
+    }
+
+    /// Records the owner's boot epoch as a part of the change with the number `change`, unless the list has an epoch.
+    pub(super) fn record_boot_epoch(&mut self, epoch: Option<u32>, change: u64) {
+        if let Some(epoch) = epoch
+            && self.boot_epoch().is_none()
+        {
+            self.insert(format!("{BOOT_EPOCH_PREFIX}{epoch}"), ServiceEntry { change, record: None });
+        }
     }
 
     /// Removes and returns all entries.

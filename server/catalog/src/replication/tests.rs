@@ -18,6 +18,8 @@ struct World {
     now_ms: u64,
     rng_state: u64,
     restarts: u64,
+    /// The present boot epoch of each node.
+    boot_epochs: BTreeMap<String, u32>,
     /// Number of bytes received.
     sent: usize,
 }
@@ -39,6 +41,7 @@ impl World {
             now_ms: 0,
             rng_state: 1,
             restarts: 0,
+            boot_epochs: (0..count).map(|node| (name(node), 0)).collect(),
             sent: 0,
         };
         world.nodes.iter_mut().for_each(ServiceLists::begin);
@@ -52,6 +55,7 @@ impl World {
             let others = (0..self.sides.len())
                 .filter(|&other| other != node && self.sides[other] == self.sides[node]);
             lists.set_members(self.now_ms, others.map(name));
+            lists.set_boot_epochs(self.boot_epochs.clone());
         }
     }
 
@@ -68,6 +72,7 @@ impl World {
         self.restarts += 1;
         self.nodes[node] = ServiceLists::new(&name(node), start, self.restarts * 4 + node as u64);
         self.truth[node].clear();
+        *self.boot_epochs.get_mut(&name(node)).unwrap() += 1;
         self.meet();
     }
 
@@ -114,6 +119,9 @@ impl World {
         for node in 0..self.nodes.len() {
             for owner in (0..self.nodes.len()).filter(|&it| self.sides[it] == self.sides[node]) {
                 assert_eq!(self.entries(node, owner), self.truth[owner], "n{owner} at n{node}");
+                for (id, record) in &self.truth[owner] {
+                    assert_eq!(self.nodes[node].get(&name(owner), id), Some(&**record));
+                }
             }
             let len = |list: &ServiceList| {
                 list.entries.iter().map(|(id, entry)| entry.len(id)).sum::<usize>()
@@ -214,6 +222,53 @@ fn a_restarted_node_removes_services_that_it_no_longer_runs() {
 }
 
 #[test]
+fn the_services_of_an_earlier_run_stay_gone_until_the_node_announces_them_again() {
+    let mut world = World::new(3, u64::MAX);
+    world.set(0, "web", "1");
+    world.run(500);
+    world.sides[0] = 1;
+    world.meet();
+    assert_eq!(world.nodes[1].get("n0", "web"), Some("1"), "a partition changes no epoch");
+
+    // Gossip reports the restart, but no message of the new run arrives. A newcomer gets the old list.
+    world.nodes[1].take_changes();
+    world.restart(0, 2_000);
+    world.restart(2, 2_000);
+    assert!(world.nodes[1].take_changes().contains(&("n0".to_owned(), "web".to_owned())));
+    world.run(3_000);
+    assert_eq!(world.entries(2, 0).len(), 1);
+    assert_eq!([1, 2].map(|node| world.nodes[node].get("n0", "web")), [None, None]);
+
+    world.set(0, "web", "1");
+    world.sides[0] = 0;
+    world.meet();
+    world.run(2_000);
+    assert_eq!([1, 2].map(|node| world.nodes[node].get("n0", "web")), [Some("1"), Some("1")]);
+}
+
+#[test]
+fn a_list_that_arrives_before_the_news_of_the_restart_counts_once_that_news_arrives() {
+    let mut world = World::new(2, u64::MAX);
+    let old_epochs = world.boot_epochs.clone();
+    world.restart(0, 2_000);
+    world.nodes[1].set_boot_epochs(old_epochs);
+    world.set(0, "web", "1");
+    world.run(500);
+    world.nodes[1].take_changes();
+    world.meet();
+    assert_eq!(world.nodes[1].take_changes().len(), 1);
+    assert_eq!(world.nodes[1].get("n0", "web"), Some("1"));
+}
+
+#[test]
+fn a_list_without_a_boot_epoch_counts_for_any_run() {
+    let mut lists = ServiceLists::new("a", 1, 1);
+    lists.set_boot_epochs([("b".to_owned(), 7)].into());
+    lists.receive(0, &Message::Changes(delta("b", 1, "web", "1")).to_bytes(), false).unwrap();
+    assert_eq!(lists.get("b", "web"), Some("1"));
+}
+
+#[test]
 fn services_that_come_and_go_leave_nothing_behind() {
     let mut world = World::new(2, u64::MAX);
     world.set(0, "web", "1");
@@ -229,6 +284,7 @@ fn services_that_come_and_go_leave_nothing_behind() {
     world.run(12_000);
     world.check();
     assert!(world.nodes[1].lists["n0"].list.entries.len() < LIST_ENTRIES_MAX);
+    assert_eq!(world.nodes[1].lists["n0"].list.boot_epoch(), Some(0));
 }
 
 #[test]

@@ -68,8 +68,10 @@ pub(crate) struct Directory {
 impl Directory {
     pub(super) fn new(node: &Node, seed: u64) -> Self {
         let own = names::text(node.local().name);
+        let mut service_lists = ServiceLists::new(&own, wall().ms(), seed);
+        service_lists.set_boot_epochs(boot_epochs(node));
         Self {
-            service_lists: ServiceLists::new(&own, wall().ms(), seed),
+            service_lists,
             catalog_builder: CatalogBuilder::default(),
             index_exchange: IndexExchange::new(&own),
             index_messages: Vec::new(),
@@ -247,6 +249,7 @@ impl Directory {
         let nodes = live().filter(|it| is_node(it) && it.name != own && !self.is_silent);
         self.nodes = nodes.map(|it| (names::text(it.name), it.name.clone())).collect();
         self.service_lists.set_members(now_ms, self.nodes.keys().cloned());
+        self.service_lists.set_boot_epochs(boot_epochs(node));
     }
 
     pub(super) fn wake_at(&self) -> Option<Instant> {
@@ -273,6 +276,12 @@ impl Directory {
 
 fn steady_ms(now: Instant) -> u64 {
     now.as_micros() / 1_000
+}
+
+/// Returns the boot epoch of each member that advertises one, by name as text.
+fn boot_epochs(node: &Node) -> BTreeMap<String, u32> {
+    let epoch = |member: Member<'_>| Some((names::text(member.name), member.advert?.epoch.0));
+    node.members().filter_map(epoch).collect()
 }
 
 pub(super) fn host(member: &Member<'_>) -> Host {
