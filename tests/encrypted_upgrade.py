@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Encrypted cells of a release roll to this program under load, lose no acknowledged write, and end up with Noise."""
+"""Encrypted cells of a release roll to this program under load, and lose no acknowledged write."""
 
 import argparse
 import itertools
@@ -12,8 +12,6 @@ from pathlib import Path
 from harness import Cell, Context, Node, expect, free_port, main, wait_until
 
 NOISE = "Noise_NNpsk0_25519_AESGCM_SHA256"
-OLD_ENCRYPTION = "the encryption of 0.1.3"
-CELL_PORT, WAN_PORT = "the port for the cell's servers", "the port for other datacentres"
 # Just longer than a message of Noise.
 LONG_VALUE = bytes(range(256)) * 260
 
@@ -81,23 +79,14 @@ def replace(server: Node, program: Path) -> None:
     server.wait_ready()
 
 
-def accepts_old_encryption(server: Node, port: str) -> bool:
-    changes = re.findall(f"so {port} (also accepts|accepts only)", server.log(latest_run=True))
-    return changes[-1:] == ["also accepts"]
-
-
-def wait_for_only_noise(server: Node, port: str) -> None:
-    wait_until(lambda: not accepts_old_encryption(server, port), f"{server.name} accepts only Noise", timeout=60)
-
-
 def encryptions(server: Node) -> set[str]:
     """Returns the kinds of encryption of the latest connection to each other server."""
-    found = re.findall(f"server at (\\S+) uses ({NOISE}|{OLD_ENCRYPTION})", server.log(latest_run=True))
+    found = re.findall(r"server at (\S+) uses (\S+)", server.log(latest_run=True))
     return set(dict(found).values())
 
 
 def one_cell(context: Context) -> None:
-    """Three servers are upgraded one by one. One is rolled back on the way, and another after all use Noise."""
+    """Three servers are upgraded one by one. One is rolled back on the way, and another after all are upgraded."""
     old, new = context.args.released, context.program
     cell = Cell(old, context.folder, flags=key_flags(context)).start()
     a, b, c = cell
@@ -105,14 +94,10 @@ def one_cell(context: Context) -> None:
         wait_for_writes()
         replace(a, new)
         wait_for_writes()
-        is_old = context.args.old_encryption
-        expect(encryptions(a) == {OLD_ENCRYPTION if is_old else NOISE}, "a reaches the old servers by", encryptions(a))
-        expect(accepts_old_encryption(a, CELL_PORT) == is_old, "a must accept the old encryption only beside 0.1.3")
+        expect(encryptions(a) == {NOISE}, "a reaches the old servers by", encryptions(a))
         for server, program in (b, new), (a, old), (c, new), (a, new):
             replace(server, program)
             wait_for_writes()
-        for server in cell:
-            wait_for_only_noise(server, CELL_PORT)
         for program in old, new:
             replace(b, program)
             wait_for_writes()
@@ -121,7 +106,6 @@ def one_cell(context: Context) -> None:
             cell.transfer_leadership(server.name)
             wait_for_writes()
             expect(encryptions(server) == {NOISE}, f"{server.name} uses", encryptions(server))
-            wait_for_only_noise(server, CELL_PORT)
 
 
 def two_datacentres(context: Context) -> None:
@@ -139,17 +123,10 @@ def two_datacentres(context: Context) -> None:
         for server, program in (east, new), (west, new), (east, old), (east, new):
             replace(server, program)
             wait_for_writes()
-            upgraded = [it for it in (east, west) if it.program == new]
-            if len(upgraded) == 1 and context.args.old_encryption:
-                expect(accepts_old_encryption(upgraded[0], WAN_PORT), "the old encryption is not logged")
-            else:
-                wait_for_only_noise(east, WAN_PORT)
-                wait_for_only_noise(west, WAN_PORT)
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--from", dest="released", type=Path, required=True, help="the path of the released kv-demo")
-    parser.add_argument("--old-encryption", action="store_true", help="the release is 0.1.3, which lacks Noise")
 
 
 if __name__ == "__main__":

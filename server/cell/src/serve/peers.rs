@@ -203,7 +203,7 @@ async fn connect(addr: SocketAddr, cluster: &Cluster) -> io::Result<Channel> {
     stream.set_nodelay(true)?;
     #[cfg(target_os = "linux")]
     socket2::SockRef::from(&stream).set_tcp_user_timeout(Some(TCP_USER_TIMEOUT))?;
-    Channel::dial(stream, addr, cluster, Purpose::Cell).await
+    Channel::dial(stream, cluster, Purpose::Cell).await
 }
 
 /// Monitors an outbound connection, and returns the error when the connection fails.

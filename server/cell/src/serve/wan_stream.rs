@@ -27,9 +27,7 @@ const FRAME_MAX: usize = Purpose::Wan.frame_max();
 const INBOUND_MAX: usize = 1_024;
 /// Timeout for opening a connection. The TCP handshake and the channel's handshake take one round trip each.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
-/// Timeout for the first frame of an inbound connection.
-///
-/// A peer that runs version 0.1.3 is not authenticated until that frame arrives, so the wait must be limited.
+/// Timeout for the first frame of an inbound connection. A server dials only when it has a request to send.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Idle time before TCP sends keepalive probes.
 const KEEPALIVE_AFTER: Duration = Duration::from_secs(5);
@@ -43,7 +41,7 @@ pub(crate) async fn dial(addr: SocketAddr, cluster: &Cluster) -> io::Result<Dupl
     let connect = async {
         let tcp = TcpStream::connect(addr).await?;
         set_socket_options(&tcp)?;
-        let channel = Channel::dial(tcp, addr, cluster, Purpose::Wan).await?;
+        let channel = Channel::dial(tcp, cluster, Purpose::Wan).await?;
         let (near, far) = duplex(FRAME_MAX);
         // The first frame of the response has no timeout, because a blocking query may take minutes.
         tokio::spawn(relay(channel, far, Duration::MAX));

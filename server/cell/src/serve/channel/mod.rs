@@ -10,13 +10,14 @@
 //! Server A dials server B. A sends [`NOISE_GREETING`] and the first message at once, so the handshake takes one round
 //! trip. B answers, and accepts the connection when A's first frame decrypts. Servers without keys exchange only the
 //! greetings, and send their frames in plaintext. A server with keys never sends or accepts plaintext.
+//!
+//! Release 0.1.3 encrypts with another scheme, and sends random bytes as its greeting. Both sides refuse such a peer,
+//! and say in the log that the peer must be upgraded.
 
 // | module | content |
 // |---|---|
 // | `noise` | the handshake, the encryption of frames, and proofs of the gossip key |
 // | `primitives` | ring's algorithms for snow |
-// | `legacy` | the encryption of release 0.1.3, and the rule for when it is used |
-mod legacy;
 mod noise;
 mod primitives;
 #[cfg(test)]
@@ -25,22 +26,28 @@ mod tests;
 use core::convert::Infallible;
 use core::time::Duration;
 use std::io;
-use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use rumormill::Key;
+use rumormill_host::throttle::Throttle;
 use rumormill_tokio::Cluster;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufReader, BufWriter, copy, sink};
 use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::sync::Mutex as AsyncMutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 /// The first bytes that each side sends.
 type Greeting = [u8; 16];
 
 /// Greeting of a dialer that goes on with Noise.
 const NOISE_GREETING: Greeting = *b"rumormill noise1";
+/// Greeting of a dialer without keys.
+const PLAIN_GREETING: Greeting = [0; 16];
+/// Greeting of a listener.
+const LISTENER_GREETING: Greeting = *b"Noise, rumormill";
+/// The start of the greeting of every listener that speaks Noise. Release 0.1.4 continues with random bytes.
+const SPEAKS_NOISE: &[u8] = b"Nois";
 /// Bit in a frame's length that is set if the message continues in the next frame. Noise does not use the bit, because
 /// the length is not encrypted.
 const CONTINUED: u32 = 1 << 31;
@@ -84,17 +91,14 @@ pub(super) struct Frame {
 enum Protection {
     Plain,
     Noise(Box<noise::Session>),
-    Legacy(Box<legacy::Session>),
 }
 
 impl Protection {
     /// Encrypts the next frame, and puts its length in front.
     fn seal(&mut self, text: &[u8], is_last: bool) -> io::Result<Vec<u8>> {
-        let continued = if is_last { 0 } else { CONTINUED };
         match self {
-            Self::Plain => encode_frame(text, continued),
+            Self::Plain => encode_frame(text, if is_last { 0 } else { CONTINUED }),
             Self::Noise(session) => encode_frame(&session.seal(text, is_last)?, 0),
-            Self::Legacy(session) => encode_frame(&session.seal(text)?, continued),
         }
     }
 
@@ -103,7 +107,6 @@ impl Protection {
         match self {
             Self::Plain => Ok(Some(Frame { bytes: body, is_last })),
             Self::Noise(session) => session.open(&body),
-            Self::Legacy(session) => Ok(Some(Frame { bytes: session.open(body)?, is_last })),
         }
     }
 }
@@ -121,6 +124,19 @@ fn wrong_key() -> io::Error {
     )
 }
 
+/// Logs that the peer does not speak Noise, and returns the error for that. Its kind is `PermissionDenied`.
+fn refuse_without_noise(tcp: &TcpStream) -> io::Error {
+    const REASON: &str = "the peer does not speak Noise: if it is a server of 0.1.3 or earlier, upgrade all servers to \
+        0.1.4 before you upgrade any server further";
+    // Any stranger can cause this line.
+    static WARNINGS: Mutex<Throttle> = Mutex::new(Throttle::new());
+    let passed = WARNINGS.lock().unwrap_or_else(PoisonError::into_inner).pass(Instant::now());
+    if let (Some(suppressed), Ok(peer)) = (passed, tcp.peer_addr()) {
+        tracing::warn!(%peer, suppressed, "{REASON}");
+    }
+    io::Error::new(io::ErrorKind::PermissionDenied, REASON)
+}
+
 /// Returns the cluster's keys, with the primary key first.
 fn read_keys(cluster: &Cluster) -> Vec<Key> {
     cluster.call(|node, _| node.keyring().keys().cloned().collect())
@@ -131,32 +147,30 @@ fn read_keys(cluster: &Cluster) -> Vec<Key> {
 pub(super) struct Acceptor {
     cluster: Cluster,
     purpose: Purpose,
-    legacy: legacy::Admission,
 }
 
 impl Acceptor {
-    pub(super) fn new(cluster: Cluster, purpose: Purpose) -> Self {
-        Self { legacy: legacy::Admission::start(cluster.clone(), purpose), cluster, purpose }
+    pub(super) const fn new(cluster: Cluster, purpose: Purpose) -> Self {
+        Self { cluster, purpose }
     }
 
     /// Performs the handshake of an inbound connection, within [`ACCEPT_TIMEOUT`].
-    ///
-    /// A server of 0.1.3 authenticates only by its first frame, so the caller must limit the wait for that frame.
     pub(super) async fn accept(&self, tcp: TcpStream) -> io::Result<Channel> {
         timeout(ACCEPT_TIMEOUT, self.shake_hands(tcp)).await?
     }
 
     async fn shake_hands(&self, mut tcp: TcpStream) -> io::Result<Channel> {
-        let own = legacy::listener_greeting()?;
-        tcp.write_all(&own).await?;
+        tcp.write_all(&LISTENER_GREETING).await?;
         let greeting = read_greeting(&mut tcp).await?;
         let keys = read_keys(&self.cluster);
         let protection = if greeting == NOISE_GREETING {
             Protection::Noise(noise::respond(&mut tcp, self.purpose, &keys).await?)
         } else if keys.is_empty() {
             Protection::Plain
+        } else if greeting == PLAIN_GREETING {
+            return Err(wrong_key());
         } else {
-            Protection::Legacy(self.legacy.accept(&own, &greeting).await?)
+            return Err(refuse_without_noise(&tcp));
         };
         Ok(Channel::new(tcp, &self.cluster, self.purpose, protection))
     }
@@ -183,26 +197,21 @@ pub(super) struct Channel {
 }
 
 impl Channel {
-    /// Performs the handshake of an outbound connection to `addr`. The caller must limit the time.
+    /// Performs the handshake of an outbound connection. The caller must limit the time.
     pub(super) async fn dial(
         mut tcp: TcpStream,
-        addr: SocketAddr,
         cluster: &Cluster,
         purpose: Purpose,
     ) -> io::Result<Self> {
         let Some(key) = read_keys(cluster).into_iter().next() else {
             read_greeting(&mut tcp).await?;
-            tcp.write_all(&Greeting::default()).await?;
+            tcp.write_all(&PLAIN_GREETING).await?;
             return Ok(Self::new(tcp, cluster, purpose, Protection::Plain));
         };
-        let is_listed_as_old = legacy::is_old_server(cluster, purpose, addr);
-        if is_listed_as_old && let Some(session) = legacy::dial(&mut tcp, cluster, purpose).await? {
-            return Ok(Self::new(tcp, cluster, purpose, Protection::Legacy(session)));
-        }
         let (initiator, first) = noise::Initiator::start(purpose, key)?;
         tcp.write_all(&[&NOISE_GREETING[..], &first].concat()).await?;
-        if !is_listed_as_old {
-            read_greeting(&mut tcp).await?;
+        if !read_greeting(&mut tcp).await?.starts_with(SPEAKS_NOISE) {
+            return Err(refuse_without_noise(&tcp));
         }
         let session = initiator.finish(&mut tcp).await?;
         Ok(Self::new(tcp, cluster, purpose, Protection::Noise(session)))
@@ -229,7 +238,6 @@ impl Channel {
         match *self.protection() {
             Protection::Plain => None,
             Protection::Noise(_) => Some(noise::PROTOCOL),
-            Protection::Legacy(_) => Some(legacy::NAME),
         }
     }
 
@@ -237,7 +245,7 @@ impl Channel {
     fn text_max(&self) -> usize {
         match *self.protection() {
             Protection::Noise(_) => self.purpose.frame_max().min(noise::TEXT_MAX),
-            _ => self.purpose.frame_max(),
+            Protection::Plain => self.purpose.frame_max(),
         }
     }
 
@@ -340,7 +348,6 @@ impl Channel {
         match &*self.protection() {
             Protection::Plain => read_keys(&self.cluster).is_empty(),
             Protection::Noise(session) => session.peer_has_one_of(&read_keys(&self.cluster)),
-            Protection::Legacy(_) => legacy::find_old_server(&self.cluster, self.purpose).is_some(),
         }
     }
 }

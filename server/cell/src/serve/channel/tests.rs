@@ -4,9 +4,6 @@ use tokio::net::TcpListener;
 
 use super::*;
 
-/// Time for which a test waits for something that must not happen.
-const MOMENT: Duration = Duration::from_millis(300);
-
 /// Returns a key whose length is 16, 24 or 32 bytes, depending on `number`.
 fn key(number: u8) -> Key {
     Key::new(&vec![number; 16 + 8 * usize::from(number % 3)]).unwrap()
@@ -27,17 +24,11 @@ async fn start_member(keys: &[u8]) -> Cluster {
     cluster
 }
 
-/// Makes a member list an old server at `addr`. The member's own entry stands in for that server.
-fn list_old_server(cluster: &Cluster, addr: SocketAddr) {
-    cluster.set_tags([("coord-port", addr.port().to_string())]).unwrap();
-}
-
-/// Returns the dialer's socket, the listener's socket and the listener's address.
-async fn sockets() -> (TcpStream, TcpStream, SocketAddr) {
+/// Returns the dialer's socket and the listener's socket.
+async fn sockets() -> (TcpStream, TcpStream) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let addr = listener.local_addr().unwrap();
-    let near = TcpStream::connect(addr).await.unwrap();
-    (near, listener.accept().await.unwrap().0, addr)
+    let near = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+    (near, listener.accept().await.unwrap().0)
 }
 
 /// Returns the results of the dialer's and the listener's handshake.
@@ -46,10 +37,10 @@ async fn shake_hands(
     listener: &[u8],
     listener_purpose: Purpose,
 ) -> (io::Result<Channel>, io::Result<Channel>) {
-    let (near, far, addr) = sockets().await;
+    let (near, far) = sockets().await;
     let dialer = start_member(dialer).await;
     let acceptor = Acceptor::new(start_member(listener).await, listener_purpose);
-    tokio::join!(Channel::dial(near, addr, &dialer, Purpose::Cell), acceptor.accept(far))
+    tokio::join!(Channel::dial(near, &dialer, Purpose::Cell), acceptor.accept(far))
 }
 
 async fn connect(dialer: &[u8], listener: &[u8]) -> (Channel, Channel) {
@@ -136,7 +127,7 @@ async fn both_ends_rekey_at_the_same_frame() {
 #[tokio::test]
 async fn a_replayed_handshake_is_refused() {
     let acceptor = Acceptor::new(start_member(&[1]).await, Purpose::Cell);
-    let (mut near, mut far, _) = sockets().await;
+    let (mut near, mut far) = sockets().await;
     let (initiator, first) = noise::Initiator::start(Purpose::Cell, key(1)).unwrap();
     let mut recorded = [&NOISE_GREETING[..], &first].concat();
     near.write_all(&first).await.unwrap();
@@ -151,7 +142,7 @@ async fn a_replayed_handshake_is_refused() {
     far.read_to_end(&mut recorded).await.unwrap();
     assert!(recorded.len() > NOISE_GREETING.len() + noise::HANDSHAKE_LEN);
 
-    let (mut near, far, _) = sockets().await;
+    let (mut near, far) = sockets().await;
     near.write_all(&recorded).await.unwrap();
     let error = acceptor.accept(far).await.unwrap_err();
     assert_eq!(error.to_string(), snow::Error::Decrypt.to_string());
@@ -175,7 +166,7 @@ async fn a_peer_with_only_a_removed_key_is_cut_off_and_a_silent_one_times_out() 
     let (near, far) = connect(&[1], &[1]).await;
     set_keys(&far.cluster, &[2]);
     transfer(&near, &far, b"this frame may have been under way").await;
-    let (_silent, socket, _) = sockets().await;
+    let (_silent, socket) = sockets().await;
     let acceptor = Acceptor::new(far.cluster.clone(), Purpose::Cell);
     let ends = async { tokio::join!(far.supervise(), acceptor.accept(socket)) };
     let (cut_off, silent) = timeout(Duration::from_secs(120), ends).await.unwrap();
@@ -192,44 +183,27 @@ async fn a_plain_connection_is_not_trusted_once_the_server_has_a_key() {
 }
 
 #[tokio::test]
-async fn an_old_greeting_downgrades_only_a_connection_to_a_server_that_is_listed_as_old() {
-    let dialer = start_member(&[1]).await;
-    for is_listed in [false, true] {
-        let (near, mut far, addr) = sockets().await;
-        list_old_server(&dialer, if is_listed { addr } else { near.local_addr().unwrap() });
-        far.write_all(&[7; 16]).await.unwrap();
-        far.shutdown().await.unwrap();
-        let channel = Channel::dial(near, addr, &dialer, Purpose::Cell).await;
-        assert_eq!(channel.ok().map(|it| it.encryption()), is_listed.then_some(Some(legacy::NAME)));
-        assert_eq!(read_greeting(&mut far).await.unwrap() == NOISE_GREETING, !is_listed);
+async fn a_peer_without_noise_is_refused_in_both_directions_whatever_gossip_lists() {
+    let member = start_member(&[1]).await;
+    // These tags are those of a server of 0.1.3.
+    member.set_tags([("coord-port", "1"), ("coord-wan-port", "1")]).unwrap();
+    for purpose in [Purpose::Cell, Purpose::Wan] {
+        let (near, mut old_listener) = sockets().await;
+        old_listener.write_all(&[7; 16]).await.unwrap();
+        let dialled = Channel::dial(near, &member, purpose).await;
+
+        let (mut old_dialer, far) = sockets().await;
+        old_dialer.write_all(&[7; 16]).await.unwrap();
+        let accepted = Acceptor::new(member.clone(), purpose).accept(far).await;
+
+        for error in [dialled.unwrap_err(), accepted.unwrap_err()] {
+            assert!(error.to_string().contains("upgrade all servers to 0.1.4"), "{error}");
+        }
     }
 }
 
 #[tokio::test]
-async fn an_upgraded_server_gets_noise_while_gossip_still_lists_it_as_old() {
-    let (near, far, addr) = sockets().await;
-    let dialer = start_member(&[1]).await;
-    list_old_server(&dialer, addr);
-    let acceptor = Acceptor::new(start_member(&[1]).await, Purpose::Cell);
-    let (near, far) =
-        tokio::join!(Channel::dial(near, addr, &dialer, Purpose::Cell), acceptor.accept(far));
-    assert_eq!(near.unwrap().encryption(), Some(noise::PROTOCOL));
-    assert_eq!(far.unwrap().encryption(), Some(noise::PROTOCOL));
-}
-
-#[tokio::test]
-async fn the_old_encryption_is_accepted_only_while_an_old_server_is_listed() {
-    let (mut near, far, addr) = sockets().await;
-    let listener = start_member(&[1]).await;
-    let acceptor = Acceptor::new(listener.clone(), Purpose::Cell);
-    near.write_all(&[7; 16]).await.unwrap();
-    let mut accepted = core::pin::pin!(acceptor.shake_hands(far));
-    assert!(timeout(MOMENT, &mut accepted).await.is_err());
-    list_old_server(&listener, addr);
-    let channel = accepted.await.unwrap();
-    assert_eq!(channel.encryption(), Some(legacy::NAME));
-    assert!(channel.is_peer_trusted());
-    assert!(!opens(&channel, b"plain text that is long enough for a frame"));
-    listener.set_tags([("coord-port", "1"), ("coord-health", "healthy")]).unwrap();
-    assert!(!channel.is_peer_trusted());
+async fn a_dialer_without_keys_is_refused() {
+    let (_, far) = shake_hands(&[], &[1], Purpose::Cell).await;
+    assert!(far.unwrap_err().to_string().contains("--encrypt-key-file"));
 }
