@@ -6,6 +6,7 @@ import os
 import shutil
 import signal
 import struct
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import Context, Node, Server, enter_namespaces, expect, main, require, require_programs, run, wait_until
@@ -201,6 +202,30 @@ def node_disk_hangs(context: Context) -> None:
         writer.target.wait_ready()
 
 
+def requests_time_out_on_hanging_disk(context: Context) -> None:
+    """A backup, a registration and a new gossip key each get an error while the disk hangs."""
+    disk = ThinDisk(context)
+    key_file = disk.path / "keys"
+    key_file.touch(0o600)
+    key_file.write_text(context.cli("keygen").stdout)
+    node = context.node("a", "--encrypt-key-file", key_file, data_dir=disk.path / "a")
+    node.headers["kv-demo-operator"] = "1"
+    node.wait_ready()
+    requests = [
+        ("GET", "/backup", None),
+        ("PUT", "/v1/agent/service/register", '{"Name": "web"}'),
+        ("POST", "/keys/install", context.cli("keygen").stdout),
+    ]
+    disk.freeze()
+    with ThreadPoolExecutor() as pool:
+        responses = list(pool.map(lambda request: node.request(*request, timeout=40), requests))
+    disk.thaw()
+    for request, response in zip(requests, responses, strict=True):
+        expect(response.status in (503, 507) and "disk" in response.text, f"{request[1]} gets", response)
+    for request in requests:
+        wait_until(lambda request=request: node.request(*request).ok, f"{request[1]} succeeds again")
+
+
 def server_stops_on_hanging_disk(context: Context) -> None:
     """A server that is stopped while its disk hangs says what it waits for, and exits when the disk responds."""
     disk = ThinDisk(context)
@@ -221,5 +246,6 @@ if __name__ == "__main__":
         node_sync_fails,
         service_is_not_saved,
         node_disk_hangs,
+        requests_time_out_on_hanging_disk,
         server_stops_on_hanging_disk,
     )

@@ -1,10 +1,13 @@
 //! Logging to standard error, and shutdown when nobody reads the log any more.
 
-use std::io;
+use std::io::{self, Write};
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kv_config::program::Renaming;
 use kv_config::server_options::{LogFormat, LogLevel};
+use kv_config::terminal::escape;
+use rumormill_host::log_output::LogOutput;
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt as _;
@@ -13,9 +16,30 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 /// Whether standard error has become a log in JSON.
 static IS_JSON: AtomicBool = AtomicBool::new(false);
 
-/// Returns whether an error must go through the log, because a line of plain text would break the log's parser.
-pub(crate) fn takes_errors() -> bool {
-    IS_JSON.load(Ordering::Relaxed) && tracing::enabled!(tracing::Level::ERROR)
+/// Standard error of a process that logs. `None` if the system has refused the thread that writes it.
+static OUTPUT: OnceLock<Option<LogOutput>> = OnceLock::new();
+
+/// Returns standard error. Once the log has started, a stalled reader cannot block the writer.
+fn output() -> Renaming<Box<dyn Write>> {
+    match OUTPUT.get() {
+        Some(Some(output)) => Renaming(Box::new(output.clone())),
+        _ => Renaming(Box::new(io::stderr())),
+    }
+}
+
+/// Reports the error with which the program exits.
+pub(crate) fn report_error(error: &str) {
+    // A line of plain text would break the parser of a log in JSON.
+    if IS_JSON.load(Ordering::Relaxed) && tracing::enabled!(tracing::Level::ERROR) {
+        return tracing::error!("{error}");
+    }
+    // Errors quote files, flags and messages of other nodes, so they are escaped.
+    let _ = output().write_all(format!("kv-demo: {}\n", escape(error)).as_bytes());
+}
+
+/// Waits briefly until the log is written. Call this before the process exits.
+pub(crate) fn flush() {
+    let _ = output().flush();
 }
 
 /// Starts logging from the level of `--log`. Without the flag, `RUST_LOG` may hold a filter, such as `warn` or
@@ -34,7 +58,8 @@ pub(crate) fn init(flag: Option<LogLevel>, default: LogLevel, format: Option<Log
     // An empty variable, as templates leave them, would hide all but errors.
     let filter = filter.ok().filter(|filter| flag.is_none() && !filter.trim().is_empty());
     let filter = filter.and_then(|filter| filter.parse::<Targets>().ok());
-    let lines = tracing_subscriber::fmt::layer().with_writer(|| Renaming(io::stderr()));
+    OUTPUT.get_or_init(|| LogOutput::start(io::stderr()).ok());
+    let lines = tracing_subscriber::fmt::layer().with_writer(output);
     // Otherwise the logger reports its own write errors to the closed pipe, and panics.
     let lines = lines.log_internal_errors(false);
     let is_json = format == Some(LogFormat::Json);

@@ -26,6 +26,12 @@ use cli::{Cli, Command, DoctorArgs, MembersArgs, RttArgs, SetupError, variable_w
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    let code = run_command();
+    log::flush();
+    code
+}
+
+fn run_command() -> ExitCode {
     let command = match read_command() {
         Ok(command) => command,
         Err(error) => return fail(error.as_ref()),
@@ -102,12 +108,7 @@ fn read_command() -> Result<Command, Box<dyn Error>> {
 
 /// Prints an error and returns its exit code.
 fn fail(error: &(dyn Error + 'static)) -> ExitCode {
-    if log::takes_errors() {
-        tracing::error!("{error}");
-    } else {
-        // Errors quote files, flags and messages of other nodes, so they are escaped.
-        tell(format!("kv-demo: {error}"));
-    }
+    log::report_error(&error.to_string());
     #[cfg(feature = "lab")]
     if let Some(code) = kv_lab::commands::exit_code(error) {
         return code;

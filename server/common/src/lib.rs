@@ -13,7 +13,7 @@
 //! | [`http_error`] | error responses |
 //! | [`consul`] | responses and headers of Consul's API |
 //! | [`forward`] | forwarding of requests to another server |
-//! | [`throttle`] | rate limit of log messages |
+//! | [`throttle`], [`log_output`] | rate limit of log messages; output that a stalled reader cannot block |
 //! | [`tls`] | certificates, reloaded when they are renewed |
 //! | [`storage`] | databases, a thread that writes them, and private files |
 //! | [`watermark`] | detection of writes that a disk has lost |
@@ -28,6 +28,7 @@ pub mod forward;
 pub mod guard;
 pub mod http_error;
 pub mod http_server;
+pub mod log_output;
 mod measured_io;
 pub mod metrics;
 pub mod page;

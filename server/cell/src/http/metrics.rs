@@ -4,6 +4,7 @@ use core::sync::atomic::Ordering;
 
 use axum::response::{IntoResponse as _, Response};
 use rumormill_host::http_error::HttpError;
+use rumormill_host::log_output;
 use rumormill_host::metrics::Metrics;
 
 use super::redis_stats;
@@ -34,6 +35,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     metrics.add("packets_shed_total", help, api.cluster.datagrams_shed());
     add_gossip(&mut metrics, &api.cluster.call(|node, _| node.figures()));
     api.access.add_metrics(&mut metrics);
+    log_output::add_metrics(&mut metrics);
     redis_stats::add_metrics(&mut metrics, api).await?;
     let (help, version) = ("The program's version, as a label.", env!("CARGO_PKG_VERSION"));
     metrics.add_labelled("build_info", help, "version", [(version, 1)]);

@@ -1,9 +1,12 @@
 //! Faults of the host that keep a running node from serving clients, with their fixes.
 
 use std::io::ErrorKind;
+use std::time::Duration;
 
 use rumormill_basics::file_limit;
 
+/// Time after which a request that waits for a disk gets an error. A healthy disk is slower only for moments.
+pub const DISK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Open files and connections that a node needs at least to serve clients and gossip at the same time.
 const FILES_MIN: u64 = 128;
 /// With fewer free file descriptors, connections will soon be refused.

@@ -9,7 +9,7 @@ mod services;
 mod status;
 
 pub use changes::{Change, ChangeKind};
-pub use host_fault::HostFault;
+pub use host_fault::{DISK_TIMEOUT, HostFault};
 pub use leader::{BasisView, KnownLeader, LeaderQuery, LeaderView};
 pub use members::{MemberView, MembersView};
 pub use operate::{

@@ -7,9 +7,10 @@ use rumormill::{Keyring, Node};
 use thiserror::Error;
 use tokio::sync::Mutex;
 use tokio::task::{JoinError, spawn_blocking};
+use tokio::time::timeout;
 
 use super::{Fingerprint, KeyChange, KeyChangeError, KeyFileError, KeyStore, KeyTextError, parse};
-use crate::answers::KeysView;
+use crate::answers::{DISK_TIMEOUT, KeysView};
 use crate::{member_role, names};
 
 /// Maximum number of members that an error names.
@@ -76,7 +77,7 @@ pub enum RotationError {
     /// The keys cannot be stored.
     #[error(transparent)]
     File(#[from] KeyFileError),
-    /// The member is overloaded or stopping.
+    /// The member is overloaded or stopping, or its disk hangs.
     #[error("{0}")]
     Unavailable(String),
 }
@@ -150,7 +151,10 @@ impl<M: KeyHolder> KeyManager<M> {
     ) -> Result<KeysView, RotationError> {
         // A task completes the change even if the client disconnects. Otherwise the store could have other keys than the
         // member.
-        tokio::spawn(async move { self.save_and_apply(change, is_forced).await }).await?
+        let task = tokio::spawn(async move { self.save_and_apply(change, is_forced).await });
+        let hangs = "the disk with this member's keys does not respond, and the change takes effect when it does: repair \
+                     the disk, and then check the keys with `kv-demo keys list`";
+        timeout(DISK_TIMEOUT, task).await.map_err(|_| RotationError::Unavailable(hangs.to_owned()))??
     }
 
     /// Applies a change that a Serf agent has requested. Returns the answer for the agent.

@@ -35,7 +35,9 @@ pub(crate) struct StoreSnapshot {
 impl StoreSnapshot {
     /// Copies the snapshot into a temporary file beside the store, and returns that file. The file has no name, so the
     /// system frees its space even if the node is killed. The caller must not make two copies at the same time.
-    pub(crate) fn copy(self) -> io::Result<File> {
+    ///
+    /// Calls `on_progress` each time that the disk has taken a part of the copy.
+    pub(crate) fn copy(self, on_progress: fn()) -> io::Result<File> {
         storage::require_space_for_copy(&self.path)?;
         let path = self.path.with_extension("redb.copying");
         // A crash may have left this file.
@@ -43,13 +45,13 @@ impl StoreSnapshot {
         let opened = storage::open(&path).map_err(to_io_error);
         let file = File::open(&path);
         let _ = fs::remove_file(&path);
-        self.copy_to(&opened?).map_err(to_io_error)?;
+        self.copy_to(&opened?, on_progress).map_err(to_io_error)?;
         file
     }
 
     /// Copies the records and the version vector. The copy lacks the addresses of members, so that a node which is
     /// started from it for a trial does not join the real cluster. It also lacks the vote, which belongs to this node.
-    fn copy_to(&self, copy: &Database) -> Result<(), StorageError> {
+    fn copy_to(&self, copy: &Database, on_progress: fn()) -> Result<(), StorageError> {
         let items = self.reading.open_table(ITEMS)?;
         let mut items = items.iter()?.peekable();
         while items.peek().is_some() {
@@ -64,6 +66,7 @@ impl StoreSnapshot {
             }
             drop(copied);
             writing.commit()?;
+            on_progress();
         }
         if let Some(known) = self.reading.open_table(ABOUT)?.get(ORIGIN_STATE_KEY)? {
             write_metadata(copy, ORIGIN_STATE_KEY, known.value())?;

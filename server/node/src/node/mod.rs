@@ -38,6 +38,7 @@ use kv_config::settings::core_mode;
 use kv_config::signals;
 use rumormill::{Instant, Node, NodeName, Params};
 use rumormill_group::votes::Ballot;
+use rumormill_host::log_output::LogOutput;
 use rumormill_mio::{Handle, HandleError, NodeKey, NodeOptions, Runtime};
 
 use app::KvApp;
@@ -345,7 +346,9 @@ fn handle_signals(handle: Handle<Command>, state: &HttpState) -> Result<(), Node
     let (agent, access) = (state.agent.clone(), state.access.clone());
     let reload = move || {
         access.reload();
-        agent.start_reload();
+        if let Err(error) = agent.start_reload() {
+            tracing::warn!(%error, "the files of --services cannot be reloaded");
+        }
     };
     signals::on_end_or_reload(on_signal, reload)
         .map_err(|source| NodeError::System { what: "handle signals", source })
@@ -365,9 +368,8 @@ fn print_addresses(
     if is_stdout_taken {
         return text.lines().for_each(|line| tracing::info!("{line}"));
     }
-    let mut out = io::stdout().lock();
-    // A closed standard output must not stop the node.
-    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    // A standard output that is closed, or that nobody reads, must not stop the node.
+    let _ = LogOutput::start(io::stdout()).and_then(|mut out| out.write_all(text.as_bytes()));
 }
 
 // Former names, for programs that were written for earlier versions.

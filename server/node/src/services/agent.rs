@@ -14,6 +14,7 @@ use kv_catalog::{Check, ExternalNode, Health, Record, Service};
 use rumormill_mio::Handle;
 use tokio::runtime;
 use tokio::sync::Mutex;
+use tokio::task::JoinHandle;
 
 use rumormill_host::access::Denied;
 
@@ -161,17 +162,13 @@ impl Agent {
         Ok(known.insert(handle).clone())
     }
 
-    /// Starts a [reload](Self::reload), for callers outside a runtime.
-    pub(crate) fn start_reload(&self) {
+    /// Starts to read all files of the folder again. The task goes on if the caller drops the returned handle.
+    pub(crate) fn start_reload(&self) -> io::Result<JoinHandle<()>> {
         let agent = self.clone();
-        match self.runtime() {
-            Ok(runtime) => drop(runtime.spawn(async move { agent.reload().await })),
-            Err(error) => tracing::warn!(%error, "the files of --services cannot be reloaded"),
-        }
+        Ok(self.runtime()?.spawn(async move { agent.reload().await }))
     }
 
-    /// Reads all files of the folder again, at once.
-    pub(crate) async fn reload(&self) {
+    async fn reload(&self) {
         if self.0.folder.is_some() {
             self.scan_folder(DefinitionFolder::reload).await;
             tracing::info!("the files of --services were reloaded");

@@ -13,11 +13,13 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError};
 use std::time::Duration;
 
 use kv_catalog::{ExternalNode, Health};
+use kv_config::answers::DISK_TIMEOUT;
 use kv_config::fnv::Fnv1a;
 use rumormill_host::storage::{self, WorkerThread};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 
 use super::file_error::FileError;
 
@@ -324,10 +326,11 @@ impl ServiceWriter {
 pub(super) struct PendingSave(Option<oneshot::Receiver<Result<(), String>>>);
 
 impl PendingSave {
-    /// Returns when the change is on disk, or with the disk's error.
+    /// Returns when the change is on disk, or with the disk's error, or when the disk hangs.
     pub(super) async fn wait(self) -> Result<(), String> {
         let Some(saved) = self.0 else { return Ok(()) };
-        saved.await.unwrap_or_else(|_| Err("the node is shutting down".to_owned()))
+        let saved = timeout(DISK_TIMEOUT, saved).await.map_err(|_| "it hangs".to_owned())?;
+        saved.unwrap_or_else(|_| Err("the node is shutting down".to_owned()))
     }
 }
 

@@ -4,7 +4,8 @@
 
 use std::fs::File;
 use std::io::{self, Read as _};
-use std::pin::Pin;
+use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
 use axum::Router;
@@ -14,9 +15,11 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::get;
 use hyper::body::Frame;
+use kv_config::answers::DISK_TIMEOUT;
 use rumormill_host::http_error::HttpError;
 use rumormill_mio::Handle;
 use tokio::sync::{Semaphore, mpsc, oneshot};
+use tokio::time::timeout;
 
 use super::guard::ReadAccess;
 use super::revocable_body::until_revoked;
@@ -31,6 +34,8 @@ const CHUNK_LEN: u64 = 256 << 10;
 
 /// Allows one copy at a time, because each copy checks the free disk space before it begins.
 static COPY_PERMIT: Semaphore = Semaphore::const_new(1);
+/// Number of parts of copies that the disk has taken. While this number grows, the disk is slow but does not hang.
+static COPIED_PARTS: AtomicU64 = AtomicU64::new(0);
 
 pub(super) fn routes() -> Router<HttpState> {
     Router::new().route("/backup", get(backup))
@@ -49,14 +54,19 @@ async fn backup(
         let why = "this node keeps its store in memory only: back up a node that has a --data-dir";
         return Err(HttpError(StatusCode::CONFLICT, why.to_owned()));
     }
-    let copying = COPY_PERMIT.acquire().await;
-    let snapshot = send_command(&handle, Command::Snapshot).await;
+    let hangs = || failed(&"its disk hangs");
+    let copying = unless_disk_hangs(COPY_PERMIT.acquire()).await.ok_or_else(hangs)?;
+    let snapshot = send_command(&handle, Command::Snapshot);
+    let snapshot = unless_disk_hangs(snapshot).await.ok_or_else(hangs)?;
     let snapshot =
         snapshot.map_err(|_| failed(&"its disk is failing, or it is busy or stopping"))?;
     let ((len_sender, len), (chunk_sender, chunks)) = (oneshot::channel(), mpsc::channel(2));
     // A copy may take a minute, for which it must not occupy one of the few threads for blocking work.
     let thread = std::thread::Builder::new().name("backup".to_owned()).spawn(move || {
-        let copy = snapshot.copy().and_then(|file| Ok((file.metadata()?.len(), file)));
+        let copy = snapshot.copy(|| {
+            COPIED_PARTS.fetch_add(1, Ordering::Relaxed);
+        });
+        let copy = copy.and_then(|file| Ok((file.metadata()?.len(), file)));
         drop(copying);
         match copy {
             Ok((len, file)) => {
@@ -67,12 +77,26 @@ async fn backup(
         }
     });
     thread.map_err(|error| failed(&error))?;
-    let len = len.await.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
+    let len = unless_disk_hangs(len).await.ok_or_else(hangs)?;
+    let len = len.map_err(|error| failed(&error))?.map_err(|error| failed(&error))?;
     let headers = [
         (header::CONTENT_TYPE, "application/octet-stream".to_owned()),
         (header::CONTENT_LENGTH, len.to_string()),
     ];
     Ok((headers, until_revoked(Body::new(ChunkBody(chunks)), &permit.caller)).into_response())
+}
+
+/// Waits for `work`. Returns `None` once no copy has made progress for [`DISK_TIMEOUT`].
+async fn unless_disk_hangs<T>(work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    loop {
+        let parts = COPIED_PARTS.load(Ordering::Relaxed);
+        match timeout(DISK_TIMEOUT, &mut work).await {
+            Ok(done) => return Some(done),
+            Err(_) if COPIED_PARTS.load(Ordering::Relaxed) == parts => return None,
+            Err(_) => {}
+        }
+    }
 }
 
 /// Sends a file in chunks, until its end, an error, or the client's disconnection.
