@@ -37,6 +37,7 @@ use kv_admin::members::MembersFormat;
 use kv_config::tag::Tag;
 use kv_config::terminal::escape;
 use kv_config::{ConfigError, SeedAddr, program};
+use rumormill_host::escape::hide_passwords;
 
 use access::TokenArgs;
 use backup::BackupArgs;
@@ -237,11 +238,11 @@ impl Cli {
             Err(ReadError::File(error)) => return Err(error),
             Err(ReadError::Usage(error)) => error,
         };
-        // The message may quote arguments, which may contain control characters. The file, perhaps a pipe, is
-        // not read again for errors that quote nothing.
+        // The message may quote arguments, which may contain control characters and passwords. The file, perhaps a
+        // pipe, is not read again for errors that quote nothing.
         if error.kind() != ErrorKind::MissingRequiredArgument
             && let Err(ReadError::Usage(escaped)) =
-                read(|text| escape(&text.to_string_lossy()).into_owned().into())
+                read(|text| hide_passwords(&escape(&text.to_string_lossy())).into())
         {
             escaped.exit()
         }

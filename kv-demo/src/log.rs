@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kv_config::program::Renaming;
 use kv_config::server_options::{LogFormat, LogLevel};
 use kv_config::terminal::escape;
+use rumormill_host::escape::hide_passwords;
 use rumormill_host::log_output::LogOutput;
 use tracing_subscriber::Layer as _;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -29,6 +30,7 @@ fn output() -> Renaming<Box<dyn Write>> {
 
 /// Reports the error with which the program exits.
 pub(crate) fn report_error(error: &str) {
+    let error = &hide_passwords(error);
     // A line of plain text would break the parser of a log in JSON.
     if IS_JSON.load(Ordering::Relaxed) && tracing::enabled!(tracing::Level::ERROR) {
         return tracing::error!("{error}");

@@ -95,6 +95,9 @@ struct CreateArgs {
     /// Allow looking up, registering and deregistering the services whose names begin with PREFIX; may be repeated
     #[arg(long, value_name = "PREFIX", group = "rules")]
     write_services: Vec<String>,
+    /// Forbid HTTP and TCP checks, with which the token's holder could send requests from a node's machine
+    #[arg(long)]
+    no_network_checks: bool,
     /// Allow reading metrics, members and the state of servers
     #[arg(long, group = "rules")]
     metrics: bool,
@@ -115,6 +118,7 @@ impl TokenArgs {
             write_keys: Prefixes::new(args.write_keys),
             read_services: Prefixes::new(args.read_services),
             write_services: Prefixes::new(args.write_services),
+            denies_network_checks: args.no_network_checks,
             metrics: args.metrics,
             operate: args.operate,
         };

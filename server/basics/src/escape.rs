@@ -34,3 +34,34 @@ pub const fn needs_escape(character: char) -> bool {
         | '\u{61c}' | '\u{200e}' | '\u{200f}'
         | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
+
+/// Replaces the password of each URL in a message by `…`, because messages end up in logs.
+///
+/// The URL may be invalid, and its password may contain any character but a space. So everything between the first
+/// colon after `://` and the last `@` of the word counts as the password.
+#[must_use]
+pub fn hide_passwords(text: &str) -> String {
+    let hide = |word: &str| {
+        let (scheme, rest) = word.split_once("://")?;
+        let (credentials, host) = rest.rsplit_once('@')?;
+        let (user, _password) = credentials.split_once(':')?;
+        Some(format!("{scheme}://{user}:…@{host}"))
+    };
+    let words = text.split_inclusive(char::is_whitespace);
+    words.map(|word| hide(word).unwrap_or_else(|| word.to_owned())).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_passwords_are_hidden() {
+        for password in ["s3cret", "s3:cr@t", "s3/c?r#et"] {
+            let text = format!("`redis://ada:{password}@db:1/0` and http://:{password}@h fail");
+            assert_eq!(hide_passwords(&text), "`redis://ada:…@db:1/0` and http://:…@h fail");
+        }
+        let harmless = "ask ada@example.org:  http://a:1/b and ssh://ada@host\n";
+        assert_eq!(hide_passwords(harmless), harmless);
+    }
+}

@@ -24,6 +24,14 @@ pub const WRONG_PASSWORD_DELAY: Duration = Duration::from_secs(1);
 /// requests, so that a client cannot forge it.
 pub(crate) const OVER_TLS: &str = "rumormill-over-tls";
 
+/// Header that marks the HTTP check of a named token. Such a request comes from the node's machine, but a team has
+/// written it, so no port may admit it without a secret.
+pub const TEAM_CHECK: &str = "rumormill-check";
+
+/// Error for a request with the header [`TEAM_CHECK`] that has no valid token.
+pub const CHECK_NEEDS_TOKEN: &str = "Permission denied: the check of a named token does not count as a local client: \
+     check /healthz or /readyz, or give the check a token in its `header`";
+
 /// Logs a failed authentication. Returns the delay for the response.
 #[must_use]
 pub fn on_wrong_password(from: Option<SocketAddr>) -> Duration {

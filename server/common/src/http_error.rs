@@ -3,7 +3,7 @@
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 
-use crate::escape::escape;
+use crate::escape::{escape, hide_passwords};
 use crate::query::QueryError;
 
 /// An error response: its status, and one line of text that names the fix.
@@ -35,7 +35,8 @@ impl HttpError {
 impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         // The text usually ends up on a terminal, and may quote the input of another client.
-        let mut response = (self.0, format!("{}\n", escape(&self.1))).into_response();
+        let mut response =
+            (self.0, format!("{}\n", escape(&hide_passwords(&self.1)))).into_response();
         if self.0 == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
         }

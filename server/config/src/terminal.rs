@@ -43,7 +43,11 @@ pub fn escape_json(json: &str) -> Cow<'_, str> {
 /// Prints a line for the user on standard error. Errors are ignored: a reader that closed the pipe, such as
 /// `head`, has seen enough.
 pub fn tell(line: impl Display) {
-    let _ = writeln!(io::stderr(), "{}", escape(&program::rename(&line.to_string())));
+    let _ = writeln!(
+        io::stderr(),
+        "{}",
+        escape(&program::rename(&rumormill_basics::escape::hide_passwords(&line.to_string())))
+    );
 }
 
 /// Prints a line if the returned value is not dropped within a second.

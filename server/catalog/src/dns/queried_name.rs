@@ -24,8 +24,8 @@ pub(super) enum QueriedName {
     Datacenter(String),
     /// An intermediate name without records, such as `service.consul`: longer names exist below it.
     Intermediate,
-    /// Services. If labels contain dots, a name can be split in several ways; the first split that finds a service
-    /// wins.
+    /// Services. If labels contain dots, a name can be split in several ways; the selectors are ordered by the
+    /// length of the service's name, the longest first.
     Services { datacenter: String, selectors: Vec<ServiceSelector> },
     /// A node.
     Node { datacenter: String, name: String },
@@ -106,7 +106,7 @@ fn selectors(words: &[&str]) -> Vec<ServiceSelector> {
     }
     let split =
         |at: usize| ServiceSelector { name: words[at..].join("."), tag: words[..at].join(".") };
-    (0..words.len()).rev().map(split).collect()
+    (0..words.len()).map(split).collect()
 }
 
 /// Parses an address from 8 or 32 hexadecimal digits.
@@ -165,11 +165,11 @@ mod tests {
             ("web.service.consul", services("", &[("", "web")])),
             ("web.service.dc2.consul", services("dc2", &[("", "web")])),
             ("web.service.dc2.dc.consul", services("dc2", &[("", "web")])),
-            ("v2.web.service.consul", services("", &[("v2", "web"), ("", "v2.web")])),
+            ("v2.web.service.consul", services("", &[("", "v2.web"), ("v2", "web")])),
             ("_web._tcp.service.consul", services("", &[("", "web")])),
             ("_web._tcp.consul", services("", &[("", "web")])),
             ("_web._v2.dc2.consul", services("dc2", &[("v2", "web")])),
-            ("a.b.c.service.consul", services("", &[("a.b", "c"), ("a", "b.c"), ("", "a.b.c")])),
+            ("a.b.c.service.consul", services("", &[("", "a.b.c"), ("a", "b.c"), ("a.b", "c")])),
         ] {
             assert_eq!(subject(name), expected, "{name}");
         }

@@ -8,7 +8,7 @@ use simple_dns::{QTYPE, TYPE};
 use super::queried_name::QueriedName;
 use super::weighted_order::weighted_order;
 use super::zone::{Target, Zone};
-use crate::{Host, Instance, Resource};
+use crate::{Health, Host, Instance, Resource};
 
 /// A resource record of the zone.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,9 +80,13 @@ impl Zone<'_> {
             QueriedName::Datacenter(name) => self.has_datacenter(name).then(Vec::new),
             QueriedName::Intermediate => Some(Vec::new()),
             QueriedName::Services { datacenter, selectors } => {
-                let mut found =
-                    selectors.iter().map(|it| self.services(datacenter, it, limit, seed));
-                let found = found.find(|found| !found.is_empty());
+                // A service owns its name even while all of its instances are critical. Otherwise another team could
+                // attract the service's clients, with a tag and a shorter name that spell the same labels.
+                let is_registered =
+                    |name: &str| self.catalog.named(name, Health::Critical).iter().next().is_some();
+                let selector = selectors.iter().find(|it| is_registered(&it.name));
+                let found = selector.map(|it| self.services(datacenter, it, limit, seed));
+                let found = found.filter(|found| !found.is_empty());
                 found.map(|found| self.service_records(&found, record_type, limit, seed))
             }
             QueriedName::Node { datacenter, name } => {

@@ -147,6 +147,21 @@ fn a_service_has_the_addresses_of_those_that_are_not_critical_each_once() {
 }
 
 #[test]
+fn a_tag_does_not_take_the_name_of_another_service_whatever_its_health() {
+    let name = "billing-db.shop-eu.service.consul";
+    let shop = Service { tags: vec!["billing-db".to_owned()], ..service("shop", "shop-eu", 1) };
+    for (health, expected) in [(Health::Passing, &["10.0.0.1"][..]), (Health::Critical, &[])] {
+        let checks = vec![Check { health, ..Check::default() }];
+        let billing = Service { checks, ..service("db", "billing-db.shop-eu", 1) };
+        let zone = TestZone::new(vec![
+            ("ada", "10.0.0.1", &[], vec![billing]),
+            ("bob", "10.0.0.2", &[], vec![shop.clone()]),
+        ]);
+        assert_eq!(ask(&zone, name, TYPE::A).1, expected);
+    }
+}
+
+#[test]
 fn srv_records_tell_ports_and_weights_and_come_with_addresses() {
     let zone = usual();
     let all = ["1 80 ada.node.dc1.consul", "1 80 bob.node.dc1.consul", "2 81 ada.node.dc1.consul"];

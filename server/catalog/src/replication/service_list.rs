@@ -123,7 +123,10 @@ impl ServiceList {
         if let Some(epoch) = epoch
             && self.boot_epoch().is_none()
         {
-            self.insert(format!("{BOOT_EPOCH_PREFIX}{epoch}"), ServiceEntry { change, record: None });
+            self.insert(
+                format!("{BOOT_EPOCH_PREFIX}{epoch}"),
+                ServiceEntry { change, record: None },
+            );
         }
     }
 

@@ -35,6 +35,9 @@ const RESPONSE_TIMEOUT: Duration = REQUEST_TIMEOUT.saturating_add(Duration::from
 const RESPONSE_LEN_MAX: usize = 1 << 30;
 /// Header that marks a request from another datacentre, which must not be forwarded again.
 pub(super) const FORWARDED: HeaderName = HeaderName::from_static("x-rumormill-passed");
+/// Value of [`FORWARDED`] if the forwarding server has not verified a certificate of the client. Servers of 0.1.4 always
+/// send `1`, and their requests must pass during an upgrade.
+pub(super) const WITHOUT_CERTIFICATE: &str = "without-certificate";
 
 /// Client for the servers of other datacentres.
 #[derive(Debug)]
@@ -61,15 +64,21 @@ impl ForwardedRequest {
     ///
     /// Set `has_rules` if the client uses a named token, whose permissions come from the access file. The request is
     /// then marked, so that a remote cell that checks no tokens rejects it. Otherwise the client would have
-    /// unrestricted access to that cell.
-    pub(super) fn new(mut head: Parts, body: Bytes, has_rules: bool) -> Self {
+    /// unrestricted access to that cell. Likewise, set `has_certificate` if this server has verified the client's certificate.
+    pub(super) fn new(
+        mut head: Parts,
+        body: Bytes,
+        has_rules: bool,
+        has_certificate: bool,
+    ) -> Self {
         let params =
             QueryParams::pick(head.uri.query(), &["index", "wait", "wait-in-line", "ticket"]);
         // Ignore invalid values here. The remote server will report them.
         let blocking = BlockingParams::read(&params).ok().flatten().map(|blocking| blocking.wait);
         let wait = blocking.max(params.duration("wait-in-line").ok().flatten()).unwrap_or_default();
         head.headers = guard::credentials(&head.headers);
-        head.headers.insert(FORWARDED, HeaderValue::from_static("1"));
+        let mark = if has_certificate { "1" } else { WITHOUT_CERTIFICATE };
+        head.headers.insert(FORWARDED, HeaderValue::from_static(mark));
         if has_rules {
             head.headers.insert(header::HOST, HeaderValue::from_static(RULES_REQUIRED));
         }

@@ -20,7 +20,9 @@ use rumormill_host::http_error::{HttpError, method_not_allowed};
 use rumormill_host::query::QueryParams;
 use tokio::time::sleep;
 
-use super::datacenter_proxy::{FORWARDED, ForwardedRequest, unknown_datacenter};
+use super::datacenter_proxy::{
+    FORWARDED, ForwardedRequest, WITHOUT_CERTIFICATE, unknown_datacenter,
+};
 use super::guard::{self, AccessDenied};
 use super::params::DATACENTER;
 use super::permissions::Permissions;
@@ -91,6 +93,15 @@ impl ApiState {
             }
             Err(denied) => return Err(denied.into()),
         };
+        let lacks_certificate =
+            head.headers.get(FORWARDED).is_some_and(|it| it == WITHOUT_CERTIFICATE);
+        if self.requires_certificate && lacks_certificate {
+            client.record_refusal();
+            let why = "Permission denied: this datacentre requires a client certificate, but the datacentre that has \
+                       forwarded the request does not: ask this datacentre directly, or give the servers of both \
+                       --http-tls-client-ca";
+            return Err(HttpError::new(StatusCode::FORBIDDEN, why));
+        }
         // Forward before checking the route. The other datacentre applies its own access rules, and may have routes
         // that this server does not know.
         if !is_open
@@ -172,7 +183,8 @@ impl ApiState {
             ));
         }
         let body = client.unless_revoked(read_body(body, txn::BODY_MAX)).await??;
-        let forwarded = ForwardedRequest::new(head, body, client.named_token().is_some());
+        let has_rules = client.named_token().is_some();
+        let forwarded = ForwardedRequest::new(head, body, has_rules, self.requires_certificate);
         let response = proxy.forward(to, &forwarded);
         if forwarded.waits { client.unless_revoked(response).await? } else { response.await }
     }

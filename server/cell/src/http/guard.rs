@@ -10,7 +10,8 @@ use axum::http::{HeaderMap, Method, StatusCode, header};
 use rumormill_host::access::{Access, Caller};
 use rumormill_host::forward::RULES_REQUIRED;
 use rumormill_host::guard::{
-    CONSUL_TOKEN, Password, fits_header, is_asked_by_address, is_cross_site, request_secret,
+    CHECK_NEEDS_TOKEN, CONSUL_TOKEN, Password, TEAM_CHECK, fits_header, is_asked_by_address,
+    is_cross_site, request_secret,
 };
 use rumormill_host::http_error::HttpError;
 use thiserror::Error;
@@ -68,6 +69,9 @@ pub(super) fn check(
                 "Permission denied: the request was forwarded for a named token, but this cell has no rules and answers \
                  only local clients that ask by its address: start its servers with --access-file",
             );
+        }
+        if headers.contains_key(TEAM_CHECK) {
+            return refused(CHECK_NEEDS_TOKEN);
         }
         if !is_asked_by_address(headers) {
             return refused(

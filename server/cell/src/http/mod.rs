@@ -287,6 +287,7 @@ pub fn serve_with(
         node_name,
         token,
         access: extra.access,
+        requires_certificate: extra.tls.as_ref().is_some_and(HttpTls::requires_client_certificate),
         datacenter,
         proxy,
         index_ages,

@@ -39,6 +39,8 @@ pub(super) struct ApiState {
     pub(super) node_name: Bytes,
     pub(super) token: Option<AccessToken>,
     pub(super) access: Access,
+    /// Whether the port for clients requires a client certificate.
+    pub(super) requires_certificate: bool,
     pub(super) datacenter: Datacenter,
     pub(super) proxy: Option<DatacenterProxy>,
     pub(super) index_ages: IndexAges,

@@ -201,6 +201,7 @@ const fn missing_rule(need: Need<'_>) -> &'static str {
         Need::Status => "needs `metrics` or `operate` for this",
         Need::Metrics => "needs `metrics` for this",
         Need::Operate => "needs `operate` for this",
+        Need::NetworkChecks => "has `network_checks = false`: give the service a `ttl` check",
         Need::Read(Scope::Keys, b"") => {
             "needs the empty prefix in `read_keys` for this, which covers all keys"
         }

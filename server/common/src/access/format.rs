@@ -36,8 +36,7 @@ const TOKEN_MARK: &str = "rmt_";
 
 const NAME_RULE: &str = "a token's name has 1 to 64 ASCII letters, digits, `-`, `_`, `.` or `@`, starts with a letter or \
                          a digit, and is not `default`";
-const ENTRY_KEYS: &str =
-    "name, sha256, read_keys, write_keys, read_services, write_services, metrics and operate";
+const ENTRY_KEYS: &str = "name, sha256, read_keys, write_keys, read_services, write_services, network_checks, metrics and operate";
 
 /// A token as the file describes it.
 #[derive(Debug, PartialEq, Eq)]
@@ -111,6 +110,7 @@ fn parse_entry(table: &DeTable<'_>, span: Range<usize>) -> Result<Entry, Mistake
             "write_keys" => rules.write_keys = parse_prefixes(word, value)?,
             "read_services" => rules.read_services = parse_prefixes(word, value)?,
             "write_services" => rules.write_services = parse_prefixes(word, value)?,
+            "network_checks" => rules.denies_network_checks = !parse_switch(word, value)?,
             "metrics" => rules.metrics = parse_switch(word, value)?,
             "operate" => rules.operate = parse_switch(word, value)?,
             _ => return Err((key.span(), format!("unknown key: an entry takes {ENTRY_KEYS}"))),
@@ -218,6 +218,9 @@ impl NewToken {
                 let _ = writeln!(entry, "{key} = [{}]", quoted.join(", "));
             }
         }
+        if rules.denies_network_checks {
+            entry.push_str("network_checks = false\n");
+        }
         for (key, is_granted) in [("metrics", rules.metrics), ("operate", rules.operate)] {
             if is_granted {
                 let _ = writeln!(entry, "{key} = true");
@@ -300,7 +303,12 @@ mod tests {
     #[test]
     fn printed_entries_can_be_appended_and_read_back() {
         let odd = ["a\"b\\", "line\nbreak\u{202e}", "größe/"].map(str::to_owned).to_vec();
-        let rules = Rules { write_keys: Prefixes::new(odd), operate: true, ..Rules::default() };
+        let rules = Rules {
+            write_keys: Prefixes::new(odd),
+            operate: true,
+            denies_network_checks: true,
+            ..Rules::default()
+        };
         let [old, new] = [1, 2].map(|byte| NewToken::new("team", &rules, [byte; 32]).unwrap());
         let text = format!("version = 1{}{}", old.entry, new.entry);
         assert!(!text.contains(&old.secret));

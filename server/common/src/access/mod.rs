@@ -96,6 +96,13 @@ impl Access {
         Caller::anonymous(addr, self.audit.clone())
     }
 
+    /// Returns whether a token with this name still has a permission. This is for work that outlasts its request, and
+    /// that must go on when a team replaces its token by another one with the same name.
+    #[must_use]
+    pub fn name_has(&self, name: &str, need: Need<'_>) -> bool {
+        self.file.as_ref().is_none_or(|file| file.tokens().name_has(name, need))
+    }
+
     /// Writes to the audit log that a client without a valid secret was refused.
     pub fn record_refusal(&self, addr: Option<SocketAddr>, operation: &str, key: Option<&[u8]>) {
         if let Some(audit) = &self.audit {

@@ -28,6 +28,8 @@ pub enum Need<'a> {
     ReadSome(Scope),
     /// Changing at least one name. This is for creating a session, which has no key yet.
     WriteSome(Scope),
+    /// Making the node run an HTTP or TCP check.
+    NetworkChecks,
 }
 
 /// A set of prefixes, searched in logarithmic time.
@@ -83,6 +85,8 @@ pub struct Rules {
     pub read_services: Prefixes,
     /// Services that may be looked up, registered and deregistered.
     pub write_services: Prefixes,
+    /// Whether the token's services must do without HTTP and TCP checks, which the node sends from its own machine.
+    pub denies_network_checks: bool,
     /// Whether the token may read metrics.
     pub metrics: bool,
     /// Whether the token may change the cluster: its members, its voters and its encryption keys.
@@ -106,6 +110,10 @@ impl Rules {
                 !self.writable(scope).0.is_empty() || !self.only_readable(scope).0.is_empty()
             }
             Need::WriteSome(scope) => !self.writable(scope).0.is_empty(),
+            Need::NetworkChecks => {
+                let may_register = self.operate || !self.write_services.0.is_empty();
+                may_register && !self.denies_network_checks
+            }
         }
     }
 
@@ -120,6 +128,7 @@ impl Rules {
             && includes_scope(Scope::Services)
             && (self.metrics || !other.metrics)
             && (self.operate || !other.operate)
+            && (self.allow(Need::NetworkChecks) || !other.allow(Need::NetworkChecks))
     }
 
     const fn writable(&self, scope: Scope) -> &Prefixes {
@@ -169,6 +178,7 @@ mod tests {
             Need::Write(Scope::Services, b"web"),
             Need::ReadSome(Scope::Services),
             Need::WriteSome(Scope::Keys),
+            Need::NetworkChecks,
         ] {
             assert!(!Rules::default().allow(need), "{need:?}");
         }

@@ -12,7 +12,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 use tokio::sync::Notify;
 
 use super::format::Entry;
-use super::rules::Rules;
+use super::rules::{Need, Rules};
 use crate::guard::Password;
 
 /// A named token, shared by all requests and connections that have authenticated with it.
@@ -70,6 +70,12 @@ impl Tokens {
         self.by_hash.read().unwrap_or_else(PoisonError::into_inner).get(hash).cloned()
     }
 
+    /// Returns whether a token with this name has a permission.
+    pub(super) fn name_has(&self, name: &str, need: Need<'_>) -> bool {
+        let by_hash = self.by_hash.read().unwrap_or_else(PoisonError::into_inner);
+        by_hash.values().any(|token| token.name == name && token.rules().allow(need))
+    }
+
     /// Puts `entries` in force in one step, so that a token that stays valid is never missing. Returns the number of
     /// tokens that were revoked.
     pub(super) fn replace(&self, entries: Vec<Entry>) -> usize {
@@ -95,7 +101,7 @@ impl Tokens {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::{Need, Prefixes, Scope};
+    use crate::access::{Prefixes, Scope};
 
     fn entry(name: &str, prefix: &str) -> Entry {
         let rules =

@@ -70,7 +70,9 @@ impl HttpTls {
         Ok(Self { client_ca: Some(path), loaded: Arc::new(Mutex::new(loaded)) })
     }
 
-    pub(crate) const fn requires_client_certificate(&self) -> bool {
+    /// Returns whether all requests but the probes need a client certificate.
+    #[must_use]
+    pub const fn requires_client_certificate(&self) -> bool {
         self.client_ca.is_some()
     }
 

@@ -154,7 +154,9 @@ impl<M: KeyHolder> KeyManager<M> {
         let task = tokio::spawn(async move { self.save_and_apply(change, is_forced).await });
         let hangs = "the disk with this member's keys does not respond, and the change takes effect when it does: repair \
                      the disk, and then check the keys with `kv-demo keys list`";
-        timeout(DISK_TIMEOUT, task).await.map_err(|_| RotationError::Unavailable(hangs.to_owned()))??
+        timeout(DISK_TIMEOUT, task)
+            .await
+            .map_err(|_| RotationError::Unavailable(hangs.to_owned()))??
     }
 
     /// Applies a change that a Serf agent has requested. Returns the answer for the agent.

@@ -144,7 +144,7 @@ pub fn run_with_extra(
         access: extra.access.clone(),
         keys: KeyManager::new(EventLoop(handle.clone()), key_store),
         catalog: directory.watch(),
-        agent: start_agent(&handle, initial_services, storage)?,
+        agent: start_agent(&handle, initial_services, storage, extra)?,
         name: names::text(runtime.node(key).local().name).into(),
         cell: storage.offer.cell.clone(),
         tls: NodeTls::new(extra),
@@ -282,8 +282,9 @@ fn start_agent(
     handle: &Handle<Command>,
     initial_services: InitialServices,
     storage: &Storage,
+    extra: &ExtraSettings,
 ) -> Result<Agent, NodeError> {
-    Agent::start(handle.clone(), initial_services, storage.data_dir.clone())
+    Agent::start(handle.clone(), initial_services, storage.data_dir.clone(), extra.access.clone())
         .map_err(|source| NodeError::System { what: "check services", source })
 }
 

@@ -16,8 +16,9 @@ use tokio::runtime;
 use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
-use rumormill_host::access::Denied;
+use rumormill_host::access::{Access, Denied, Need};
 
+use self::permission::authorize_probe;
 use super::InitialServices;
 use super::announce::{Announcer, check_limits};
 use super::check_definition::CheckDefinition;
@@ -48,6 +49,8 @@ pub(crate) struct Agent(Arc<AgentState>);
 #[derive(Debug)]
 struct AgentState {
     announcer: Announcer,
+    /// The tokens on whose behalf checks run.
+    access: Access,
     registry: Arc<Mutex<Registry>>,
     /// Persists registrations made by requests. `None`: registrations are lost when the node ends.
     writer: Option<ServiceWriter>,
@@ -105,6 +108,7 @@ impl Agent {
         handle: Handle<Command>,
         InitialServices { saved, mut registrations, mut folder }: InitialServices,
         data_dir: Option<PathBuf>,
+        access: Access,
     ) -> io::Result<Self> {
         for (id, definition) in folder.iter_mut().flat_map(DefinitionFolder::take_changes) {
             registrations.entry(id).or_default().define_by_file(definition);
@@ -112,6 +116,7 @@ impl Agent {
         let writer = data_dir.map(|data_dir| ServiceWriter::start(&data_dir, &saved));
         let agent = Self(Arc::new(AgentState {
             announcer: Announcer(handle),
+            access,
             registry: Arc::default(),
             writer: writer.transpose()?,
             runtime: std::sync::Mutex::default(),
@@ -255,9 +260,10 @@ impl Agent {
     pub(crate) async fn register(
         &self,
         permit: &Permit,
-        definition: Definition,
+        mut definition: Definition,
         replaces_checks: bool,
     ) -> Result<(), ChangeError> {
+        definition.checks.iter_mut().try_for_each(|check| authorize_probe(permit, check))?;
         let find = |registry: &Registry| {
             registry.authorize_definition(permit, &definition).map(|()| Some(definition.id.clone()))
         };
@@ -287,8 +293,9 @@ impl Agent {
         &self,
         permit: &Permit,
         id: &str,
-        check: CheckDefinition,
+        mut check: CheckDefinition,
     ) -> Result<Found, ChangeError> {
+        authorize_probe(permit, &mut check)?;
         let check_id = check.id.clone();
         let other = self.0.registry.lock().await.owner_of(&check_id).filter(|owner| owner != id);
         let find = |registry: &Registry| {
@@ -404,14 +411,17 @@ impl Agent {
             return Ok(PendingSave::default());
         }
         let saved = if registration.exists(id) {
+            // Another service with the same ID passes on neither its health nor its running checks.
+            let before = before.filter(|it| it.registration.is_same_service(&registration));
+            let is_same_service = before.is_some();
             let (mut service, starts) = build_service(&registration, before)?;
             check_limits(&service)?;
             service.checks.extend(registration.maintenance_check(id));
             let runtime =
                 self.runtime().map_err(|error| format!("checks cannot start ({error})"))?;
             self.0.announcer.announce(&service, node_health.as_ref()).await?;
-            let mut old_tasks =
-                registry.services.remove(id).map(|it| it.check_tasks).unwrap_or_default();
+            let replaced = registry.services.remove(id).filter(|_| is_same_service);
+            let mut old_tasks = replaced.map(|it| it.check_tasks).unwrap_or_default();
             let tasks = starts.into_iter().map(|start| {
                 let check = start.definition.id.clone();
                 // An unchanged check keeps running, so that no timer is reset.
@@ -446,7 +456,11 @@ impl Agent {
                 "deregister_critical_service_after is below a minute, and counts as one"
             );
         }
-        start.spawn(runtime, CheckOwner { agent: self.clone(), service: id.to_owned(), check })
+        let token = start.definition.token.clone();
+        start.spawn(
+            runtime,
+            CheckOwner { agent: self.clone(), service: id.to_owned(), check, token },
+        )
     }
 
     /// Stores the result of a check, and publishes the service if its health has changed.
@@ -566,9 +580,16 @@ struct CheckOwner {
     agent: Agent,
     service: String,
     check: String,
+    /// Name of the token on whose behalf the check runs.
+    token: Option<String>,
 }
 
 impl CheckListener for CheckOwner {
+    fn is_permitted(&self) -> bool {
+        let access = &self.agent.0.access;
+        self.token.as_ref().is_none_or(|name| access.name_has(name, Need::NetworkChecks))
+    }
+
     async fn on_result(&self, health: Health, output: &str) {
         let mut registry = self.agent.0.registry.lock().await;
         self.agent.set_health(&mut registry, &self.service, &self.check, health, output).await;

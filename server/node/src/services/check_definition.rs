@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use kv_catalog::service::OUTPUT_LEN_MAX;
 use kv_catalog::{Check, Health};
 use kv_config::names;
 use rumormill_host::duration;
+use rumormill_host::guard::TEAM_CHECK;
 use serde::Serialize;
 
 use super::fields::{DefinitionError, ObjectFields, exact_text, items_of, texts};
@@ -55,6 +56,9 @@ pub(crate) struct CheckDefinition {
     /// Whether `args` may run. No request and no saved definition can set this.
     #[serde(skip)]
     may_run: bool,
+    /// Name of the token that has registered the check, if rules restrict that token. The check runs on its behalf.
+    #[serde(skip)]
+    pub(super) token: Option<String>,
 }
 
 impl CheckDefinition {
@@ -111,6 +115,7 @@ impl CheckDefinition {
             failures_before_critical: fields.number("failuresbeforecritical")?,
             deregister_critical_service_after: fields.duration("deregistercriticalserviceafter")?,
             may_run: false,
+            token: None,
         };
         fields.end().map(|()| check)
     }
@@ -148,6 +153,11 @@ impl CheckDefinition {
     pub(super) fn removes_too_soon(&self) -> bool {
         nonzero(&self.deregister_critical_service_after)
             .is_some_and(|after| after < REMOVE_AFTER_MIN)
+    }
+
+    /// Returns whether the check makes the node open connections.
+    pub(super) const fn uses_network(&self) -> bool {
+        !self.http.is_empty() || !self.tcp.is_empty()
     }
 
     /// Schedule and method of the check.
@@ -199,6 +209,13 @@ impl CheckDefinition {
             for value in values {
                 headers.append(&name, HeaderValue::from_str(value).map_err(|_| wrong())?);
             }
+        }
+        if self.token.is_some() {
+            // With these headers, the body could pose as a second request, which would lack the mark.
+            for name in [header::CONNECTION, header::CONTENT_LENGTH, header::TRANSFER_ENCODING] {
+                headers.remove(name);
+            }
+            headers.insert(TEAM_CHECK, HeaderValue::from_static("1"));
         }
         let (url, body, tls) = (Url::parse(&self.http)?, self.body.clone(), self.tls());
         Ok(HttpProbe {

@@ -16,8 +16,14 @@ use super::probe::{Probe, ProbeKind, ResultStreak};
 /// Output of a TTL check without a report in time.
 pub(super) const TTL_EXPIRED: &str = "TTL expired: the service has not reported its health in time";
 
+/// Output of a check whose token may not run it any more.
+const NOT_PERMITTED: &str = "the check has stopped, because its token was revoked or may not register such checks any \
+     more: register the service again with a valid token";
+
 /// Receiver of what a task finds.
 pub(super) trait CheckListener: Send + Sync + 'static {
+    /// Returns whether the token that has registered the check may still make the node run it.
+    fn is_permitted(&self) -> bool;
     /// Handles a result.
     fn on_result(&self, health: Health, output: &str) -> impl Future<Output = ()> + Send;
     /// Handles that the check has been critical for `deregister_critical_service_after`.
@@ -111,7 +117,11 @@ async fn expire_reports(
 async fn repeat_probe(listener: &impl CheckListener, probe: &Probe) {
     let mut streak = ResultStreak::default();
     loop {
-        let (result, output) = probe.run().await;
+        let (result, output) = if listener.is_permitted() {
+            probe.run().await
+        } else {
+            (Health::Critical, NOT_PERMITTED.to_owned())
+        };
         if let Some(health) = streak.count(result, probe) {
             listener.on_result(health, &output).await;
         }

@@ -1,5 +1,9 @@
 //! Registered state of a service: definitions, separately registered checks, maintenance, and health reports. Each part
 //! changes independently, so that registering the service again loses no other part.
+//!
+//! Access rules apply to names, so the parts belong to the service's name and not to its ID. Suppose that the team shop
+//! has put `shop-api` with the ID `api` into maintenance, and a file then defines `billing-api` with that ID. The new
+//! service starts afresh. Otherwise it would be in a maintenance that billing has not asked for.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,6 +27,8 @@ pub(super) struct Registration {
     /// True if the file's definition is later than the request's. The later definition is in use, and hides the earlier
     /// until removed.
     is_file_later: bool,
+    /// Name of the service in lower case, which owns the remaining fields.
+    name: Option<String>,
     separate_checks: Vec<CheckDefinition>,
     /// Reason for which the service is out of use.
     pub(super) maintenance: Option<String>,
@@ -34,9 +40,16 @@ impl Registration {
     pub(super) fn from_saved(saved: SavedEntry) -> Result<Self, DefinitionError> {
         let checks =
             saved.checks.into_iter().map(|check| read_check(check).map(|(_, check)| check));
+        let mut by_request = saved.service.map(read_saved).transpose()?;
+        let mut separate_checks: Vec<_> = checks.collect::<Result<_, _>>()?;
+        let defined_checks = by_request.iter_mut().flat_map(|definition| &mut definition.checks);
+        for check in defined_checks.chain(&mut separate_checks) {
+            check.token = saved.check_tokens.get(&check.id).cloned();
+        }
         Ok(Self {
-            by_request: saved.service.map(read_saved).transpose()?,
-            separate_checks: checks.collect::<Result<_, _>>()?,
+            name: saved.name.or_else(|| by_request.as_ref().map(folded_name)),
+            by_request,
+            separate_checks,
             maintenance: saved.maintenance,
             reports: saved.reports,
             ..Self::default()
@@ -45,6 +58,11 @@ impl Registration {
 
     /// The parts that no file holds.
     pub(super) fn to_saved(&self, id: &str) -> SavedEntry {
+        let defined_checks = self.by_request.iter().flat_map(|definition| &definition.checks);
+        let checks = defined_checks.chain(&self.separate_checks);
+        let has_state = !self.separate_checks.is_empty()
+            || self.maintenance.is_some()
+            || !self.reports.is_empty();
         SavedEntry {
             service: self.by_request.as_ref().and_then(|it| serde_json::to_value(it).ok()),
             checks: self
@@ -52,10 +70,30 @@ impl Registration {
                 .iter()
                 .filter_map(|it| serde_json::to_value(it).ok())
                 .collect(),
+            check_tokens: checks
+                .filter_map(|it| Some((it.id.clone(), it.token.clone()?)))
+                .collect(),
+            name: self.name.clone().filter(|_| has_state),
             maintenance: self.maintenance.clone(),
             reports: self.reports.clone(),
             ..SavedEntry::removal(id)
         }
+    }
+
+    /// Returns whether both registrations are for a service of the same name.
+    pub(super) fn is_same_service(&self, other: &Self) -> bool {
+        self.name == other.name
+    }
+
+    /// Drops the separate checks, the maintenance and the reports if the definition in use now has another name.
+    fn follow_name(&mut self) {
+        let Some(name) = self.definition().map(folded_name) else { return };
+        if self.name.as_ref().is_some_and(|before| *before != name) {
+            self.separate_checks.clear();
+            self.maintenance = None;
+            self.reports.clear();
+        }
+        self.name = Some(name);
     }
 
     /// Definition in use.
@@ -124,11 +162,22 @@ impl Registration {
         };
         self.separate_checks.retain(|check| !is_replaced(check));
         (self.by_request, self.is_file_later) = (Some(definition), false);
+        self.follow_name();
     }
 
     /// Sets or removes the definition from a file.
+    ///
+    /// A request's definition of another name is dropped. If it stayed hidden, the file's team would need the permission
+    /// for both names, and could not even report the health of its own service.
     pub(super) fn define_by_file(&mut self, definition: Option<(PathBuf, Definition)>) {
+        if let Some((file, new)) = &definition
+            && let Some(old) = self.by_request.take_if(|old| folded_name(old) != folded_name(new))
+        {
+            let file = file.display();
+            tracing::warn!(service = old.name, id = old.id, %file, "removed: a file gives its ID to another service");
+        }
         (self.is_file_later, self.by_file) = (definition.is_some(), definition);
+        self.follow_name();
     }
 
     /// Handles a request to deregister. A file's definition stays if the request's had taken its place.
@@ -137,6 +186,7 @@ impl Registration {
             self.by_file = None;
         }
         self.by_request = None;
+        self.follow_name();
     }
 
     /// Adds or replaces a separate check.
@@ -154,6 +204,11 @@ impl Registration {
             checks.retain(|check| check.id != id);
         }
     }
+}
+
+/// Returns a service's name as the catalog compares it.
+fn folded_name(definition: &Definition) -> String {
+    definition.name.to_lowercase()
 }
 
 #[cfg(test)]
@@ -186,6 +241,33 @@ mod tests {
         assert_eq!(ids(&it), ["service:web:1", "service:web:2", "disk"]);
         it.define_by_request(web(2), true);
         assert_eq!(ids(&it), ["service:web:1", "service:web:2"]);
+    }
+
+    #[test]
+    fn a_service_of_another_name_inherits_nothing_from_a_request_a_file_or_the_disk() {
+        let other = || read_service(json!({"id": "web", "name": "billing"})).unwrap();
+        let by_file = |it: &mut Registration| it.define_by_file(Some((PathBuf::new(), other())));
+        let by_request = |it: &mut Registration| it.define_by_request(other(), false);
+        let definitions: [&dyn Fn(&mut Registration); 2] = [&by_file, &by_request];
+        for is_from_file in [false, true] {
+            let mut used = Registration::default();
+            if is_from_file {
+                used.define_by_file(Some((PathBuf::new(), web(1))));
+            } else {
+                used.define_by_request(web(1), false);
+            }
+            used.add_check(read_check(json!({"Name": "disk", "TTL": "1m"})).unwrap().1);
+            used.maintenance = Some("new disk".to_owned());
+            let restarted = Registration::from_saved(used.to_saved("web")).unwrap();
+            for before in [used, restarted] {
+                for define in definitions {
+                    let mut it = before.clone();
+                    define(&mut it);
+                    assert!(ids(&it).is_empty() && it.maintenance.is_none(), "{it:?}");
+                    assert!(!it.is_same_service(&before));
+                }
+            }
+        }
     }
 
     #[test]

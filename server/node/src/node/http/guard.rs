@@ -17,8 +17,8 @@ use axum::middleware::Next;
 use axum::response::{Html, IntoResponse as _, Response};
 use rumormill_host::access::{Access, Caller, Denied, Need};
 use rumormill_host::guard::{
-    Password, ask_for_token, client_addr, hides_origin, is_browser_by_name, is_cross_site,
-    is_local, on_wrong_password, request_secret,
+    CHECK_NEEDS_TOKEN, Password, TEAM_CHECK, ask_for_token, client_addr, hides_origin,
+    is_browser_by_name, is_cross_site, is_local, on_wrong_password, request_secret,
 };
 use rumormill_host::http_error::HttpError;
 use rumormill_host::http_server::client_method;
@@ -108,7 +108,9 @@ impl Admission {
         let known = secret
             .and_then(|secret| self.access.authenticate(self.token.as_deref(), &secret, addr));
         known.or_else(|| {
-            let is_exempt = !self.requires_token && (self.token.is_none() || is_local(head));
+            let is_exempt = !self.requires_token
+                && (self.token.is_none() || is_local(head))
+                && !head.headers.contains_key(TEAM_CHECK);
             let is_open = route.is_some_and(|route| matches!(route.rule, Rule::Open));
             (is_exempt || is_open).then(|| self.access.admit_anonymous(addr))
         })
@@ -124,6 +126,9 @@ impl Admission {
         let has_secret = request_secret(&head.headers, true).is_some();
         if has_secret {
             tokio::time::sleep(on_wrong_password(client_addr(head))).await;
+        }
+        if !has_secret && head.headers.contains_key(TEAM_CHECK) {
+            return ask_for_token(CHECK_NEEDS_TOKEN);
         }
         if has_secret && self.access.has_rules() {
             return ask_for_token(

@@ -10,6 +10,7 @@ use rumormill_host::access::{Denied, Need, Scope};
 
 use super::Registry;
 use crate::permit::{ALL_SERVICES, Permit, fold_service_name};
+use crate::services::check_definition::CheckDefinition;
 use crate::services::definition::Definition;
 
 const ID_IS_TAKEN: &str = "may not use an id that belongs to the node or to a service outside `write_services`: give the \
@@ -78,6 +79,15 @@ impl Registry {
         let mut names = self.services.get(id).into_iter().flat_map(|it| it.registration.names());
         names.try_for_each(|name| require_name(permit, name))
     }
+}
+
+/// Allows a check that opens connections, and records in the check the token on whose behalf it will run.
+pub(super) fn authorize_probe(permit: &Permit, check: &mut CheckDefinition) -> Result<(), Denied> {
+    if check.uses_network() && permit.caller.rules().is_some() {
+        permit.require(Need::NetworkChecks)?;
+        check.token = permit.caller.name().map(str::to_owned);
+    }
+    Ok(())
 }
 
 fn require_name(permit: &Permit, name: &str) -> Result<(), Denied> {

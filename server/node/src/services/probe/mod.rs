@@ -73,6 +73,12 @@ pub(super) struct TcpProbe {
 impl TcpProbe {
     /// Creates a probe for `addr`, which has the form `HOST:PORT`. An empty host means `localhost`, as in Go.
     pub(super) fn new(addr: &str, tls: Option<TlsOptions>) -> Result<Self, String> {
+        if addr.contains('@') {
+            // The address is not quoted, because it may contain a password.
+            return Err(
+                "a `tcp` check has no user and no password: write `tcp` as HOST:PORT".to_owned()
+            );
+        }
         let parts = addr.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
         let (host, port) =
             parts.ok_or_else(|| format!("`{addr}` is no address: write `tcp` as HOST:PORT"))?;

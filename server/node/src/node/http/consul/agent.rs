@@ -176,7 +176,8 @@ pub(super) async fn answer_put(
         }
         ["reload"] => {
             permit.record_change(None);
-            let reload = agent.start_reload().map_err(|error| HttpError::internal(error.to_string()))?;
+            let reload =
+                agent.start_reload().map_err(|error| HttpError::internal(error.to_string()))?;
             if tokio::time::timeout(kv_config::answers::DISK_TIMEOUT, reload).await.is_err() {
                 let why = "the disk with the files of --services does not respond: the node reloads them when it does";
                 return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
