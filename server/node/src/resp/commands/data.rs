@@ -65,6 +65,9 @@ fn apply(ctx: &Context, texts: &Dataset, env: &mut CommandEnv<'_>) -> Result<(),
             publish::check_message(env, channel, message)?;
         }
     }
+    if !ctx.write_set.writes().is_empty() {
+        super::check_writers(env)?;
+    }
     let mut added_bytes = 0;
     for (key, write) in ctx.write_set.writes() {
         added_bytes += check_write(key, write, texts)?;

@@ -178,6 +178,9 @@ fn find_permitted(
     if env.is_leaving && command.kind == CommandKind::Write {
         return Err(leaving_fault());
     }
+    if command.kind == CommandKind::Write {
+        check_writers(env)?;
+    }
     if let Some(disk_error) = env.shared.disk_error.filter(|_| command.kind == CommandKind::Write) {
         // Redis uses this code when it cannot persist, and clients recognize it.
         return Err(Fault::new("MISCONF", disk_error));
@@ -201,6 +204,14 @@ fn write_fault(error: WriteError) -> Fault {
 /// Returns the error for writes to a leaving node. On `READONLY`, clients fail over to another node.
 fn leaving_fault() -> Fault {
     Fault::new("READONLY", "this node is leaving: write to another one")
+}
+
+/// Fails if another node has no room for this node as a writer, and would refuse all of its writes.
+fn check_writers(env: &CommandEnv<'_>) -> Result<(), Fault> {
+    if env.replica.store().has_too_many_writers() {
+        return Err("the store has too many writers to accept this node: upgrade all nodes".into());
+    }
+    Ok(())
 }
 
 #[cfg(test)]
