@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kv_config::answers::{
-    Change, KeysView, KnownLeader, LeaderQuery, LeaderView, MembersView, NameView, OPERATOR,
-    RttView, ServiceView, StatusView,
+    Change, KeysView, KnownLeader, LeaderQuery, LeaderView, MembersBody, MembersView, NameView,
+    OPERATOR, RttView, ServiceView, StatusView,
 };
 use kv_config::{SeedAddr, port_diagnosis};
 use rumormill_lock::tls::explain_failure;
@@ -146,6 +146,11 @@ impl NodeClient {
     ///
     /// [`RequestError`].
     pub fn members(&self) -> Result<MembersView, RequestError> {
+        self.members_body().map(|body| body.view)
+    }
+
+    /// Returns the members of the cluster, together with the exclusions from the steady view.
+    pub(crate) fn members_body(&self) -> Result<MembersBody, RequestError> {
         self.get("members")
     }
 

@@ -3,7 +3,9 @@
 use std::io::{self, Write};
 
 use clap::ValueEnum;
-use kv_config::answers::{BasisView, Change, LeaderView, MemberView, MembersView, RttView};
+use kv_config::answers::{
+    BasisView, Change, LeaderView, MemberView, MembersBody, MembersView, RttView,
+};
 use kv_config::table::{Column, Sheet, width};
 use kv_config::tag::{Tag, format_tags, has_tags};
 use kv_config::terminal::{escape, escape_json, notify_if_slow};
@@ -55,27 +57,40 @@ pub fn print_tagged(
     out: &mut impl Write,
 ) -> Result<(), RequestError> {
     let waits = notify_if_slow(format!("waiting for {} to answer", client.url("")));
-    let view = client.members()?;
+    let body = client.members_body()?;
     drop(waits);
-    Ok(print_view(view, tags, format, out)?)
+    Ok(print_view(body, tags, format, out)?)
 }
 
 fn print_view(
-    mut view: MembersView,
+    mut body: MembersBody,
     tags: &[Tag],
     format: MembersFormat,
     out: &mut impl Write,
 ) -> io::Result<()> {
+    let view = &mut body.view;
     let suspects = view.members.iter().filter(|member| member.state == "suspect").count();
-    if format == MembersFormat::Table && elected_leader(&view).is_none() {
+    if format == MembersFormat::Table && elected_leader(view).is_none() {
         view.leader = None;
     }
     view.members.retain(|member| has_tags(&member.tags, tags));
+    body.excluded.retain(|name, _| view.members.iter().any(|member| member.name == *name));
     match format {
         MembersFormat::Json => {
-            writeln!(out, "{}", escape_json(&serde_json::to_string_pretty(&view)?))
+            writeln!(out, "{}", escape_json(&serde_json::to_string_pretty(&body)?))
         }
-        MembersFormat::Table => writeln!(out, "{}", table(&view, suspects, width())),
+        MembersFormat::Table => {
+            writeln!(out, "{}", table(&body.view, suspects, width()))?;
+            for (name, exclusion) in &body.excluded {
+                let (name, cause) = (escape(name), escape(&exclusion.cause));
+                let since = format_duration(exclusion.since_ms);
+                writeln!(
+                    out,
+                    "{name} has been excluded from the steady view for {since}: {cause}"
+                )?;
+            }
+            Ok(())
+        }
     }
 }
 
@@ -133,9 +148,9 @@ pub fn watch_tagged(
     format: MembersFormat,
     out: &mut impl Write,
 ) -> Result<(), RequestError> {
-    let view = client.members()?;
-    print_view(view.clone(), &tags, format, out)?;
-    Watch { tags, format, handler: None }.follow(client, &view, out)
+    let body = client.members_body()?;
+    print_view(body.clone(), &tags, format, out)?;
+    Watch { tags, format, handler: None }.follow(client, &body.view, out)
 }
 
 /// Columns of the table. A column with only normal values is left out.

@@ -300,6 +300,7 @@ impl NodeArgs {
         let mut extra = ExtraSettings::default();
         extra.server = self.server.options.clone();
         extra.dns_sorts_by_distance = self.dns.dns_near;
+        extra.lists_excluded = self.offer.list_excluded;
         extra.cell_requires_tls = self.offer.is_cell_https();
         extra
     }

@@ -33,6 +33,10 @@ pub(crate) struct OfferArgs {
     /// never may
     #[arg(long, requires = "services")]
     script_checks: bool,
+    /// List the services of all live members. Without this flag, the node omits members that flap or lose much of their
+    /// traffic, until they are steady again
+    #[arg(long)]
+    pub(super) list_excluded: bool,
     /// Address of a cell's server to which the node forwards requests of Consul's clients about keys, locks
     /// and sessions. Servers that have joined the cluster are found without this flag. If the address begins
     /// with https://, the node uses TLS for all servers of the cell

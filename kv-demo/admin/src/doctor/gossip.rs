@@ -1,5 +1,7 @@
 //! Findings about gossip: silent members, seeds, firewalls, keys and labels.
 
+use std::collections::BTreeMap;
+
 use kv_config::answers::{Change, ChangeKind, MemberView, MembersView};
 use kv_config::member_role::CELL;
 use kv_config::port_diagnosis::NO_GOSSIP;
@@ -30,6 +32,7 @@ pub(super) fn findings(report: &Report) -> Vec<Finding> {
     found.extend(only_cells_finding(&report.view).filter(|_| !report.is_server));
     found.extend(one_way_findings(report, &silent));
     found.extend(left_behind_finding(report, &silent));
+    found.extend(exclusion_findings(report));
     for (name, why) in &report.view.conflicts {
         found.push(Finding::new(format!("two nodes are called {name}"), why));
     }
@@ -122,6 +125,20 @@ fn left_behind_finding(report: &Report, silent: &[&str]) -> Option<Finding> {
         format!("{} cannot keep up with the broadcasts of this node", enumerate(&names)),
         "check the bandwidth, the packet loss and the processor load there, or write less",
     ))
+}
+
+/// Reports the members that the steady view excludes, in one finding for each cause.
+fn exclusion_findings(report: &Report) -> impl Iterator<Item = Finding> {
+    let mut by_cause = BTreeMap::<&str, Vec<&str>>::new();
+    for (name, exclusion) in &report.excluded {
+        by_cause.entry(&exclusion.cause).or_default().push(name);
+    }
+    by_cause.into_iter().map(|(cause, names)| {
+        Finding::new(
+            format!("the steady view excludes {}: {cause}", enumerate(&names)),
+            "look for packet loss, overload or a crash loop there. A member is readmitted after 45 quiet probe intervals",
+        )
+    })
 }
 
 /// Reports seeds that do not answer, if the node is alone.

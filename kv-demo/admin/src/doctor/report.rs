@@ -5,7 +5,7 @@ use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
-use kv_config::answers::{Change, ChangeKind, MembersView};
+use kv_config::answers::{Change, ChangeKind, Exclusions, MembersView};
 use kv_config::member_role::SERVED_CELL;
 use kv_config::port_diagnosis;
 
@@ -28,6 +28,8 @@ pub(super) struct Report {
     pub(super) is_server: bool,
     /// The members. The list is empty at a cell's server of 0.1.3 or earlier.
     pub(super) view: MembersView,
+    /// The live members that are missing from the steady view.
+    pub(super) excluded: Exclusions,
     pub(super) changes: Vec<Change>,
     /// Metrics without labels, by their names without the prefix.
     pub(super) figures: BTreeMap<String, u64>,
@@ -66,6 +68,7 @@ impl Report {
         Self {
             is_server,
             view,
+            excluded: Exclusions::new(),
             changes: Vec::new(),
             figures: BTreeMap::new(),
             left_behind: Vec::new(),
@@ -102,7 +105,9 @@ impl Report {
     }
 
     fn collect_gossip(&mut self, client: &NodeClient) -> Result<(), RequestError> {
-        self.view = client.members()?;
+        let members = client.members_body()?;
+        self.view = members.view;
+        self.excluded = members.excluded;
         self.changes = client.past_changes()?;
         let status = client.status()?;
         (self.now_ms, self.file_errors, self.mtu) = (status.now_ms, status.file_errors, mtu());

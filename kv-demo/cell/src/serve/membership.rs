@@ -4,9 +4,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use kv_config::answers::StatusView;
+use kv_config::answers::{MembersBody, StatusView};
 use kv_config::membership::{
-    ChangeLog, StatusBody, gossip_status, members_view, now_ms, round_trip, subject,
+    ChangeLog, StatusBody, exclusions, gossip_status, members_view, now_ms, round_trip, subject,
 };
 use rumormill_coord::http::MemberSource;
 use rumormill_host::consul::to_json;
@@ -46,12 +46,15 @@ impl Membership {
 
 impl MemberSource for Membership {
     fn members(&self) -> Result<Bytes, HttpError> {
-        to_json(&self.cluster.call(|node, now| members_view(node, now, &self.changes.borrow())))
+        to_json(&self.cluster.call(|node, now| {
+            MembersBody::new(members_view(node, now, &self.changes.borrow()), exclusions(node, now))
+        }))
     }
 
     fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError> {
         let view = self.cluster.call(|node, now| gossip_status(node, now, &self.changes.borrow()));
-        to_json(&StatusBody::new(StatusView { unready, ..view }, false))
+        let excluded = self.cluster.call(|node, now| exclusions(node, now));
+        to_json(&StatusBody::new(StatusView { unready, ..view }, false).with_excluded(excluded))
     }
 
     fn round_trip(&self, from: Option<&str>, to: &str) -> Result<Bytes, HttpError> {

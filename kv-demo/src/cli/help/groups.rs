@@ -17,7 +17,7 @@ pub(in crate::cli) const FLAG_GROUPS: [(&str, &str); 13] = [
     ("Raft and elections", "election expect peers session"),
     ("HTTP API and access control", "http require-token access audit"),
     ("Redis clients", "resp cache maxmemory"),
-    ("Services", "services script-checks"),
+    ("Services", "services script-checks list-excluded"),
     ("DNS", "dns"),
     ("Forwarding to a cell", "cell ca-file tls-server-name"),
     ("Other datacentres", "wan"),

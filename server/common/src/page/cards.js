@@ -52,6 +52,11 @@ function showFailing() {
     { text: brief(member.name), note: joined([member.addr, ...publicTags(member)]), find: member.name },
     `The member does not answer probes, and has been ${member.state} ${inState(member)}.`,
   ]);
+  const excluded = exclusions().map((exclusion) => [
+    { text: exclusion.reason, kind: "warn" },
+    { text: brief(exclusion.name), note: joined([addressOf(exclusion.name)]), find: exclusion.name },
+    `The member has been excluded from the steady view ${inState(exclusion)}: ${exclusion.cause}.`,
+  ]);
   const checks = failingChecks().map((check) => [
     badge(isMaintenance(check) ? "maint." : check.Status),
     {
@@ -64,6 +69,7 @@ function showFailing() {
     },
     { text: check.Output.trim() || check.Notes || "The check has no output.", kind: "output" },
   ]);
+  silent.push(...excluded);
   // Many dead members must not push the first checks out of sight.
   const all = [...servers, ...silent.slice(0, 4), ...checks, ...silent.slice(4)];
   const found = all.filter(([, { text, note }, detail]) => matches(text, note, detail.kind ? detail.text : ""));

@@ -77,6 +77,8 @@ async function requestStatus(path) {
 }
 
 const members = () => current("status")?.cluster.members ?? [];
+// The live members that are missing from the steady view, each with its `name`, `reason`, `cause` and `since_ms`.
+const exclusions = () => Object.entries(current("status")?.excluded ?? {}).map(([name, why]) => ({ name, ...why }));
 const ownName = () => data.status?.cluster.node ?? data.self?.Config.NodeName ?? location.host;
 const isServer = ({ tags }) => "coord-port" in tags;
 const searchedService = () => current("services")?.find(({ name }) => name.toLowerCase() === query.toLowerCase());

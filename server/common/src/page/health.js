@@ -145,6 +145,13 @@ function* memberProblems() {
     if (names.length > 1)
       yield problem("warn", `${number(names.length)} members are ${state}: ${listed(names)}`, effect);
   }
+  const excluded = exclusions().map(({ name }) => name);
+  if (excluded.length > 0)
+    yield problem(
+      "warn",
+      `The steady view excludes ${listed(excluded)}`,
+      "An excluded member flaps or loses much of its traffic. By default, nodes do not list its services.",
+    );
 }
 
 // Returns the checks that do not pass, the critical ones first.

@@ -60,3 +60,38 @@ pub struct MemberView {
     /// Metadata of the member. Bytes that are not UTF-8 are escaped.
     pub meta: String,
 }
+
+/// The live members that are missing from a node's steady view, by name.
+pub type Exclusions = BTreeMap<String, ExclusionView>;
+
+/// Why a live member is missing from the steady view.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct ExclusionView {
+    /// `flapping` or `lossy`.
+    pub reason: String,
+    /// The reason as a sentence, for people.
+    pub cause: String,
+    /// Time since the exclusion, in milliseconds.
+    pub since_ms: u64,
+}
+
+/// The whole response body of `/members`. [`MembersView`] is public and exhaustive, so new fields stand beside it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct MembersBody {
+    /// The member table.
+    #[serde(flatten)]
+    pub view: MembersView,
+    /// The excluded members. Nodes of 0.1.4 and earlier have no steady view.
+    #[serde(default)]
+    pub excluded: Exclusions,
+}
+
+impl MembersBody {
+    /// Combines the member table with the exclusions.
+    #[must_use]
+    pub const fn new(view: MembersView, excluded: Exclusions) -> Self {
+        Self { view, excluded }
+    }
+}

@@ -11,7 +11,7 @@ mod status;
 pub use changes::{Change, ChangeKind};
 pub use host_fault::{DISK_TIMEOUT, HostFault};
 pub use leader::{BasisView, KnownLeader, LeaderQuery, LeaderView};
-pub use members::{MemberView, MembersView};
+pub use members::{ExclusionView, Exclusions, MemberView, MembersBody, MembersView};
 pub use operate::{
     AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, KeysView, OPERATOR, RttView, SeedView,
 };

@@ -141,8 +141,8 @@ fn describe(fact: &Fact, own: &NodeName) -> Option<(ChangeKind, String, String)>
             let cause = format!("{reach} get through to it from this node{}", reach_hint(*reach));
             (ChangeKind::Reach, text(name), cause)
         }
-        Fact::Failed { name, reported_by, accusers, .. } => {
-            (ChangeKind::Failed, text(name), describe_failure(own, reported_by, accusers))
+        Fact::Failed { name, accusers, .. } => {
+            (ChangeKind::Failed, text(name), describe_failure(accusers))
         }
         Fact::Left { name, .. } => {
             (ChangeKind::Left, text(name), "it sent a leave message".to_owned())
@@ -220,12 +220,8 @@ fn describe_degraded(lost: &[SocketAddr], beyond: Option<&NodeName>) -> String {
     }
 }
 
-fn describe_failure(own: &NodeName, reported_by: &NodeName, accusers: &[NodeName]) -> String {
-    let mut cause = if reported_by == own {
-        "the suspicion timed out here".to_owned()
-    } else {
-        format!("{} reports that the suspicion timed out", text(reported_by))
-    };
+fn describe_failure(accusers: &[NodeName]) -> String {
+    let mut cause = "the suspicion timed out here".to_owned();
     if !accusers.is_empty() {
         let names: Vec<String> = accusers.iter().map(text).collect();
         cause.push_str("; accused by ");
@@ -243,17 +239,16 @@ mod tests {
     }
 
     #[test]
-    fn a_failure_names_reporter_and_accusers() {
+    fn a_failure_names_its_accusers() {
         let (own, victim) = (name("a"), name("v"));
-        let fact = |reporter: &str| Fact::Failed {
+        let fact = Fact::Failed {
             name: victim.clone(),
             addr: "127.0.0.1:1".parse().unwrap(),
-            reported_by: name(reporter),
+            reported_by: own.clone(),
             accusers: vec![name("b"), name("c")],
         };
-        let cause = |reporter| describe(&fact(reporter), &own).unwrap().2;
-        assert_eq!(cause("a"), "the suspicion timed out here; accused by b, c");
-        assert_eq!(cause("b"), "b reports that the suspicion timed out; accused by b, c");
+        let cause = describe(&fact, &own).unwrap().2;
+        assert_eq!(cause, "the suspicion timed out here; accused by b, c");
     }
 
     #[test]

@@ -4,7 +4,7 @@ use rumormill::{Instant, Node};
 use serde::Serialize;
 
 use super::{ChangeLog, members_view, now_ms};
-use crate::answers::{MemberView, MembersView, StatusView};
+use crate::answers::{Exclusions, MemberView, MembersView, StatusView};
 use crate::names;
 
 /// Maximum number of members in each list.
@@ -19,6 +19,7 @@ pub struct StatusBody {
     version: &'static str,
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     hides_keys: bool,
+    excluded: Exclusions,
     #[serde(flatten)]
     view: StatusView,
 }
@@ -28,7 +29,16 @@ impl StatusBody {
     /// be incomplete.
     #[must_use]
     pub const fn new(view: StatusView, hides_keys: bool) -> Self {
-        Self { version: env!("CARGO_PKG_VERSION"), hides_keys, view }
+        Self { version: env!("CARGO_PKG_VERSION"), hides_keys, excluded: Exclusions::new(), view }
+    }
+
+    /// Adds the members that are missing from the steady view.
+    #[must_use]
+    pub fn with_excluded(self, mut excluded: Exclusions) -> Self {
+        while excluded.len() > MEMBERS_SHOWN {
+            excluded.pop_last();
+        }
+        Self { excluded, ..self }
     }
 }
 

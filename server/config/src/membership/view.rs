@@ -6,7 +6,7 @@ use rumormill::{Instant, Member, Node};
 
 use super::changes::ChangeLog;
 use super::now_ms;
-use crate::answers::{MemberView, MembersView};
+use crate::answers::{ExclusionView, Exclusions, MemberView, MembersView};
 use crate::names;
 use crate::tag::tags_of;
 
@@ -37,6 +37,21 @@ pub fn members_view(node: &Node, now: Instant, changes: &ChangeLog) -> MembersVi
         leader: None,
         members,
     }
+}
+
+/// Lists the live members that are missing from the steady view.
+#[must_use]
+pub fn exclusions(node: &Node, now: Instant) -> Exclusions {
+    let excluded = node.excluded_members().map(|(member, exclusion)| {
+        let since = now.saturating_since(exclusion.since).as_millis();
+        let view = ExclusionView {
+            reason: exclusion.reason.to_string(),
+            cause: exclusion.reason.explanation().to_owned(),
+            since_ms: u64::try_from(since).unwrap_or(u64::MAX),
+        };
+        (names::text(member.name), view)
+    });
+    excluded.collect()
 }
 
 fn member_view(member: &Member<'_>, now: Instant) -> MemberView {

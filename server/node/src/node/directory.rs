@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv_catalog::record::{EXTERNAL_PREFIX, NODE_CHECKS_ID};
 use kv_catalog::replication::{IndexExchange, OutgoingMessage, ServiceLists};
 use kv_catalog::{Catalog, CatalogBuilder, Host, Record, Service};
-use kv_config::member_role::is_node;
+use kv_config::member_role::{CELL, is_node};
 use kv_config::names;
 use kv_config::tag::tags_of;
 use kv_node_shared::wall;
@@ -55,6 +55,8 @@ pub(crate) struct Directory {
     /// The other live nodes, by name as text.
     nodes: BTreeMap<String, NodeName>,
     is_membership_new: bool,
+    /// Whether the catalog omits the members that the steady view excludes.
+    uses_steady_view: bool,
     is_leaving: bool,
     /// Set if the mode has no channel for messages about services.
     is_silent: bool,
@@ -66,7 +68,7 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    pub(super) fn new(node: &Node, seed: u64) -> Self {
+    pub(super) fn new(node: &Node, seed: u64, uses_steady_view: bool) -> Self {
         let own = names::text(node.local().name);
         let mut service_lists = ServiceLists::new(&own, wall().ms(), seed);
         service_lists.set_boot_epochs(boot_epochs(node));
@@ -78,6 +80,7 @@ impl Directory {
             exchange_at: 0,
             nodes: BTreeMap::new(),
             is_membership_new: true,
+            uses_steady_view,
             is_leaving: false,
             is_silent: !node.params().rumor_mode.has_channels(),
             phase: StartPhase::LoadingStore,
@@ -137,6 +140,8 @@ impl Directory {
             | Fact::Restarted { .. }
             | Fact::Failed { .. }
             | Fact::Left { .. }
+            | Fact::Excluded { .. }
+            | Fact::Readmitted { .. }
             | Fact::Resync { .. } => {
                 self.is_membership_new = true;
                 return;
@@ -245,7 +250,14 @@ impl Directory {
     fn read_members(&mut self, now_ms: u64, node: &Node) {
         let own = node.local().name;
         let live = || node.members().filter(|member| member.state.is_live());
-        self.catalog_builder.set_hosts(live().map(|member| host(&member)));
+        // Requests for a cell find its servers in the catalog, and a cell must not depend on the steady view.
+        let is_listed = |member: &Member<'_>| {
+            !self.uses_steady_view
+                || node.exclusion(member.name.as_bytes()).is_none()
+                || tags_of(member).contains_key(CELL)
+        };
+        self.catalog_builder.set_hosts(live().filter(is_listed).map(|member| host(&member)));
+        // An excluded node still takes part in replication, so that its services are up to date when it is readmitted.
         let nodes = live().filter(|it| is_node(it) && it.name != own && !self.is_silent);
         self.nodes = nodes.map(|it| (names::text(it.name), it.name.clone())).collect();
         self.service_lists.set_members(now_ms, self.nodes.keys().cloned());

@@ -135,7 +135,7 @@ pub fn run_with_extra(
     let (clients, resp) = open_resp(setup, storage, extra)?.unzip();
     let bound = runtime.local_addr(key);
     let lan = seeds::start_lan_discovery(setup, addr, bound)?;
-    let directory = Directory::new(node, u64::from_be_bytes(random_seed()?));
+    let directory = Directory::new(node, u64::from_be_bytes(random_seed()?), !extra.lists_excluded);
     let state = HttpState {
         handle: handle.clone(),
         resolver: setup.resolver.clone().of_node(bound).with_lan(lan),

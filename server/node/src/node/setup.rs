@@ -155,6 +155,8 @@ pub struct ExtraSettings {
     pub server: ServerOptions,
     /// Whether DNS answers list the instances near the client's node first.
     pub dns_sorts_by_distance: bool,
+    /// Whether service discovery also lists the members that the steady view excludes.
+    pub lists_excluded: bool,
     /// Named tokens and the audit log.
     #[doc(hidden)]
     pub access: Access,

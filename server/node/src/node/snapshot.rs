@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kv_config::answers::{LeaderQuery, LeaderView, MembersView, StatusView};
-use kv_config::membership::{CONFLICT_SHOWN_MS, ChangeLog, members_view};
+use kv_config::answers::{Exclusions, LeaderQuery, LeaderView, MembersView, StatusView};
+use kv_config::membership::{CONFLICT_SHOWN_MS, ChangeLog, exclusions, members_view};
 use kv_config::names;
 use kv_node_shared::wall;
 use kv_store::exchange::CLOCK_TOLERANCE_MS;
@@ -83,6 +83,10 @@ impl NodeSnapshot<'_> {
         // A name without an address is a seed, too. Otherwise `kv-demo doctor` would say that the node has none.
         view.seeds_waiting += usize::from(view.live == 1 && self.startup.has_unresolved_names());
         MembersView { leader, ..view }
+    }
+
+    pub(super) fn exclusions(&self) -> Exclusions {
+        exclusions(self.node, self.now)
     }
 
     pub(super) fn status(&self) -> StatusView {

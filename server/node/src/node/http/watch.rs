@@ -9,7 +9,9 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Extension, Json, Router};
 use kv_catalog::Catalog;
-use kv_config::answers::{Change, KnownLeader, LeaderQuery, LeaderView, NameView, StatusView};
+use kv_config::answers::{
+    Change, KnownLeader, LeaderQuery, LeaderView, MembersBody, NameView, StatusView,
+};
 use kv_config::membership::{StatusBody, round_trip};
 use kv_config::terminal::escape;
 use kv_store::Element;
@@ -57,11 +59,9 @@ pub(super) fn routes() -> Router<HttpState> {
 }
 
 async fn members(State(handle): State<Handle<Command>>) -> Result<Response, HttpError> {
-    #[allow(
-        clippy::redundant_closure_for_method_calls,
-        reason = "the method is bound to one lifetime"
-    )]
-    let members = read_node(&handle, |snapshot| snapshot.members()).await?;
+    let members =
+        read_node(&handle, |snapshot| MembersBody::new(snapshot.members(), snapshot.exclusions()))
+            .await?;
     Ok(json(&members))
 }
 
@@ -189,8 +189,10 @@ async fn status(
     head: Parts,
 ) -> Result<Response, HttpError> {
     let caller = permit.caller.clone();
-    let mut view =
-        read_node(&state.handle, move |snapshot| readable_status(snapshot, &caller)).await?;
+    let (mut view, excluded) = read_node(&state.handle, move |snapshot| {
+        (readable_status(snapshot, &caller), snapshot.exclusions())
+    })
+    .await?;
     // The status page works under any host name, but shows no keys or values if that may be DNS rebinding.
     if let Some(store) = view.store.as_mut().filter(|_| !may_read(&head)) {
         store.latest.clear();
@@ -200,7 +202,7 @@ async fn status(
     (view.services, view.services_left_out) = first_service_names(services);
     view.file_errors = state.agent.file_errors();
     let hides_keys = !permit.caller.may(Need::Read(Scope::Keys, b""));
-    Ok(json(&StatusBody::new(view, hides_keys)))
+    Ok(json(&StatusBody::new(view, hides_keys).with_excluded(excluded)))
 }
 
 /// Returns the status without the keys that `caller` may not read.
