@@ -16,6 +16,7 @@ tests:
       - {series: 'rumormill_kv_unheard_writes{job="well", instance="a"}', values: "0x9 12 0x20"}
       - {series: 'rumormill_kv_disk_failing{job="well", instance="a"}', values: "0x30"}
       - {series: 'rumormill_access_file_failing{job="well", instance="a"}', values: "0x30"}
+      - {series: 'rumormill_tls_certificates_expiring{job="well", instance="a"}', values: "0x30"}
       - {series: 'rumormill_kv_bytes{job="well", instance="a"}', values: "900000000x30"}
       - {series: 'rumormill_redis_bytes{job="well", instance="c"}', values: "100x30"}
       - {series: 'rumormill_redis_max_bytes{job="well", instance="c", policy="allkeys-lru"}', values: "100x30"}
@@ -41,6 +42,7 @@ tests:
       - {series: 'rumormill_kv_unheard_writes{job="ill", instance="a"}', values: "12x30"}
       - {series: 'rumormill_kv_disk_failing{job="ill", instance="a"}', values: "1x30"}
       - {series: 'rumormill_access_file_failing{job="ill", instance="a"}', values: "1x30"}
+      - {series: 'rumormill_tls_certificates_expiring{job="ill", instance="a"}', values: "1x30"}
       - {series: 'rumormill_kv_bytes{job="ill", instance="a"}', values: "1000000000x30"}
       - {series: 'rumormill_redis_bytes{job="ill", instance="c"}', values: "95x30"}
       - {series: 'rumormill_redis_max_bytes{job="ill", instance="c", policy="noeviction"}', values: "100x30"}
@@ -49,6 +51,7 @@ tests:
         eval_time: 30m
         exp_samples:
           - {labels: '{alertname="KvDemoAccessFileFailing", instance="a"}', value: 1}
+          - {labels: '{alertname="KvDemoCertificateExpiring", instance="a"}', value: 1}
           - {labels: '{alertname="KvDemoClusterSplit"}', value: 1}
           - {labels: '{alertname="KvDemoDiskFailing", instance="a"}', value: 1}
           - {labels: '{alertname="KvDemoNameTwice", instance="a"}', value: 1}

@@ -71,6 +71,14 @@ groups:
           summary: "{{ $labels.instance }} has rejected its access file, so revoked tokens may still work there"
           description: The log names the line to correct.
 
+      - alert: KvDemoCertificateExpiring
+        expr: rumormill_tls_certificates_expiring > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "A TLS certificate of {{ $labels.instance }} has expired, or soon will"
+          description: The log names the file to renew.
+
       - alert: KvDemoRedisFull
         # With another policy old keys are evicted instead.
         expr: rumormill_redis_bytes > on (job, instance) 0.9 * rumormill_redis_max_bytes{policy="noeviction"}

@@ -18,6 +18,7 @@ use kv_config::server_options::{LogLevel, ServerOptions};
 use kv_config::signals;
 use kv_config::terminal::{escape, tell};
 use kv_node::node;
+use rumormill_host::tls::{TlsFiles, expiry};
 
 use cli::{Cli, Command, DoctorArgs, MembersArgs, RttArgs, SetupError, variable_warnings};
 
@@ -128,6 +129,7 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     extra.cell_tls = cell_tls.open(&http_tls)?;
     if is_check {
         let has_access_file = access.check()?.has_rules();
+        let _redis_tls = storage.resp.clone().and_then(|resp| resp.tls).map(TlsFiles::read);
         return print_check(&cli::check_node(&setup, &storage, &given, has_access_file)?);
     }
     #[cfg(feature = "lab")]
@@ -141,9 +143,12 @@ fn run_node(args: cli::NodeArgs) -> Outcome {
     Ok(ended?)
 }
 
-/// Prints the result of `--check`.
+/// Prints the result of `--check`. The caller must keep all certificates loaded, so that their expiry is checked.
 fn print_check(text: &str) -> Outcome {
-    variable_warnings().iter().for_each(|warning| tell(format!("kv-demo: {warning}")));
+    variable_warnings()
+        .iter()
+        .chain(&expiry::warnings())
+        .for_each(|warning| tell(format!("kv-demo: {warning}")));
     Ok(io::stdout().lock().write_all(text.as_bytes())?)
 }
 
@@ -151,6 +156,7 @@ fn print_check(text: &str) -> Outcome {
 fn start_log(options: &ServerOptions) {
     log::init(options.log, LogLevel::Info, options.log_format);
     log::stop_with_reader();
+    expiry::log_warnings();
     variable_warnings().iter().for_each(|warning| tracing::warn!("{}", escape(warning)));
 }
 
@@ -162,6 +168,8 @@ fn run_cell(args: &cli::CellArgs) -> Outcome {
         return args.operate(&mut Renaming(io::stdout().lock()));
     };
     if args.check {
+        let _http_tls = args.tls().open();
+        let _redis_tls = setup.resp_tls.clone().map(TlsFiles::read);
         return print_check(&args.check_server(&setup)?);
     }
     start_log(&extra.server);

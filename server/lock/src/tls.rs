@@ -2,11 +2,12 @@
 
 mod failure;
 mod files;
+mod loader;
 
 use core::fmt;
 use std::io::{self, Read, Write};
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::path::Path;
+use std::sync::{Arc, Mutex};
 
 use rustls::crypto::{CryptoProvider, ring};
 use rustls::pki_types::ServerName;
@@ -16,8 +17,9 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 pub use self::failure::explain_failure;
-use self::files::ClientCertificate;
-pub use self::files::read_authorities;
+pub use self::files::{TlsError, TlsFiles, read_authorities};
+use self::loader::lock;
+pub use self::loader::{Content, Loader, Source};
 
 /// TLS settings of a [`Client`](crate::Client). By default the client trusts the authorities of the system, and has no
 /// certificate of its own. The server's certificate is always verified.
@@ -36,12 +38,18 @@ pub use self::files::read_authorities;
 /// ```
 #[derive(Clone, Default)]
 pub struct Tls {
-    /// The CA file and its content. `None`: the authorities of the system.
-    authorities: Option<(PathBuf, Arc<RootCertStore>)>,
-    certificate: Option<Arc<ClientCertificate>>,
+    /// The CA file. `None`: the authorities of the system.
+    authorities: Option<Arc<Loader>>,
+    certificate: Option<Arc<Loader>>,
     server_name: Option<ServerName<'static>>,
     /// Built for the first connection, because loading the authorities of the system takes time and memory.
-    config: Arc<OnceLock<Result<Arc<ClientConfig>, rustls::Error>>>,
+    config: Arc<Mutex<Option<BuiltConfig>>>,
+}
+
+/// A configuration, and the content of the CA file from which it was built.
+struct BuiltConfig {
+    config: Arc<ClientConfig>,
+    authorities: Option<Arc<Content>>,
 }
 
 // The trait objects of rustls lack these traits. No panic can leave the settings half changed.
@@ -65,13 +73,14 @@ impl fmt::Debug for Tls {
 }
 
 impl Tls {
-    /// Trusts only the authorities in this PEM file, instead of those of the system. The file is read once.
+    /// Trusts only the authorities in this PEM file, instead of those of the system. When the file changes, new
+    /// connections trust the new authorities.
     ///
     /// # Errors
     ///
     /// If the file cannot be read or has no certificate. The message names the fix.
     pub fn with_ca_file(self, path: impl AsRef<Path>) -> io::Result<Self> {
-        let authorities = (path.as_ref().to_owned(), Arc::new(read_authorities(path.as_ref())?));
+        let authorities = Loader::new(Source::Authorities(path.as_ref().to_owned()))?;
         Ok(Self { authorities: Some(authorities), config: Arc::default(), ..self })
     }
 
@@ -87,8 +96,9 @@ impl Tls {
         cert: impl AsRef<Path>,
         key: impl AsRef<Path>,
     ) -> io::Result<Self> {
-        let certificate = ClientCertificate::load([cert.as_ref().into(), key.as_ref().into()])?;
-        Ok(Self { certificate: Some(Arc::new(certificate)), config: Arc::default(), ..self })
+        let files = TlsFiles { cert: cert.as_ref().into(), key: key.as_ref().into() };
+        let certificate = Loader::new(Source::Identity(files))?;
+        Ok(Self { certificate: Some(certificate), config: Arc::default(), ..self })
     }
 
     /// Expects this name in the certificates of all servers, instead of the host in each server's address.
@@ -119,9 +129,8 @@ impl Tls {
         Ok(StreamOwned::new(connection, stream))
     }
 
-    fn files(&self) -> (Option<&PathBuf>, Option<&[PathBuf; 2]>) {
-        let ca_file = self.authorities.as_ref().map(|(path, _)| path);
-        (ca_file, self.certificate.as_ref().map(|certificate| &certificate.files))
+    fn files(&self) -> [Option<&Source>; 2] {
+        [&self.authorities, &self.certificate].map(|loader| loader.as_deref().map(Loader::source))
     }
 
     fn expected_name(&self, host: &str) -> io::Result<ServerName<'static>> {
@@ -129,14 +138,27 @@ impl Tls {
     }
 
     fn config(&self) -> io::Result<Arc<ClientConfig>> {
-        self.config.get_or_init(|| self.build_config()).clone().map_err(io::Error::other)
+        let authorities = self.authorities.as_deref().map(Loader::content);
+        let is_current = |built: &&BuiltConfig| {
+            built.authorities.as_ref().map(Arc::as_ptr) == authorities.as_ref().map(Arc::as_ptr)
+        };
+        let mut built = lock(&self.config);
+        if let Some(built) = built.as_ref().filter(is_current) {
+            return Ok(Arc::clone(&built.config));
+        }
+        // A new configuration has a new session cache, so no session with a server of a removed authority is resumed.
+        let config = self.build_config(authorities.as_deref()).map_err(io::Error::other)?;
+        *built = Some(BuiltConfig { config: Arc::clone(&config), authorities });
+        Ok(config)
     }
 
-    fn build_config(&self) -> Result<Arc<ClientConfig>, rustls::Error> {
-        let roots = self.authorities.as_ref().map(|(_, roots)| Arc::clone(roots));
+    fn build_config(
+        &self,
+        authorities: Option<&Content>,
+    ) -> Result<Arc<ClientConfig>, rustls::Error> {
         let builder = ClientConfig::builder_with_provider(crypto_provider())
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots.unwrap_or_else(|| Arc::new(system_authorities())));
+            .with_root_certificates(authorities.map_or_else(system_authorities, Content::roots));
         Ok(Arc::new(match self.certificate.clone() {
             Some(certificate) => builder.with_client_cert_resolver(certificate),
             None => builder.with_no_client_auth(),

@@ -23,6 +23,15 @@ pub(super) fn findings(report: &Report) -> Vec<Finding> {
         let fix = "correct the --access-file: the log names the mistake and its line";
         found.push(Finding::new(what, fix));
     }
+    if report.figure("tls_certificates_expiring") > 0 {
+        let has_expired = report.figure("tls_expiry_timestamp_seconds") <= report.now_ms / 1_000;
+        let what = if has_expired {
+            "a TLS certificate has expired"
+        } else {
+            "a TLS certificate expires soon"
+        };
+        found.push(Finding::new(what, "renew the file that the log names, which needs no restart"));
+    }
     let off = report.figure("kv_clock_off_ms");
     if off > CLOCK_OFF_MAX_MS {
         let what = format!("clock skew: this clock differs by {off} ms from most others");

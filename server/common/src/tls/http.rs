@@ -5,15 +5,13 @@
 //! error message instead of a closed connection. A certificate from an unknown authority fails the handshake.
 
 use core::fmt;
-use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
 
-use rumormill_lock::tls::{crypto_provider, read_authorities};
+use rumormill_lock::tls::{Content, Loader, Source, crypto_provider};
 use rustls::ServerConfig;
-use rustls::server::{ResolvesServerCert, WebPkiClientVerifier};
+use rustls::server::{NoServerSessionStorage, ResolvesServerCert, WebPkiClientVerifier};
 
 use super::{TlsError, TlsFiles};
 
@@ -21,16 +19,14 @@ use super::{TlsError, TlsFiles};
 #[derive(Clone)]
 pub struct HttpTls {
     /// File with the authorities of client certificates. `None`: clients need no certificate.
-    client_ca: Option<PathBuf>,
+    client_ca: Option<Arc<Loader>>,
     loaded: Arc<Mutex<LoadedConfig>>,
 }
 
 struct LoadedConfig {
     config: Arc<ServerConfig>,
-    /// Modification time of the authorities' file when it was loaded.
-    loaded_at: Option<SystemTime>,
-    /// Modification time of the authorities' file when it last failed to load, so that each failure is logged once.
-    failed_at: Option<SystemTime>,
+    /// The authorities with which `config` verifies clients.
+    authorities: Option<Arc<Content>>,
 }
 
 impl PartialEq for HttpTls {
@@ -43,7 +39,8 @@ impl Eq for HttpTls {}
 
 impl fmt::Debug for HttpTls {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("HttpTls").field("client_ca", &self.client_ca).finish_non_exhaustive()
+        let client_ca = self.client_ca.as_deref().map(Loader::source);
+        f.debug_struct("HttpTls").field("client_ca", &client_ca).finish_non_exhaustive()
     }
 }
 
@@ -54,7 +51,7 @@ impl HttpTls {
     ///
     /// [`TlsError`]
     pub fn new(files: TlsFiles) -> Result<Self, TlsError> {
-        let loaded = LoadedConfig { config: files.read()?, loaded_at: None, failed_at: None };
+        let loaded = LoadedConfig { config: files.read()?, authorities: None };
         Ok(Self { client_ca: None, loaded: Arc::new(Mutex::new(loaded)) })
     }
 
@@ -64,10 +61,11 @@ impl HttpTls {
     ///
     /// If the file cannot be read or has no certificate. The message names the fix.
     pub fn with_client_ca(self, path: PathBuf) -> io::Result<Self> {
-        let loaded_at = modified_at(&path);
-        let config = verifying_config(&path, Arc::clone(&self.config().cert_resolver))?;
-        let loaded = LoadedConfig { config, loaded_at, failed_at: None };
-        Ok(Self { client_ca: Some(path), loaded: Arc::new(Mutex::new(loaded)) })
+        let loader = Loader::new(Source::Authorities(path))?;
+        let authorities = loader.content();
+        let config = verifying_config(&authorities, Arc::clone(&self.config().cert_resolver))?;
+        let loaded = LoadedConfig { config, authorities: Some(authorities) };
+        Ok(Self { client_ca: Some(loader), loaded: Arc::new(Mutex::new(loaded)) })
     }
 
     /// Returns whether all requests but the probes need a client certificate.
@@ -79,37 +77,31 @@ impl HttpTls {
     /// Returns the configuration for a new connection.
     pub(crate) fn config(&self) -> Arc<ServerConfig> {
         let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(path) = &self.client_ca
-            && let modified_at = modified_at(path)
-            && modified_at != loaded.loaded_at
+        // Building the configuration cannot fail, because the loader accepts only a file with a usable authority.
+        if let Some(authorities) = self.client_ca.as_deref().map(Loader::content)
+            && !loaded.authorities.as_ref().is_some_and(|it| Arc::ptr_eq(it, &authorities))
+            && let Ok(config) =
+                verifying_config(&authorities, Arc::clone(&loaded.config.cert_resolver))
         {
-            // A new configuration has a new session cache, so a client of a removed authority cannot resume a session.
-            match verifying_config(path, Arc::clone(&loaded.config.cert_resolver)) {
-                Ok(config) => (loaded.config, loaded.loaded_at) = (config, modified_at),
-                Err(error) if loaded.failed_at != modified_at => {
-                    loaded.failed_at = modified_at;
-                    tracing::warn!(%error, "the new --http-tls-client-ca cannot be used: the last one stays in force");
-                }
-                Err(_) => {}
-            }
+            *loaded = LoadedConfig { config, authorities: Some(authorities) };
         }
         Arc::clone(&loaded.config)
     }
 }
 
-fn modified_at(path: &Path) -> Option<SystemTime> {
-    fs::metadata(path).and_then(|it| it.modified()).ok()
-}
-
-/// Builds a configuration that asks clients for a certificate, and verifies it against the authorities in a file.
+/// Builds a configuration that asks clients for a certificate, and verifies it against these authorities.
 fn verifying_config(
-    client_ca: &Path,
+    authorities: &Content,
     certificate: Arc<dyn ResolvesServerCert>,
 ) -> io::Result<Arc<ServerConfig>> {
-    let roots = Arc::new(read_authorities(client_ca)?);
+    let roots = Arc::new(authorities.roots());
     let verifier = WebPkiClientVerifier::builder_with_provider(roots, crypto_provider());
     let verifier = verifier.allow_unauthenticated().build().map_err(io::Error::other)?;
     let builder = ServerConfig::builder_with_provider(crypto_provider());
     let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
-    Ok(Arc::new(builder.with_client_cert_verifier(verifier).with_cert_resolver(certificate)))
+    let mut config = builder.with_client_cert_verifier(verifier).with_cert_resolver(certificate);
+    // A resumed session skips the verification, so a client could go on connecting after its certificate has expired.
+    config.session_storage = Arc::new(NoServerSessionStorage {});
+    config.send_tls13_tickets = 0;
+    Ok(Arc::new(config))
 }

@@ -1,19 +1,145 @@
-//! The files of a TLS client: authorities, and a certificate with its key.
+//! The PEM files of TLS servers and clients, and the errors about them.
 
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::SystemTime;
 
-use rustls::client::ResolvesClientCert;
+use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
-use rustls::{RootCertStore, SignatureScheme};
+use thiserror::Error;
 
 use super::crypto_provider;
 use crate::pem::{restore_lines, to_ascii};
+
+/// Expected contents of the files, as named in errors.
+const CERT: &str = "certificate";
+const KEY: &str = "private key";
+
+/// PEM files with the certificate chain and the private key of a port or a client.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsFiles {
+    /// File with the certificate chain.
+    pub cert: PathBuf,
+    /// File with the private key.
+    pub key: PathBuf,
+}
+
+/// Reason why the files cannot be used, in a line that names the fix.
+#[derive(Debug, Error)]
+pub enum TlsError {
+    /// A file does not exist.
+    ///
+    /// The error omits the path on purpose. Some users pass the private key's text instead of its path, and the error
+    /// would then leak the key into the service manager's log.
+    #[error("there is no such file for the {what}: name the file that has it, and not its text")]
+    Missing {
+        /// Expected content.
+        what: &'static str,
+    },
+    /// A file cannot be read.
+    #[error("{} cannot be read ({source})", path.display())]
+    Unreadable {
+        /// Path of the file.
+        path: PathBuf,
+        /// I/O error of the system.
+        source: io::Error,
+    },
+    /// A file has other content.
+    #[error("{} has no {what} in PEM: name the file that begins with -----BEGIN, or convert DER and PKCS #12 with openssl", path.display())]
+    Other {
+        /// Path of the file.
+        path: PathBuf,
+        /// Expected content.
+        what: &'static str,
+    },
+    /// The private key is encrypted.
+    #[error(
+        "the key in {} has a passphrase, which cannot be entered here: write it without one, by `openssl pkey -in FILE -out NEW`",
+        .0.display()
+    )]
+    Encrypted(PathBuf),
+    /// The key does not belong to the certificate, or the TLS library cannot use one of them.
+    #[error("{} ({source})", explain_refusal(files, source))]
+    Unfit {
+        /// Both files.
+        files: TlsFiles,
+        /// Error of the TLS library.
+        source: rustls::Error,
+    },
+    /// The TLS library refuses its own defaults. This never happens.
+    #[error(transparent)]
+    Settings(#[from] rustls::Error),
+}
+
+/// Says why the TLS library has refused a certificate with its key, and names the fix.
+fn explain_refusal(files: &TlsFiles, error: &rustls::Error) -> String {
+    let (cert, key) = (files.cert.display(), files.key.display());
+    match error {
+        rustls::Error::InconsistentKeys(_) => format!(
+            "the key in {key} is not that of the certificate in {cert}: name two files that were made together, and in a \
+             chain put its own certificate first"
+        ),
+        // The library passes this error of its parser on without a type that could be matched.
+        rustls::Error::InvalidCertificate(why)
+            if format!("{why:?}").contains("UnsupportedCertVersion") =>
+        {
+            format!(
+                "the certificate in {cert} is not of X.509 version 3: issue it again with an extension, such as subjectAltName"
+            )
+        }
+        rustls::Error::InvalidCertificate(_) => {
+            format!(
+                "the certificate in {cert} is damaged or cannot be used: check it with `openssl x509 -text -in FILE`"
+            )
+        }
+        _ => format!(
+            "the key in {key} is damaged or of an unsupported kind: use RSA with 2048 to 4096 bits, ECDSA with P-256 or \
+             P-384, or Ed25519"
+        ),
+    }
+}
+
+impl From<TlsError> for io::Error {
+    fn from(error: TlsError) -> Self {
+        let kind = match &error {
+            TlsError::Missing { .. } => ErrorKind::NotFound,
+            TlsError::Unreadable { source, .. } => source.kind(),
+            _ => ErrorKind::InvalidData,
+        };
+        Self::new(kind, error)
+    }
+}
+
+/// Reads a certificate chain with its private key.
+pub(super) fn read_pair(files: &TlsFiles) -> Result<CertifiedKey, TlsError> {
+    let certs = read_certificates(&files.cert)?;
+    let text = read(&files.key, KEY)?;
+    let key = PrivateKeyDer::from_pem_slice(&text).map_err(|_| {
+        // Both formats of PEM mark encryption in a header.
+        let is_encrypted = text.windows(9).any(|word| word == b"ENCRYPTED");
+        let path = files.key.clone();
+        if is_encrypted { TlsError::Encrypted(path) } else { TlsError::Other { path, what: KEY } }
+    })?;
+    let pair = CertifiedKey::from_der(certs, key, &crypto_provider());
+    pair.map_err(|source| TlsError::Unfit { files: files.clone(), source })
+}
+
+/// Reads the certificates of authorities, of which at least one must be usable.
+pub(super) fn read_bundle(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let certs = read_certificates(path)?;
+    if to_roots(&certs).is_empty() {
+        return Err(TlsError::Other { path: path.to_owned(), what: "undamaged certificate" });
+    }
+    Ok(certs)
+}
+
+pub(super) fn to_roots(certs: &[CertificateDer<'static>]) -> RootCertStore {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certs.iter().cloned());
+    roots
+}
 
 /// Reads a PEM file with the certificates of authorities.
 ///
@@ -21,98 +147,71 @@ use crate::pem::{restore_lines, to_ascii};
 ///
 /// If the file cannot be read or has no usable certificate. The message names the fix.
 pub fn read_authorities(path: &Path) -> io::Result<RootCertStore> {
-    let mut roots = RootCertStore::empty();
-    roots.add_parsable_certificates(read_certificates(path)?);
-    if roots.is_empty() {
-        return Err(invalid(path, "is damaged: check it with `openssl x509 -text -in FILE`"));
-    }
-    Ok(roots)
+    Ok(to_roots(&read_bundle(path)?))
 }
 
-fn read_certificates(path: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
-    let text = read_pem(path, "certificate")?;
-    let certs = CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>();
-    certs.ok().filter(|certs| !certs.is_empty()).ok_or_else(|| {
-        invalid(path, "has no certificate in PEM: name a file with -----BEGIN CERTIFICATE-----")
-    })
+fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let certs = CertificateDer::pem_slice_iter(&read(path, CERT)?).collect::<Result<Vec<_>, _>>();
+    let certs = certs.ok().filter(|certs| !certs.is_empty());
+    certs.ok_or_else(|| TlsError::Other { path: path.to_owned(), what: CERT })
 }
 
-fn read_pem(path: &Path, what: &str) -> io::Result<Vec<u8>> {
-    let bytes = fs::read(path).map_err(|error| {
-        // The name of a missing file is not shown, because some users pass the key itself instead.
-        let why = match path.exists() {
-            true => format!("{} cannot be read ({error})", path.display()),
-            false => format!(
-                "there is no such file for the {what}: name the file that has it, and not its text"
-            ),
-        };
-        io::Error::new(error.kind(), why)
+fn read(path: &Path, what: &'static str) -> Result<Vec<u8>, TlsError> {
+    let bytes = fs::read(path).map_err(|source| match path.exists() {
+        true => TlsError::Unreadable { path: path.to_owned(), source },
+        false => TlsError::Missing { what },
     })?;
     Ok(restore_lines(&to_ascii(bytes)))
 }
 
-fn invalid(path: &Path, why: &str) -> io::Error {
-    io::Error::new(ErrorKind::InvalidData, format!("{} {why}", path.display()))
-}
+#[cfg(test)]
+mod tests {
+    use super::*;
 
-type ModificationTimes = [Option<SystemTime>; 2];
-
-/// A client's certificate with its key, reloaded when the files change.
-#[derive(Debug)]
-pub(super) struct ClientCertificate {
-    /// The files of the certificate chain and of the key.
-    pub(super) files: [PathBuf; 2],
-    loaded: Mutex<(ModificationTimes, Arc<CertifiedKey>)>,
-}
-
-impl ClientCertificate {
-    pub(super) fn load(files: [PathBuf; 2]) -> io::Result<Self> {
-        let loaded = Mutex::new((modified_at(&files), read_pair(&files)?));
-        Ok(Self { files, loaded })
-    }
-}
-
-fn modified_at(files: &[PathBuf; 2]) -> ModificationTimes {
-    files.each_ref().map(|path| fs::metadata(path).and_then(|it| it.modified()).ok())
-}
-
-fn read_pair([cert, key]: &[PathBuf; 2]) -> io::Result<Arc<CertifiedKey>> {
-    let certs = read_certificates(cert)?;
-    let private_key = PrivateKeyDer::from_pem_slice(&read_pem(key, "private key")?).map_err(|_| {
-        invalid(key, "has no private key in PEM without a passphrase: write one with `openssl pkey -in FILE -out NEW`")
-    })?;
-    let pair = CertifiedKey::from_der(certs, private_key, &crypto_provider());
-    pair.map(Arc::new).map_err(|error| match error {
-        rustls::Error::InconsistentKeys(_) => invalid(
-            key,
-            "is not the key of the certificate: name two files that were made together",
-        ),
-        rustls::Error::InvalidCertificate(_) => invalid(
-            cert,
-            "is damaged or not of X.509 version 3: issue it again with an extension, such as extendedKeyUsage=clientAuth",
-        ),
-        _ => invalid(
-            key,
-            "is damaged or of an unsupported kind: use RSA with 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519",
-        ),
-    })
-}
-
-impl ResolvesClientCert for ClientCertificate {
-    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
-        let modified_at = modified_at(&self.files);
-        // The files are replaced separately, so they may not match for a moment. The next connection tries again.
-        if loaded.0 != modified_at
-            && self.files.iter().all(|path| path.is_file())
-            && let Ok(pair) = read_pair(&self.files)
-        {
-            *loaded = (modified_at, pair);
+    #[test]
+    fn pem_files_may_be_utf16_or_have_a_byte_order_mark() {
+        let text = "-----BEGIN";
+        let utf16 = |unit: fn(u16) -> [u8; 2]| -> Vec<u8> {
+            "\u{feff}-----BEGIN".encode_utf16().flat_map(unit).collect()
+        };
+        for bytes in [
+            text.into(),
+            format!("\u{feff}{text}").into_bytes(),
+            utf16(u16::to_le_bytes),
+            utf16(u16::to_be_bytes),
+        ] {
+            assert_eq!(to_ascii(bytes), text.as_bytes());
         }
-        Some(Arc::clone(&loaded.1))
     }
 
-    fn has_certs(&self) -> bool {
-        true
+    #[test]
+    fn pem_files_may_have_lost_their_lines() {
+        let block = "-----BEGIN CERTIFICATE-----\nAQID\nBAUG\n-----END CERTIFICATE-----\n";
+        let chain = format!("Bag Attributes\n  friendlyName: a\n{block}{block}");
+        for line_end in ["\n", "\n    ", " ", "\\n", "\\r\\n", ""] {
+            let text = restore_lines(chain.replace('\n', line_end).as_bytes());
+            let certs = CertificateDer::pem_slice_iter(&text).map(|cert| cert.unwrap().to_vec());
+            assert_eq!(certs.collect::<Vec<_>>(), [[1, 2, 3, 4, 5, 6]; 2], "{line_end:?}");
+        }
+    }
+
+    #[test]
+    fn an_encrypted_key_has_an_error_of_its_own() {
+        let path = std::env::temp_dir().join(format!("rumormill-key-{}.pem", std::process::id()));
+        let pem = |name: &str| format!("-----BEGIN {name}-----\nAAAA\n-----END {name}-----\n");
+        fs::write(&path, pem("CERTIFICATE") + &pem("ENCRYPTED PRIVATE KEY")).unwrap();
+        let refused = TlsFiles { cert: path.clone(), key: path.clone() }.read().unwrap_err();
+        fs::remove_file(&path).unwrap();
+        assert!(refused.to_string().contains("has a passphrase"), "{refused}");
+    }
+
+    #[test]
+    fn a_key_passed_instead_of_a_path_is_not_shown() {
+        let body = "MIGHAgEAMBMGByqGSM49AgEG/CCqGSM49AwEHBG0wawIBAQQg".repeat(40);
+        let text = format!("-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----");
+        for key in [&text, &body, &body[..60]] {
+            let refused = read(Path::new(key), KEY).unwrap_err().to_string();
+            assert!(refused.contains(KEY) && !refused.contains("MIGH"), "{refused}");
+        }
     }
 }

@@ -20,6 +20,7 @@ use rumormill_host::access::{Caller, Need, Scope};
 use rumormill_host::consul::json;
 use rumormill_host::http_server::member_routes::{parse_events_query, parse_rtt_query};
 use rumormill_host::log_output;
+use rumormill_host::tls::expiry;
 use rumormill_mio::Handle;
 
 use super::guard::may_read;
@@ -173,6 +174,7 @@ async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, Ht
     .await?;
     state.access.add_metrics(&mut metrics);
     log_output::add_metrics(&mut metrics);
+    expiry::add_metrics(&mut metrics);
     let build_info = format!("build_info{{version=\"{VERSION}\"}}");
     metrics.add(&build_info, "Always 1; the label is the version of the program.", 1);
     let catalog = Arc::clone(&state.catalog.borrow());
