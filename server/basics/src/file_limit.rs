@@ -15,6 +15,31 @@ pub fn max_connections() -> usize {
     LIMIT.saturating_sub(RESERVED).max(CONNECTIONS_MIN)
 }
 
+/// A port's part of [`max_connections`], in 32nds. The parts of a node add up to the whole, and so do those of a cell's
+/// server. The clients of one port can therefore never take the file descriptors of another port.
+#[derive(Clone, Copy, Debug)]
+pub struct Share(usize);
+
+impl Share {
+    /// The HTTP port of a cell's server.
+    pub const CELL_HTTP: Self = Self(18);
+    /// The Redis port and the Sentinel port of a cell's server, together.
+    pub const CELL_REDIS: Self = Self(10);
+    /// The port for the other servers of the cell. The port for other datacentres has the same share again.
+    pub const CELL_PEERS: Self = Self(2);
+    /// The Redis port of a node.
+    pub const NODE_REDIS: Self = Self(18);
+    /// The TCP connections to a node's DNS port. Forwarded DNS queries have the same share again. The node's HTTP port
+    /// gets all that DNS and Redis do not use.
+    pub const NODE_DNS: Self = Self(2);
+
+    /// Returns the number of file descriptors in this share.
+    #[must_use]
+    pub fn files(self) -> usize {
+        (max_connections().saturating_mul(self.0) / 32).max(1)
+    }
+}
+
 /// Raises the limit as far as allowed, and returns the result. Many systems start a process with 1024.
 #[cfg(unix)]
 fn raise_limit() -> usize {

@@ -3,24 +3,34 @@
 //!
 //! When a limit is reached, new clients replace idle ones. A source address can use at most three quarters of either
 //! limit, so that other clients are still served.
+//!
+//! Connections that have not authenticated count against neither limit. They have [a budget of their own](crate::strangers).
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv6Addr};
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
 use crate::client_memory::{ClientMemory, round_down_to_step};
+use crate::strangers::{PortLimits, Seat, Strangers, source};
 
 /// Maximum size in bytes of the requests and responses kept for all clients together.
 const MEMORY_MAX: usize = 256 << 20;
+/// Length in bytes from which a stranger's request counts as long. A stranger's request ends with its head.
+const LONG_REQUEST_LEN: usize = 32 << 10;
+/// Maximum number of strangers with a long request. This limit bounds the memory of strangers.
+const LONG_REQUESTS_MAX: usize = 64;
 
 /// Connections of a port, with limits.
 #[derive(Debug)]
 pub(crate) struct ConnectionLimiter {
     connections_max: usize,
     memory_max: usize,
+    /// `None` if the port asks for no secret.
+    strangers: Option<Arc<Strangers>>,
+    long_requests: Arc<Strangers>,
     state: Mutex<LimiterState>,
 }
 
@@ -88,18 +98,24 @@ impl LimiterState {
 }
 
 impl ConnectionLimiter {
-    pub(crate) fn new(connections_max: usize) -> Arc<Self> {
-        Self::with_memory(connections_max, MEMORY_MAX)
+    pub(crate) fn new(limits: PortLimits) -> Arc<Self> {
+        Self::with_memory(limits, MEMORY_MAX)
     }
 
-    fn with_memory(connections_max: usize, memory_max: usize) -> Arc<Self> {
+    fn with_memory(limits: PortLimits, memory_max: usize) -> Arc<Self> {
         let state = LimiterState {
             clock: 0,
             connections: BTreeMap::new(),
             sources: BTreeMap::new(),
             memory: ClientMemory::new(memory_max),
         };
-        Arc::new(Self { connections_max, memory_max, state: Mutex::new(state) })
+        Arc::new(Self {
+            connections_max: limits.clients,
+            memory_max,
+            strangers: (limits.strangers > 0).then(|| Strangers::new(limits.strangers)),
+            long_requests: Strangers::new(LONG_REQUESTS_MAX),
+            state: Mutex::new(state),
+        })
     }
 
     fn lock(&self) -> MutexGuard<'_, LimiterState> {
@@ -107,9 +123,30 @@ impl ConnectionLimiter {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Admits a new connection, evicting an idle connection if a limit is reached. `None` if all are active.
+    /// Admits a new connection. At a port that asks for a secret, the connection begins as a stranger. Otherwise the
+    /// connection is a client at once, and the result is `None` if there is no room for it.
     pub(crate) fn admit(self: &Arc<Self>, from: IpAddr) -> Option<Arc<ConnectionSlot>> {
-        let source = source(from);
+        let id = self.lock().tick();
+        let slot = Arc::new(ConnectionSlot {
+            limiter: Arc::clone(self),
+            id,
+            source: source(from),
+            eviction: Arc::default(),
+            seats: Mutex::default(),
+            request_len: AtomicUsize::new(0),
+            response_len: AtomicUsize::new(0),
+            unsent_len: AtomicUsize::new(0),
+            accounted: AtomicUsize::new(0),
+            is_active: AtomicBool::new(false),
+            is_refused: AtomicBool::new(false),
+        });
+        slot.demote();
+        (slot.is_stranger() || self.add_client(&slot).is_some()).then_some(slot)
+    }
+
+    /// Counts a connection as a client, evicting an idle client if a limit is reached. `None` if all are active.
+    fn add_client(&self, slot: &ConnectionSlot) -> Option<()> {
+        let ConnectionSlot { id, source, .. } = *slot;
         let mut state = self.lock();
         let of_source = state.sources.get(&source).map_or(0, |usage| usage.connections);
         let evicted = if of_source >= source_share(self.connections_max) {
@@ -122,23 +159,13 @@ impl ConnectionLimiter {
         if let Some(connection) = evicted.and_then(|id| state.remove(id)) {
             connection.eviction.notify_one();
         }
-        let (id, eviction) = (state.tick(), Arc::new(Notify::new()));
+        let idle_since = (!slot.is_active()).then(|| state.tick());
         let connection =
-            Connection { source, idle_since: Some(id), memory: 0, eviction: Arc::clone(&eviction) };
+            Connection { source, idle_since, memory: 0, eviction: Arc::clone(&slot.eviction) };
         state.connections.insert(id, connection);
         state.memory.add(id);
         state.sources.entry(source).or_default().connections += 1;
-        Some(Arc::new(ConnectionSlot {
-            limiter: Arc::clone(self),
-            id,
-            eviction,
-            request_len: AtomicUsize::new(0),
-            response_len: AtomicUsize::new(0),
-            unsent_len: AtomicUsize::new(0),
-            accounted: AtomicUsize::new(0),
-            is_active: AtomicBool::new(false),
-            is_refused: AtomicBool::new(false),
-        }))
+        Some(())
     }
 }
 
@@ -147,20 +174,15 @@ const fn source_share(limit: usize) -> usize {
     limit - limit / 4
 }
 
-/// Address by which clients are grouped: IPv6 by /64 network, since clients can freely choose addresses within.
-fn source(from: IpAddr) -> IpAddr {
-    match from.to_canonical() {
-        IpAddr::V6(ip) if !ip.is_loopback() => Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into(),
-        ip => ip,
-    }
-}
-
 /// An admitted connection. Dropping it releases the resources.
 #[derive(Debug)]
 pub(crate) struct ConnectionSlot {
     limiter: Arc<ConnectionLimiter>,
     id: u64,
+    source: IpAddr,
     eviction: Arc<Notify>,
+    /// The seats of a stranger: one for the connection, and another for a long request. A client has none.
+    seats: Mutex<Vec<Seat>>,
     /// Received bytes of the request.
     request_len: AtomicUsize,
     /// Length of the response. It takes memory until the system has taken the last byte.
@@ -179,6 +201,34 @@ impl ConnectionSlot {
     /// Waits until the connection has to close in favour of other clients.
     pub(crate) async fn evicted(&self) {
         self.eviction.notified().await;
+    }
+
+    /// Returns whether the port asks for a secret that the connection has not shown.
+    pub(crate) fn is_stranger(&self) -> bool {
+        !self.seats().is_empty()
+    }
+
+    /// Turns a stranger into a client. Returns `false` if there is no room for another client.
+    pub(crate) fn promote(&self) -> bool {
+        let mut seats = self.seats();
+        if !seats.is_empty() && self.limiter.add_client(self).is_some() {
+            seats.clear();
+        }
+        seats.is_empty()
+    }
+
+    /// Turns the connection into a stranger, if the port asks for a secret.
+    pub(crate) fn demote(&self) {
+        let mut seats = self.seats();
+        if let Some(strangers) = self.limiter.strangers.as_ref().filter(|_| seats.is_empty()) {
+            self.limiter.lock().remove(self.id);
+            self.accounted.store(0, Ordering::Relaxed);
+            seats.push(strangers.seat(self.source, &self.eviction));
+        }
+    }
+
+    fn seats(&self) -> MutexGuard<'_, Vec<Seat>> {
+        self.seats.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Marks the connection as active until the returned guard is dropped. Active connections are not evicted as idle.
@@ -248,6 +298,13 @@ impl ConnectionSlot {
     fn update_memory(&self) -> bool {
         let parts =
             [&self.request_len, &self.response_len].map(|part| part.load(Ordering::Relaxed));
+        let mut seats = self.seats();
+        if seats.len() == 1 && parts[0] >= LONG_REQUEST_LEN {
+            seats.push(self.limiter.long_requests.seat(self.source, &self.eviction));
+        }
+        if !seats.is_empty() {
+            return true;
+        }
         let max = self.limiter.memory_max;
         // A single response may be larger than the whole limit: a backup.
         let now = round_down_to_step(parts[0].saturating_add(parts[1]).min(max / 2));
@@ -300,6 +357,24 @@ impl Drop for ActiveRequest {
 mod tests {
     use super::*;
 
+    fn open(clients: usize) -> PortLimits {
+        PortLimits { clients, strangers: 0 }
+    }
+
+    #[test]
+    fn strangers_take_neither_the_connections_nor_the_memory_of_clients() {
+        let limiter =
+            ConnectionLimiter::with_memory(PortLimits { clients: 2, strangers: 2 }, 1_600 * KIB);
+        let admit = || limiter.admit(ip("192.0.2.1")).unwrap();
+        let idle = admit();
+        assert!(idle.is_stranger() && idle.promote() && idle.add_received(700 * KIB));
+        let crowd = [(); 50].map(|()| admit());
+        assert!(crowd.iter().all(|it| it.add_received(128 * KIB) && !is_connected(it)));
+        assert!(is_connected(&idle) && admit().promote());
+        idle.demote();
+        assert!(!is_connected(&idle) && limiter.lock().memory.total() == 0);
+    }
+
     fn ip(text: &str) -> IpAddr {
         text.parse().unwrap()
     }
@@ -310,7 +385,7 @@ mod tests {
 
     #[test]
     fn idle_connections_are_evicted_and_active_ones_are_not() {
-        let limiter = ConnectionLimiter::new(4);
+        let limiter = ConnectionLimiter::new(open(4));
         let one = ip("192.0.2.1");
         let busy = [limiter.admit(one).unwrap(), limiter.admit(one).unwrap()];
         let requests = [busy[0].begin_request(), busy[1].begin_request()];
@@ -336,7 +411,7 @@ mod tests {
 
     #[test]
     fn one_source_cannot_take_all_memory() {
-        let limiter = ConnectionLimiter::with_memory(8, 1_600 * KIB);
+        let limiter = ConnectionLimiter::with_memory(open(8), 1_600 * KIB);
         let both = ["2001:db8::1", "2001:db8::2"].map(|from| limiter.admit(ip(from)).unwrap());
         let other = limiter.admit(ip("2001:db8:1::1")).unwrap();
         assert!(
@@ -351,7 +426,7 @@ mod tests {
 
     #[test]
     fn clients_that_use_most_memory_are_evicted() {
-        let limiter = ConnectionLimiter::with_memory(8, 1_600 * KIB);
+        let limiter = ConnectionLimiter::with_memory(open(8), 1_600 * KIB);
         let [reader, sender, third, other] =
             [1, 2, 3, 4].map(|n| limiter.admit(ip(&format!("192.0.2.{n}"))).unwrap());
         let request = reader.begin_request();

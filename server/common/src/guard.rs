@@ -14,8 +14,7 @@ use tokio::time::Instant;
 use crate::http_error::HttpError;
 use crate::throttle::Throttle;
 
-/// Time within which a client must authenticate at a port with a password. Unauthenticated clients count against the
-/// limit of connections.
+/// Time within which a client must authenticate at a port with a password. No request or command extends it.
 pub const PASSWORD_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay of the response to a wrong password, against guessing.
 pub const WRONG_PASSWORD_DELAY: Duration = Duration::from_secs(1);

@@ -36,14 +36,16 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::yield_now;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use self::half_close::WatchedStream;
 use self::handshake::Security;
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
-use crate::guard::OVER_TLS;
+use crate::guard::{OVER_TLS, PASSWORD_TIMEOUT};
+use crate::http_error::HttpError;
 use crate::measured_io::{MeasuredBody, MeasuredStream, RequestError};
 use crate::socket::close_lingering;
+use crate::strangers::PortLimits;
 use crate::tls::HttpTls;
 
 /// Maximum time until a request's head has arrived, from the connection or from the last response.
@@ -95,6 +97,27 @@ pub fn client_method(head: &Parts) -> Method {
     if head.extensions.get::<HeadRequest>().is_some() { Method::HEAD } else { head.method.clone() }
 }
 
+/// Tells the server that a request is from a client that may use the port. Until then, a connection to a port that asks
+/// for a secret is a [stranger](crate::strangers), and is closed after its first response.
+///
+/// # Errors
+///
+/// Status 503 if the port has no room for another client.
+pub fn accept_client(head: &Parts) -> Result<(), HttpError> {
+    if head.extensions.get::<Arc<ConnectionSlot>>().is_none_or(|slot| slot.promote()) {
+        return Ok(());
+    }
+    Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, TOO_MANY_CLIENTS.trim_end()))
+}
+
+/// Tells the server that a request lacks a valid secret. The connection is a stranger again, because a proxy may send
+/// the requests of many clients over one connection.
+pub fn reject_client(head: &Parts) {
+    if let Some(slot) = head.extensions.get::<Arc<ConnectionSlot>>() {
+        slot.demote();
+    }
+}
+
 /// Converts a bound listener for [`serve`]. Must be called in the runtime of the server.
 ///
 /// # Errors
@@ -117,28 +140,30 @@ pub fn serve(
     routes: Router,
     closing: impl Future<Output = ()> + Send + 'static,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    serve_with_tls(listener, None, connections_max, routes, closing)
+    let limits = PortLimits { clients: connections_max, strangers: 0 };
+    serve_with_tls(listener, None, limits, routes, closing)
 }
 
-/// Like [`serve`]. With `tls`, only TLS connections are served.
+/// Like [`serve`]. With `tls`, only TLS connections are served. If `limits` has room for strangers, then `routes` must
+/// call [`accept_client`].
 pub fn serve_with_tls(
     listener: impl Listener<Addr = SocketAddr>,
     tls: Option<HttpTls>,
-    connections_max: usize,
+    limits: PortLimits,
     routes: Router,
     closing: impl Future<Output = ()> + Send + 'static,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
-    Box::pin(serve_any(Box::new(listener), tls, connections_max, routes, Box::pin(closing)))
+    Box::pin(serve_any(Box::new(listener), tls, limits, routes, Box::pin(closing)))
 }
 
 async fn serve_any(
     mut listener: Box<dyn AnyListener>,
     tls: Option<HttpTls>,
-    connections_max: usize,
+    limits: PortLimits,
     routes: Router,
     mut closing: Pending<'static, ()>,
 ) {
-    let limiter = ConnectionLimiter::new(connections_max);
+    let limiter = ConnectionLimiter::new(limits);
     let refusals = Arc::new(Semaphore::new(REFUSALS_MAX));
     let (close, shutdown) = watch::channel(());
     loop {
@@ -154,8 +179,10 @@ async fn serve_any(
             tokio::spawn(async move {
                 let served = serve_client(stream, tls.as_ref(), from, routes, &slot, shutdown);
                 tokio::select! {
-                    () = served => {}
+                    biased;
                     () = slot.evicted() => {}
+                    () = served => {}
+                    () = login_timeout(&slot) => {}
                 }
             });
         } else if let Ok(permit) = Arc::clone(&refusals).try_acquire_owned() {
@@ -172,6 +199,17 @@ async fn serve_any(
     let _ = close.send(());
     // The channel closes when the last connection has dropped its receiver.
     close.closed().await;
+}
+
+/// Completes if the connection is a stranger when its time to authenticate is over.
+async fn login_timeout(slot: &ConnectionSlot) {
+    if slot.is_stranger() {
+        sleep(PASSWORD_TIMEOUT).await;
+    }
+    if !slot.is_stranger() || slot.is_active() {
+        // The response to a stranger ends the connection anyway.
+        core::future::pending::<()>().await;
+    }
 }
 
 /// Serves a connection until the client disconnects or the server shuts down.
@@ -214,6 +252,7 @@ async fn serve_requests(
         let (active, is_head) = (slot.begin_request(), request.method() == Method::HEAD);
         let (mut request, error) = MeasuredBody::of(request, slot);
         request.extensions_mut().insert(ConnectInfo(from));
+        request.extensions_mut().insert(Arc::clone(slot));
         if is_head {
             // The HTTP library remembers the original method, and drops the body of the response.
             *request.method_mut() = Method::GET;
@@ -231,7 +270,12 @@ async fn serve_requests(
                 Some(response) => response.await?,
                 None => (StatusCode::FORBIDDEN, CERTIFICATE_REQUIRED).into_response(),
             };
-            let response = error.get().map_or(response, |error| error.into_response());
+            let mut response = error.get().map_or(response, |error| error.into_response());
+            if slot.is_stranger() {
+                response
+                    .headers_mut()
+                    .insert(header::CONNECTION, HeaderValue::from_static("close"));
+            }
             // Responses of unknown length are streamed in pieces.
             let len = response.body().size_hint().exact().filter(|_| !is_head).unwrap_or(0);
             let has_room = slot.set_response(usize::try_from(len).unwrap_or(usize::MAX));

@@ -14,6 +14,7 @@
 //! | [`consul`] | responses and headers of Consul's API |
 //! | [`forward`] | forwarding of requests to another server |
 //! | [`throttle`], [`log_output`] | rate limit of log messages; output that a stalled reader cannot block |
+//! | [`strangers`] | the budget of a port for connections that have not authenticated |
 //! | [`tls`] | certificates, reloaded when they are renewed |
 //! | [`storage`] | databases, a thread that writes them, and private files |
 //! | [`watermark`] | detection of writes that a disk has lost |
@@ -35,6 +36,7 @@ pub mod page;
 pub mod query;
 pub mod socket;
 pub mod storage;
+pub mod strangers;
 pub mod throttle;
 pub mod tls;
 pub mod watermark;

@@ -1,5 +1,6 @@
 //! Clients of a server, for `CLIENT LIST` and `CLIENT KILL`, and the metrics about them.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
@@ -181,12 +182,24 @@ impl Clients {
         }
     }
 
-    /// The oldest connection of a client that has not given the password. The server closes it when there are too many
-    /// clients.
+    /// The connection that the server closes when there are too many clients: the oldest connection without a password,
+    /// from the address that has the most such connections. A crowd at one address thus displaces only itself.
     #[must_use]
     pub fn first_unauthenticated(&self) -> Option<ClientKey> {
-        let id = |client: &ClientKey| self.get(*client).map(|info| info.id);
-        self.unauthenticated.iter().copied().min_by_key(id)
+        let strangers =
+            || self.unauthenticated.iter().filter_map(|&key| Some((key, self.get(key)?)));
+        let mut counts = BTreeMap::<_, usize>::new();
+        for (_, info) in strangers() {
+            *counts.entry(info.addr.ip()).or_default() += 1;
+        }
+        let first = strangers().min_by_key(|(_, info)| (Reverse(counts[&info.addr.ip()]), info.id));
+        first.map(|(key, _)| key)
+    }
+
+    /// Number of clients that have not given the password.
+    #[must_use]
+    pub fn count_unauthenticated(&self) -> usize {
+        self.unauthenticated.len()
     }
 
     /// Clients whose connections must be closed after `CLIENT KILL`.

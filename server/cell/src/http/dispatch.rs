@@ -17,6 +17,7 @@ use rumormill_host::access::{Caller, Need};
 use rumormill_host::consul::no_path;
 use rumormill_host::guard::{client_addr, on_wrong_password};
 use rumormill_host::http_error::{HttpError, method_not_allowed};
+use rumormill_host::http_server::{accept_client, reject_client};
 use rumormill_host::query::QueryParams;
 use tokio::time::sleep;
 
@@ -50,6 +51,7 @@ async fn guard_local(
     let (head, body) = request.into_parts();
     let operation = format!("{} {}", head.method, head.uri.path());
     let caller = api.authenticate(&head, &operation, None).await?;
+    accept_client(&head)?;
     caller.require(&operation, Need::Operate)?;
     // Read the body before checking the permission. Otherwise a client could pass the check, hold back its body, and
     // complete the request after its token had been revoked.
@@ -93,6 +95,10 @@ impl ApiState {
             }
             Err(denied) => return Err(denied.into()),
         };
+        // A probe needs no token, so its connection stays a stranger. Probes are thus answered even if the port is full.
+        if !is_open {
+            accept_client(&head)?;
+        }
         let lacks_certificate =
             head.headers.get(FORWARDED).is_some_and(|it| it == WITHOUT_CERTIFICATE);
         if self.requires_certificate && lacks_certificate {
@@ -141,6 +147,7 @@ impl ApiState {
         let checked =
             guard::check(&self.access, self.token.as_ref(), &head.method, &head.headers, addr);
         if let Err(denied) = &checked {
+            reject_client(head);
             let key: Option<Vec<u8>> = key.map(|key| percent_decode_str(key).collect());
             self.access.record_refusal(addr, operation, key.as_deref());
             if denied.has_wrong_token {

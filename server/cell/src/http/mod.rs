@@ -64,6 +64,7 @@ use axum::serve::Listener;
 use bytes::Bytes;
 use rumormill_host::access::Access;
 use rumormill_host::blocking::WAIT_MAX;
+use rumormill_host::strangers::PortLimits;
 use rumormill_host::tls::HttpTls;
 use rumormill_host::{file_limit, http_server};
 use thiserror::Error;
@@ -297,18 +298,23 @@ pub fn serve_with(
         write_metrics: Arc::clone(&server.write_metrics),
     });
     drop(entered);
+    let requires_secret = api.token.is_some() || api.access.has_rules() || api.requires_certificate;
+    let limits =
+        PortLimits::new(file_limit::Share::CELL_HTTP.files(), CLIENTS_MAX, requires_secret);
     let [wan_routes, routes] = [None, extra.local_routes].map(|local| routes(&api, local));
     let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
             let datacenters = async {
                 if let Some(wan_listener) = wan_listener {
-                    serve_listener(wan_listener, None, wan_routes, closing.clone()).await;
+                    // The listener has authenticated these connections, and limits their number.
+                    let limits = PortLimits { clients: CLIENTS_MAX, strangers: 0 };
+                    serve_listener(wan_listener, None, limits, wan_routes, closing.clone()).await;
                 }
             };
             let clients = async {
                 match http_server::to_async(listener) {
                     Ok(listener) => {
-                        serve_listener(listener, extra.tls, routes, closing.clone()).await;
+                        serve_listener(listener, extra.tls, limits, routes, closing.clone()).await;
                     }
                     Err(error) => tracing::error!(%error, "cannot listen for HTTP clients"),
                 }
@@ -326,6 +332,7 @@ pub fn serve_with(
 async fn serve_listener(
     listener: impl Listener<Addr = SocketAddr>,
     tls: Option<HttpTls>,
+    limits: PortLimits,
     routes: Router,
     mut closing: watch::Receiver<()>,
 ) {
@@ -334,10 +341,7 @@ async fn serve_listener(
             core::future::pending::<()>().await;
         }
     };
-    // An eighth of the file descriptors is left for connections to other servers.
-    let clients_max =
-        (file_limit::max_connections() - file_limit::max_connections() / 8).min(CLIENTS_MAX);
-    http_server::serve_with_tls(listener, tls, clients_max, routes, closing).await;
+    http_server::serve_with_tls(listener, tls, limits, routes, closing).await;
 }
 
 /// Waits until the server has stopped. The runtime then ends, which also closes the connections of waiting clients.

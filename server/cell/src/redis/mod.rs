@@ -42,6 +42,7 @@ use rumormill_host::access::{Access, RedisCaller};
 use rumormill_host::client_memory::{ClientMemory, round_down_to_step};
 use rumormill_host::guard::PASSWORD_TIMEOUT;
 pub use rumormill_host::guard::Password;
+use rumormill_host::strangers::STRANGERS_MAX;
 pub use rumormill_host::tls::ServerConfig;
 use rumormill_host::tls::{TLS_REQUIRED, is_tls_handshake};
 use rumormill_host::{file_limit, socket};
@@ -217,7 +218,7 @@ impl SharedState {
         self.clients().remove(client).is_some()
     }
 
-    /// Disconnects the oldest unauthenticated client to make room for a new connection.
+    /// Disconnects an unauthenticated client to make room for a new connection.
     fn disconnect_unauthenticated(&self) -> bool {
         let first = self.clients().first_unauthenticated();
         first.is_some_and(|client| self.disconnect(client))
@@ -338,7 +339,7 @@ async fn accept_clients(
         Ok(listener) => listener,
         Err(error) => return tracing::error!(%error, "cannot listen for Redis clients"),
     };
-    let clients_max = (file_limit::max_connections() / 2).min(CLIENTS_MAX);
+    let clients_max = file_limit::Share::CELL_REDIS.files().min(CLIENTS_MAX);
     loop {
         // Thousands may connect at once: yield, so that connected clients are served in between.
         yield_now().await;
@@ -353,7 +354,8 @@ async fn accept_clients(
             },
             _ = closing.changed() => break,
         };
-        let is_full = shared.clients().len() >= clients_max;
+        let strangers = shared.clients().count_unauthenticated();
+        let is_full = strangers >= STRANGERS_MAX || shared.clients().len() >= clients_max;
         if is_full && !shared.disconnect_unauthenticated() {
             // Client libraries recognize this text and retry.
             tokio::spawn(async move { refuse(&mut stream, "max number of clients reached").await });
@@ -364,7 +366,7 @@ async fn accept_clients(
         let mut clients = shared.clients();
         let id = clients.next_id();
         let local = stream.local_addr().unwrap_or(from);
-        let (queue, messages) = MessageSender::new();
+        let (queue, mut messages) = MessageSender::new();
         let (since_ms, names) = (shared.now_ms(), Names::default());
         let requires_secret = shared.password.is_some() || shared.access.has_rules();
         let auth_timeout = requires_secret.then_some(PASSWORD_TIMEOUT);
@@ -376,7 +378,12 @@ async fn accept_clients(
         shared.memory().add(id);
         let shared = Arc::clone(&shared);
         tokio::spawn(async move {
-            if let Some(stream) = accept_tls(stream, shared.tls.clone()).await {
+            let stream = tokio::select! {
+                stream = accept_tls(stream, shared.tls.clone()) => stream,
+                // The server has disconnected the client to make room, so the handshake must not keep the socket.
+                _ = messages.recv(false) => None,
+            };
+            if let Some(stream) = stream {
                 let caller = RedisCaller::new(&shared.access, Some(from));
                 let connection = Connection::new(stream, messages, caller, &shared);
                 Client::new(session, &shared, connection, is_sentinel.then_some(local.port()))

@@ -5,13 +5,19 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use rumormill_host::file_limit::Share;
 use rumormill_host::socket;
+use rumormill_host::strangers::{PortLimits, Seat, Strangers};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::task::yield_now;
 use tokio::time::sleep;
 
 /// Pause after a failed `accept`.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// Minimum number of file descriptors of a port, however few the process has. A cell cannot work without its peers.
+const FILES_MIN: usize = 32;
 
 /// Offset that is added to the gossip port to get the default port for connections between servers.
 pub const PEER_PORT_OFFSET: u16 = 1_000;
@@ -43,33 +49,72 @@ pub(super) async fn bind_peer_port(
     bind(SocketAddr::new(gossip.ip(), 0)).await
 }
 
-/// A TCP listener that stops accepting while the maximum number of connections is open.
+/// A TCP listener that keeps connections in their handshake apart from the connections of authenticated servers.
 #[derive(Debug)]
 pub(super) struct LimitedListener {
     listener: TcpListener,
+    strangers: Arc<Strangers>,
     permits: Arc<Semaphore>,
 }
 
-/// An accepted connection. It counts against the limit until `permit` is dropped.
+/// An accepted connection, which has not authenticated yet.
 #[derive(Debug)]
 pub(super) struct AcceptedConnection {
     pub(super) stream: TcpStream,
     pub(super) from: SocketAddr,
-    pub(super) permit: OwnedSemaphorePermit,
+    pub(super) admission: Admission,
+}
+
+/// The place of a connection among the [strangers](rumormill_host::strangers).
+#[derive(Debug)]
+pub(super) struct Admission {
+    _seat: Seat,
+    eviction: Arc<Notify>,
+    permits: Arc<Semaphore>,
+}
+
+impl Admission {
+    /// Runs the handshake, unless newer connections displace this one. The authenticated connection counts against the
+    /// port's limit until the caller drops the returned permit.
+    pub(super) async fn authenticate<T>(
+        self,
+        handshake: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<(T, OwnedSemaphorePermit)> {
+        let admit = async {
+            let channel = handshake.await?;
+            let permit =
+                Arc::clone(&self.permits).acquire_owned().await.map_err(io::Error::other)?;
+            Ok((channel, permit))
+        };
+        tokio::select! {
+            admitted = admit => admitted,
+            () = self.eviction.notified() => Err(io::Error::other("too many handshakes are under way")),
+        }
+    }
 }
 
 impl LimitedListener {
-    pub(super) fn new(listener: TcpListener, permits: usize) -> Self {
+    /// Creates a listener for at most `servers_max` authenticated connections.
+    pub(super) fn new(listener: TcpListener, servers_max: usize) -> Self {
         socket::set_server_options(&listener);
-        Self { listener, permits: Arc::new(Semaphore::new(permits)) }
+        let limits = PortLimits::new(Share::CELL_PEERS.files().max(FILES_MIN), servers_max, true);
+        let permits = Arc::new(Semaphore::new(limits.clients));
+        Self { listener, strangers: Strangers::new(limits.strangers), permits }
     }
 
-    /// Accepts the next connection once the limit allows it. Never returns `None`: the semaphore is never closed.
-    pub(super) async fn accept(&self) -> Option<AcceptedConnection> {
-        let permit = Arc::clone(&self.permits).acquire_owned().await.ok()?;
+    /// Accepts the next connection.
+    pub(super) async fn accept(&self) -> AcceptedConnection {
         loop {
+            // Handshakes go on, and displaced connections close, even while connections keep arriving.
+            yield_now().await;
             match self.listener.accept().await {
-                Ok((stream, from)) => return Some(AcceptedConnection { stream, from, permit }),
+                Ok((stream, from)) => {
+                    let eviction = Arc::default();
+                    let seat = self.strangers.seat(from.ip(), &eviction);
+                    let admission =
+                        Admission { _seat: seat, eviction, permits: Arc::clone(&self.permits) };
+                    return AcceptedConnection { stream, from, admission };
+                }
                 // Typical causes are that the process has run out of file descriptors, or that the peer has already
                 // disconnected.
                 Err(error) => {

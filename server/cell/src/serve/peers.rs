@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::channel::{Acceptor, Channel, Frame, Purpose};
 use super::gossip;
 use super::input::Input;
-use super::limited_listener::{AcceptedConnection, LimitedListener};
+use super::limited_listener::{AcceptedConnection, Admission, LimitedListener};
 use crate::cell::PeerMessage;
 use crate::consensus::ServerId;
 use crate::parcel::{LongReader, Parcel};
@@ -283,26 +283,27 @@ pub(super) async fn listen(
 ) {
     let limited = LimitedListener::new(listener, INBOUND_MAX);
     let acceptor = Acceptor::new(cluster, Purpose::Cell);
-    while let Some(AcceptedConnection { stream, permit, .. }) = limited.accept().await {
+    loop {
+        let AcceptedConnection { stream, admission, .. } = limited.accept().await;
         let (acceptor, inputs) = (acceptor.clone(), inputs.clone());
         tokio::spawn(async move {
-            if let Err(error) = serve_connection(stream, &acceptor, &inputs).await {
+            if let Err(error) = serve_connection(stream, admission, &acceptor, &inputs).await {
                 tracing::debug!(%error, "a server's connection has ended");
             }
-            drop(permit);
         });
     }
 }
 
 async fn serve_connection(
     stream: TcpStream,
+    admission: Admission,
     acceptor: &Acceptor,
     inputs: &mpsc::WeakSender<Input>,
 ) -> io::Result<()> {
     // Disable Nagle's algorithm. The handshake makes two small writes, and the second would wait for a TCP
     // acknowledgement of the first.
     stream.set_nodelay(true)?;
-    let channel = acceptor.accept(stream).await?;
+    let (channel, _permit) = admission.authenticate(acceptor.accept(stream)).await?;
     tokio::select! {
         received = receive_messages(&channel, inputs) => received,
         error = channel.supervise() => Err(error),

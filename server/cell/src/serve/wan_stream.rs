@@ -148,11 +148,11 @@ async fn accept_all(
             connection = limited.accept() => connection,
             () = sender.closed() => return,
         };
-        let Some(AcceptedConnection { stream, from, permit }) = connection else { return };
+        let AcceptedConnection { stream, from, admission } = connection;
         let (acceptor, sender) = (acceptor.clone(), sender.clone());
         tokio::spawn(async move {
-            match accept_stream(stream, &acceptor).await {
-                Ok((stream, relayed)) => {
+            match admission.authenticate(accept_stream(stream, &acceptor)).await {
+                Ok(((stream, relayed), _permit)) => {
                     if sender.send((stream, from)).await.is_ok() {
                         relayed.await;
                     }
@@ -161,7 +161,6 @@ async fn accept_all(
                     tracing::debug!(%from, %error, "handshake with another datacentre failed");
                 }
             }
-            drop(permit);
         });
     }
 }

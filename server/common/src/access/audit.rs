@@ -3,9 +3,13 @@
 //! A thread of its own writes the lines, because a slow disk must not stop an event loop, which would make the other
 //! members suspect this one. If the disk falls too far behind or fails, lines are lost. The next line that can be
 //! written then says how many are missing, and the server's log has an error.
+//!
+//! Anybody can cause a refusal, so refusals without a valid token have a budget of bytes. Beyond that budget they are
+//! only counted. Otherwise a stranger could fill the disk, or crowd the lines about tokens out of the backlog.
 
 use core::fmt::Write as _;
 use core::net::SocketAddr;
+use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -16,8 +20,10 @@ use std::time::UNIX_EPOCH;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rumormill_mio::wall_clock;
+use tokio::time::Instant;
 
 use crate::escape::escape_with;
+use crate::metrics::Metrics;
 
 /// The path that stands for standard output.
 const STDOUT: &str = "-";
@@ -31,6 +37,51 @@ const WRITE_PAUSE: Duration = Duration::from_millis(10);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Maximum time for which an exiting server waits for the disk.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
+/// Bytes of refusals without a valid token that may be written at once. That is more than a thousand usual lines.
+const STRANGER_BURST: usize = 256 << 10;
+/// Bytes by which that budget grows each second. That is about seven usual lines, or 84 MiB a day.
+const STRANGER_BYTES_PER_SECOND: usize = 1 << 10;
+
+/// Number of lines that this process has lost, because the disk was too slow or has failed.
+static LOST_LINES: AtomicU64 = AtomicU64::new(0);
+/// Number of refusals without a valid token that this process has only counted.
+static SUPPRESSED_LINES: AtomicU64 = AtomicU64::new(0);
+
+/// Adds the metrics about lines that are missing from the log.
+pub(super) fn add_metrics(metrics: &mut Metrics) {
+    let help =
+        "Lines of the audit log that were lost, because its disk was too slow or had failed.";
+    metrics.add("audit_lines_lost_total", help, LOST_LINES.load(Ordering::Relaxed));
+    let help = "Refusals without a valid token that exceeded their budget in the audit log, and were only counted.";
+    metrics.add("audit_lines_suppressed_total", help, SUPPRESSED_LINES.load(Ordering::Relaxed));
+}
+
+/// The budget for refusals without a valid token: a token bucket of bytes.
+#[derive(Debug)]
+struct StrangerBudget {
+    /// Bytes that were written and not yet refilled. The last line may overdraw the budget.
+    used: usize,
+    refilled_at: Instant,
+    /// Number of suppressed refusals that the log has not reported yet.
+    suppressed: u64,
+}
+
+impl StrangerBudget {
+    /// Returns whether another line may be written. Otherwise counts the line as suppressed.
+    fn admit(&mut self, now: Instant) -> bool {
+        let seconds = now.saturating_duration_since(self.refilled_at).as_secs();
+        self.refilled_at += Duration::from_secs(seconds);
+        let refill = usize::try_from(seconds)
+            .unwrap_or(usize::MAX)
+            .saturating_mul(STRANGER_BYTES_PER_SECOND);
+        self.used = self.used.saturating_sub(refill);
+        if self.used >= STRANGER_BURST {
+            self.suppressed += 1;
+            SUPPRESSED_LINES.fetch_add(1, Ordering::Relaxed);
+        }
+        self.used < STRANGER_BURST
+    }
+}
 
 /// Format of the lines.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +114,7 @@ pub(super) struct Record<'a> {
 pub struct AuditLog {
     format: AuditFormat,
     pub(super) is_stdout: bool,
+    strangers: Mutex<StrangerBudget>,
     shared: Arc<Shared>,
 }
 
@@ -127,16 +179,44 @@ impl AuditLog {
         let shared = Arc::<Shared>::default();
         let writer = Writer { output, path: path.to_owned(), format, shared: Arc::clone(&shared) };
         std::thread::Builder::new().name("audit".to_owned()).spawn(move || writer.run())?;
-        Ok(Self { format, is_stdout: path == Path::new(STDOUT), shared })
+        let strangers =
+            Mutex::new(StrangerBudget { used: 0, refilled_at: Instant::now(), suppressed: 0 });
+        Ok(Self { format, is_stdout: path == Path::new(STDOUT), strangers, shared })
     }
 
     pub(super) fn write(&self, record: &Record<'_>) {
-        let line = format_record(self.format, wall_clock(), record);
+        if record.token.is_some() || matches!(record.outcome, Outcome::Allowed) {
+            return self.append(&format_record(self.format, wall_clock(), record));
+        }
+        let mut budget = self.strangers();
+        if budget.admit(Instant::now()) {
+            self.report_suppressed(&mut budget);
+            let line = format_record(self.format, wall_clock(), record);
+            budget.used += line.len();
+            self.append(&line);
+        }
+    }
+
+    fn strangers(&self) -> MutexGuard<'_, StrangerBudget> {
+        self.strangers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Writes a line with the number of refusals that were only counted, if there are any.
+    fn report_suppressed(&self, budget: &mut StrangerBudget) {
+        let suppressed = core::mem::take(&mut budget.suppressed);
+        if suppressed > 0 {
+            let fields = [("outcome", "suppressed"), ("lines", &suppressed.to_string())];
+            self.append(&format_line(self.format, wall_clock(), &fields));
+        }
+    }
+
+    fn append(&self, line: &str) {
         self.shared.update(|backlog| {
             if backlog.lines.len() + line.len() > BACKLOG_MAX {
                 backlog.lost += 1;
+                LOST_LINES.fetch_add(1, Ordering::Relaxed);
             } else {
-                backlog.lines.push_str(&line);
+                backlog.lines.push_str(line);
             }
         });
     }
@@ -147,6 +227,7 @@ impl AuditLog {
     }
 
     pub(super) fn flush(&self) {
+        self.report_suppressed(&mut self.strangers());
         let is_busy =
             |backlog: &mut Backlog| backlog.has_work() || backlog.state == WriterState::Writing;
         let waited =
@@ -201,6 +282,7 @@ impl Writer {
             let written =
                 self.output.write_all(lines.as_bytes()).and_then(|()| self.output.flush());
             if let Err(error) = &written {
+                LOST_LINES.fetch_add(count as u64, Ordering::Relaxed);
                 tracing::error!(%error, path = %self.path.display(), "the audit log cannot be written");
             }
             separator = if written.is_ok() { "" } else { "\n" };

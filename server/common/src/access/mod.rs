@@ -110,12 +110,13 @@ impl Access {
         }
     }
 
-    /// Adds the metric that shows a rejected access file. Without it, a revocation that has failed would go unnoticed.
+    /// Adds the metrics of access control. Without the one about the access file, a revocation that has failed would go unnoticed.
     pub fn add_metrics(&self, metrics: &mut Metrics) {
         let is_failing = self.file.as_ref().is_some_and(|file| file.is_failing());
         let help =
             "1 while the access file cannot be loaded, and the previous tokens stay in force.";
         metrics.add("access_file_failing", help, is_failing.into());
+        audit::add_metrics(metrics);
     }
 
     /// Returns whether the audit log goes to standard output, to which the server must then write nothing else.

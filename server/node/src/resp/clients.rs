@@ -40,8 +40,6 @@ use super::transport::Transport;
 
 /// Maximum number of clients.
 const CLIENTS_MAX: usize = 800;
-/// If the limit of open files is low, one in this many connections is reserved for HTTP.
-const HTTP_SHARE_DIVISOR: usize = 14;
 /// Size of pending pushed messages, in bytes, above which they are flushed before the turn ends.
 const PUSH_FLUSH_THRESHOLD: usize = 64 << 10;
 /// Maximum number of bytes read from one client at a time.
@@ -52,6 +50,8 @@ const TURN_BUDGET: Duration = Duration::from_millis(10);
 const ACK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay of the first ack request: the write has only just been sent.
 const FIRST_ACK_POLL_DELAY: Duration = Duration::from_millis(2);
+/// Maximum number of connections accepted per turn, so that a flood of connections delays neither gossip nor clients.
+const ACCEPTS_PER_TURN: usize = 32;
 /// Backoff after `accept` failed, usually because too many files are open.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Maximum number of messages that wait to be delivered to subscribers.
@@ -59,8 +59,7 @@ const PENDING_MESSAGES_MAX: usize = 1_000;
 
 /// Returns the maximum number of clients, which is lower where a process may open few files.
 pub(crate) fn clients_max() -> usize {
-    let files = file_limit::max_connections();
-    CLIENTS_MAX.min(files - files / HTTP_SHARE_DIVISOR)
+    CLIENTS_MAX.min(file_limit::Share::NODE_REDIS.files())
 }
 
 /// The Redis listener and its connections.
@@ -209,7 +208,7 @@ impl Clients {
             return;
         }
         self.accept_at = None;
-        loop {
+        for _ in 0..ACCEPTS_PER_TURN {
             match self.listener.accept() {
                 Ok((socket, addr)) => self.add_client(ctl, socket, addr),
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => return,
@@ -223,13 +222,17 @@ impl Clients {
                 }
             }
         }
+        self.accept_at = Some(now);
     }
 
     fn add_client(&mut self, ctl: &mut Ctl<'_>, mut socket: TcpStream, addr: SocketAddr) {
         // At the limit, an unauthenticated client is disconnected to make room.
-        let unauthenticated = self.shared.clients.first_unauthenticated().map(token_of);
         if self.clients.len() >= clients_max()
-            && !unauthenticated.is_some_and(|token| self.remove(ctl, token))
+            && !self
+                .shared
+                .clients
+                .first_unauthenticated()
+                .is_some_and(|key| self.remove(ctl, token_of(key)))
         {
             let mut reply = Vec::new();
             // Client libraries recognize this error and retry.

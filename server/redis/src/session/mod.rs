@@ -75,7 +75,7 @@ pub struct Session {
     is_authenticated: bool,
     /// Timeout for giving the password; `None`: no password is needed.
     authenticate_within: Option<Duration>,
-    /// Time of the connection or of the last `RESET`, on the monotonic clock in milliseconds.
+    /// Start of the time for giving the password, on the monotonic clock in milliseconds.
     since_ms: u64,
     /// Time for sending the reply to a wrong password, on the monotonic clock in milliseconds.
     reply_at_ms: Option<u64>,
@@ -156,7 +156,9 @@ impl Session {
     /// Makes the session as if the client had just connected.
     fn reset(&mut self, now_ms: u64) {
         let connection = core::mem::take(&mut self.connection);
-        *self = Self { connection, ..Self::new(self.client, now_ms, self.authenticate_within) };
+        // A client that has never authenticated must not gain time by resetting.
+        let since_ms = if self.is_authenticated { now_ms } else { self.since_ms };
+        *self = Self { connection, ..Self::new(self.client, since_ms, self.authenticate_within) };
     }
 
     // ── Input ───────────────────────────────────────────────────────────────────────────────────

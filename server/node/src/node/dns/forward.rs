@@ -13,8 +13,6 @@ use tokio::time::timeout;
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Number of attempts, as a datagram may be lost.
 const ATTEMPTS: usize = 2;
-/// Maximum number of forwarded queries in flight. Each has its own socket.
-const IN_FLIGHT_MAX: usize = 256;
 
 /// Client of the DNS server that answers for other domains.
 #[derive(Debug)]
@@ -24,8 +22,8 @@ pub(super) struct Forwarder {
 }
 
 impl Forwarder {
-    pub(super) const fn new(server: SocketAddr) -> Self {
-        Self { server, permits: Semaphore::const_new(IN_FLIGHT_MAX) }
+    pub(super) fn new(server: SocketAddr) -> Self {
+        Self { server, permits: Semaphore::new(super::sockets_max()) }
     }
 
     /// Forwards a query. `None`: the server has not answered in time, or too many queries are in flight.

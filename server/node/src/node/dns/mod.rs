@@ -31,6 +31,14 @@ use super::command::Command;
 use forward::Forwarder;
 use resolver::DnsResolver;
 
+/// Maximum number of TCP connections, and also of forwarded queries in flight.
+const SOCKETS_MAX: usize = 256;
+
+/// Returns [`SOCKETS_MAX`], or less where a process may open few files.
+pub(super) fn sockets_max() -> usize {
+    rumormill_host::file_limit::Share::NODE_DNS.files().min(SOCKETS_MAX)
+}
+
 pub use kv_catalog::dns::Domain;
 
 /// Maximum number of attempts to find a port that is free for both TCP and UDP.

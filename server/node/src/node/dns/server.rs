@@ -15,8 +15,6 @@ use super::udp::DnsSocket;
 
 /// Maximum length of a query by UDP, in bytes.
 const QUERY_LEN_MAX: usize = 4_096;
-/// Maximum number of TCP connections. Further ones are closed at once.
-pub(super) const CONNECTIONS_MAX: usize = 256;
 /// Time after which a connection is closed that sends no query, or does not read its answer.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after an error of a socket, such as too many open files.
@@ -65,7 +63,7 @@ async fn serve_udp(socket: Arc<DnsSocket>, resolver: &Arc<DnsResolver>) {
 }
 
 async fn serve_tcp(listener: TcpListener, resolver: &Arc<DnsResolver>) {
-    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(super::sockets_max()));
     loop {
         let Ok((stream, _)) = listener.accept().await else {
             sleep(ERROR_PAUSE).await;

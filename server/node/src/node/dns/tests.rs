@@ -10,7 +10,6 @@ use kv_catalog::{Catalog, CatalogBuilder, Host, Service};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, TYPE};
 use tokio::sync::watch;
 
-use super::server::CONNECTIONS_MAX;
 use super::{DnsConfig, DnsError, DnsResolver};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -181,7 +180,7 @@ fn a_node_does_not_forward_queries_to_itself() {
 fn connections_beyond_the_limit_are_closed() {
     let (server, _catalogs) = start_web(None, 1);
     let connect = || TcpStream::connect(server).unwrap();
-    let mut all: Vec<_> = (0..CONNECTIONS_MAX).map(|_| connect()).collect();
+    let mut all: Vec<_> = (0..super::sockets_max()).map(|_| connect()).collect();
     // Each connection is served.
     assert!(all.iter_mut().all(|stream| query_tcp(stream, "web.service.consul").is_some()));
     assert_eq!(query_tcp(&mut connect(), "web.service.consul"), None);

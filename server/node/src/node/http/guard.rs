@@ -21,7 +21,7 @@ use rumormill_host::guard::{
     is_browser_by_name, is_cross_site, is_local, on_wrong_password, request_secret,
 };
 use rumormill_host::http_error::HttpError;
-use rumormill_host::http_server::client_method;
+use rumormill_host::http_server::{accept_client, client_method, reject_client};
 use tokio::time::timeout;
 
 use super::revocable_body::until_revoked;
@@ -57,8 +57,15 @@ pub(super) async fn guard(
     let (mut head, body) = request.into_parts();
     let route = find_route(&head.method, head.uri.path());
     let Some(caller) = admission.identify(&head, route) else {
+        reject_client(&head);
         return admission.refuse(&head, route).await;
     };
+    // A probe needs no token, so its connection stays a stranger. Probes are thus answered even if the port is full.
+    if !route.is_some_and(|route| matches!(route.rule, Rule::Open))
+        && let Err(full) = accept_client(&head)
+    {
+        return full.into_response();
+    }
     let Some(route) = route else { return reject_unknown(head.uri.path()) };
     let permit = Permit { caller, method: client_method(&head), route: route.name() };
     if let Err(denied) = route.authorize(&permit, head.uri.path()) {

@@ -33,6 +33,8 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
+use rumormill_host::strangers::PortLimits;
+use rumormill_host::tls::HttpTls;
 use rumormill_host::{file_limit, http_server};
 use tokio::sync::oneshot;
 
@@ -79,15 +81,14 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
     let (close, closing) = oneshot::channel::<()>();
     let (closed, is_closed) = std::sync::mpsc::channel();
     let serve = move || {
-        let clients_max = file_limit::max_connections() - resp::clients_max();
-        let clients_max = clients_max.clamp(CLIENTS_MIN, CLIENTS_MAX);
+        let limits = port_limits(&state);
         runtime.block_on(async {
             // Dropping the sender also stops the server.
             let closing = async { drop(closing.await) };
             http_server::serve_with_tls(
                 listener,
                 state.tls.port.clone(),
-                clients_max,
+                limits,
                 routes(state),
                 closing,
             )
@@ -97,6 +98,18 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
     };
     std::thread::Builder::new().name("http".to_owned()).spawn(serve)?;
     Ok(HttpServer { close, is_closed })
+}
+
+/// Gives the port the file descriptors that the Redis port and DNS leave.
+fn port_limits(state: &HttpState) -> PortLimits {
+    let others = resp::clients_max() + 2 * super::dns::sockets_max();
+    // Each client may need a second connection, on which the node forwards the client's request to a cell.
+    let files = (file_limit::max_connections().saturating_sub(others) / 2).max(CLIENTS_MIN);
+    let requires_secret = state.token.is_some()
+        || state.requires_token
+        || state.access.has_rules()
+        || state.tls.port.as_ref().is_some_and(HttpTls::requires_client_certificate);
+    PortLimits::new(files, CLIENTS_MAX, requires_secret)
 }
 
 fn is_open_to_others(addr: SocketAddr, token: &Token) -> bool {

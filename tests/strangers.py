@@ -1,0 +1,209 @@
+#!/usr/bin/env python3
+"""Connections without a secret keep nobody out of any TCP port, and take bounded memory and log space."""
+
+import contextlib
+import os
+import re
+import resource
+import selectors
+import socket
+import ssl
+import threading
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from harness import AccessFile, Cell, Certificate, Context, Node, expect, free_port, main, wait_until
+
+FILES = 1024
+# Twice the connections that the largest port holds with that many files.
+CROWD = 1000
+STRANGER_HOST = "127.0.0.9"
+# Pause before each new connection of the crowd, so that the test leaves processor time to the servers.
+RECONNECT_PAUSE_S = 0.01
+MEMORY_GROWTH_MAX = 96 << 20
+LOG_GROWTH_MAX = 1 << 20
+
+WRONG_TOKEN = b"GET /members HTTP/1.1\r\nhost: localhost\r\nx-consul-token: wrong\r\n\r\n" * 20
+WRONG_PASSWORD = b"GET " + b"k" * 1000 + b"\r\nRESET\r\nAUTH wrong\r\n"
+WRONG_KEY = b"rumormill noise1\x00\x00\x00\x40" + bytes(64)
+UNFINISHED_TLS = b"\x16\x03\x01\x40\x00" + bytes(8000)
+UNFINISHED_REQUEST = b"GET / HTTP/1.1\r\nx: " + b"x" * 60000
+
+
+@contextlib.contextmanager
+def crowd(port: int, openings: list[bytes], tls: ssl.SSLContext | None = None) -> Iterator[None]:
+    """Keeps connections open that each send one of `openings`. With `tls`, some send the last one inside TLS."""
+    connections, is_over, is_complete = selectors.DefaultSelector(), threading.Event(), threading.Event()
+
+    def connect(number: int) -> None:
+        with contextlib.suppress(OSError):
+            connection = socket.create_connection(("127.0.0.1", port), 2, (STRANGER_HOST, 0))
+            if tls and number % 10 == 0:
+                connection = tls.wrap_socket(connection, server_hostname="127.0.0.1")
+                number = -1
+            connections.register(connection, selectors.EVENT_READ)
+            connection.setblocking(False)
+            connection.send(openings[number % len(openings)])
+
+    def is_closed(connection: socket.socket) -> bool:
+        try:
+            return not connection.recv(1 << 16)
+        except OSError as error:
+            return not isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+
+    def keep_open() -> None:
+        for number in range(CROWD):
+            connect(number)
+        is_complete.set()
+        while not is_over.is_set():
+            for key, _ in connections.select(0.1)[:50]:
+                connection = key.fileobj
+                if isinstance(connection, socket.socket) and is_closed(connection):
+                    connections.unregister(connection)
+                    connection.close()
+                    time.sleep(RECONNECT_PAUSE_S)
+                    number += 1
+                    connect(number)
+
+    thread = threading.Thread(target=keep_open, daemon=True)
+    thread.start()
+    try:
+        wait_until(is_complete.is_set, "the crowd has connected")
+        yield
+    finally:
+        is_over.set()
+        thread.join()
+        for key in list(connections.get_map().values()):
+            if isinstance(key.fileobj, socket.socket):
+                key.fileobj.close()
+
+
+def memory(process: Node) -> int:
+    return int(re.findall(r"VmRSS:\s*(\d+)", Path(f"/proc/{process.pid}/status").read_text())[0]) << 10
+
+
+def timed(action: Callable[[], object]) -> float:
+    start = time.monotonic()
+    action()
+    return time.monotonic() - start
+
+
+def key_flags(context: Context) -> list[str | Path]:
+    file = context.folder / "keys"
+    file.touch(0o600)
+    file.write_text(context.cli("keygen").stdout)
+    return ["--encrypt-key-file", file]
+
+
+def start_limited(process: Node, *flags: str | Path) -> None:
+    process.flags += flags
+    process.wrapper = ["sh", "-c", f'ulimit -n {FILES} && exec "$@"', "-"]
+    process.start()
+
+
+def use_client_ports(process: Node, token: str) -> None:
+    """Makes a probe, an HTTP request and a Redis login, each on a new connection. None may fail even once."""
+    probe = process.get("/healthz")
+    expect(probe.ok, f"{process.name} fails its probe:", probe)
+    expect(process.get("/members").ok, f"{process.name} refuses a valid token")
+    connection = socket.create_connection((process.host, process.redis_port), 10)
+    with process.tls.wrap_socket(connection, server_hostname=process.host) if process.tls else connection as redis:
+        redis.sendall(f"AUTH {token}\r\n".encode())
+        expect(redis.recv(16) == b"+OK\r\n", f"{process.name} refuses a Redis client")
+
+
+def crowd_client_ports(context: Context, certificate: Certificate | None) -> None:
+    access = AccessFile(context.program, context.folder)
+    token = access.create("team", "--metrics")
+    keys = key_flags(context)
+    for process in (Node(context.program, context.folder, "node"), Cell(context.program, context.folder, ["a"])["a"]):
+        audit = context.folder / f"{process.name}.audit"
+        process.headers["X-Consul-Token"] = token
+        if certificate:
+            process.flags += certificate.flags("http") + certificate.flags("resp")
+            process.tls = certificate.client_context()
+        start_limited(process, *access.flags, *keys, "--audit-log", audit)
+        process.wait_ready()
+        memory_before = memory(process)
+        unfinished = UNFINISHED_TLS if certificate else UNFINISHED_REQUEST
+        with (
+            crowd(process.http_port, [b"", unfinished, WRONG_TOKEN], process.tls),
+            crowd(process.redis_port, [b"", unfinished[:9000], WRONG_PASSWORD], process.tls),
+            crowd(process.gossip_port, [b"", b"\x0a\x00\x00", WRONG_KEY]),
+        ):
+            slowest = max(timed(lambda process=process: use_client_ports(process, token)) for _ in range(20))
+            files = len(os.listdir(f"/proc/{process.pid}/fd"))
+            growth = memory(process) - memory_before
+            newcomer = context.node(f"{process.name}-newcomer", *keys, join=[process])
+            wait_until(lambda newcomer=newcomer: newcomer.get("/members").json()["live"] == 2, "a member joins")
+        logs = audit.stat().st_size + len(process.log())
+        print(f"{process.name}: {slowest:.2f} s for three clients, {files} files, {growth >> 20} MiB, {logs >> 10} KiB of logs")
+        expect(files < FILES and growth < MEMORY_GROWTH_MAX and logs < LOG_GROWTH_MAX, "a bound is exceeded")
+        for it in (newcomer, process):
+            it.kill()
+
+
+def client_ports(context: Context) -> None:
+    """The HTTP, Redis and gossip ports of a node and of a server serve their clients beside a crowd."""
+    crowd_client_ports(context, None)
+
+
+def client_ports_with_tls(context: Context) -> None:
+    """The same holds with TLS."""
+    crowd_client_ports(context, Certificate(context.folder))
+
+
+def server_ports(context: Context) -> None:
+    """A cell replaces its leader, and serves another datacentre, while crowds besiege the ports between servers."""
+    keys = key_flags(context)
+    cell = Cell(context.program, context.folder, flags=keys)
+    peer_ports = {server.name: free_port() for server in cell}
+    for server in cell:
+        start_limited(server, "--peers", f"127.0.0.1:{peer_ports[server.name]}")
+    cell.wait_for_voters(3)
+
+    def replace_leader() -> float:
+        leader = cell.leader()
+        leader.kill()
+        seconds = timed(lambda: cell.put("key", "value"))
+        leader.start()
+        leader.wait_ready()
+        return seconds
+
+    alone = replace_leader()
+    with contextlib.ExitStack() as crowds:
+        for server in cell.followers():
+            crowds.enter_context(crowd(peer_ports[server.name], [b"", WRONG_KEY[:20], WRONG_KEY]))
+        print(f"a leader is replaced in {alone:.2f} s without strangers, and in {replace_leader():.2f} s with them")
+    for server in cell:
+        server.kill()
+
+    east, west = (Cell(context.program, context.folder, [name], flags=keys)[name] for name in ("east", "west"))
+    pool, port = f"127.0.0.1:{free_port()}", free_port()
+    start_limited(east, "--datacenter", "east", "--wan-bind", pool, "--wan-peers", f"127.0.0.1:{port}")
+    east.wait_ready()
+    with crowd(port, [b"", WRONG_KEY[:20], WRONG_KEY]):
+        start_limited(west, "--datacenter", "west", "--wan-bind", f"127.0.0.1:{free_port()}", "--wan-join", pool)
+        wait_until(lambda: "east" in west.get("/v1/catalog/datacenters").text, "the datacentres meet")
+        expect(west.put("/v1/kv/key?dc=east", "value").ok, "the other datacentre is not served")
+
+
+def reset_gains_no_time(context: Context) -> None:
+    """A Redis client that only sends `RESET` is disconnected."""
+    node = context.node("node", env={"KV_DEMO_RESP_PASSWORD": "s3cret"})
+    with socket.create_connection((node.host, node.redis_port), 10) as redis:
+
+        def is_closed() -> bool:
+            with contextlib.suppress(ConnectionError):
+                redis.sendall(b"RESET\r\n")
+                return not redis.recv(16)
+            return True
+
+        wait_until(is_closed, "the node closes the connection")
+
+
+if __name__ == "__main__":
+    hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
+    main(client_ports, client_ports_with_tls, server_ports, reset_gains_no_time)
