@@ -3,6 +3,8 @@
 //! The caller chooses the server and decides on retries.
 
 use core::net::SocketAddr;
+use core::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use axum::body::Body;
 use axum::http::request::Parts;
@@ -12,6 +14,7 @@ use hyper::client::conn::http1::{Builder, SendRequest};
 use rumormill_lock::connector;
 use rumormill_lock::tls::explain_failure;
 use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::time::Instant;
 
 /// Headers that concern a single connection, and that a proxy must not forward (RFC 9110, section 7.6.1).
 const HOP_BY_HOP: [HeaderName; 6] = [
@@ -26,6 +29,16 @@ const HOP_BY_HOP: [HeaderName; 6] = [
 /// `Host` for a request whose client is restricted by rules. It is the only `Host` that is forwarded unchanged. A
 /// server without tokens would allow that client everything, but it refuses host names, in every release.
 pub const RULES_REQUIRED: &str = "rules-required.invalid";
+
+/// Header in which a node gives its name to a server of the same gossip cluster. A new session belongs to that node, as
+/// it belongs to the client's agent in Consul.
+pub const AGENT: HeaderName = HeaderName::from_static("rumormill-node");
+
+/// Maximum number of connections in a [`Pool`].
+const POOLED_MAX: usize = 64;
+/// Maximum time for which a connection in a [`Pool`] is reused. A server closes an idle connection after a minute, and a
+/// write that met the closing could not be repeated.
+const POOLED_FOR: Duration = Duration::from_secs(30);
 
 /// Removes the headers that concern a single connection.
 fn remove_hop_by_hop(headers: &mut HeaderMap) {
@@ -107,5 +120,48 @@ impl Upstream {
         })?;
         remove_hop_by_hop(response.headers_mut());
         Ok(response.map(Body::new))
+    }
+}
+
+/// Connections that wait for their next request. Without reuse, each request would cost a handshake, and would keep one
+/// of the host's ports in `TIME_WAIT` for a minute.
+#[derive(Debug, Default)]
+pub struct Pool(Mutex<Vec<Pooled>>);
+
+#[derive(Debug)]
+struct Pooled {
+    upstream: Upstream,
+    has_tls: bool,
+    since: Instant,
+}
+
+impl Pool {
+    /// Takes the idle connection to a server that was used last.
+    pub fn take(&self, addr: SocketAddr, has_tls: bool) -> Option<Upstream> {
+        let (mut pooled, now) = (self.lock(), Instant::now());
+        pooled.retain(|it| !it.upstream.sender.is_closed() && now < it.since + POOLED_FOR);
+        let fits = |it: &Pooled| {
+            it.upstream.addr == addr && it.has_tls == has_tls && it.upstream.is_ready()
+        };
+        let position = pooled.iter().rposition(fits)?;
+        Some(pooled.remove(position).upstream)
+    }
+
+    /// Keeps a connection that has delivered the head of a response. The connection becomes idle with the end of the body.
+    pub fn put(&self, upstream: Upstream, has_tls: bool) {
+        let mut pooled = self.lock();
+        if pooled.len() >= POOLED_MAX {
+            pooled.remove(0);
+        }
+        pooled.push(Pooled { upstream, has_tls, since: Instant::now() });
+    }
+
+    /// Closes the idle connections to a server.
+    pub fn forget(&self, addr: SocketAddr) {
+        self.lock().retain(|it| it.upstream.addr != addr);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Pooled>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

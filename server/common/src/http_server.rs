@@ -7,6 +7,7 @@
 //! the access rules and the headers of `GET` on every route. A route that changes something on `GET` must check
 //! [`client_method`].
 
+mod consul_token;
 mod half_close;
 mod handshake;
 pub mod key_routes;
@@ -253,6 +254,7 @@ async fn serve_requests(
         let (mut request, error) = MeasuredBody::of(request, slot);
         request.extensions_mut().insert(ConnectInfo(from));
         request.extensions_mut().insert(Arc::clone(slot));
+        consul_token::normalize(&mut request);
         if is_head {
             // The HTTP library remembers the original method, and drops the body of the response.
             *request.method_mut() = Method::GET;

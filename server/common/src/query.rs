@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::sync::{Mutex, PoisonError};
 
 use axum::body::Bytes;
+use axum::http::Uri;
 use percent_encoding::percent_decode;
 use thiserror::Error;
 use tokio::time::Instant;
@@ -191,6 +192,21 @@ fn decode(text: &str) -> Cow<'_, [u8]> {
         return Cow::Owned(percent_decode(text.replace('+', " ").as_bytes()).collect());
     }
     percent_decode(text.as_bytes()).into()
+}
+
+/// Returns `uri` without the parameter `name`, and with one such parameter at the end if there is a `value`. The value
+/// must need no percent-encoding.
+#[must_use]
+pub fn replace_param(uri: &Uri, name: &str, value: Option<&str>) -> Uri {
+    let is_kept = |pair: &&str| {
+        !pair.is_empty() && *decode(pair.split('=').next().unwrap_or_default()) != *name.as_bytes()
+    };
+    let added = value.map(|value| format!("{name}={value}"));
+    let kept = uri.query().unwrap_or_default().split('&').filter(is_kept);
+    let query = kept.chain(added.as_deref()).collect::<Vec<_>>().join("&");
+    let separator = if query.is_empty() { "" } else { "?" };
+    // Only a URI at the limit of its length can become invalid, by growing.
+    format!("{}{separator}{query}", uri.path()).parse().unwrap_or_else(|_| uri.clone())
 }
 
 #[cfg(test)]

@@ -12,10 +12,12 @@ use axum::response::Response;
 use bytes::Bytes;
 use rumormill_host::consul::json;
 use rumormill_host::duration;
+use rumormill_host::forward::AGENT;
 use rumormill_host::http_error::HttpError;
 use rumormill_mio::entropy;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, sleep};
 
 use super::json_body::{self, OnlyDefault};
 use super::params::{READ_PARAMS, parse_session_id};
@@ -43,6 +45,11 @@ pub const SESSION_TTL_MIN: Duration = Duration::from_secs(2);
 const LOCK_DELAY_DEFAULT: Duration = Duration::from_secs(15);
 /// Threshold for a lock delay without a unit. As in Consul, smaller numbers mean seconds and the others nanoseconds.
 const NANOSECONDS_FROM: f64 = 1_000.0;
+/// Time for which a new session waits until gossip lists the node that has forwarded the request. The node may have just
+/// joined through another member.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Interval between two looks at the members during that time.
+const AGENT_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Name of the only supported health check. It passes while the session's node is a live member of the gossip cluster.
 const SERF_HEALTH: &str = "serfHealth";
 
@@ -232,11 +239,25 @@ pub(super) async fn create(mut request: ApiRequest<'_>) -> Result<Response, Http
     }
     request.params(&[])?;
     let ApiState { handle, cluster, node_name, session_ttl_min, .. } = request.api;
-    let spec = parse_spec(&request.read_body(BODY_MAX).await?, node_name, *session_ttl_min)?;
-    let is_live = cluster.act(|node, _| {
-        node.members().live().any(|member| member.name.as_bytes() == &spec.node[..])
-    });
-    if !is_live {
+    let agent = request.head.headers.get(AGENT).map(|name| Bytes::copy_from_slice(name.as_bytes()));
+    let body = request.read_body(BODY_MAX).await?;
+    let spec = parse_spec(&body, agent.as_ref().unwrap_or(node_name), *session_ttl_min)?;
+    let is_live = || {
+        cluster.act(|node, _| {
+            node.members().live().any(|member| member.name.as_bytes() == &spec.node[..])
+        })
+    };
+    if agent.as_ref() == Some(&spec.node) {
+        // The node has just sent this request, so gossip will soon list it.
+        let deadline = Instant::now() + AGENT_TIMEOUT;
+        while spec.ends_with_node && !is_live() {
+            if Instant::now() >= deadline {
+                let why = "gossip does not list the session's node as alive: ask again, or give the session a TTL";
+                return Err(HttpError::internal(why));
+            }
+            sleep(AGENT_POLL_INTERVAL).await;
+        }
+    } else if !is_live() {
         let why = "Node is not a live member of the gossip cluster, which /v1/agent/members lists: omit it to use the server \
                    that you ask";
         return Err(HttpError::bad_request(why));

@@ -148,6 +148,7 @@ pub fn run_with_extra(
         name: names::text(runtime.node(key).local().name).into(),
         cell: storage.offer.cell.clone(),
         tls: NodeTls::new(extra),
+        upstreams: Arc::default(),
     };
     let (http, http_server) =
         http.map(|listener| serve_http(listener, state.clone())).transpose()?.unzip();

@@ -126,6 +126,12 @@ pub(crate) fn servers_with_tls(catalog: &Catalog, own: &str) -> Vec<SocketAddr> 
     hosts.filter(has_tls).filter_map(|host| http_addr(host, own)).collect()
 }
 
+/// Returns whether a member of the gossip cluster announces this HTTP address. `own` is this node.
+pub(crate) fn is_announced(catalog: &Catalog, own: &str, addr: SocketAddr) -> bool {
+    let own = catalog.node(own).and_then(|own| own.host.addr.ip());
+    catalog.nodes.values().any(|node| http_addr(&node.host, own) == Some(addr))
+}
+
 impl CellChoice {
     fn lock(&self) -> MutexGuard<'_, ChoiceState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)

@@ -32,6 +32,8 @@ use crate::permit::Permit;
 /// access file too. Only the cell can take a waiting session out of a lock's queue, and only while the request is open.
 const CELL_RELOAD_GRACE: Duration = Duration::from_secs(1);
 
+const UNKNOWN_TOKEN: &str = "this node does not know the token: it is mistyped, was revoked, or is missing from the node's --access-file";
+
 /// Token required from other hosts. `None`: no authentication.
 pub(super) type Token = Option<Arc<Password>>;
 
@@ -137,11 +139,18 @@ impl Admission {
         if !has_secret && head.headers.contains_key(TEAM_CHECK) {
             return ask_for_token(CHECK_NEEDS_TOKEN);
         }
+        // Consul's clients read status 401 as "access control is off". Only a browser sends basic authentication.
+        if head.uri.path().starts_with("/v1/") && request_secret(&head.headers, false).is_some() {
+            let why = if self.access.has_rules() {
+                UNKNOWN_TOKEN
+            } else {
+                "this is not the token of this node"
+            };
+            return HttpError::new(StatusCode::FORBIDDEN, format!("Permission denied: {why}"))
+                .into_response();
+        }
         if has_secret && self.access.has_rules() {
-            return ask_for_token(
-                "this node does not know the token: it is mistyped, was revoked, or is missing from the node's \
-                 --access-file",
-            );
+            return ask_for_token(UNKNOWN_TOKEN);
         }
         let clients = if self.requires_token { "all clients" } else { "other hosts and proxies" };
         ask_for_token(format!(

@@ -21,6 +21,7 @@ use crate::node::command::Command;
 use crate::node::snapshot::NodeSnapshot;
 use crate::node::store_service::StoreService;
 use crate::services::Agent;
+use rumormill_host::forward::Pool;
 use rumormill_host::http_error::HttpError;
 
 /// Number of attempts to read a store that is still loading, and the pause between them.
@@ -55,6 +56,8 @@ pub(crate) struct HttpState {
     pub(crate) cell: Option<SeedAddr>,
     /// TLS of the HTTP port and of the connections to the cell.
     pub(crate) tls: Arc<NodeTls>,
+    /// Idle connections to the servers of the cell.
+    pub(crate) upstreams: Arc<Pool>,
 }
 
 impl HttpState {

@@ -4,6 +4,9 @@
 //! A running server may be unable to answer: not joined yet, partitioned, or hung. So a server that answers late gets a
 //! health check, and other servers are tried. A write goes only to a server that knows a leader. A write that the first
 //! server may have received is never sent to a second server, because the write may have been applied.
+//!
+//! A blocking query moves to another server when its server stops, however long the query has waited by then. Consul's
+//! clients give up a lock at the first error of such a query, so a rolling restart of the servers must cause none.
 
 use std::io;
 use std::net::SocketAddr;
@@ -12,15 +15,16 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody};
 use axum::http::request::Parts;
-use axum::http::{Method, StatusCode, Uri, header};
+use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::Response;
 use http_body_util::{BodyExt as _, Limited};
-use rumormill_host::forward::{RULES_REQUIRED, SendError, Upstream};
+use rumormill_host::blocking::BlockingParams;
+use rumormill_host::forward::{AGENT, Pool, RULES_REQUIRED, SendError, Upstream};
 use rumormill_host::guard::{
     CONSUL_TOKEN, WRONG_PASSWORD_DELAY, client_addr, is_asked_by_address, is_cross_site,
     on_wrong_password,
 };
-use rumormill_host::query::QueryParams;
+use rumormill_host::query::{QueryParams, replace_param};
 use rumormill_host::socket;
 use rumormill_lock::Tls;
 use rumormill_lock::tls::explain_failure;
@@ -29,7 +33,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::not_found;
 use crate::node::directory::cells::{
-    CellAccess, CellChoice, NoServerError, ServerStatus, servers_with_tls,
+    CellAccess, CellChoice, NoServerError, ServerStatus, is_announced, servers_with_tls,
 };
 use crate::node::http::guard::Trusted;
 use crate::node::http::state::{HttpState, read_node};
@@ -74,10 +78,14 @@ pub(super) async fn forward(
     }
     // Some clients first ask whether there is a leader, and accept that there is none.
     let needs_none = first == "status" && head.method == Method::GET;
-    let access =
-        read_node(&state.handle, |snapshot| CellAccess::new(snapshot.cells, snapshot.node));
-    let access = access.await?;
-    match ForwardedRequest::new(head, body).send_to_cell(state, &access).await {
+    let creates_session = first == "session" && path.contains("create");
+    let read = read_node(&state.handle, move |snapshot| {
+        let name = creates_session.then(|| snapshot.node.local().name.as_bytes());
+        let agent = name.and_then(|name| HeaderValue::from_bytes(name).ok());
+        (CellAccess::new(snapshot.cells, snapshot.node), agent)
+    });
+    let (access, agent) = read.await?;
+    match ForwardedRequest::new(head, body, agent).send_to_cell(state, &access).await {
         Err(refusal) if needs_none && refusal.0 == StatusCode::INTERNAL_SERVER_ERROR => {
             Ok(rumormill_host::consul::json(&serde_json::json!("")))
         }
@@ -113,7 +121,13 @@ async fn servers<'a>(
         let has_tls = state.tls.cell_requires_tls || with_tls.contains(&addr);
         let given = state.cell.as_ref().filter(|_| named.iter().flatten().any(|it| *it == addr));
         let host = || given.map_or_else(|| addr.ip().to_string(), |given| given.host.clone());
-        CellServer { addr, tls: has_tls.then(|| (&state.tls.cell, host())) }
+        let is_member = given.is_none() || is_announced(&catalog, &state.name, addr);
+        CellServer {
+            addr,
+            tls: has_tls.then(|| (&state.tls.cell, host())),
+            is_member,
+            pool: &state.upstreams,
+        }
     };
     let mut servers: Vec<_> = addrs.into_iter().map(server).collect();
     // A client that has sent its token over TLS trusts that the token does not cross the network in clear.
@@ -135,6 +149,9 @@ struct CellServer<'a> {
     addr: SocketAddr,
     /// The TLS settings, and the host that the server's certificate must name. `None`: no TLS.
     tls: Option<(&'a Tls, String)>,
+    /// Whether the server is in this node's gossip cluster, and so knows whether this node is alive.
+    is_member: bool,
+    pool: &'a Pool,
 }
 
 /// Reason why a connection cannot be opened, in one line.
@@ -151,15 +168,35 @@ impl From<io::Error> for ConnectError {
 }
 
 impl CellServer<'_> {
-    /// Opens a connection for one request.
+    /// Sends a request, and keeps the connection for another request.
+    async fn send(
+        &self,
+        mut upstream: Upstream,
+        head: &Parts,
+        body: Body,
+    ) -> Result<Response, SendError> {
+        let response = upstream.send(head, body).await?;
+        self.pool.put(upstream, self.tls.is_some());
+        Ok(response)
+    }
+
+    /// Returns an idle connection, or opens a new one.
+    async fn reuse_or_connect(&self) -> Result<Upstream, ConnectError> {
+        match self.pool.take(self.addr, self.tls.is_some()) {
+            Some(upstream) => Ok(upstream),
+            None => self.connect().await,
+        }
+    }
+
+    /// Opens a connection.
     async fn connect(&self) -> Result<Upstream, ConnectError> {
         let stream = TcpStream::connect(self.addr).await?;
         // The connection may be idle for minutes: a blocking query returns only when a key changes.
         socket::set_client_options(&stream);
+        // A request or its body must not wait for the acknowledgement of what was sent before.
+        stream.set_nodelay(true)?;
         let started = match &self.tls {
             Some((tls, host)) => {
-                // The request follows the last message of the handshake, and must not wait for its acknowledgement.
-                stream.set_nodelay(true)?;
                 // Boxed, the large state of a handshake takes no room in requests that wait.
                 let stream = Box::new(Box::pin(tls.connect(host, stream)).await?);
                 Upstream::start(self.addr, stream).await
@@ -196,13 +233,22 @@ struct ForwardedRequest {
     allows_stale: bool,
     /// True if the request may be for another datacentre. The outcome then says nothing about the local servers.
     is_for_datacenter: bool,
+    /// Name of this node, if the request creates a session.
+    agent: Option<HeaderValue>,
+    /// Time at which the wait of a blocking query is over. `None` for other requests.
+    waits_until: Option<Instant>,
+    /// Time of the request, or the last time at which a serving server held the blocking query.
+    served_at: Instant,
 }
 
 impl ForwardedRequest {
-    fn new(head: Parts, body: Body) -> Self {
+    fn new(head: Parts, body: Body, agent: Option<HeaderValue>) -> Self {
         let is_read =
             matches!(head.method, Method::GET | Method::HEAD) && HttpBody::is_end_stream(&body);
-        let params = QueryParams::pick(head.uri.query(), &["stale", "dc"]);
+        let params = QueryParams::pick(head.uri.query(), &["stale", "dc", "index", "wait"]);
+        // The server reports invalid parameters.
+        let blocking = BlockingParams::read(&params).ok().flatten().filter(|_| is_read);
+        let now = Instant::now();
         let (is_stale, is_for_datacenter) = (params.has("stale"), params.has("dc"));
         let is_status = head.uri.path().starts_with("/v1/status/");
         Self {
@@ -210,6 +256,9 @@ impl ForwardedRequest {
             is_status: is_read && is_status,
             allows_stale: is_read && (is_stale || is_status),
             is_for_datacenter,
+            agent,
+            waits_until: blocking.map(|blocking| now + blocking.wait),
+            served_at: now,
             head,
             body,
         }
@@ -217,7 +266,6 @@ impl ForwardedRequest {
 
     fn has_token(&self) -> bool {
         [header::AUTHORIZATION, CONSUL_TOKEN].iter().any(|it| self.head.headers.contains_key(it))
-            || QueryParams::pick(self.head.uri.query(), &["token"]).has("token")
     }
 
     /// Tries servers until one answers.
@@ -226,7 +274,6 @@ impl ForwardedRequest {
         state: &HttpState,
         access: &CellAccess,
     ) -> Result<Response, HttpError> {
-        let began = Instant::now();
         loop {
             let servers = servers(state, access, self.has_token()).await?;
             let mut why = "none of its servers is there".to_owned();
@@ -250,7 +297,15 @@ impl ForwardedRequest {
                     }
                 }
             }
-            if let Some(answer) = unable {
+            let is_late = self.served_at.elapsed() >= RETRY_FOR;
+            // A blocking query outlasts an election, during which all servers may answer with an error.
+            let is_final = |answer: &Response| {
+                is_late
+                    || self.waits_until.is_none()
+                    || self.is_for_datacenter
+                    || answer.status() != StatusCode::INTERNAL_SERVER_ERROR
+            };
+            if let Some(answer) = unable.filter(is_final) {
                 return Ok(answer);
             }
             if tls_failures > 0 && tls_failures == servers.len() {
@@ -260,7 +315,7 @@ impl ForwardedRequest {
                 );
                 return Err(HttpError(StatusCode::BAD_GATEWAY, why));
             }
-            if self.is_status || began.elapsed() >= RETRY_FOR {
+            if self.is_status || is_late {
                 return Err(HttpError::internal(format!("no server of the cell serves: {why}")));
             }
             sleep(RETRY_PAUSE).await;
@@ -284,14 +339,15 @@ impl ForwardedRequest {
         if let Some(unserved) = self.obstacle(status) {
             return unserved;
         }
-        let mut upstream = match timeout(CONNECT_TIMEOUT, target.connect()).await {
+        let upstream = match timeout(CONNECT_TIMEOUT, target.reuse_or_connect()).await {
             Ok(Ok(upstream)) => upstream,
             Ok(Err(ConnectError::Tls(why))) => return Attempt::TlsFailed(why),
             Ok(Err(ConnectError::Other(why))) => return Attempt::Unserved(why),
             Err(_) => return Attempt::Unserved("it cannot be reached in time".to_owned()),
         };
         let body = core::mem::take(&mut self.body);
-        let mut answer = pin!(upstream.send(&self.head, body));
+        self.prepare_head(target);
+        let mut answer = pin!(target.send(upstream, &self.head, body));
         let answered = loop {
             if let Ok(answered) = timeout(CHECK_AFTER, &mut answer).await {
                 break answered;
@@ -300,6 +356,10 @@ impl ForwardedRequest {
                 let _ = check_server(&self.head, target, choice).await;
             }
             let status = choice.status(server);
+            let is_waiting = self.waits_until.is_some_and(|until| Instant::now() < until);
+            if is_waiting && status == Some(ServerStatus::Serving) {
+                self.served_at = Instant::now();
+            }
             if self.is_read
                 && let Some(unserved) = self.obstacle(status)
             {
@@ -321,6 +381,19 @@ impl ForwardedRequest {
             }
             Err(SendError { reason, .. }) if self.is_read => Attempt::Unserved(reason),
             Err(_) => Attempt::Lost,
+        }
+    }
+
+    /// Adapts the request to a server, and to the time that has passed.
+    fn prepare_head(&mut self, target: &CellServer<'_>) {
+        match self.agent.clone().filter(|_| target.is_member) {
+            Some(agent) => self.head.headers.insert(AGENT, agent),
+            None => self.head.headers.remove(AGENT),
+        };
+        if let Some(until) = self.waits_until {
+            // The client's own timeout counts from its request. A wait of 0 would mean the default of minutes.
+            let left = until.saturating_duration_since(Instant::now()).as_millis() + 1;
+            self.head.uri = replace_param(&self.head.uri, "wait", Some(&format!("{left}ms")));
         }
     }
 
@@ -363,6 +436,8 @@ const fn is_refusal(status: StatusCode) -> bool {
 /// Checks a server with a request for the leader, using the token of the waiting request. A server that refuses the
 /// check would refuse the request, too: then the refusal is returned as the answer to the request, so that a wrong
 /// token counts as a single guess. The error explains a failure of TLS.
+///
+/// The check opens a connection of its own, because an idle connection may lead to a process that no longer exists.
 async fn check_server(
     head: &Parts,
     server: &CellServer<'_>,
@@ -397,6 +472,9 @@ async fn check_server(
         }
         Some(_) => (ServerStatus::Serving, None),
     };
+    if status == ServerStatus::Unresponsive {
+        server.pool.forget(server.addr);
+    }
     choice.note_status(server.addr, status);
     Ok((status, refusal))
 }

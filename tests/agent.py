@@ -1,0 +1,81 @@
+#!/usr/bin/env python3
+"""A node acts as the agent of Consul's clients: for their sessions, their watches and their tokens."""
+
+import base64
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from harness import AccessFile, Cell, Certificate, Context, HttpConnection, Node, expect, main, wait_until
+
+READS = 1000
+
+
+def lock_survives_servers_but_not_its_node(context: Context) -> None:
+    """A lock and its watch outlast two rolling restarts of the servers. The lock is released when its node dies."""
+    cell = context.cell().start()
+    node = context.node("node", join=list(cell))
+    session = wait_until(lambda: (it := node.put("/v1/session/create")).ok and it.json()["ID"], "a session is created")
+    expect(node.put(f"/v1/kv/job?acquire={session}", "1").json(), "the lock is refused")
+    expect(node.get(f"/v1/session/info/{session}").json()[0]["Node"] == "node", "the session belongs to a server")
+    index = node.get("/v1/kv/job").json()[0]["ModifyIndex"]
+    with ThreadPoolExecutor() as pool:
+        watch = pool.submit(node.get, f"/v1/kv/job?consistent&index={index}", timeout=120)
+        # The watch must be older than the 10 s for which a node retries any request.
+        time.sleep(11)
+        for server in [*cell, *reversed(list(cell))]:
+            server.restart()
+            server.wait_ready()
+            wait_until(lambda server=server: server.get("/v1/operator/autopilot/health").ok, "the cell is healthy")
+        expect(not watch.done(), "the watch has ended early")
+        cell.put("job", "2")
+        expect(watch.result().json()[0]["Session"] == session, "the lock is lost")
+    node.kill()
+    wait_until(lambda: not cell.leader().get("/v1/kv/job").json()[0].get("Session"), "the lock is released")
+
+
+def tokens_as_in_consul(context: Context) -> None:
+    """`?token=` works and is not logged, an empty header hides nothing, and an unknown token gets 403."""
+    access = AccessFile(context.program, context.folder)
+    token = access.create("shop", "--write-keys", "shop/")
+    flags = [*access.flags, "--audit-log", "-", "--log", "trace"]
+    server = Cell(context.program, context.folder, ["server"], flags=flags)["server"]
+    server.start()
+    node = context.node("node", *flags, join=[server])
+    for process in (server, node):
+        wait_until(lambda process=process: process.put(f"/v1/kv/shop/a?token={token}", "1").ok, "?token= works")
+        headers = {"X-Consul-Token": "", "Authorization": f"Bearer {token}"}
+        expect(process.request("GET", "/v1/kv/shop/a", headers=headers).ok, "an empty header hides the token")
+        expect(process.get("/v1/agent/self?token=unknown").status == 403, "an unknown token gets another status")
+    browser = {"Authorization": "Basic " + base64.b64encode(b"me:unknown").decode()}
+    for path, headers in ("/v1/agent/self", browser), ("/members", {"X-Consul-Token": "unknown"}):
+        expect(node.request("GET", path, headers=headers).status == 401, f"{path} has no challenge")
+    expect(token not in node.log() + server.log(), "a log has the token")
+
+
+def read_rate(process: Node) -> float:
+    connection = HttpConnection(process.host, process.http_port, tls=process.tls)
+    start = time.monotonic()
+    for _ in range(READS):
+        expect(connection.request("GET", "/v1/kv/a").ok, "a read has failed")
+    return READS / (time.monotonic() - start)
+
+
+def connections_are_reused(context: Context) -> None:
+    """Reads through a node, with TLS on both hops, need only a few connections to the server."""
+    certificate = Certificate(context.folder)
+    server = Cell(context.program, context.folder, ["server"], flags=certificate.flags("http"))["server"]
+    flags = [*certificate.flags("http"), "--ca-file", certificate.ca]
+    node = Node(context.program, context.folder, "node", *flags, join=[server])
+    for process in (server, node):
+        process.tls = certificate.client_context()
+        process.start()
+    wait_until(lambda: node.put("/v1/kv/a", "1").ok, "the node forwards")
+    direct, forwarded = read_rate(server), read_rate(node)
+    print(f"{direct:.0f} reads a second at the server, {forwarded:.0f} through the node")
+    sockets = Path("/proc/net/tcp").read_text().count(f":{server.http_port:04X} ")
+    expect(sockets < READS / 10, "the reads have left this many sockets:", sockets)
+
+
+if __name__ == "__main__":
+    main(lock_survives_servers_but_not_its_node, tokens_as_in_consul, connections_are_reused)
