@@ -31,6 +31,23 @@ pub const TEAM_CHECK: &str = "rumormill-check";
 pub const CHECK_NEEDS_TOKEN: &str = "Permission denied: the check of a named token does not count as a local client: \
      check /healthz or /readyz, or give the check a token in its `header`";
 
+/// Header to which each proxy appends the address of its client.
+pub const FORWARDED_FOR: &str = "x-forwarded-for";
+/// Maximum number of addresses that are taken from [`FORWARDED_FOR`].
+const FORWARDED_HOPS_MAX: usize = 4;
+
+/// Returns the last addresses in [`FORWARDED_FOR`], in the header's order. Only a proxy vouches for its own entry, and
+/// the first client can forge all entries before that.
+#[must_use]
+pub fn forwarded_for(headers: &HeaderMap) -> Vec<IpAddr> {
+    let lines = headers.get_all(FORWARDED_FOR).iter().filter_map(|line| line.to_str().ok());
+    let latest_first = lines.flat_map(|line| line.split(',')).rev();
+    let mut hops: Vec<IpAddr> =
+        latest_first.map_while(|hop| hop.trim().parse().ok()).take(FORWARDED_HOPS_MAX).collect();
+    hops.reverse();
+    hops
+}
+
 /// Logs a failed authentication. Returns the delay for the response.
 #[must_use]
 pub fn on_wrong_password(from: Option<SocketAddr>) -> Duration {
@@ -55,7 +72,7 @@ pub fn client_addr(head: &Parts) -> Option<SocketAddr> {
 pub fn is_local(head: &Parts) -> bool {
     client_addr(head).is_some_and(|addr| addr.ip().to_canonical().is_loopback())
         && !head.headers.contains_key(header::FORWARDED)
-        && !head.headers.contains_key("x-forwarded-for")
+        && !head.headers.contains_key(FORWARDED_FOR)
 }
 
 /// Responds with status 401, which makes a browser ask for the token. The user name is ignored.

@@ -7,6 +7,7 @@
 //! the access rules and the headers of `GET` on every route. A route that changes something on `GET` must check
 //! [`client_method`].
 
+mod client_certificate;
 mod consul_token;
 mod half_close;
 mod handshake;
@@ -26,6 +27,7 @@ use axum::body::{Body, HttpBody as _};
 use axum::extract::ConnectInfo;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse as _;
 use axum::serve::{Listener, ListenerExt as _};
 use hyper::body::Incoming;
@@ -39,6 +41,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
+pub use self::client_certificate::PortTokens;
 use self::half_close::WatchedStream;
 use self::handshake::Security;
 use crate::connection_limit::{ConnectionLimiter, ConnectionSlot};
@@ -58,13 +61,8 @@ const REFUSALS_MAX: usize = 16;
 /// Maximum time for refusing a client.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Paths that need no client certificate, because orchestrators' probes have none.
-const PROBE_PATHS: [&str; 2] = ["/healthz", "/readyz"];
-
 const TOO_MANY_CLIENTS: &str =
     "too many clients are connected: close unused connections, or try again in a moment\n";
-const CERTIFICATE_REQUIRED: &str = "this server requires a client certificate: name one with --client-cert and \
-     --client-key; a node that forwards requests presents its --http-tls-cert\n";
 
 /// A boxed future.
 type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -142,7 +140,7 @@ pub fn serve(
     closing: impl Future<Output = ()> + Send + 'static,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
     let limits = PortLimits { clients: connections_max, strangers: 0 };
-    serve_with_tls(listener, None, limits, routes, closing)
+    serve_with_tls(listener, None, PortTokens::default(), limits, routes, closing)
 }
 
 /// Like [`serve`]. With `tls`, only TLS connections are served. If `limits` has room for strangers, then `routes` must
@@ -150,10 +148,14 @@ pub fn serve(
 pub fn serve_with_tls(
     listener: impl Listener<Addr = SocketAddr>,
     tls: Option<HttpTls>,
+    tokens: PortTokens,
     limits: PortLimits,
-    routes: Router,
+    mut routes: Router,
     closing: impl Future<Output = ()> + Send + 'static,
 ) -> Pin<Box<dyn Future<Output = ()> + Send>> {
+    if tls.as_ref().is_some_and(HttpTls::requires_client_certificate) {
+        routes = routes.layer(from_fn_with_state(tokens, client_certificate::require));
+    }
     Box::pin(serve_any(Box::new(listener), tls, limits, routes, Box::pin(closing)))
 }
 
@@ -264,14 +266,10 @@ async fn serve_requests(
             Security::Plain => request.headers_mut().remove(OVER_TLS),
             _ => request.headers_mut().insert(OVER_TLS, HeaderValue::from_static("1")),
         };
-        let is_admitted =
-            security != Security::MissingCertificate || PROBE_PATHS.contains(&request.uri().path());
-        let response = is_admitted.then(|| routes.call(request));
+        request.extensions_mut().insert(security);
+        let response = routes.call(request);
         async move {
-            let response = match response {
-                Some(response) => response.await?,
-                None => (StatusCode::FORBIDDEN, CERTIFICATE_REQUIRED).into_response(),
-            };
+            let response = response.await?;
             let mut response = error.get().map_or(response, |error| error.into_response());
             if slot.is_stranger() {
                 response

@@ -72,7 +72,7 @@ impl Runner {
         Self { execute, memory: Memory::default(), uses: Arc::default(), access: Arc::default() }
     }
 
-    /// Sets the audit log, which the Redis port provides when it opens.
+    /// Sets the audit log, which the first port for clients provides when it opens.
     #[must_use]
     pub(crate) fn with_access(self, access: Arc<OnceLock<Access>>) -> Self {
         Self { access, ..self }

@@ -15,6 +15,7 @@ use http_body_util::Limited;
 use rumormill_host::blocking::{BlockingParams, WAIT_MAX};
 use rumormill_host::consul::no_path;
 use rumormill_host::forward::{RULES_REQUIRED, SendError, Upstream};
+use rumormill_host::guard::{FORWARDED_FOR, client_addr, forwarded_for};
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 use tokio::task::JoinSet;
@@ -76,7 +77,12 @@ impl ForwardedRequest {
         // Ignore invalid values here. The remote server will report them.
         let blocking = BlockingParams::read(&params).ok().flatten().map(|blocking| blocking.wait);
         let wait = blocking.max(params.duration("wait-in-line").ok().flatten()).unwrap_or_default();
+        let mut hops = forwarded_for(&head.headers);
+        hops.extend(client_addr(&head).map(|addr| addr.ip().to_canonical()));
         head.headers = guard::credentials(&head.headers);
+        for hop in hops.iter().filter_map(|ip| HeaderValue::try_from(ip.to_string()).ok()) {
+            head.headers.append(FORWARDED_FOR, hop);
+        }
         let mark = if has_certificate { "1" } else { WITHOUT_CERTIFICATE };
         head.headers.insert(FORWARDED, HeaderValue::from_static(mark));
         if has_rules {

@@ -154,7 +154,7 @@ impl ApiState {
                 sleep(on_wrong_password(addr)).await;
             }
         }
-        checked
+        checked.map(|caller| caller.behind_proxies(&head.headers))
     }
 
     /// Returns the datacentre that `?dc` specifies. Returns `None` if the request is for the local datacentre.

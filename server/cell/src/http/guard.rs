@@ -18,7 +18,7 @@ use thiserror::Error;
 
 /// Token that clients must send. Only its hash is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AccessToken(Password);
+pub struct AccessToken(pub(super) Password);
 
 /// Error for a token that cannot be sent in an HTTP header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

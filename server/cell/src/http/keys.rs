@@ -196,6 +196,10 @@ pub(super) async fn get(request: ApiRequest<'_>) -> Result<Response, HttpError> 
         client.require(Need::Read(Scope::Keys, &key))?;
         vec![key.clone()]
     };
+    // This is the request with which a backup copies all keys.
+    if matches!(format, KeyFormat::Records) && key.is_empty() && !params.has("index") {
+        client.record_key_change(&key, true);
+    }
     let topic =
         if is_list { Topic::Prefix(common_prefix(&readable)) } else { Topic::Key(key.clone()) };
     let query = KeyQuery { format, key, readable, token };

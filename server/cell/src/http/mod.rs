@@ -64,6 +64,7 @@ use axum::serve::Listener;
 use bytes::Bytes;
 use rumormill_host::access::Access;
 use rumormill_host::blocking::WAIT_MAX;
+use rumormill_host::http_server::PortTokens;
 use rumormill_host::strangers::PortLimits;
 use rumormill_host::tls::HttpTls;
 use rumormill_host::{file_limit, http_server};
@@ -298,6 +299,12 @@ pub fn serve_with(
         write_metrics: Arc::clone(&server.write_metrics),
     });
     drop(entered);
+    let tokens =
+        PortTokens { access: api.access.clone(), single: api.token.clone().map(|token| token.0) };
+    // The leader runs the scripts of all servers' Redis clients, and must audit them even if it has no Redis port itself.
+    if api.access != Access::default() {
+        server.stats().access.get_or_init(|| api.access.clone());
+    }
     let requires_secret = api.token.is_some() || api.access.has_rules() || api.requires_certificate;
     let limits =
         PortLimits::new(file_limit::Share::CELL_HTTP.files(), CLIENTS_MAX, requires_secret);
@@ -308,13 +315,29 @@ pub fn serve_with(
                 if let Some(wan_listener) = wan_listener {
                     // The listener has authenticated these connections, and limits their number.
                     let limits = PortLimits { clients: CLIENTS_MAX, strangers: 0 };
-                    serve_listener(wan_listener, None, limits, wan_routes, closing.clone()).await;
+                    serve_listener(
+                        wan_listener,
+                        None,
+                        PortTokens::default(),
+                        limits,
+                        wan_routes,
+                        closing.clone(),
+                    )
+                    .await;
                 }
             };
             let clients = async {
                 match http_server::to_async(listener) {
                     Ok(listener) => {
-                        serve_listener(listener, extra.tls, limits, routes, closing.clone()).await;
+                        serve_listener(
+                            listener,
+                            extra.tls,
+                            tokens,
+                            limits,
+                            routes,
+                            closing.clone(),
+                        )
+                        .await;
                     }
                     Err(error) => tracing::error!(%error, "cannot listen for HTTP clients"),
                 }
@@ -332,6 +355,7 @@ pub fn serve_with(
 async fn serve_listener(
     listener: impl Listener<Addr = SocketAddr>,
     tls: Option<HttpTls>,
+    tokens: PortTokens,
     limits: PortLimits,
     routes: Router,
     mut closing: watch::Receiver<()>,
@@ -341,7 +365,7 @@ async fn serve_listener(
             core::future::pending::<()>().await;
         }
     };
-    http_server::serve_with_tls(listener, tls, limits, routes, closing).await;
+    http_server::serve_with_tls(listener, tls, tokens, limits, routes, closing).await;
 }
 
 /// Waits until the server has stopped. The runtime then ends, which also closes the connections of waiting clients.

@@ -45,6 +45,7 @@ pub(super) fn read_dataset(cell: &Cell) -> (Dataset, u64) {
 /// Streams a consistent snapshot. The copy is cheap, and another thread encodes it as fast as the client reads.
 pub(super) async fn export(request: ApiRequest<'_>) -> Result<Response, HttpError> {
     let (api, freshness) = (request.api, request.freshness()?);
+    request.client.record_change(&[]);
     let caller = request.client.caller().clone();
     let (dataset, now_ms) = api.handle.read(freshness, None, read_dataset).await?;
     let wall_ms = wall_ms();

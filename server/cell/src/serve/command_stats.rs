@@ -29,7 +29,7 @@ pub(crate) struct CommandStats {
     /// Memory limit and eviction policy that apply while this server is the leader.
     pub(crate) memory: Memory,
     access_tracker: Arc<AccessTracker>,
-    /// Tokens and audit log of the Redis port, once it is open. The leader audits the commands of scripts there.
+    /// Tokens and audit log of the server, once one of its ports is open. The leader audits the commands of scripts there.
     pub(crate) access: Arc<OnceLock<Access>>,
     /// Clients of the Redis port.
     clients: Mutex<Clients>,

@@ -8,7 +8,7 @@
 //! only counted. Otherwise a stranger could fill the disk, or crowd the lines about tokens out of the backlog.
 
 use core::fmt::Write as _;
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 use core::sync::atomic::{AtomicU64, Ordering};
 use core::time::Duration;
 use std::fs::OpenOptions;
@@ -47,8 +47,24 @@ static LOST_LINES: AtomicU64 = AtomicU64::new(0);
 /// Number of refusals without a valid token that this process has only counted.
 static SUPPRESSED_LINES: AtomicU64 = AtomicU64::new(0);
 
-/// Adds the metrics about lines that are missing from the log.
+/// Number of requests that this process has refused.
+static REFUSALS: AtomicU64 = AtomicU64::new(0);
+
+/// Counts a decision, and writes it to the audit log if there is one.
+pub(super) fn record(log: Option<&AuditLog>, record: &Record<'_>) {
+    if matches!(record.outcome, Outcome::Denied) {
+        REFUSALS.fetch_add(1, Ordering::Relaxed);
+    }
+    if let Some(log) = log {
+        log.write(record);
+    }
+}
+
+/// Adds the metrics about refusals, and about lines that are missing from the log.
 pub(super) fn add_metrics(metrics: &mut Metrics) {
+    let help =
+        "Requests and Redis commands that were refused for lack of a secret or a permission.";
+    metrics.add("access_refusals_total", help, REFUSALS.load(Ordering::Relaxed));
     let help =
         "Lines of the audit log that were lost, because its disk was too slow or had failed.";
     metrics.add("audit_lines_lost_total", help, LOST_LINES.load(Ordering::Relaxed));
@@ -105,6 +121,7 @@ pub(super) struct Record<'a> {
     pub(super) outcome: Outcome,
     pub(super) token: Option<&'a str>,
     pub(super) addr: Option<SocketAddr>,
+    pub(super) forwarded_for: &'a [IpAddr],
     pub(super) operation: &'a str,
     pub(super) key: Option<&'a [u8]>,
 }
@@ -328,9 +345,12 @@ fn format_record(format: AuditFormat, time: Duration, record: &Record<'_>) -> St
     };
     let client =
         record.addr.map(|addr| SocketAddr::new(addr.ip().to_canonical(), addr.port()).to_string());
+    let hops: Vec<_> = record.forwarded_for.iter().map(IpAddr::to_string).collect();
+    let hops = hops.join(", ");
     let mut fields = vec![("outcome", outcome)];
     fields.extend(record.token.map(|token| ("token", token)));
     fields.extend(client.as_deref().map(|client| ("client", client)));
+    fields.extend((!hops.is_empty()).then_some(("forwarded_for", &*hops)));
     fields.push(("operation", truncate(record.operation)));
     let encoded;
     if let Some(key) = record.key {
@@ -384,6 +404,7 @@ mod tests {
             outcome: Outcome::Denied,
             token: Some("billing"),
             addr,
+            forwarded_for: &[],
             operation: "SET",
             key: Some(key),
         }

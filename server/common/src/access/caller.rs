@@ -1,16 +1,17 @@
 //! A client that has been admitted: its permissions, and its lines in the audit log.
 
-use core::net::SocketAddr;
+use core::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::body::Bytes;
-use axum::http::StatusCode;
+use axum::http::{HeaderMap, StatusCode};
 use thiserror::Error;
 
 use super::DEFAULT_NAME;
-use super::audit::{AuditLog, Outcome, Record};
+use super::audit::{self, AuditLog, Outcome, Record};
 use super::rules::{Need, Prefixes, Rules, Scope};
 use super::tokens::Token;
+use crate::guard::forwarded_for;
 use crate::http_error::HttpError;
 
 /// The way in which a client was admitted.
@@ -28,6 +29,8 @@ enum Identity {
 pub struct Caller {
     identity: Identity,
     addr: Option<SocketAddr>,
+    /// The clients for which the peer at `addr` says that it forwards the request.
+    forwarded_for: Vec<IpAddr>,
     audit: Option<Arc<AuditLog>>,
 }
 
@@ -59,14 +62,14 @@ const REVOKED: &str = "was revoked, or has lost a permission";
 
 impl Caller {
     pub(super) const fn anonymous(addr: Option<SocketAddr>, audit: Option<Arc<AuditLog>>) -> Self {
-        Self { identity: Identity::Anonymous, addr, audit }
+        Self { identity: Identity::Anonymous, addr, forwarded_for: Vec::new(), audit }
     }
 
     pub(super) const fn with_password(
         addr: Option<SocketAddr>,
         audit: Option<Arc<AuditLog>>,
     ) -> Self {
-        Self { identity: Identity::Password, addr, audit }
+        Self { identity: Identity::Password, addr, forwarded_for: Vec::new(), audit }
     }
 
     pub(super) const fn with_token(
@@ -74,7 +77,13 @@ impl Caller {
         addr: Option<SocketAddr>,
         audit: Option<Arc<AuditLog>>,
     ) -> Self {
-        Self { identity: Identity::Token(token), addr, audit }
+        Self { identity: Identity::Token(token), addr, forwarded_for: Vec::new(), audit }
+    }
+
+    /// Notes for the audit log on whose behalf a proxy has sent the request with these headers.
+    #[must_use]
+    pub fn behind_proxies(self, headers: &HeaderMap) -> Self {
+        Self { forwarded_for: forwarded_for(headers), ..self }
     }
 
     /// Returns the name of the client's token, or `None` if the client gave no secret.
@@ -188,9 +197,9 @@ impl Caller {
     }
 
     fn record(&self, outcome: Outcome, operation: &str, key: Option<&[u8]>) {
-        if let Some(audit) = &self.audit {
-            audit.write(&Record { outcome, token: self.name(), addr: self.addr, operation, key });
-        }
+        let Self { addr, ref forwarded_for, .. } = *self;
+        let record = Record { outcome, token: self.name(), addr, forwarded_for, operation, key };
+        audit::record(self.audit.as_deref(), &record);
     }
 }
 

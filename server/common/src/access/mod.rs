@@ -30,7 +30,6 @@ use core::net::SocketAddr;
 use std::sync::Arc;
 
 pub use self::audit::{AuditFormat, AuditLog};
-use self::audit::{Outcome, Record};
 pub use self::caller::{Caller, Denied};
 pub use self::format::{FormatError, NewToken};
 pub use self::redis::RedisCaller;
@@ -105,9 +104,7 @@ impl Access {
 
     /// Writes to the audit log that a client without a valid secret was refused.
     pub fn record_refusal(&self, addr: Option<SocketAddr>, operation: &str, key: Option<&[u8]>) {
-        if let Some(audit) = &self.audit {
-            audit.write(&Record { outcome: Outcome::Denied, token: None, addr, operation, key });
-        }
+        self.admit_anonymous(addr).record_refusal(operation, key);
     }
 
     /// Adds the metrics of access control. Without the one about the access file, a revocation that has failed would go unnoticed.

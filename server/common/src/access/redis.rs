@@ -224,9 +224,11 @@ impl Identity for RedisCaller {
         // Libraries send the name `default` if they were given only a password.
         let user = user.filter(|user| *user != DEFAULT_NAME.as_bytes());
         let has_name = |caller: &Caller| user.is_none() || user == caller.name().map(str::as_bytes);
-        let Some(caller) = caller.filter(has_name) else {
-            // The line omits the name as well, because a client may have swapped it with the secret.
-            self.access.record_refusal(self.addr, "AUTH", None);
+        let Some(caller) = caller.clone().filter(has_name) else {
+            // The line omits the user name that the client has sent, because it may have been swapped with the secret.
+            caller
+                .unwrap_or_else(|| self.access.admit_anonymous(self.addr))
+                .record_refusal("AUTH", None);
             return Some(false);
         };
         self.set_caller(caller);

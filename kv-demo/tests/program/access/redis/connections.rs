@@ -36,7 +36,7 @@ fn check_authentication_and_audit(server: &Server) {
     lines.retain(|line| line != "allowed admin DEL nothing");
     let expected = [
         "denied - GET a/1",
-        "denied - AUTH -",
+        "denied reader AUTH -",
         "denied reader SET a/1",
         "allowed writer MSET a/1",
         "allowed writer MSET a/2",

@@ -54,6 +54,7 @@ async fn backup(
         let why = "this node keeps its store in memory only: back up a node that has a --data-dir";
         return Err(HttpError(StatusCode::CONFLICT, why.to_owned()));
     }
+    permit.record_change(None);
     let hangs = || failed(&"its disk hangs");
     let copying = unless_disk_hangs(COPY_PERMIT.acquire()).await.ok_or_else(hangs)?;
     let snapshot = send_command(&handle, Command::Snapshot);

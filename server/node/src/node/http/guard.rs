@@ -69,6 +69,7 @@ pub(super) async fn guard(
         return full.into_response();
     }
     let Some(route) = route else { return reject_unknown(head.uri.path()) };
+    let caller = caller.behind_proxies(&head.headers);
     let permit = Permit { caller, method: client_method(&head), route: route.name() };
     if let Err(denied) = route.authorize(&permit, head.uri.path()) {
         return HttpError::from(denied).into_response();

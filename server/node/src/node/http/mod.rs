@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
+use rumormill_host::http_server::PortTokens;
 use rumormill_host::strangers::PortLimits;
 use rumormill_host::tls::HttpTls;
 use rumormill_host::{file_limit, http_server};
@@ -82,12 +83,15 @@ pub(crate) fn serve(listener: TcpListener, state: HttpState) -> io::Result<HttpS
     let (closed, is_closed) = std::sync::mpsc::channel();
     let serve = move || {
         let limits = port_limits(&state);
+        let tokens =
+            PortTokens { access: state.access.clone(), single: state.token.as_deref().cloned() };
         runtime.block_on(async {
             // Dropping the sender also stops the server.
             let closing = async { drop(closing.await) };
             http_server::serve_with_tls(
                 listener,
                 state.tls.port.clone(),
+                tokens,
                 limits,
                 routes(state),
                 closing,

@@ -10,7 +10,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use rumormill_host::forward::RULES_REQUIRED;
-use rumormill_host::guard::{client_addr, is_local};
+use rumormill_host::guard::{FORWARDED_FOR, client_addr, is_local};
 use rumormill_host::http_error::HttpError;
 
 use super::cell_proxy;
@@ -45,7 +45,7 @@ pub(super) async fn forward(
     }
     let client = client_addr(&head).map(|addr| addr.ip().to_canonical().to_string());
     if let Some(client) = client.and_then(|ip| HeaderValue::try_from(ip).ok()) {
-        head.headers.append("x-forwarded-for", client);
+        head.headers.append(FORWARDED_FOR, client);
     }
     let result = cell_proxy::forward(state, head, body).await;
     let status = result.as_ref().map_or_else(|error| error.0, Response::status);
