@@ -44,7 +44,9 @@ def expiry_is_announced(context: Context) -> None:
     for kind, days_left, words in (Node, 3, "expires soon"), (Server, -1, "has expired"):
         end = reissue(certificate, days_left)
         name = kind.subcommand
-        process = kind(context.program, context.folder, name, *certificate.flags("resp"), data_dir=context.folder / name)
+        process = kind(
+            context.program, context.folder, name, *certificate.flags("resp"), data_dir=context.folder / name
+        )
         warning = f"{certificate.cert} {words}"
         expect(warning in run(*process.command_line(), "--check").text, "--check does not warn")
         process.start()

@@ -132,13 +132,16 @@ def crowd_client_ports(context: Context, certificate: Certificate | None) -> Non
             crowd(process.redis_port, [b"", unfinished[:9000], WRONG_PASSWORD], process.tls),
             crowd(process.gossip_port, [b"", b"\x0a\x00\x00", WRONG_KEY]),
         ):
+            # The crowds have connected all at once, and the process may still be accepting those connections.
+            burst = timed(lambda process=process: process.get("/members", timeout=60))
             slowest = max(timed(lambda process=process: use_client_ports(process, token)) for _ in range(20))
             files = len(os.listdir(f"/proc/{process.pid}/fd"))
             growth = memory(process) - memory_before
             newcomer = context.node(f"{process.name}-newcomer", *keys, join=[process])
             wait_until(lambda newcomer=newcomer: newcomer.get("/members").json()["live"] == 2, "a member joins")
         logs = audit.stat().st_size + len(process.log())
-        print(f"{process.name}: {slowest:.2f} s for three clients, {files} files, {growth >> 20} MiB, {logs >> 10} KiB of logs")
+        print(f"{process.name}: {burst:.2f} s behind the first burst, then at most {slowest:.2f} s for three clients")
+        print(f"{process.name}: {files} files, {growth >> 20} MiB more memory, {logs >> 10} KiB of logs")
         expect(files < FILES and growth < MEMORY_GROWTH_MAX and logs < LOG_GROWTH_MAX, "a bound is exceeded")
         for it in (newcomer, process):
             it.kill()
@@ -175,6 +178,8 @@ def server_ports(context: Context) -> None:
     with contextlib.ExitStack() as crowds:
         for server in cell.followers():
             crowds.enter_context(crowd(peer_ports[server.name], [b"", WRONG_KEY[:20], WRONG_KEY]))
+        # Let the servers accept the first burst of the crowds, so that the figure shows the lasting effect.
+        time.sleep(3)
         print(f"a leader is replaced in {alone:.2f} s without strangers, and in {replace_leader():.2f} s with them")
     for server in cell:
         server.kill()

@@ -235,7 +235,10 @@ fn the_services_of_an_earlier_run_stay_gone_until_the_node_announces_them_again(
     world.restart(0, 2_000);
     world.restart(2, 2_000);
     assert!(world.nodes[1].take_changes().contains(&("n0".to_owned(), "web".to_owned())));
-    world.run(3_000);
+    for (node, other) in [(1, 2), (2, 1)] {
+        world.nodes[node].set_members(world.now_ms, [name(0), name(other)].into_iter());
+    }
+    world.run(10_000);
     assert_eq!(world.entries(2, 0).len(), 1);
     assert_eq!([1, 2].map(|node| world.nodes[node].get("n0", "web")), [None, None]);
 
