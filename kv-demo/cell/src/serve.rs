@@ -338,13 +338,12 @@ async fn start_server(
     // With TLS, the tag is a URL. Nodes and clients of earlier versions cannot parse it and skip this server, so they
     // send it no token in clear.
     let https = settings.http_tls.as_ref().map(|_| (HTTP.to_owned(), format!("https://{http}")));
+    let config = setup.settings.guest_config(settings.server.forwards_foreign());
     let node = NodeOptions {
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: setup.advertise,
-        params: setup
-            .settings
-            .params_with(setup.settings.guest_config(settings.server.forwards_foreign()))?,
+        params: setup.settings.params_with(settings.server.tune(config))?,
         incarnation: None,
     };
     let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));

@@ -280,7 +280,7 @@ impl CellArgs {
 
     /// Validates the settings as far as that is possible without starting the server, and formats them as a file.
     pub(crate) fn check_server(&self, setup: &CellSetup) -> Result<String, Box<dyn Error>> {
-        setup.settings.params()?;
+        setup.settings.params_with(self.server.options.tune(setup.settings.config()))?;
         setup.http_token.read_token().map_err(|error| format!("--http-token-file: {error}"))?;
         setup.resp_password.read().map_err(|error| format!("--resp-password-file: {error}"))?;
         self.tls().open()?;

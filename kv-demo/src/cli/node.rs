@@ -113,6 +113,8 @@ pub(crate) struct NodeArgs {
 pub(crate) enum SetupError {
     #[error(transparent)]
     Wire(#[from] WireError),
+    #[error(transparent)]
+    Tuning(#[from] rumormill::ConfigError),
     #[error("{} may describe many nodes: choose one with --name", path.display())]
     MissingName { path: PathBuf },
     #[error("--datacenter {datacenter} contradicts the tag dc={tag}: remove the tag")]
@@ -155,7 +157,7 @@ pub(crate) enum SetupError {
 impl SetupError {
     /// Whether only the command line is wrong, not a file that it names.
     pub(crate) const fn is_usage(&self) -> bool {
-        !matches!(self, Self::Wire(_) | Self::Key { .. })
+        !matches!(self, Self::Wire(_) | Self::Tuning(_) | Self::Key { .. })
     }
 }
 
@@ -196,6 +198,10 @@ impl NodeArgs {
             wire,
         };
         self.check_settings(&settings, file.overrides)?;
+        // `--check` validates the other settings later, but does not see the server's options.
+        if settings.params().is_ok() {
+            settings.params_with(self.server.options.tune(settings.config()))?;
+        }
         let has_more =
             self.data_dir.is_some() || self.redis.resp.is_some() || self.election.is_some();
         if has_more && !core_mode(mode).has_channels() {
@@ -472,6 +478,22 @@ pub(crate) mod tests {
         assert!(args("kv-demo node").extra_settings().server.forwards_foreign());
         let thesis = args("kv-demo node --mode thesis-classic --forward-foreign off").setup();
         assert!(matches!(thesis, Err(SetupError::ThesisForwarding)));
+    }
+
+    #[test]
+    fn the_file_tunes_failure_detection() {
+        let text = "[defaults]\nprobe_timeout = '700ms'\nindirect_checks = 5\nsuspicion_mult = 7\n\
+                    [defaults.nodes]\nsuspicion_max_mult = 2\nmembership_retransmit_mult = 9\n";
+        let path = std::env::temp_dir().join(format!("kv-demo-tuned-{}.toml", std::process::id()));
+        std::fs::write(&path, text).unwrap();
+        let node = args(&format!("kv-demo node --config {}", path.display()));
+        std::fs::remove_file(&path).unwrap();
+        let config = node.extra_settings().server.tune(node.setup().unwrap().settings.config());
+        assert_eq!((config.probe_timeout.as_millis(), config.indirect_checks), (700, 5));
+        let factors = [config.suspicion_mult, config.suspicion_max_mult, config.retransmit_mult];
+        assert_eq!(factors, [7, 2, 9]);
+        let too_long = args("kv-demo node --probe-timeout 2s").setup();
+        assert!(matches!(too_long, Err(SetupError::Tuning(_))));
     }
 
     #[test]

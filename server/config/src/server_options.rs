@@ -1,8 +1,11 @@
 //! Flags that nodes and servers of cells both take, and that reach each of them unchanged.
 
-use clap::{Args, ValueEnum};
+use std::time::Duration;
 
-use crate::switch;
+use clap::{Args, ValueEnum, value_parser};
+use rumormill::Config;
+
+use crate::{millis, switch};
 
 /// Settings of any server. A field is a flag, a variable and a key of the file at once; nodes and cells find it in their
 /// `ExtraSettings`.
@@ -26,6 +29,26 @@ pub struct ServerOptions {
     /// over loopback on behalf of other hosts. A cell's server that has a token always requires the token
     #[arg(long)]
     pub require_token: bool,
+    /// Time to wait for the answer to a probe before other members are asked to probe. It must be shorter than the
+    /// probe interval. This is memberlist's `ProbeTimeout` [default: as in the profile]
+    #[arg(long, value_name = "TIME", value_parser = millis)]
+    pub probe_timeout: Option<u32>,
+    /// Number of members that are asked to probe a member that has not answered. This is memberlist's `IndirectChecks`
+    /// [default: as in the profile]
+    #[arg(long, value_name = "N", value_parser = value_parser!(u8).range(0..=16))]
+    pub indirect_checks: Option<u8>,
+    /// Number of probe intervals for which a suspect member may refute its death. The time grows with log10 of the
+    /// cluster's size. This is memberlist's `SuspicionMult` [default: as in the profile]
+    #[arg(long, value_name = "FACTOR", value_parser = value_parser!(u32).range(1..=64))]
+    pub suspicion_mult: Option<u32>,
+    /// Factor by which a suspicion lasts longer while no other member confirms it. This is memberlist's
+    /// `SuspicionMaxTimeoutMult` [default: as in the profile]
+    #[arg(long, value_name = "FACTOR", value_parser = value_parser!(u32).range(1..=64))]
+    pub suspicion_max_mult: Option<u32>,
+    /// Each member sends a change of the membership FACTOR times log10 of the cluster's size. This is memberlist's
+    /// `RetransmitMult` [default: as in the profile]
+    #[arg(long, value_name = "FACTOR", value_parser = value_parser!(u32).range(1..=64))]
+    pub membership_retransmit_mult: Option<u32>,
 }
 
 impl ServerOptions {
@@ -33,6 +56,20 @@ impl ServerOptions {
     #[must_use]
     pub fn forwards_foreign(&self) -> bool {
         self.forward_foreign.unwrap_or(true)
+    }
+
+    /// Replaces the settings of failure detection that the user has given. The result is not yet validated.
+    #[must_use]
+    pub fn tune(&self, config: Config) -> Config {
+        let probe_timeout = self.probe_timeout.map(|ms| Duration::from_millis(ms.into()));
+        Config {
+            probe_timeout: probe_timeout.unwrap_or(config.probe_timeout),
+            indirect_checks: self.indirect_checks.map_or(config.indirect_checks, usize::from),
+            suspicion_mult: self.suspicion_mult.unwrap_or(config.suspicion_mult),
+            suspicion_max_mult: self.suspicion_max_mult.unwrap_or(config.suspicion_max_mult),
+            retransmit_mult: self.membership_retransmit_mult.unwrap_or(config.retransmit_mult),
+            ..config
+        }
     }
 }
 

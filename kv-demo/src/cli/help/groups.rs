@@ -6,12 +6,13 @@ use crate::cli::node::EXPERIMENT;
 
 /// Headings in their order, each with its flags. A name also stands for all flags that continue it after a hyphen,
 /// unless another group lists such a flag in full.
-pub(in crate::cli) const FLAG_GROUPS: [(&str, &str); 13] = [
+pub(in crate::cli) const FLAG_GROUPS: [(&str, &str); 14] = [
     ("General", "config name check log"),
     (
         "Gossip",
         "bind advertise join dns-server tag datacenter zone profile label compression forward-foreign",
     ),
+    ("Failure detection", "probe indirect suspicion membership"),
     ("Gossip encryption", "encrypt verify"),
     ("Storage", "data-dir fsync"),
     ("Raft and elections", "election expect peers session"),

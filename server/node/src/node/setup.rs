@@ -57,7 +57,7 @@ pub struct NodeSetup {
 impl NodeSetup {
     /// Returns the validated protocol parameters.
     pub(super) fn params(&self, server: &ServerOptions) -> Result<Params, ConfigError> {
-        let config = self.settings.guest_config(server.forwards_foreign());
+        let config = server.tune(self.settings.guest_config(server.forwards_foreign()));
         let heal_interval = config.heal_interval.map(|interval| interval.min(HEAL_INTERVAL_MAX));
         let delegate_version = versions(config.delegate_version);
         self.settings.params_with(Config { heal_interval, delegate_version, ..config })
