@@ -594,15 +594,17 @@ def check_verdicts():
     admin = ROOT / "kv-demo/admin/src"
     doctor = "\n".join(read_source(path) for path in sorted(admin.glob("doctor*/**/*.rs")) + sorted(admin.glob("doctor.rs")) if path.stem != "tests")
     faults = read_source(ROOT / "server/config/src/answers/host_fault.rs")
+    shared = read_source(ROOT / "server/config/src/membership/problems.rs")
     # A verdict's text stands in its `Finding::new(..)`, or between that and the previous one of the function.
     verdicts = []
     for function in re.split(r"\n(?:pub\S* )?fn ", doctor):
         ends = [found.end() for found in re.finditer(r'finding::new\((?:"[^"]*"|[^";])*?(?:;|\n})', function)]
         verdicts += [function[start:end] for start, end in zip([0, *ends], ends)]
     verdicts = [text for text in verdicts if re.search(r'"[^"\n]* [^"\n]*"', text)] + re.findall(r'"([^"\n]+: [^"\n]+)"', faults)
+    verdicts += re.findall(r'"(the (?:cell|election) [^"\n]+)"', shared)
     keys = read_keys("verdicts of doctor")
     patterns = {key: re.escape(key).replace("…", r"\S+") for key in keys}
-    unknown = [key for key in keys if not re.search(patterns[key], doctor + faults)]
+    unknown = [key for key in keys if not re.search(patterns[key], doctor + faults + shared)]
     assert not unknown, f"docs/how-to/troubleshooting.md quotes what `doctor` does not say: {unknown}"
     missing = [text[-300:] for text in verdicts if not any(re.search(pattern, text) for pattern in patterns.values())]
     assert not missing, "docs/how-to/troubleshooting.md lacks these verdicts:\n" + "\n---\n".join(missing)

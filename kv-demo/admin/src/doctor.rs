@@ -19,6 +19,7 @@ mod servers;
 
 use std::io::{self, Write};
 
+use kv_config::membership::problems::{Problem, Problems};
 use kv_config::terminal::{escape, escape_json};
 use serde_json::{Value, json};
 
@@ -41,6 +42,12 @@ pub struct Finding {
 impl Finding {
     fn new(what: impl Into<String>, fix: impl Into<String>) -> Self {
         Self { what: what.into(), fix: fix.into() }
+    }
+}
+
+impl From<Problem> for Finding {
+    fn from(problem: Problem) -> Self {
+        Self::new(problem.what, problem.fix)
     }
 }
 
@@ -85,8 +92,10 @@ pub fn run_with_format(
 
 fn diagnose(report: &Report) -> Vec<Finding> {
     let mut found = host::findings(report);
+    let Problems { cell, election, .. } = Problems::of(&report.view);
+    found.extend(election.map(Finding::from));
     // Gossip and Raft both know of a sick disk.
-    for finding in cell::findings(report).into_iter().chain(gossip::findings(report)) {
+    for finding in cell::findings(report, cell).into_iter().chain(gossip::findings(report)) {
         if !found.contains(&finding) {
             found.push(finding);
         }
@@ -115,8 +124,10 @@ fn print_text(
         for note in &report.notes {
             writeln!(out, "note: {}", escape(note))?;
         }
-        if findings.is_empty() {
+        if findings.is_empty() && report.notes.is_empty() {
             writeln!(out, "no problem found, as far as this {} can tell", report.kind())?;
+        } else if findings.is_empty() {
+            writeln!(out, "this {} itself works, but read the notes above", report.kind())?;
         }
     }
     for Finding { what, fix } in findings {

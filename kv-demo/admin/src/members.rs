@@ -181,6 +181,8 @@ fn cells(member: &MemberView, view: &MembersView) -> Vec<String> {
         Some(BasisView::Hint { .. }) => " (may lead)",
         None => "",
     };
+    let mut tags = member.tags.clone();
+    tags.retain(|key, _| !kv_config::member_role::is_internal_tag(key));
     vec![
         format!("{}{own}{leads}", escape(&member.name)),
         member.state.clone(),
@@ -189,7 +191,7 @@ fn cells(member: &MemberView, view: &MembersView) -> Vec<String> {
         if member.addr == member.name { String::new() } else { member.addr.clone() },
         member.reach.clone(),
         if member.rumormill { "rumormill" } else { "memberlist" }.to_owned(),
-        escape(&format_tags(&member.tags)).into_owned(),
+        escape(&format_tags(&tags)).into_owned(),
         member.incarnation.to_string(),
     ]
 }

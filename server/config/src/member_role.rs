@@ -23,8 +23,20 @@ pub const SERVED_CELL: &str = "coord-cell";
 pub const LOST_CELL: &str = "coord-lost-cell";
 /// Tag of a server of a cell whose disk is full (`full-disk`) or has lost data (`lost-entries`).
 pub const DAMAGE: &str = "coord-damage";
+/// Tag with a server's health, which servers of 0.1.3 and earlier lack.
+pub const HEALTH: &str = "coord-health";
+/// Tag with the address of a server's HTTP API.
+pub const HTTP: &str = "coord-http";
+/// Tag of a node that takes part in an election.
+pub const ELECTION: &str = "election";
 /// Tag with the address of a server's Redis port.
 const REDIS: &str = "coord-redis";
+
+/// Returns whether a tag serves Rumormill's own parts to find each other. The status page hides the same tags.
+#[must_use]
+pub fn is_internal_tag(key: &str) -> bool {
+    key == ELECTION || matches!(key.split('-').next(), Some("coord" | CHAT))
+}
 
 /// Whether a member is a server of a cell.
 #[must_use]

@@ -1,7 +1,8 @@
 //! Findings about a cell, from its list of servers and from the tags that its servers gossip.
 
 use kv_config::answers::{MemberView, MembersView};
-use kv_config::member_role::{DAMAGE, SERVED_CELL, cells, name_cells};
+use kv_config::member_role::{DAMAGE, HEALTH, SERVED_CELL, cells, name_cells};
+use kv_config::membership::problems::{Problem, advise_raft_ports, raft_addr};
 
 use super::report::Report;
 use super::servers::{CellReport, CellServer};
@@ -9,23 +10,31 @@ use super::{Finding, enumerate};
 
 /// Tag with the highest level of the log that a server can read.
 const LEVEL: &str = "coord-level";
-/// Tag with a server's health, which servers of 0.1.3 and earlier lack.
-const HEALTH: &str = "coord-health";
 /// Smallest number of voters that can tolerate a failure. Smaller cells have no tolerance by design.
 const TOLERANT_VOTERS_MIN: usize = 3;
 
-pub(super) fn findings(report: &Report) -> Vec<Finding> {
+/// Returns the findings. `gossiped` is the judgement by the member list, which Raft's list of servers replaces.
+pub(super) fn findings(report: &Report, gossiped: Option<Problem>) -> Vec<Finding> {
     let view = &report.view;
     let mut found: Vec<_> = split_brain_finding(view).into_iter().collect();
-    // A node forwards nothing during a split brain, which has its own finding.
+    match &report.cell {
+        Some(cell) if cell.0.is_empty() => {
+            let fix = "start as many servers as --expect says, all with the same --expect and with --join; the log \
+                       says what this server waits for";
+            let fix = gossiped.map_or_else(|| fix.to_owned(), |problem| problem.fix);
+            found.push(Finding::new("this server has not joined a cell yet", fix));
+        }
+        Some(cell) => {
+            found.extend(quorum_finding(cell, view));
+            found.extend(cell.0.iter().filter_map(|server| server_finding(server, cell, view)));
+        }
+        None => found.extend(gossiped.map(Finding::from)),
+    }
+    // A node forwards nothing during a split brain or to a cell that does not work, and those have their own findings.
     if let Some(why) = report.cell_error.as_ref().filter(|_| found.is_empty()) {
         let fix = "check that the cell's servers run and that this host reaches their --http ports, then run \
                    `kv-demo doctor` at a server";
         found.push(Finding::new(format!("the cell cannot be reached: {why}"), fix));
-    }
-    if let Some(cell) = &report.cell {
-        found.extend(quorum_finding(cell));
-        found.extend(cell.0.iter().filter_map(|server| server_finding(server, cell, view)));
     }
     for member in live_members(view) {
         found.extend(member.tags.get(DAMAGE).map(|damage| disk_finding(&member.name, damage)));
@@ -39,13 +48,8 @@ fn live_members(view: &MembersView) -> impl Iterator<Item = &MemberView> {
 }
 
 /// Reports the worst of the faults that concern the cell as a whole.
-fn quorum_finding(cell: &CellReport) -> Option<Finding> {
+fn quorum_finding(cell: &CellReport, view: &MembersView) -> Option<Finding> {
     let (voters, quorum) = (cell.voters(), cell.quorum());
-    if cell.0.is_empty() {
-        let fix = "start as many servers as --expect says, all with the same --expect and with --join; the log says \
-                   what this server waits for";
-        return Some(Finding::new("this server has not joined a cell yet", fix));
-    }
     if !cell.has_running_quorum() {
         let what = format!(
             "the cell has lost its quorum, so writes and locks fail: {quorum} of its {voters} voters must run and reach \
@@ -57,7 +61,7 @@ fn quorum_finding(cell: &CellReport) -> Option<Finding> {
     }
     if cell.leader().is_none() {
         let what = "the cell has no leader, so writes and locks fail";
-        let fix = "check that the servers reach each other's --peers ports, and whether their disks are slow";
+        let fix = format!("{}. Then check whether their disks are slow", advise_raft_ports(view));
         return Some(Finding::new(what, fix));
     }
     if cell.healthy_voters() < quorum {
@@ -75,22 +79,23 @@ fn quorum_finding(cell: &CellReport) -> Option<Finding> {
 /// Reports a server that is not healthy.
 fn server_finding(server: &CellServer, cell: &CellReport, view: &MembersView) -> Option<Finding> {
     let (name, has_leader) = (&server.name, cell.leader().is_some());
+    let member = live_members(view).find(|member| member.name == *name);
+    let addr =
+        member.and_then(raft_addr).map(|addr| format!(" (TCP to {addr})")).unwrap_or_default();
+    let open_port = format!("if it runs, open its --peers port{addr} to the other servers");
     let (what, fix) = match &*server.health {
         "disk-full" => return Some(disk_finding(name, "full-disk")),
         "disk-stalled" => return Some(disk_finding(name, "stalled-disk")),
         "restoring" => return Some(disk_finding(name, "lost-entries")),
-        "unreachable" if live_members(view).any(|member| member.name == *name) => (
-            "does not answer Raft's messages, but gossip still lists it as alive",
-            "if it runs, open its --peers port to the other servers",
-        ),
+        "unreachable" if member.is_some() => {
+            ("does not answer Raft's messages, but gossip still lists it as alive", &*open_port)
+        }
         "unreachable" if has_leader => (
             "is down or cut off",
             "start it again. If it is gone for good, start a new server, or run `kv-demo cell remove NAME`",
         ),
         "unreachable" => ("is down or cut off", "start it again, or repair the network"),
-        "no-leader" if has_leader => {
-            ("does not hear the leader", "check that the leader reaches its --peers port")
-        }
+        "no-leader" if has_leader => ("does not hear the leader", &*open_port),
         "catching-up" => (
             "lags behind the leader",
             "a server that has just started catches up by itself; otherwise check its disk and its network",

@@ -49,7 +49,7 @@ pub(super) struct Report {
     pub(super) cell: Option<CellReport>,
     /// Reason why the cell's list of servers could not be read.
     pub(super) cell_error: Option<String>,
-    /// Remarks that are no faults, such as a part that could not be examined.
+    /// Remarks that are no faults, such as a failing service or a part that could not be examined.
     pub(super) notes: Vec<String>,
 }
 
@@ -111,6 +111,7 @@ impl Report {
         self.changes = client.past_changes()?;
         let status = client.status()?;
         (self.now_ms, self.file_errors, self.mtu) = (status.now_ms, status.file_errors, mtu());
+        self.notes.extend(status.services.iter().filter_map(service_note));
         // From another host than the node's, a seed may look different.
         let is_here =
             client.addr.host == "localhost" || client.addr.socket_addr().is_some_and(is_loopback);
@@ -158,6 +159,20 @@ impl Report {
     pub(super) fn last_failed_seed(&self) -> Option<&Change> {
         self.changes.iter().rev().find(|change| change.what == ChangeKind::SeedFailed)
     }
+}
+
+/// Describes a service that has failing instances.
+///
+/// This is a note and no finding, because health checks rely on the exit code. They must not restart every node when
+/// one application fails.
+fn service_note(service: &kv_config::answers::NameView) -> Option<String> {
+    let (name, count) = (&service.name, service.count);
+    let state = match service.healthy {
+        healthy if healthy >= count => return None,
+        0 => "has no healthy instance".to_owned(),
+        healthy => format!("is failing, with {healthy} of {count} instances healthy"),
+    };
+    Some(format!("the service {name} {state}: `kv-demo services {name}` shows why"))
 }
 
 /// Parses metrics without labels, keyed by name.

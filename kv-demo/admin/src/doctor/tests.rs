@@ -170,6 +170,7 @@ fn a_port_of_another_service_is_no_matter_of_firewalls() {
 fn a_node_among_servers_of_a_cell_is_told_that_it_is_alone() {
     let mut report = report(&[("c1", Reach::Both), ("b", Reach::Both)]);
     report.view.members[1].tags.insert(CELL.to_owned(), "8300".to_owned());
+    report.view.members[1].tags.insert(SERVED_CELL.to_owned(), "1".to_owned());
     assert_eq!(diagnose(&report), []);
     report.view.members.truncate(2);
     let found = diagnose(&report);
@@ -347,4 +348,47 @@ fn a_member_that_is_left_behind_is_named() {
     );
     let found: Vec<_> = diagnose(&report).into_iter().map(|finding| finding.what).collect();
     assert_eq!(found, ["b cannot keep up with the broadcasts of this node"]);
+}
+
+/// Returns the report of a node that cannot read Raft's list. Each server has its state and its announced health, which
+/// is empty before the cell has formed.
+fn gossiped_report(servers: &[(&str, &str)]) -> Report {
+    let mut report = report(&[("b", Reach::Both)]);
+    for (index, &(state, health)) in servers.iter().enumerate() {
+        let mut server = member(&format!("s{index}"), Reach::Both);
+        server.state = state.to_owned();
+        server.tags.insert(CELL.to_owned(), format!("894{index}"));
+        if !health.is_empty() {
+            server.tags.insert(SERVED_CELL.to_owned(), "1".to_owned());
+            server.tags.insert(kv_config::member_role::HEALTH.to_owned(), health.to_owned());
+        }
+        report.view.members.push(server);
+    }
+    report
+}
+
+#[test]
+fn gossip_alone_shows_a_cell_that_does_not_work() {
+    let (well, lost, dead) = (("alive", "healthy"), ("alive", "no-leader"), ("dead", "healthy"));
+    let cases: [(&[(&str, &str)], &str, &str); 5] = [
+        (&[("alive", ""); 2], "has not formed", "gossip knows 2"),
+        (&[lost; 3], "has no leader", "10.0.0.2:8940, 10.0.0.2:8941, 10.0.0.2:8942"),
+        (&[lost, dead, dead], "lost its quorum", "s1, s2"),
+        (&[lost, ("left", "healthy"), ("left", "healthy")], "lost its quorum", "s1, s2"),
+        (&[dead; 3], "lost its quorum", "s0, s1, s2"),
+    ];
+    for (servers, what, fix) in cases {
+        let found = diagnose(&gossiped_report(servers));
+        assert!(found[0].what.contains(what) && found[0].fix.contains(fix), "{found:?}");
+    }
+    for servers in [[well; 3], [well, well, ("alive", "")], [("left", "healthy"); 3]] {
+        assert_eq!(diagnose(&gossiped_report(&servers)), []);
+    }
+}
+
+#[test]
+fn the_raft_port_of_a_server_that_only_gossip_reaches_is_named() {
+    let view = gossiped_report(&[("alive", "healthy"); 3]).view;
+    let report = Report { view, ..server_report(Some(0), &["healthy", "healthy", "unreachable"]) };
+    assert!(diagnose(&report)[1].fix.contains("(TCP to 10.0.0.2:8942)"));
 }

@@ -18,12 +18,16 @@ let query = "";
 let answeredAt = null;
 // Whether the page has seen any sign of a cell. A cell that disappears is then reported instead of being forgotten.
 let hasCell = !IS_NODE;
+// The token that the reader has entered for the cell. It stays in this variable, and so ends with the page.
+let cellToken = "";
+const CELL_ROUTE = /^v1\/(kv|locks|operator|redis|session|status)\b/;
 
 // Returns the body of a response. An error has the HTTP status in `status`, unless no response has arrived.
 async function request(path) {
   let response, text;
   try {
-    response = await fetch(path, { signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" });
+    const headers = cellToken && CELL_ROUTE.test(path) ? { "X-Consul-Token": cellToken } : {};
+    response = await fetch(path, { headers, signal: AbortSignal.timeout(TIMEOUT_MS), cache: "no-store" });
     text = await response.text();
   } catch {
     throw new Error("No response has arrived.");
@@ -53,6 +57,16 @@ async function load(name, path, fetcher = requestJson) {
     }
     errors[name] = error;
   }
+}
+
+// A node that needs no token never makes the browser ask for one, although its cell may need a token.
+const needsCellToken = () => IS_NODE && isDenied(errors.raft) && !isDenied(errors.status);
+
+// Repeats the denied requests to the cell with another token.
+function setCellToken(token) {
+  // A header cannot hold other characters, and no token has them.
+  cellToken = token.replace(/[^!-~]/g, "");
+  for (const name of ["peers", "raft", "locks", "redis", "queues"]) if (isDenied(errors[name])) delete errors[name];
 }
 
 let allMembers = { members: [], change: null, at: -Infinity };

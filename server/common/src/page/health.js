@@ -6,6 +6,13 @@ const problem = (tone, cause, effect = "") => ({ tone, cause, effect });
 const membersIn = (state) => members().filter((member) => member.state === state);
 const isMaintenance = ({ CheckID }) => /^_(node|service)_maintenance/.test(CheckID);
 const instanceName = ({ ServiceID, Node }) => `${brief(ServiceID, 40)} on ${brief(Node, 40)}`;
+const capitalized = (text) => text[0].toUpperCase() + text.slice(1);
+
+// Returns the server's own judgement of its cell or its election, which `kv-demo doctor` shows too.
+function judged(subject) {
+  const found = current("status")?.problems?.[subject];
+  return found && problem(found.is_outage ? "bad" : "warn", capitalized(found.what), `${capitalized(found.fix)}.`);
+}
 
 // What each health of a cell's server means, and what to do about it.
 const SERVER_FAULTS = {
@@ -71,15 +78,16 @@ function* cellProblems() {
       `Two clients can hold the same lock. Keep one cell only. See the servers ${others.map(listed).join("; ")}.`,
     );
   }
-  const isWaiting =
-    current("raft")?.Servers.length === 0 || (!cell && cells.length === 0 && membersIn("alive").some(isServer));
-  if (isWaiting) {
+  const gossiped = judged("cell");
+  if (current("raft")?.Servers.length === 0) {
     return yield problem(
       "warn",
       IS_NODE ? "The cell has not formed yet" : "This server does not belong to a cell yet",
-      "A new cell forms when as many servers have joined as --expect says.",
+      gossiped?.effect ?? "A new cell forms when as many servers have joined as --expect says.",
     );
   }
+  // Without Raft's configuration, gossip is the only source. A cell without live servers is reported below.
+  if (!cell && gossiped && (isDenied(errors.raft) || membersIn("alive").some(isServer))) return yield gossiped;
   const stopped = "The cell accepts no writes and grants no locks";
   if (errors.raft && !isDenied(errors.raft)) {
     const isGone = cells.length === 0 && members().some(isServer);
@@ -203,7 +211,8 @@ function* ownProblems() {
   const own = brief(ownName(), 40);
   // Raft's configuration already shows why a server is not ready.
   if (unready && IS_NODE)
-    yield problem("warn", `${own} is not ready`, `${unready[0].toUpperCase()}${unready.slice(1)}.`);
+    yield problem("warn", `${own} is not ready`, `${capitalized(unready)}.`);
+  if (judged("election")) yield judged("election");
   for (const [name, why] of Object.entries(cluster.conflicts))
     yield problem("warn", `Two members are called ${brief(name, 40)}`, why);
   for (const error of fileErrors) yield problem("warn", `A service file on ${own} has an error`, error);
@@ -235,8 +244,10 @@ function blindSpots() {
     ["services", "services"],
     ["checks", "checks"],
   ].filter(([name]) => errors[name] && !isAbsent(errors[name]));
+  const why = (name) =>
+    name === "raft" && needsCellToken() && !cellToken ? "Enter the cell's token below." : errors[name].message;
   if (isDenied(errors.raft)) parts.push(["raft", "cell's servers"]);
-  return parts.map(([name, part]) => `The ${part} are not visible. ${errors[name].message}`);
+  return parts.map(([name, part]) => `The ${part} are not visible. ${why(name)}`);
 }
 
 // Returns the banner: a problem with the word for its `state`, and further lines in `also`.

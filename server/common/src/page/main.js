@@ -9,6 +9,7 @@ function render() {
   $("banner").className = tone;
   for (const [id, text] of Object.entries({ state, cause, effect, name: brief(ownName()) })) setText($(id), text);
   fillList($("also"), also);
+  $("token-field").hidden = !needsCellToken();
   document.title = escaped(`${state}: ${ownName()}`);
   const datacenter = data.self?.Config.Datacenter;
   setText(
@@ -49,6 +50,11 @@ let typing;
 $("search").addEventListener("input", () => {
   clearTimeout(typing);
   typing = setTimeout(() => location.replace(searchLink($("search").value)), SEARCH_DELAY_MS);
+});
+$("token").addEventListener("change", () => {
+  setCellToken($("token").value);
+  $("token").value = "";
+  render();
 });
 addEventListener("hashchange", () => {
   readSearch();

@@ -2,6 +2,7 @@
 //! `/events`, `/rtt` and `/status` here, so that a client gets the same JSON from both.
 
 mod changes;
+pub mod problems;
 mod rtt;
 mod status;
 mod view;

@@ -3,9 +3,10 @@
 use rumormill::{Instant, Node};
 use serde::Serialize;
 
+use super::problems::Problems;
 use super::{ChangeLog, members_view, now_ms};
 use crate::answers::{Exclusions, MemberView, MembersView, StatusView};
-use crate::names;
+use crate::{member_role, names};
 
 /// Maximum number of members in each list.
 pub const MEMBERS_SHOWN: usize = 250;
@@ -20,8 +21,22 @@ pub struct StatusBody {
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     hides_keys: bool,
     excluded: Exclusions,
-    #[serde(flatten)]
+    #[serde(flatten, serialize_with = "with_problems")]
     view: StatusView,
+}
+
+/// Serializes a status together with the judgement of its members, which the status page shows.
+fn with_problems<S: serde::Serializer>(
+    view: &StatusView,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    #[derive(Serialize)]
+    struct JudgedStatus<'a> {
+        #[serde(flatten)]
+        view: &'a StatusView,
+        problems: Problems,
+    }
+    JudgedStatus { view, problems: Problems::of(&view.cluster) }.serialize(serializer)
 }
 
 impl StatusBody {
@@ -67,14 +82,18 @@ pub fn gossip_status(node: &Node, now: Instant, changes: &ChangeLog) -> StatusVi
     }
 }
 
-/// Truncates the member list, preferring this node, its links and members that are not alive. Returns the number
+/// Truncates the member list, preferring this node, its links, servers and members that are not alive. Returns the number
 /// omitted.
 fn truncate_members(cluster: &mut MembersView, links: &[String]) -> usize {
     let left_out = cluster.members.len().saturating_sub(MEMBERS_SHOWN);
     if left_out > 0 {
         let own = &cluster.node;
         let is_plain = |member: &MemberView| {
-            member.name != *own && member.state == "alive" && !links.contains(&member.name)
+            let is_server = member.tags.contains_key(member_role::CELL);
+            member.name != *own
+                && member.state == "alive"
+                && !is_server
+                && !links.contains(&member.name)
         };
         // The key is cached, because computing it searches all links.
         cluster.members.sort_by_cached_key(|member| (member.name != *own, is_plain(member)));
