@@ -8,6 +8,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kv_config::answers::MemberView;
+use kv_config::greeting::NO_SEED_REACHED;
 use kv_config::terminal::escape;
 use kv_config::{SeedAddr, member_role, port_diagnosis};
 
@@ -90,6 +91,32 @@ pub(crate) fn explain_not_found(addr: &SeedAddr, path: &str, reason: &str) -> Op
         _ => return Some(needs_node(addr, "only nodes have services")),
     };
     Some(format!("{}; {alternative}", needs_node(addr, why)))
+}
+
+/// Explains that a node lacks the keys of its cluster, if the node has reached none of its seeds.
+#[must_use]
+pub fn explain_isolation(node: &NodeClient) -> Option<&'static str> {
+    let node = NodeClient::with_timeout(node.addr.clone(), LOOKUP_TIMEOUT);
+    let (_, reason) = node.status_and_text("readyz").ok()?;
+    reason.starts_with(NO_SEED_REACHED).then_some(
+        "this node has reached none of its seeds, so it lacks what other nodes have written: `kv-demo doctor` shows why",
+    )
+}
+
+/// Returns whether the node at `addr` knows a server of a cell at its own IP address, with this HTTP port. The server
+/// need not be alive.
+#[must_use]
+pub fn knows_local_server(addr: &SeedAddr, http_port: u16) -> bool {
+    let Ok(view) = NodeClient::with_timeout(addr.clone(), LOOKUP_TIMEOUT).members() else {
+        return false;
+    };
+    let ip = |member: &MemberView| member.addr.parse::<SocketAddr>().ok().map(|addr| addr.ip());
+    let own = view.members.iter().find(|member| member.name == view.node).and_then(ip);
+    let port = format!(":{http_port}");
+    view.members.iter().any(|member| {
+        ip(member) == own
+            && member.tags.get(member_role::HTTP).is_some_and(|it| it.ends_with(&port))
+    })
 }
 
 /// Explains why the node at `addr` cannot forward a command to a cell. Returns `None` if the node may be able to, so

@@ -1,8 +1,10 @@
 //! The member on its event loop: sends, receives and prints lines.
 
 use std::collections::BTreeSet;
+use std::net::SocketAddr;
 use std::time::Duration;
 
+use kv_config::greeting::SilentSeeds;
 use kv_config::port_diagnosis::why_not_joined;
 use kv_config::terminal::escape;
 use rumormill::{Event, Fact, Instant, MemberState, Node};
@@ -24,6 +26,8 @@ use crate::tags::{END_TAG, ORDER_TAG, Tags};
 pub(crate) enum Command {
     /// Check input and output.
     CheckIo,
+    /// The node is about to contact this seed.
+    Joining(SocketAddr),
     /// Send a leave message and stop. A second command stops at once.
     Leave,
 }
@@ -62,6 +66,7 @@ pub(crate) struct ChatMember {
     present: BTreeSet<Peer>,
     awaited: AwaitedMembers,
     quorum_loss: QuorumLoss,
+    silent_seeds: SilentSeeds,
     /// Progress last announced in this member's tags.
     word: Option<Progress>,
     is_leaving: bool,
@@ -78,6 +83,7 @@ impl App for Chat {
     fn on_event(&mut self, ctl: &mut Ctl<'_>, node: NodeKey, event: Event) {
         if let Some(room) = &mut self.0 {
             room.seat.on_event(ctl.now(), &event);
+            room.silent_seeds.on_event(&event.fact);
             room.report_event(ctl.node(node), &event.fact);
         }
     }
@@ -86,8 +92,9 @@ impl App for Chat {
         match (command, &mut self.0) {
             (Command::Leave, Some(room)) if !room.is_leaving => room.leave(ctl),
             (Command::Leave, _) => ctl.stop(),
+            (Command::Joining(seed), Some(room)) => room.silent_seeds.on_join(ctl.now(), seed),
             // `on_turn` checks input and output anyway.
-            (Command::CheckIo, _) => {}
+            (Command::CheckIo | Command::Joining(_), _) => {}
         }
     }
 
@@ -101,7 +108,7 @@ impl App for Chat {
         let room = self.0.as_ref()?;
         let times =
             [room.seat.wake_at(), room.stall_timer.expires_at(), room.quorum_loss.report_at()];
-        times.into_iter().flatten().min()
+        times.into_iter().flatten().chain(room.silent_seeds.wake_at()).min()
     }
 }
 
@@ -133,6 +140,7 @@ impl ChatMember {
             present: BTreeSet::new(),
             awaited: AwaitedMembers::default(),
             quorum_loss: QuorumLoss::default(),
+            silent_seeds: SilentSeeds::default(),
             word: None,
             is_leaving: false,
             outcome: Ok(()),
@@ -153,6 +161,8 @@ impl ChatMember {
             self.on_group(ctl, event);
         }
         self.report_members(ctl.node(self.node));
+        let is_alone = ctl.node(self.node).live_members() == 1;
+        self.silent_seeds.take_warnings(ctl.now(), is_alone).iter().for_each(print_notice);
         if self.quorum_loss.is_report_due(ctl.now()) {
             print_notice(
                 "no majority of the members is reachable: lines wait in a queue until it is",

@@ -4,10 +4,9 @@ use std::io::{self, IsTerminal as _};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use kv_config::Seed;
 use kv_config::resolve::Resolver;
 use kv_config::settings::Settings;
-use kv_config::signals;
+use kv_config::{Seed, greeting, signals};
 use rumormill::{Channel, Member, NodeName};
 use rumormill_group::MachineDriver;
 use rumormill_group::multicast::{self, Multicast, Order};
@@ -107,12 +106,10 @@ pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), Cha
     };
     runtime.app_mut().0 = Some(ChatMember::new(node, seat, tags, options, (input, printer)));
     if let Some(invitation) = &setup.invitation {
-        print_notice(format!(
-            "others join with: {invitation} --join {}",
-            runtime.node(node).local().addr
-        ));
+        let addr = runtime.node(node).local().addr;
+        greeting::lines(addr, &setup.settings.wire, invitation).iter().for_each(print_notice);
     }
-    join_seeds(setup.seeds.clone(), node, handle).map_err(system("start a thread"))?;
+    join_seeds(setup, node, handle).map_err(system("start a thread"))?;
     runtime.run().map_err(system("wait for events"))?;
     runtime.app_mut().0.take().map_or(Ok(()), ChatMember::close)
 }
@@ -137,7 +134,9 @@ fn join_group(
 }
 
 /// Resolves the seeds and joins through them until another member is found. The node itself retries known addresses.
-fn join_seeds(seeds: Vec<Seed>, node: NodeKey, handle: Handle<Command>) -> io::Result<()> {
+fn join_seeds(setup: &ChatSetup, node: NodeKey, handle: Handle<Command>) -> io::Result<()> {
+    let seeds = setup.seeds.clone();
+    let has_fixed_port = setup.bind.port() != 0;
     if seeds.is_empty() {
         return Ok(());
     }
@@ -149,6 +148,16 @@ fn join_seeds(seeds: Vec<Seed>, node: NodeKey, handle: Handle<Command>) -> io::R
             for seed in &seeds {
                 match resolver.resolve(seed).await {
                     Ok(found) => {
+                        // A seed without a port is first tried at our own port, which may be a random one.
+                        let likely = if found.otherwise.is_empty() || has_fixed_port {
+                            &found.first
+                        } else {
+                            &found.otherwise
+                        };
+                        for &addr in likely.iter().filter(|&&addr| addr != own) {
+                            // A full queue only costs a warning.
+                            handle.send(Command::Joining(addr)).unwrap_or_default();
+                        }
                         let all: Vec<_> = found.first.into_iter().chain(found.otherwise).collect();
                         handle.call(node, move |node, now| node.join(now, &all))?;
                     }

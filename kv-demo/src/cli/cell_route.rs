@@ -1,7 +1,7 @@
 //! Checks that the addresses of a command lead to a cell, either directly or through a node.
 
 use kv_admin::connection::http_flag;
-use kv_admin::routing::{explain_missing_cell, explain_missing_redis};
+use kv_admin::routing::{explain_missing_cell, explain_missing_redis, knows_local_server};
 use kv_config::SeedAddr;
 use kv_config::port_diagnosis;
 use kv_config::terminal::tell;
@@ -14,11 +14,16 @@ pub(super) fn check(addrs: &[SeedAddr]) -> Option<String> {
         && addr.port == 8_500
         && let Some(node) = port_diagnosis::other_default(addr)
     {
-        tell(format!(
-            "kv-demo: nothing listens at {addr}, but a node answers at {node}: to use the cell of that node, add {} or \
+        let hint = format!(
+            "nothing listens at {addr}, but a node answers at {node}: to use the cell of that node, add {} or \
              set KV_DEMO_ADDR",
             http_flag(&node)
-        ));
+        );
+        // Retries can help only if this machine has a server, which may be restarting.
+        if !knows_local_server(&node, addr.port) {
+            return Some(hint);
+        }
+        tell(format!("kv-demo: {hint}"));
     }
     let mut last = None;
     for addr in addrs {

@@ -10,6 +10,7 @@ use clap::builder::{
 };
 use kv_chat::rough::Roughness;
 use kv_chat::{ChatError, ChatSetup};
+use kv_config::greeting::quoted;
 use kv_config::settings::Settings;
 use kv_config::terminal::tell;
 use kv_config::wire::{WireError, WireOptions};
@@ -20,8 +21,6 @@ use rumormill_group::seat::GROUP_LEN_MAX;
 use rumormill_sim::Ratio;
 
 use super::values::{self, Listed, unlisted};
-
-const BIND_DEFAULT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 #[derive(Debug, Args)]
 pub(crate) struct ChatArgs {
@@ -41,10 +40,10 @@ pub(crate) struct ChatArgs {
     /// Name of this member [default: its address, and with --cell its number]
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     name: Option<String>,
-    /// Address to listen on, UDP and TCP; without PORT, any free port. To chat between hosts, give an address
-    /// that the others can reach
-    #[arg(long, value_name = "IP[:PORT]", value_parser = values::public_addr, default_value_t = BIND_DEFAULT)]
-    bind: SocketAddr,
+    /// Address to listen on, UDP and TCP; without PORT, any free port. To let other hosts join the first
+    /// member, give 0.0.0.0 [default: 127.0.0.1, and 0.0.0.0 if --join names another host]
+    #[arg(long, value_name = "IP[:PORT]", value_parser = values::public_addr)]
+    bind: Option<SocketAddr>,
     /// Send nothing until this many members have joined, this one included [default: 2, and 3 for total
     /// orders]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..))]
@@ -143,8 +142,8 @@ impl ChatArgs {
             order: self.order,
             expect: expect.into(),
             name: self.name.clone(),
-            bind: self.bind,
-            invitation: seeds.is_empty().then(|| self.invitation()),
+            bind: self.bind.unwrap_or_else(|| default_bind(&seeds)),
+            invitation: Some(self.invitation()),
             seeds,
             settings: Settings {
                 wire,
@@ -159,12 +158,13 @@ impl ChatArgs {
 
     /// Command for other members to join the group, without the address.
     fn invitation(&self) -> String {
+        let key_file = self.encrypt_key_file.as_ref().and_then(|path| path.file_name());
         let flags = [
             Some(("group", self.group.clone())),
             Some(("order", self.order.name().to_owned())),
             self.expect.map(|expect| ("expect", expect.to_string())),
             self.label.clone().map(|label| ("label", label)),
-            self.encrypt_key_file.as_ref().map(|_| ("encrypt-key-file", "FILE".to_owned())),
+            key_file.map(|name| ("encrypt-key-file", name.to_string_lossy().into_owned())),
         ];
         let flags = flags.into_iter().flatten();
         let flags = flags.map(|(flag, value)| format!(" --{flag} {}", quoted(&value)));
@@ -172,12 +172,27 @@ impl ChatArgs {
     }
 }
 
-/// Quotes a value for a shell.
-pub(super) fn quoted(value: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "-_.:/@%+,".contains(c);
-    if value.chars().all(is_plain) {
-        value.to_owned()
+/// Returns an address that the seeds can reach. Both sides would report a join over loopback, but no line would cross.
+fn default_bind(seeds: &[Seed]) -> SocketAddr {
+    let is_loopback = |host: &str| {
+        host == "localhost" || host.parse().is_ok_and(|ip: IpAddr| ip.to_canonical().is_loopback())
+    };
+    if seeds.iter().all(|seed| seed.host().is_some_and(is_loopback)) {
+        (Ipv4Addr::LOCALHOST, 0).into()
     } else {
-        format!("'{}'", value.replace('\'', r"'\''"))
+        (kv_config::everywhere(seeds).ip(), 0).into()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_chat_listens_beyond_loopback_only_to_join_another_host() {
+        let is_open = |seed: &str| default_bind(&[seed.parse().unwrap()]).ip().is_unspecified();
+        let seeds = ["127.0.0.1:7000", "localhost:7000", "192.0.2.1:7000", "laptop:7000"];
+        assert_eq!(seeds.map(is_open), [false, false, true, true]);
+        assert!(default_bind(&[]).ip().is_loopback());
     }
 }

@@ -7,16 +7,16 @@ use std::io::{self, IsTerminal as _, Read as _, StdoutLock, Write as _};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use kv_admin::connection::http_flag;
-use kv_admin::kv::{OtherStore, Store, StoreKind, find_elsewhere, json};
-use kv_admin::members::NodeClient;
-use kv_admin::routing::needs_node;
+use kv_admin::kv::{KvError, OtherStore, Store, StoreKind, find_elsewhere, json};
+use kv_admin::members::{NodeClient, RequestError};
+use kv_admin::routing::{explain_isolation, needs_node};
 use kv_config::SeedAddr;
+use kv_config::greeting::quoted;
 use kv_config::names::readable;
 use kv_config::port_diagnosis;
 use kv_config::terminal::{escape, tell};
 use kv_store::VALUE_LEN_MAX;
 
-use super::chat::quoted;
 use super::client::{has_default_addr, is_json};
 use super::node_addr::choose_node;
 use super::{HTTP_DEFAULT, cell, cell_route, values};
@@ -76,7 +76,14 @@ impl KvArgs {
         let kind = store.kind();
         match &self.command {
             KvCommand::Get { key } => {
-                let value = store.get(key)?.ok_or_else(|| self.explain_missing(kind, key))?;
+                let value = store.get(key);
+                if let Store::Node(node) = &store
+                    && matches!(value, Ok(_) | Err(KvError::Node(RequestError::Refused { .. })))
+                    && let Some(why) = explain_isolation(node)
+                {
+                    tell(format!("kv-demo: {why}"));
+                }
+                let value = value?.ok_or_else(|| self.explain_missing(kind, key))?;
                 print_value(kind, key, &value, out)?;
             }
             KvCommand::Put { key, value } => {

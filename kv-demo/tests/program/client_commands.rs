@@ -408,10 +408,9 @@ fn only_commands_that_show_members_switch_to_the_other_default_address() {
         kill $server; wait $server
         "$0" node --bind 127.0.0.1:7947 >/dev/null 2>&1 &
         until "$0" members >/dev/null 2>&1; do sleep 0.1; done
-        "$0" lock job -- true 2>&1 | head -n 1 >lock.log &
-        until [ -s lock.log ]; do sleep 0.1; done; cat lock.log >&2"#;
+        "$0" lock job -- true 2>lock.log; wc -l <lock.log; cat lock.log >&2"#;
     let [printed, errors] = run_in_namespace("default-address", SCRIPT);
-    assert_eq!(printed, "top: 0\nexplicit: 1\nput: 1\n0\n6\n", "{errors}");
+    assert_eq!(printed, "top: 0\nexplicit: 1\nput: 1\n0\n6\n1\n", "{errors}");
     for words in [
         "the view of the cell's server",
         "answers with --http 127.0.0.1:8500",

@@ -1,6 +1,8 @@
 //! `kv-demo doctor` at a cell's server, and at a node with a cell behind it.
 
+use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
+use std::process::Stdio;
 
 use serde_json::Value;
 
@@ -18,6 +20,12 @@ fn wait_for_report(http: SocketAddr, is_expected: impl Fn(&Value) -> bool) -> Va
     })
 }
 
+/// Runs a command at a node, and returns its standard output.
+fn run(http: SocketAddr, words: &[&str]) -> String {
+    let output = binary().args(words).args(["--http", &http.to_string()]).output().unwrap();
+    String::from_utf8(output.stdout).unwrap()
+}
+
 fn names(report: &Value, words: &str) -> bool {
     report["findings"].to_string().contains(words)
 }
@@ -30,17 +38,52 @@ fn a_server_and_a_node_both_report_a_lost_quorum() {
     let flags = ["--expect", "2", "--join", &gossip];
     let first = Cell::start_at(&dir, "a", &gossip, &http, &flags);
     wait_for_report(first.http, |report| names(report, "has not joined a cell"));
+    let node = Node::start(&dir, "n", &["--join", &gossip]);
+    wait_for_report(node.http, |report| names(report, "the cell has not formed"));
+    assert!(node.get("/status").1.contains("the cell has not formed"), "the page agrees");
     let second = Cell::start_at(&other_dir, "b", &other_gossip, &other_http, &flags);
     let report = wait_for_report(first.http, |report| report["healthy"] == true);
     assert!(report["kind"] == "server" && report["cell"]["healthy_voters"] == 2, "{report}");
-    let node = Node::start(&dir, "n", &["--join", &gossip]);
     let report = wait_for_report(node.http, |report| report["cell"]["leader"].is_string());
     assert_eq!(report["kind"], "node");
+    let members = |format| run(node.http, &["members", "--format", format]);
+    assert!(!members("table").contains("coord") && members("json").contains("coord-cell"));
 
     signal_process(second.id(), "KILL");
     for http in [first.http, node.http] {
         wait_for_report(http, |it| names(it, "lost its quorum") && names(it, "server b "));
     }
+    let words = ["kv", "get", "a", "--store", "cell", "--http", &node.http.to_string()];
+    let mut command = binary();
+    let mut get = command.args(words).stderr(Stdio::piped()).spawn().unwrap();
+    let first_line = BufReader::new(get.stderr.take().unwrap()).lines().next();
+    get.kill().unwrap();
+    get.wait().unwrap();
+    let first_line = first_line.unwrap().unwrap();
+    assert!(first_line.contains("leader") || first_line.contains("quorum"), "{first_line}");
+}
+
+#[test]
+fn an_election_without_a_leader_is_a_problem() {
+    let dir = Dir::new("doctor-election");
+    let data = dir.path().join("data");
+    let flags = ["--election", "votes", "--expect", "2", "--data-dir", data.to_str().unwrap()];
+    let voter = Node::start(&dir, "a", &flags);
+    wait_for_report(voter.http, |report| names(report, "the election by votes has no leader"));
+    assert!(voter.get("/status").1.contains("by votes has no leader"), "the page agrees");
+}
+
+#[test]
+fn a_failing_service_is_reported_without_changing_the_exit_code() {
+    let dir = Dir::new("doctor-service");
+    let a = Node::start(&dir, "a", &[]);
+    let _b = Node::start(&dir, "b", &["--join", &a.join()]);
+    run(a.http, &["service", "add", "web", "--check", &format!("127.0.0.1:{}", free_ports(1))]);
+    wait_for_report(a.http, |report| {
+        report["healthy"] == true
+            && report["notes"].to_string().contains("web has no healthy instance")
+    });
+    assert!(!run(a.http, &["doctor"]).contains("no problem found"));
 }
 
 #[test]

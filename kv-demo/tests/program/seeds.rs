@@ -137,3 +137,20 @@ fn a_name_that_does_not_exist_yet_is_asked_for_again() {
     dns.service("_rumormill._udp.test", &[(a.gossip.port(), "a.test")]);
     b.wait_live(2);
 }
+
+#[test]
+fn a_node_says_how_to_join_it_and_names_the_port_of_a_silent_seed() {
+    // The listener never accepts, so the seed is as silent as one behind a firewall.
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let (dir, seed) = (Dir::new("silent-seed"), silent.local_addr().unwrap());
+    let node = Node::start(&dir, "a", &["--label", "my lab", "--join", &seed.to_string()]);
+    let port = format!("open port {} for UDP and TCP", seed.port());
+    let log = wait_for("the port is named", || Some(node.log()).filter(|log| log.contains(&port)));
+    let command = format!("kv-demo node --profile local --label 'my lab' --join {}\n", node.gossip);
+    for words in [&*command, "its gossip is not encrypted", "--bind 0.0.0.0"] {
+        assert!(log.contains(words), "{words}: {log}");
+    }
+    let words = ["kv", "get", "color", "--http", &node.http.to_string()];
+    let errors = crate::common::binary().args(words).output().unwrap().stderr;
+    assert!(String::from_utf8(errors).unwrap().contains("has reached none of its seeds"));
+}

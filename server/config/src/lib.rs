@@ -13,6 +13,7 @@
 //! | [`resolve`] | lookup of host and service names |
 //! | [`tag`], [`member_role`] | member tags, and the role of a member according to its tags |
 //! | [`port_diagnosis`] | recognises the server behind a port that turned out to be the wrong kind |
+//! | [`greeting`] | what a starting member tells its user about joining |
 //! | [`program`] | the name by which the program calls itself, and its environment variables |
 //! | [`exit`] | the result of a command, and exit codes |
 //! | [`signals`], `parts` | termination signals, and helper processes that survive a killed parent |
@@ -24,6 +25,7 @@ pub mod answers;
 pub mod exit;
 pub mod flag_values;
 pub mod fnv;
+pub mod greeting;
 pub mod keys;
 pub mod member_role;
 pub mod membership;

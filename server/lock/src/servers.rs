@@ -4,7 +4,15 @@ use core::fmt;
 use core::time::Duration;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use hyper::{Method, StatusCode, Uri};
+use tokio::time::sleep;
+
 use crate::http::{ConnectionPool, Reply, Request, RequestError};
+
+/// Last part of a request's timeout, in which the server is also asked for the leader. Shorter timeouts have no such part.
+const LEADER_CHECK_TIME: Duration = Duration::from_secs(2);
+/// Reason for the silence of a server that answers the request for the leader with an empty name.
+const NO_LEADER: &str = "it runs, but the cell has no leader: a majority of the cell's servers must run and be reachable";
 
 pub(crate) struct ServerPool {
     list: Mutex<ServerList>,
@@ -94,14 +102,40 @@ impl ServerPool {
                 tls_failed_at: None,
             });
         };
-        let (reason, tls_failed_at) =
-            match self.connections.ask(server, request.clone(), within).await {
-                Ok(reply) if !reply.may_succeed_elsewhere() => return Ok(reply),
-                Ok(reply) => (reply.reason(), None),
-                Err(RequestError::Tls(why)) => (why, Some(server.clone())),
-                Err(silence) => (silence.to_string(), None),
-            };
+        let mut has_no_leader = false;
+        let check = async {
+            if within > 2 * LEADER_CHECK_TIME {
+                sleep(within - LEADER_CHECK_TIME).await;
+                // Boxed, the check takes no room in the many requests that never need it.
+                has_no_leader = Box::pin(self.lacks_leader(server, request)).await;
+            }
+            core::future::pending().await
+        };
+        let reply = tokio::select! {
+            biased;
+            reply = self.connections.ask(server, request.clone(), within) => reply,
+            never = check => never,
+        };
+        let (reason, tls_failed_at) = match reply {
+            Ok(reply) if !reply.may_succeed_elsewhere() => return Ok(reply),
+            Ok(reply) => (reply.reason(), None),
+            Err(RequestError::Tls(why)) => (why, Some(server.clone())),
+            Err(RequestError::TimedOut) if has_no_leader => (NO_LEADER.to_owned(), None),
+            Err(silence) => (silence.to_string(), None),
+        };
         self.skip_server(current);
         Err(Failure { reason: format!("{server}: {reason}"), tls_failed_at })
+    }
+
+    /// Returns whether a server says that it knows no leader. The check uses the token of `request`.
+    ///
+    /// Without a quorum, a server holds a request for longer than this client waits. The timeout alone would make the
+    /// user look for the fault at that server, or at the healthy node that has forwarded the request.
+    async fn lacks_leader(&self, server: &str, request: &Request) -> bool {
+        let mut check = request.clone().map(|_| http_body_util::Full::default());
+        *check.method_mut() = Method::GET;
+        *check.uri_mut() = Uri::from_static("/v1/status/leader");
+        let reply = self.connections.ask(server, check, LEADER_CHECK_TIME).await;
+        reply.is_ok_and(|reply| reply.status == StatusCode::OK && reply.reason() == "\"\"")
     }
 }

@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kv_config::answers::{Change, ChangeKind, HostFault, JoinOutcome};
+use kv_config::greeting::SilentSeeds;
 use kv_config::member_role::is_node;
 use kv_config::membership::{ChangeLog, subject};
 use kv_config::names;
@@ -62,6 +63,7 @@ pub(crate) struct KvApp {
     seed_names: SeedNames,
     /// Seeds that were given as addresses; they are retried indefinitely.
     pub(super) seeds: Vec<SocketAddr>,
+    silent_seeds: SilentSeeds,
     joins: Joins,
     startup: Startup,
     name_conflicts: NameConflicts,
@@ -98,6 +100,7 @@ impl KvApp {
             changes: ChangeLog::default(),
             seed_names: SeedNames::default(),
             seeds: Vec::new(),
+            silent_seeds: SilentSeeds::default(),
             joins: Joins::default(),
             startup,
             name_conflicts: NameConflicts::default(),
@@ -262,6 +265,17 @@ impl KvApp {
 
     // ── Seeds ───────────────────────────────────────────────────────────────────────────────────
 
+    /// Names the port to open for each seed that stays silent while this node is alone.
+    fn warn_of_silent_seeds(&mut self, now: Instant, node: &Node) {
+        let is_alone = node.live_members() == 1;
+        for &seed in self.seeds.iter().filter(|&&seed| is_alone && seed != node.local().addr) {
+            self.silent_seeds.on_join(now, seed);
+        }
+        for warning in self.silent_seeds.take_warnings(now, is_alone && node.seeds_waiting() > 0) {
+            tracing::warn!("{warning}");
+        }
+    }
+
     fn on_resolved(&mut self, ctl: &mut Ctl<'_>, mut names: Vec<Addresses>) {
         let node = ctl.node(self.key);
         let own = node.local().addr;
@@ -274,6 +288,7 @@ impl KvApp {
         let plan = self.seed_names.on_resolved(names, is_known, others.is_empty());
         let contacted: Vec<_> = plan.join.iter().copied().filter(|&seed| seed != own).collect();
         self.startup.on_resolved(are_resolved, &contacted);
+        contacted.iter().for_each(|&seed| self.silent_seeds.on_join(ctl.now(), seed));
         ctl.act(self.key, |node, now| {
             node.forget_seeds(&plan.forget);
             node.join(now, &plan.join);
@@ -423,6 +438,7 @@ impl KvApp {
         {
             return;
         }
+        self.silent_seeds.on_event(&event.fact);
         self.on_change(ctl, &event.fact);
         if let Some(elector) = &mut self.elector
             && elector.on_event(ctl.now(), &event)
@@ -552,6 +568,7 @@ impl KvApp {
         // Must follow `replicate`, which passes new members to the store.
         self.startup.on_turn(ctl.now(), ctl.node(self.key), self.store_service.replica_mut());
         self.directory.on_turn(ctl, self.key, self.store_service.replica().is_loading());
+        self.warn_of_silent_seeds(ctl.now(), ctl.node(self.key));
         self.drive_election(ctl);
         self.watchers
             .settle(ctl.now(), self.store_service.digest(), |key| self.store_service.get(key));
@@ -562,6 +579,7 @@ impl KvApp {
         let elector = self.elector.as_ref().and_then(Elector::wake_at);
         let store = self.store_service.wake_at().into_iter().chain(clients).chain(elector);
         let waits = self.joins.deadline().into_iter().chain(self.watchers.wake_at());
+        let waits = waits.chain(self.silent_seeds.wake_at());
         let resumable = self.has_resumable_writes.then_some(Instant::ZERO);
         let writes = resumable.or(self.throttled_writes.deadline());
         store.chain(waits).chain(writes).chain(self.directory.wake_at()).min()

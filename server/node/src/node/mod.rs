@@ -7,6 +7,7 @@ mod command;
 mod directory;
 mod dns;
 mod election;
+mod greeting;
 mod http;
 mod joins;
 mod large_rumors;
@@ -155,6 +156,7 @@ pub fn run_with_extra(
     let dns = storage.dns.as_ref().map(|config| serve_dns(config, extra, &state));
     handle_signals(handle, &state)?;
     print_addresses(addr, http, resp, dns.transpose()?, extra.access.uses_stdout());
+    greeting::greet(setup, &extra.server, addr);
     // Without seeds there is no route from which to infer the right address.
     if setup.advertise.is_none() && setup.bind.ip().is_unspecified() && setup.seeds.is_empty() {
         tracing::info!(%addr, "advertising this address: set --advertise if other nodes connect through a VPN or NAT");

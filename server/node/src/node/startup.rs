@@ -5,6 +5,7 @@ use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use kv_config::greeting::NO_SEED_REACHED;
 use kv_store::Replica;
 use rumormill::{Instant, Node};
 
@@ -100,9 +101,7 @@ impl Startup {
                 self.resolution == Resolution::Pending || !self.pending_seeds.is_empty();
             replica.expect_members(is_joining && waited < SEED_TIMEOUT);
             let (reason, timeout) = match self.resolution {
-                _ if node.seeds_waiting() > 0 => {
-                    ("the node has not reached anybody yet: see --join", Duration::MAX)
-                }
+                _ if node.seeds_waiting() > 0 => (NO_SEED_REACHED, Duration::MAX),
                 Resolution::Resolved => {
                     ("the node is waiting for members that may know it", ALONE_TIMEOUT)
                 }

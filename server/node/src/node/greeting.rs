@@ -1,0 +1,45 @@
+//! The lines with which a starting node tells its user how others can join.
+
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+
+use kv_config::greeting::{self, quoted};
+use kv_config::program::rename;
+use kv_config::server_options::{LogFormat, ServerOptions};
+use kv_config::settings::{Settings, default_mode};
+use kv_config::terminal::escape;
+use kv_config::{Overrides, Preset};
+
+use super::setup::NodeSetup;
+
+/// Prints the lines to standard error, unless the log's level hides information.
+pub(super) fn greet(setup: &NodeSetup, options: &ServerOptions, addr: SocketAddr) {
+    let lines = greeting::lines(addr, &setup.settings.wire, &invitation(setup));
+    // A line of plain text would break the parser of a log in JSON.
+    if options.log_format == Some(LogFormat::Json) {
+        for line in &lines {
+            tracing::info!("{line}");
+        }
+    } else if tracing::enabled!(tracing::Level::INFO) {
+        let text: String =
+            lines.iter().map(|line| escape(&rename(line)).into_owned() + "\n").collect();
+        // A standard error that is closed, or that nobody reads, must not stop the node.
+        let print = move || io::stderr().write_all(text.as_bytes()).unwrap_or_default();
+        let _ = std::thread::Builder::new().name("greeting".to_owned()).spawn(print);
+    }
+}
+
+/// Returns the command of another node, with the flags on which all nodes must agree, and without `--join`.
+fn invitation(setup: &NodeSetup) -> String {
+    let Settings { preset, mode, wire, .. } = &setup.settings;
+    let key_file = setup.key_file.as_ref().and_then(|file| file.path().file_name());
+    let flags = [
+        ("profile", (*preset != Preset::Lan).then(|| preset.to_string())),
+        ("mode", (*mode != default_mode(*preset, Overrides::default())).then(|| mode.to_string())),
+        ("label", (!wire.label.is_empty()).then(|| String::from_utf8_lossy(&wire.label).into())),
+        ("encrypt-key-file", key_file.map(|name| name.to_string_lossy().into())),
+    ];
+    let words =
+        |(flag, value): (&str, Option<String>)| Some(format!(" --{flag} {}", quoted(&value?)));
+    format!("kv-demo node{}", flags.into_iter().filter_map(words).collect::<String>())
+}
