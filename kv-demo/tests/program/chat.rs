@@ -212,7 +212,7 @@ fn who_comes_late_gets_the_last_lines_once() {
     ann.say("4");
     eve.wait_line("ann: 4");
     assert_eq!(eve.lines(), ["ann: 1", "ann: 2", "ann: 3", "ann: 4"]);
-    assert_eq!(ann.lines(), eve.lines());
+    assert_eq!(ann.wait_lines(4), eve.lines());
 }
 
 #[test]
