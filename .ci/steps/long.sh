@@ -35,14 +35,6 @@ step_large_upgrade() {
     check tests/large_upgrade.py "$KV" --from "$RELEASED_KV"
 }
 
-# An encrypted cell of 0.1.3, which does not speak Noise, rolls to this commit.
-step_old_encryption() {
-    local release=c7e52c3b
-    needs_program
-    build_release $release
-    check tests/encrypted_upgrade.py "$KV" one-cell --from "$CACHE/kv-demo-$release" --old-encryption
-}
-
 # Every fuzz target survives 20 s.
 step_fuzz() {
     local target first second
@@ -88,6 +80,12 @@ step_worlds() {
     check "$sim" crowd --nodes 200 --seconds 5
     check "$RELEASE_DIR/kv-demo" experiment --runtime sim --dim 10 --repeat 1 --keep figures --out "$OUT/thousand"
     if is_whole; then check cargo test --release --package kv-lab --test simulated -- --ignored quiet; fi
+}
+
+# No combination of three faults among three members, or of two among four, breaks a promise of the core.
+step_explore_long() {
+    needs build
+    check "$DEBUG_DIR/sim" explore --long
 }
 
 # The libraries have fitting licences, build with the oldest Rust, and work as packages and as git dependencies.

@@ -13,6 +13,18 @@ step_scenarios() {
     check tests/suspend.py "$KV"
     check tests/backpressure.py "$KV"
     check tests/import_functions.py "$KV"
+    check tests/steady_view.py "$KV"
+    check tests/agent.py "$KV"
+}
+
+# No stranger, stalled log or other team harms a node or a server, and certificates and the audit log hold.
+step_guards() {
+    needs_program
+    check tests/strangers.py "$KV"
+    check tests/stalled_log.py "$KV"
+    check tests/teams.py "$KV"
+    check tests/certificates.py "$KV"
+    check tests/audit.py "$KV"
 }
 
 # A sick server does not harm its cell, and the alerts show it.

@@ -87,6 +87,13 @@ step_swarm() {
     check "$DEBUG_DIR/sim" swarm --start "$FIRST_SEED" --seeds 20
 }
 
+# No combination of two faults among three members breaks a promise of the core.
+step_explore() {
+    needs build
+    # Only the debug build has the core's assertions.
+    check "$DEBUG_DIR/sim" explore
+}
+
 # The pinned seeds give the same runs on 32-bit x86.
 step_replay() {
     use_checks_directory

@@ -71,24 +71,20 @@ step_lab() {
 }
 LAB_TARGET_DIR=$CARGO_TARGET_DIR/lab
 
-# Builds the program of the latest release, once on each machine.
-step_released_program() {
-    build_release "${RELEASES[0]}"
-}
 RELEASED_KV=$CACHE/kv-demo-${RELEASES[0]}
 
-# Puts a debug build of a release, without the lab, at $CACHE/kv-demo-COMMIT. The build has its own target directory,
-# so that it neither waits for other builds nor replaces the program that the tests are running.
-build_release() { # COMMIT
-    local program=$CACHE/kv-demo-$1 sources=$OUT/release-$1
-    if [ -x "$program" ]; then return; fi
+# Builds the program of the latest release without the lab, once on each machine.
+step_released_program() {
+    local sources=$OUT/release
+    if [ -x "$RELEASED_KV" ]; then return; fi
     needs history
     mkdir -p "$sources" "$CACHE"
-    git archive "$1" | tar -x -C "$sources"
+    git archive "${RELEASES[0]}" | tar -x -C "$sources"
+    # With its own target directory, the build neither waits for other builds nor replaces the program under test.
     CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --manifest-path "$sources/Cargo.toml" --target-dir "$sources/target" \
         --package kv-demo --bin kv-demo --no-default-features
-    cp "$sources/target/debug/kv-demo" "$program.new"
-    mv "$program.new" "$program"
+    cp "$sources/target/debug/kv-demo" "$RELEASED_KV.new"
+    mv "$RELEASED_KV.new" "$RELEASED_KV"
     rm -r "$sources"
 }
 
