@@ -20,8 +20,8 @@ use bytes::Bytes;
 use crate::broadcast::rumor::RumorId;
 use crate::delivery::{MessageFailure, MessageId};
 use crate::identity::{AskId, BootEpoch, Channel, Incarnation, NodeName};
+use crate::membership::exclusion::ExclusionReason;
 use crate::membership::member::{MemberState, Reach};
-use crate::membership::steady::ExclusionReason;
 use crate::time::Instant;
 use crate::wire::keyring::KeyChange;
 

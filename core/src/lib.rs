@@ -216,9 +216,9 @@ pub use identity::{
 pub use ipnet::IpNet;
 pub use membership::approvals::{ASK_MEMBERS_MAX, ASK_TIMEOUT, ASKED_JOINS_MAX, Verdict};
 pub use membership::coordinates::vivaldi::Coordinate;
+pub use membership::exclusion::{Exclusion, ExclusionReason};
 pub use membership::member::{Member, MemberState, Members, OwnedMember, Reach};
 pub use membership::push_pull::SEEDS_MAX;
-pub use membership::steady::{Exclusion, ExclusionReason};
 pub use node::{Node, Roster};
 pub use output::Output;
 pub use stats::Stats;

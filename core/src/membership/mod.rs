@@ -13,7 +13,7 @@
 //! |---|---|
 //! | `member`, `claim` | a member as programs see it; a statement of a member about itself |
 //! | `table` | the records of all members, dead ones included |
-//! | `steady` | the steady view, which excludes members that flap or lose many packets |
+//! | `steady`, `exclusion` | the steady view, which excludes members that flap or lose many packets; an exclusion as programs see it |
 //! | `local_node`, `leaving` | this node's own statements; its leave message |
 //! | `names`, `plausibility` | name conflicts; implausibly high incarnations |
 //! | `source_addresses`, `coordinates` | source addresses behind NAT; network coordinates |
@@ -30,6 +30,7 @@ pub(crate) mod claim;
 pub(crate) mod coordinates;
 pub(crate) mod detection;
 pub(crate) mod exchange;
+pub(crate) mod exclusion;
 pub(crate) mod gossip_targets;
 pub(crate) mod healer;
 mod invariants;

@@ -2,8 +2,8 @@
 
 use super::Node;
 use crate::hash::mix;
+use crate::membership::exclusion::Exclusion;
 use crate::membership::member::{Member, MemberId, Members};
-use crate::membership::steady::Exclusion;
 use crate::membership::table::Record;
 
 impl Node {

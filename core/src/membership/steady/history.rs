@@ -3,7 +3,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
-use super::Exclusion;
+use crate::membership::exclusion::Exclusion;
 use crate::membership::member::MemberId;
 use crate::time::Instant;
 
