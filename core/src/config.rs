@@ -15,10 +15,11 @@
 
 mod check;
 mod mode;
+mod params;
+mod presets;
 
 use alloc::vec::Vec;
-use core::net::{IpAddr, SocketAddr};
-use core::ops::Deref;
+use core::net::SocketAddr;
 use core::time::Duration;
 
 use ipnet::IpNet;
@@ -27,14 +28,10 @@ use crate::broadcast::epidemic::Epidemic;
 use crate::identity::Zone;
 #[cfg(feature = "serde")]
 use crate::serialization::{duration, settings, text_or_bytes};
-use crate::wire::control::TREES;
 use crate::wire::keyring::Keyring;
-use crate::wire::tags::{
-    CAPABILITY_DIFFERENCES, CAPABILITY_ENVELOPE, CAPABILITY_LINKS, CAPABILITY_RELAYS,
-};
 pub use check::ConfigError;
 pub use mode::Mode;
-use mode::ModeRules;
+pub use params::Params;
 
 /// The delay before a node first runs each of its periodic actions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -374,134 +371,6 @@ pub const NETWORKS_MAX: usize = 256;
 /// Maximum number of static links of a node. Forwarding a rumour costs one datagram per link.
 pub const NEIGHBORS_MAX: usize = 64;
 
-impl Config {
-    /// memberlist's defaults for a local network.
-    #[must_use]
-    pub fn lan() -> Self {
-        Self {
-            keyring: Keyring::new(),
-            label: Vec::new(),
-            probe_interval: Some(Duration::from_secs(1)),
-            probe_timeout: Duration::from_millis(500),
-            suspicion_mult: 4,
-            gossip_interval: Some(Duration::from_millis(200)),
-            rumor_mode: Mode::Classic,
-            zone: None,
-            allowed_networks: None,
-            packet_size_max: 1_400,
-            suspicion_max_mult: 6,
-            awareness_max: 8,
-            indirect_checks: 3,
-            stream_pings: true,
-            probe_events: false,
-            coordinates: true,
-            gossip_fanout: 3,
-            retransmit_mult: 4,
-            gossip_to_dead: Duration::from_secs(30),
-            remember_dead: Duration::from_secs(86_400),
-            stagger: Stagger::Random,
-            join_retry: Duration::from_secs(1),
-            join_retry_max: Duration::from_secs(30),
-            push_pull_interval: Some(Duration::from_secs(30)),
-            heal_interval: Some(Duration::from_secs(30)),
-            heal_for: Duration::from_secs(86_400),
-            stream_timeout: Duration::from_secs(10),
-            reclaim_after: Some(Duration::from_secs(5)),
-            ask_joins: false,
-            ask_merges: false,
-            verify_incoming: true,
-            verify_outgoing: true,
-            label_incoming: true,
-            label_outgoing: true,
-            protocol_version: 2,
-            delegate_version: [0; 3],
-            serf_intents: false,
-            advertise: true,
-            spread_bare: None,
-            compression: false,
-            rumor_retransmit_mult: 4,
-            rumor_piggyback: true,
-            dedup: None,
-            neighbors: Vec::new(),
-            find_links: None,
-            floor: true,
-            trees: TREES,
-            immediate: true,
-            prune: true,
-            repair: Some(Epidemic::DEFAULT),
-            members_max: 65_536,
-            rumor_queue_bytes_max: 4 << 20,
-            seen_max: 65_536,
-            seen_for: Duration::from_secs(120),
-            payload_cache_bytes_max: 1 << 20,
-            payload_cache_for: Duration::from_secs(30),
-            events_max: 4_096,
-            streams_max: 128,
-            streams_per_peer_max: 32,
-            stream_message_max: 32 << 20,
-            stream_buffers_max: 64 << 20,
-        }
-    }
-
-    /// The settings of [`lan`](Self::lan) with faster broadcasts, for a cluster of Rumormill members.
-    ///
-    /// Members forward each broadcast at once, through relays that they choose themselves. A broadcast then takes
-    /// milliseconds, instead of most of a second. The two presets interoperate with each other and with memberlist, so
-    /// you can switch a cluster with a rolling restart.
-    #[must_use]
-    pub fn quick() -> Self {
-        Self { rumor_mode: Mode::Matching, ..Self::lan() }
-    }
-
-    /// Settings for a cluster of Serf agents on a local network: uses their protocol versions and leave intents.
-    /// Channel 0 belongs to Serf: state and broadcasts there must be Serf's own messages.
-    #[must_use]
-    pub fn serf() -> Self {
-        Self { delegate_version: [2, 5, 4], serf_intents: true, ..Self::lan() }
-    }
-
-    /// memberlist's defaults for links with delays of 100 ms and more.
-    #[must_use]
-    pub fn wan() -> Self {
-        Self {
-            stream_timeout: Duration::from_secs(30),
-            suspicion_mult: 6,
-            push_pull_interval: Some(Duration::from_secs(60)),
-            probe_timeout: Duration::from_secs(3),
-            probe_interval: Some(Duration::from_secs(5)),
-            gossip_fanout: 4,
-            gossip_interval: Some(Duration::from_millis(500)),
-            gossip_to_dead: Duration::from_secs(60),
-            reclaim_after: Some(Duration::from_secs(30)),
-            ..Self::lan()
-        }
-    }
-
-    /// memberlist's defaults for a single host: short timeouts, few retransmissions.
-    #[must_use]
-    pub fn local() -> Self {
-        Self {
-            stream_timeout: Duration::from_secs(1),
-            indirect_checks: 1,
-            retransmit_mult: 2,
-            rumor_retransmit_mult: 2,
-            suspicion_mult: 3,
-            push_pull_interval: Some(Duration::from_secs(15)),
-            probe_timeout: Duration::from_millis(200),
-            probe_interval: Some(Duration::from_secs(1)),
-            gossip_interval: Some(Duration::from_millis(100)),
-            gossip_to_dead: Duration::from_secs(15),
-            ..Self::lan()
-        }
-    }
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self::lan()
-    }
-}
-
 /// Further settings of a node, in addition to [`Config`].
 ///
 /// Programs may construct `Config` with a struct literal, so a new field there would break them. New settings go here
@@ -546,158 +415,6 @@ pub struct ExtraConfig {
 impl Default for ExtraConfig {
     fn default() -> Self {
         Self { relay_bytes_max: 20 << 20, classic_immediate: false, wait_for_all_members: false }
-    }
-}
-
-/// A validated [`Config`], with which a node can run.
-///
-/// Dereferences to the configuration for reading.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Params {
-    config: Config,
-    extra: ExtraConfig,
-}
-
-impl Params {
-    /// Returns the parameters of [`Config::lan`], which are known to be valid.
-    #[must_use]
-    pub fn lan() -> Self {
-        Self { config: Config::lan(), extra: ExtraConfig::default() }
-    }
-
-    /// Returns the parameters of [`Config::quick`], which are known to be valid.
-    #[must_use]
-    pub fn quick() -> Self {
-        Self { config: Config::quick(), extra: ExtraConfig::default() }
-    }
-
-    /// Replaces the [`ExtraConfig`], and checks all settings anew.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`], which names the invalid setting.
-    pub fn with(self, extra: ExtraConfig) -> Result<Self, ConfigError> {
-        Self::check(self.config, extra)
-    }
-
-    /// Changes single settings of the [`Config`], keeps the [`ExtraConfig`], and checks all settings anew.
-    ///
-    /// # Errors
-    ///
-    /// [`ConfigError`], which names the invalid setting.
-    pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Result<Self, ConfigError> {
-        change(&mut self.config);
-        Self::check(self.config, self.extra)
-    }
-
-    /// Settings that were passed to [`with`](Self::with), or their defaults.
-    #[must_use]
-    pub const fn extra(&self) -> &ExtraConfig {
-        &self.extra
-    }
-
-    /// Returns the [`Config`] and discards the [`ExtraConfig`]. To keep both, use [`configure`](Self::configure).
-    #[must_use]
-    pub fn into_config(self) -> Config {
-        self.config
-    }
-
-    /// Returns the rules of the configured broadcast mode.
-    pub(crate) fn mode(&self) -> ModeRules {
-        self.rumor_mode.rules()
-    }
-
-    /// Returns whether a copy of a known rumour is dropped rather than queued again.
-    #[must_use]
-    pub fn drops_duplicates(&self) -> bool {
-        self.has_overlay() || self.dedup.unwrap_or(self.mode().drops_duplicates)
-    }
-
-    /// Returns whether a bare message in a datagram is treated as a broadcast.
-    pub(crate) fn spreads_bare(&self) -> bool {
-        let Config { advertise, serf_intents, spread_bare, .. } = self.config;
-        spread_bare.unwrap_or(!self.mode().has_envelopes || !advertise || serf_intents)
-    }
-
-    /// Returns the probe interval, or the default of one second if probing is disabled.
-    pub(crate) fn usual_probe_interval(&self) -> Duration {
-        self.probe_interval.unwrap_or(Duration::from_secs(1))
-    }
-
-    /// Returns the maximum age at which a payload is requested. An older payload may have left the peer's cache by the
-    /// time that the request arrives.
-    pub(crate) fn payloads_found_for(&self) -> Duration {
-        self.payload_cache_for * 3 / 4
-    }
-
-    /// Capabilities that this node advertises.
-    pub(crate) fn capabilities(&self) -> u16 {
-        let broadcasts = match (self.advertise, self.has_overlay()) {
-            (false, _) => 0,
-            (true, false) => CAPABILITY_ENVELOPE,
-            (true, true) if self.relays() => {
-                CAPABILITY_ENVELOPE | CAPABILITY_LINKS | CAPABILITY_RELAYS
-            }
-            (true, true) => CAPABILITY_ENVELOPE | CAPABILITY_LINKS,
-        };
-        broadcasts | if self.exchanges_differences() { CAPABILITY_DIFFERENCES } else { 0 }
-    }
-
-    /// Returns whether this node repairs its member table by comparing digests and exchanging differences. That needs
-    /// probes, whose acks carry the digests, and gossip ticks, which start the exchanges.
-    pub(crate) fn exchanges_differences(&self) -> bool {
-        let intervals = [self.push_pull_interval, self.probe_interval, self.gossip_interval];
-        self.advertise && self.mode().has_envelopes && intervals.iter().all(Option::is_some)
-    }
-
-    /// Returns whether this node sends broadcasts through relays instead of along trees. The node must be free to send
-    /// to any member, not only to static neighbours, and needs gossip ticks.
-    pub(crate) fn relays(&self) -> bool {
-        self.advertise && self.finds_links() && self.has_trees() && self.gossip_interval.is_some()
-    }
-
-    /// Returns whether rumours spread over the overlay of mode `matching`.
-    pub(crate) fn has_overlay(&self) -> bool {
-        self.mode().has_overlay
-    }
-
-    /// Returns whether a new rumour goes to random members at once.
-    pub(crate) fn pushes_at_random(&self) -> bool {
-        self.rumor_mode == Mode::Classic && self.extra.classic_immediate
-    }
-
-    /// Returns whether this node finds its links itself.
-    pub(crate) fn finds_links(&self) -> bool {
-        let Config { coordinates, neighbors, find_links, .. } = &self.config;
-        self.has_overlay() && *coordinates && find_links.unwrap_or(neighbors.is_empty())
-    }
-
-    /// Returns whether links are pruned to trees.
-    pub(crate) fn has_trees(&self) -> bool {
-        self.has_overlay() && self.prune
-    }
-
-    /// Returns whether [`Config::allowed_networks`] permits a member at this address.
-    #[must_use]
-    pub fn allows(&self, ip: IpAddr) -> bool {
-        let Some(networks) = &self.config.allowed_networks else { return true };
-        let ip = ip.to_canonical();
-        networks.iter().any(|network| network.contains(&ip))
-    }
-
-    /// Returns the maximum size of a datagram in bytes. The buffer that you pass to
-    /// [`Node::poll_output`](crate::Node::poll_output) must be at least this large.
-    #[must_use]
-    pub const fn packet_size_max(&self) -> usize {
-        self.config.packet_size_max
-    }
-}
-
-impl Deref for Params {
-    type Target = Config;
-
-    fn deref(&self) -> &Config {
-        &self.config
     }
 }
 

@@ -1,0 +1,137 @@
+//! The presets of [`Config`], which carry memberlist's defaults.
+
+use alloc::vec::Vec;
+use core::time::Duration;
+
+use super::{Config, Mode, Stagger};
+use crate::broadcast::epidemic::Epidemic;
+use crate::wire::control::TREES;
+use crate::wire::keyring::Keyring;
+
+impl Config {
+    /// memberlist's defaults for a local network.
+    #[must_use]
+    pub fn lan() -> Self {
+        Self {
+            keyring: Keyring::new(),
+            label: Vec::new(),
+            probe_interval: Some(Duration::from_secs(1)),
+            probe_timeout: Duration::from_millis(500),
+            suspicion_mult: 4,
+            gossip_interval: Some(Duration::from_millis(200)),
+            rumor_mode: Mode::Classic,
+            zone: None,
+            allowed_networks: None,
+            packet_size_max: 1_400,
+            suspicion_max_mult: 6,
+            awareness_max: 8,
+            indirect_checks: 3,
+            stream_pings: true,
+            probe_events: false,
+            coordinates: true,
+            gossip_fanout: 3,
+            retransmit_mult: 4,
+            gossip_to_dead: Duration::from_secs(30),
+            remember_dead: Duration::from_secs(86_400),
+            stagger: Stagger::Random,
+            join_retry: Duration::from_secs(1),
+            join_retry_max: Duration::from_secs(30),
+            push_pull_interval: Some(Duration::from_secs(30)),
+            heal_interval: Some(Duration::from_secs(30)),
+            heal_for: Duration::from_secs(86_400),
+            stream_timeout: Duration::from_secs(10),
+            reclaim_after: Some(Duration::from_secs(5)),
+            ask_joins: false,
+            ask_merges: false,
+            verify_incoming: true,
+            verify_outgoing: true,
+            label_incoming: true,
+            label_outgoing: true,
+            protocol_version: 2,
+            delegate_version: [0; 3],
+            serf_intents: false,
+            advertise: true,
+            spread_bare: None,
+            compression: false,
+            rumor_retransmit_mult: 4,
+            rumor_piggyback: true,
+            dedup: None,
+            neighbors: Vec::new(),
+            find_links: None,
+            floor: true,
+            trees: TREES,
+            immediate: true,
+            prune: true,
+            repair: Some(Epidemic::DEFAULT),
+            members_max: 65_536,
+            rumor_queue_bytes_max: 4 << 20,
+            seen_max: 65_536,
+            seen_for: Duration::from_secs(120),
+            payload_cache_bytes_max: 1 << 20,
+            payload_cache_for: Duration::from_secs(30),
+            events_max: 4_096,
+            streams_max: 128,
+            streams_per_peer_max: 32,
+            stream_message_max: 32 << 20,
+            stream_buffers_max: 64 << 20,
+        }
+    }
+
+    /// The settings of [`lan`](Self::lan) with faster broadcasts, for a cluster of Rumormill members.
+    ///
+    /// Members forward each broadcast at once, through relays that they choose themselves. A broadcast then takes
+    /// milliseconds, instead of most of a second. The two presets interoperate with each other and with memberlist, so
+    /// you can switch a cluster with a rolling restart.
+    #[must_use]
+    pub fn quick() -> Self {
+        Self { rumor_mode: Mode::Matching, ..Self::lan() }
+    }
+
+    /// Settings for a cluster of Serf agents on a local network: uses their protocol versions and leave intents.
+    /// Channel 0 belongs to Serf: state and broadcasts there must be Serf's own messages.
+    #[must_use]
+    pub fn serf() -> Self {
+        Self { delegate_version: [2, 5, 4], serf_intents: true, ..Self::lan() }
+    }
+
+    /// memberlist's defaults for links with delays of 100 ms and more.
+    #[must_use]
+    pub fn wan() -> Self {
+        Self {
+            stream_timeout: Duration::from_secs(30),
+            suspicion_mult: 6,
+            push_pull_interval: Some(Duration::from_secs(60)),
+            probe_timeout: Duration::from_secs(3),
+            probe_interval: Some(Duration::from_secs(5)),
+            gossip_fanout: 4,
+            gossip_interval: Some(Duration::from_millis(500)),
+            gossip_to_dead: Duration::from_secs(60),
+            reclaim_after: Some(Duration::from_secs(30)),
+            ..Self::lan()
+        }
+    }
+
+    /// memberlist's defaults for a single host: short timeouts, few retransmissions.
+    #[must_use]
+    pub fn local() -> Self {
+        Self {
+            stream_timeout: Duration::from_secs(1),
+            indirect_checks: 1,
+            retransmit_mult: 2,
+            rumor_retransmit_mult: 2,
+            suspicion_mult: 3,
+            push_pull_interval: Some(Duration::from_secs(15)),
+            probe_timeout: Duration::from_millis(200),
+            probe_interval: Some(Duration::from_secs(1)),
+            gossip_interval: Some(Duration::from_millis(100)),
+            gossip_to_dead: Duration::from_secs(15),
+            ..Self::lan()
+        }
+    }
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self::lan()
+    }
+}
