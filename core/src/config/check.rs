@@ -1,11 +1,11 @@
-//! Validation of a node's settings: turns a [`Config`] into [`Params`], or reports the first invalid setting.
+//! Validation of a node's settings: reports the first invalid setting of a [`Config`].
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use thiserror::Error;
 
-use super::{Config, ExtraConfig, NEIGHBORS_MAX, NETWORKS_MAX, Params};
+use super::{Config, ExtraConfig, NEIGHBORS_MAX, NETWORKS_MAX};
 use crate::broadcast::epidemic::Stop;
 use crate::wire::control::TREES;
 use crate::wire::{self, packet};
@@ -89,35 +89,25 @@ fn humantime(duration: Duration) -> impl core::fmt::Display {
     Days(duration.as_secs() / 86_400)
 }
 
-impl TryFrom<Config> for Params {
-    type Error = ConfigError;
-
-    fn try_from(config: Config) -> Result<Self, ConfigError> {
-        Self::check(config, ExtraConfig::default())
+/// Checks all settings together, because a setting of one struct may depend on a setting of the other.
+pub(super) fn check(config: &Config, extra: &ExtraConfig) -> Result<(), ConfigError> {
+    check_durations(config)?;
+    check_numbers(config, extra)?;
+    let [min, max, current] = config.delegate_version;
+    if current < min || current > max {
+        return Err(ConfigError::DelegateVersion(config.delegate_version));
     }
-}
-
-impl Params {
-    /// Checks all settings together, because a setting of one struct may depend on a setting of the other.
-    pub(super) fn check(config: Config, extra: ExtraConfig) -> Result<Self, ConfigError> {
-        check_durations(&config)?;
-        check_numbers(&config, &extra)?;
-        let [min, max, current] = config.delegate_version;
-        if current < min || current > max {
-            return Err(ConfigError::DelegateVersion(config.delegate_version));
-        }
-        if config.prune && !config.immediate {
-            return Err(ConfigError::PruneWithoutImmediate);
-        }
-        if config.find_links == Some(true) && !config.coordinates {
-            return Err(ConfigError::FindLinksWithoutCoordinates);
-        }
-        if config.compression && !cfg!(feature = "compression") {
-            let (knob, feature) = ("compression", "compression");
-            return Err(ConfigError::NotBuiltIn { knob, feature });
-        }
-        Ok(Self { config, extra })
+    if config.prune && !config.immediate {
+        return Err(ConfigError::PruneWithoutImmediate);
     }
+    if config.find_links == Some(true) && !config.coordinates {
+        return Err(ConfigError::FindLinksWithoutCoordinates);
+    }
+    if config.compression && !cfg!(feature = "compression") {
+        let (knob, feature) = ("compression", "compression");
+        return Err(ConfigError::NotBuiltIn { knob, feature });
+    }
+    Ok(())
 }
 
 /// Maximum value of any duration setting. It is low enough that adding several settings cannot overflow.

@@ -4,6 +4,7 @@ use core::net::IpAddr;
 use core::ops::Deref;
 use core::time::Duration;
 
+use super::check::check;
 use super::mode::ModeRules;
 use super::{Config, ConfigError, ExtraConfig, Mode};
 use crate::wire::tags::{
@@ -15,11 +16,16 @@ use crate::wire::tags::{
 /// Dereferences to the configuration for reading.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Params {
-    pub(super) config: Config,
-    pub(super) extra: ExtraConfig,
+    config: Config,
+    extra: ExtraConfig,
 }
 
 impl Params {
+    fn checked(config: Config, extra: ExtraConfig) -> Result<Self, ConfigError> {
+        check(&config, &extra)?;
+        Ok(Self { config, extra })
+    }
+
     /// Returns the parameters of [`Config::lan`], which are known to be valid.
     #[must_use]
     pub fn lan() -> Self {
@@ -38,7 +44,7 @@ impl Params {
     ///
     /// [`ConfigError`], which names the invalid setting.
     pub fn with(self, extra: ExtraConfig) -> Result<Self, ConfigError> {
-        Self::check(self.config, extra)
+        Self::checked(self.config, extra)
     }
 
     /// Changes single settings of the [`Config`], keeps the [`ExtraConfig`], and checks all settings anew.
@@ -48,7 +54,7 @@ impl Params {
     /// [`ConfigError`], which names the invalid setting.
     pub fn configure(mut self, change: impl FnOnce(&mut Config)) -> Result<Self, ConfigError> {
         change(&mut self.config);
-        Self::check(self.config, self.extra)
+        Self::checked(self.config, self.extra)
     }
 
     /// Settings that were passed to [`with`](Self::with), or their defaults.
@@ -151,6 +157,14 @@ impl Params {
     #[must_use]
     pub const fn packet_size_max(&self) -> usize {
         self.config.packet_size_max
+    }
+}
+
+impl TryFrom<Config> for Params {
+    type Error = ConfigError;
+
+    fn try_from(config: Config) -> Result<Self, ConfigError> {
+        Self::checked(config, ExtraConfig::default())
     }
 }
 
