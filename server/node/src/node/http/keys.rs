@@ -49,7 +49,7 @@ async fn admit_operator(Operator(permit): Operator, request: Request, next: Next
 pub(crate) fn change_keys(state: HttpState, ask: AskId, change: &rumormill::KeyChange) {
     let change = change.clone();
     let run = move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().build();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         let outcome = match runtime {
             Ok(runtime) => runtime.block_on(state.keys.change_for_serf(&change)),
             Err(error) => Err(error.to_string()),
