@@ -14,7 +14,7 @@ use crate::cli::variables::SECRETS;
 const INTRODUCTION: &str = "\
 This page lists every setting of nodes (`kv-demo node`) and of a cell's servers (`kv-demo cell`). You can give a setting
 as a flag, as an environment variable, or as a key of the configuration file. A flag overrides the variable, and the
-variable overrides the key. [Configuration](../how-to/configuration.md) explains the file and its tables.
+variable overrides the key. [Configure](../how-to/configuration.md) explains the file and its tables.
 
 Every variable also works with the prefix `RUMORMILL_` instead of `KV_DEMO_`. If both are set, `RUMORMILL_` wins.
 ";
