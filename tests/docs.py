@@ -50,7 +50,7 @@ ELSEWHERE = [
     ("docs/benchmarks.md", r"^tests/(large_cell|store|crash).py|^\(cd lab/compare", ".ci/run"),
     ("docs/benchmarks.md", r"^tests/(datacenters|disk_space).py", ".ci/steps/processes.sh"),
     ("docs/benchmarks.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
-    ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim mutants", ".ci/run"),
+    ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
     ("docs/hacking.md", r"^mdbook build", "tests/book.py"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
     ("docs/how-to/nodes.md#two-machines", r"^kv-demo node|^curl", "tests/two_hosts.sh"),
