@@ -60,6 +60,8 @@ const TREE_EVICTED: usize = 2;
 
 /// Number of mute, deaf or paused seconds from which a member does not keep up, and may be left behind.
 const LEFT_BEHIND_AFTER: usize = 2;
+/// The same number for the outages of a member and the origin together. The origin cannot tell whose fault a silence is.
+const PATH_SILENT_AFTER: usize = 3;
 
 /// The source of all payloads. Its period is a prime, so a piece in the wrong place changes the payload.
 static PATTERN: LazyLock<Vec<u8>> = LazyLock::new(|| (0..251).cycle().take(RELAY_BYTES).collect());
@@ -256,6 +258,7 @@ fn keeps_up(cluster: &SmallCluster, member: ProcessId) -> bool {
     let restarted = cluster.world.ids().filter(|&other| other != member).filter(has_restarted);
     !cluster.has_ended(ORIGIN)
         && cluster.count_outages(member) < LEFT_BEHIND_AFTER
+        && cluster.count_outages(member) + cluster.count_outages(ORIGIN) < PATH_SILENT_AFTER
         && restarted.count() < 2
 }
 
