@@ -370,12 +370,12 @@ fn gossiped_report(servers: &[(&str, &str)]) -> Report {
 #[test]
 fn gossip_alone_shows_a_cell_that_does_not_work() {
     let (well, lost, dead) = (("alive", "healthy"), ("alive", "no-leader"), ("dead", "healthy"));
-    let cases: [(&[(&str, &str)], &str, &str); 5] = [
-        (&[("alive", ""); 2], "has not formed", "gossip knows 2"),
-        (&[lost; 3], "has no leader", "10.0.0.2:8940, 10.0.0.2:8941, 10.0.0.2:8942"),
-        (&[lost, dead, dead], "lost its quorum", "s1, s2"),
-        (&[lost, ("left", "healthy"), ("left", "healthy")], "lost its quorum", "s1, s2"),
-        (&[dead; 3], "lost its quorum", "s0, s1, s2"),
+    let cases = [
+        (&[("alive", ""); 2][..], "has not formed", "gossip knows 2"),
+        (&[lost; 3][..], "has no leader", "10.0.0.2:8940, 10.0.0.2:8941, 10.0.0.2:8942"),
+        (&[lost, dead, dead][..], "lost its quorum", "s1, s2"),
+        (&[lost, ("left", "healthy"), ("left", "healthy")][..], "lost its quorum", "s1, s2"),
+        (&[dead; 3][..], "lost its quorum", "s0, s1, s2"),
     ];
     for (servers, what, fix) in cases {
         let found = diagnose(&gossiped_report(servers));

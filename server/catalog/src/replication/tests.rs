@@ -236,7 +236,7 @@ fn the_services_of_an_earlier_run_stay_gone_until_the_node_announces_them_again(
     world.restart(2, 2_000);
     assert!(world.nodes[1].take_changes().contains(&("n0".to_owned(), "web".to_owned())));
     for (node, other) in [(1, 2), (2, 1)] {
-        world.nodes[node].set_members(world.now_ms, [name(0), name(other)].into_iter());
+        world.nodes[node].set_members(world.now_ms, [name(0), name(other)]);
     }
     world.run(10_000);
     assert_eq!(world.entries(2, 0).len(), 1);

@@ -255,20 +255,7 @@ pub fn serve_with(
     }
     let cluster = server.cluster().clone();
     let node_name = cluster.act(|node, _| Bytes::copy_from_slice(node.local().name.as_bytes()));
-    let (proxy, wan_listener) = match wan {
-        Some(Wan { pool, listener, .. }) => {
-            let addr = listener.local_addr()?;
-            let has_keys = pool.cluster().act(|node, _| !node.keyring().is_empty());
-            // This port needs encryption keys even if the server has a token. Without keys, anybody could pose as
-            // another datacentre, and would then receive forwarded requests that contain the token.
-            if !has_keys && !addr.ip().to_canonical().is_loopback() {
-                return Err(HttpPortError::UnguardedWan(addr));
-            }
-            let wan_listener = WanListener::new(listener, pool.cluster().clone())?;
-            (Some(DatacenterProxy::new(pool)), Some(wan_listener))
-        }
-        None => (None, None),
-    };
+    let (proxy, wan_listener) = wan.map(open_wan).transpose()?.unzip();
     let listener = listener.into_std()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -309,39 +296,11 @@ pub fn serve_with(
     let limits =
         PortLimits::new(file_limit::Share::CELL_HTTP.files(), CLIENTS_MAX, requires_secret);
     let [wan_routes, routes] = [None, extra.local_routes].map(|local| routes(&api, local));
+    let clients = PortSettings { tls: extra.tls, tokens, limits, routes };
     let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {
-            let datacenters = async {
-                if let Some(wan_listener) = wan_listener {
-                    // The listener has authenticated these connections, and limits their number.
-                    let limits = PortLimits { clients: CLIENTS_MAX, strangers: 0 };
-                    serve_listener(
-                        wan_listener,
-                        None,
-                        PortTokens::default(),
-                        limits,
-                        wan_routes,
-                        closing.clone(),
-                    )
-                    .await;
-                }
-            };
-            let clients = async {
-                match http_server::to_async(listener) {
-                    Ok(listener) => {
-                        serve_listener(
-                            listener,
-                            extra.tls,
-                            tokens,
-                            limits,
-                            routes,
-                            closing.clone(),
-                        )
-                        .await;
-                    }
-                    Err(error) => tracing::error!(%error, "cannot listen for HTTP clients"),
-                }
-            };
+            let clients = serve_clients(listener, clients, closing.clone());
+            let datacenters = serve_datacenters(wan_listener, wan_routes, closing);
             tokio::select! {
                 _ = async { tokio::join!(clients, datacenters) } => {}
                 () = wait_until_stopped(&handle) => {}
@@ -351,13 +310,56 @@ pub fn serve_with(
     Ok(HttpPort { addr, close, thread })
 }
 
-/// Serves the connections of a listener until the port closes.
-async fn serve_listener(
-    listener: impl Listener<Addr = SocketAddr>,
+/// Prepares the forwarding of requests to other datacentres, and the port for their requests.
+fn open_wan(
+    Wan { pool, listener, .. }: Wan,
+) -> Result<(DatacenterProxy, WanListener), HttpPortError> {
+    let addr = listener.local_addr()?;
+    let has_keys = pool.cluster().act(|node, _| !node.keyring().is_empty());
+    // This port needs encryption keys even if the server has a token. Without keys, anybody could pose as another
+    // datacentre, and would then receive forwarded requests that contain the token.
+    if !has_keys && !addr.ip().to_canonical().is_loopback() {
+        return Err(HttpPortError::UnguardedWan(addr));
+    }
+    let listener = WanListener::new(listener, pool.cluster().clone())?;
+    Ok((DatacenterProxy::new(pool), listener))
+}
+
+/// The guards and the routes of one listener.
+struct PortSettings {
     tls: Option<HttpTls>,
     tokens: PortTokens,
     limits: PortLimits,
     routes: Router,
+}
+
+async fn serve_clients(
+    listener: std::net::TcpListener,
+    settings: PortSettings,
+    closing: watch::Receiver<()>,
+) {
+    match http_server::to_async(listener) {
+        Ok(listener) => serve_listener(listener, settings, closing).await,
+        Err(error) => tracing::error!(%error, "cannot listen for HTTP clients"),
+    }
+}
+
+async fn serve_datacenters(
+    listener: Option<WanListener>,
+    routes: Router,
+    closing: watch::Receiver<()>,
+) {
+    let Some(listener) = listener else { return };
+    // The listener has authenticated these connections, and limits their number.
+    let limits = PortLimits { clients: CLIENTS_MAX, strangers: 0 };
+    let settings = PortSettings { tls: None, tokens: PortTokens::default(), limits, routes };
+    serve_listener(listener, settings, closing).await;
+}
+
+/// Serves the connections of a listener until the port closes.
+async fn serve_listener(
+    listener: impl Listener<Addr = SocketAddr>,
+    PortSettings { tls, tokens, limits, routes }: PortSettings,
     mut closing: watch::Receiver<()>,
 ) {
     let closing = async move {
