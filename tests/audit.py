@@ -24,7 +24,7 @@ def cell_and_node(context: Context) -> None:
         server.headers["X-Consul-Token"] = admin
     leader, follower, _ = cell
     leader.serves_redis = False
-    cell.start().transfer_leadership(leader.name)
+    cell.start().transfer_leadership(leader.name, "--token-file", access.token_file("admin"))
     with follower.redis() as redis:
         with contextlib.suppress(RedisError):
             redis.call("AUTH", "admin", shop)

@@ -90,12 +90,12 @@ class Cell:
         leader = self.leader()
         return [server for server in self.running() if server is not leader]
 
-    def transfer_leadership(self, name: str, timeout: float = TIMEOUT_S) -> Server:
-        """Makes the server `name` the leader, and returns that server."""
+    def transfer_leadership(self, name: str, *flags: Word, timeout: float = TIMEOUT_S) -> Server:
+        """Makes the server `name` the leader, and returns that server. `flags` go to the command, and can give it a token."""
 
         def leads() -> bool:
             if self.leader(timeout).name != name:
-                self[name].cli("cell", "transfer", name)
+                self[name].cli("cell", "transfer", name, *flags)
             return self.leader(timeout).name == name
 
         wait_until(leads, f"{name} leads", timeout)
