@@ -443,7 +443,7 @@ def services(m):
     m.type([node])
     Path("health").write_text("well")
     m.start("python3 -u -m http.server --bind 127.0.0.1 8080")
-    m.type("how-to/services.md#services", shows={"kv-demo services": "8080"})
+    m.type("how-to/services.md#discover-services", shows={"kv-demo services": "8080"})
     m.type(questions, shows={"SRV": "8080", "+short web": r"\d+\.\d+\.\d+\.\d+"})
 
 
