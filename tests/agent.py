@@ -2,6 +2,7 @@
 """A node acts as the agent of Consul's clients: for their sessions, their watches and their tokens."""
 
 import base64
+import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 from harness import AccessFile, Cell, Certificate, Context, HttpConnection, Node, expect, main, wait_until
 
 READS = 1000
+WATCHES = 40
 
 
 def lock_survives_servers_but_not_its_node(context: Context) -> None:
@@ -32,6 +34,27 @@ def lock_survives_servers_but_not_its_node(context: Context) -> None:
         expect(watch.result().json()[0]["Session"] == session, "the lock is lost")
     node.kill()
     wait_until(lambda: not cell.leader().get("/v1/kv/job").json()[0].get("Session"), "the lock is released")
+
+
+def simultaneous_watches_survive(context: Context) -> None:
+    """Many watches whose timers expire together all outlast a moment in which no server answers."""
+    cell = context.cell(["a"]).start()
+    node = context.node("node", join=list(cell))
+    wait_until(lambda: node.put("/v1/kv/job", "1").ok, "the node forwards")
+    index = node.get("/v1/kv/job").json()[0]["ModifyIndex"]
+    with ThreadPoolExecutor(WATCHES) as pool:
+        watches = [pool.submit(node.get, f"/v1/kv/job?index={index}", timeout=60) for _ in range(WATCHES)]
+        time.sleep(1)
+        # A pause of the node aligns the timers of all watches.
+        node.send_signal(signal.SIGSTOP)
+        time.sleep(1.6)
+        node.send_signal(signal.SIGCONT)
+        time.sleep(9)
+        cell["a"].kill()
+        cell["a"].start()
+        cell.put("job", "2")
+        failed = [response for watch in watches if not (response := watch.result()).ok]
+    expect(not failed, f"{len(failed)} watches have failed:", failed[:1])
 
 
 def tokens_as_in_consul(context: Context) -> None:
@@ -78,4 +101,9 @@ def connections_are_reused(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(lock_survives_servers_but_not_its_node, tokens_as_in_consul, connections_are_reused)
+    main(
+        lock_survives_servers_but_not_its_node,
+        simultaneous_watches_survive,
+        tokens_as_in_consul,
+        connections_are_reused,
+    )

@@ -51,7 +51,7 @@ const CHECK_AFTER: Duration = WRONG_PASSWORD_DELAY.saturating_add(Duration::from
 const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// Total time for attempts: the cell may be electing a leader, or gossip may soon show an alternative to a hung server.
 const RETRY_FOR: Duration = Duration::from_secs(10);
-/// Pause after no server could answer.
+/// Pause after no server could answer, and while a request waits for the result of another request's health check.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// Maximum length of a server's answer about its leader, in bytes.
 const LEADER_LEN_MAX: usize = 1_024;
@@ -348,14 +348,18 @@ impl ForwardedRequest {
         let body = core::mem::take(&mut self.body);
         self.prepare_head(target);
         let mut answer = pin!(target.send(upstream, &self.head, body));
+        let mut pause = CHECK_AFTER;
         let answered = loop {
-            if let Ok(answered) = timeout(CHECK_AFTER, &mut answer).await {
+            if let Ok(answered) = timeout(pause, &mut answer).await {
                 break answered;
             }
             if choice.is_check_due(server) {
                 let _ = check_server(&self.head, target, choice).await;
             }
             let status = choice.status(server);
+            // Without a status, the check of another request is under way. Requests whose timers expire together would
+            // never see the result of a check, unless they look again before that result is too old.
+            pause = if status.is_some() { CHECK_AFTER } else { RETRY_PAUSE };
             let is_waiting = self.waits_until.is_some_and(|until| Instant::now() < until);
             if is_waiting && status == Some(ServerStatus::Serving) {
                 self.served_at = Instant::now();
