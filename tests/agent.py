@@ -36,6 +36,16 @@ def lock_survives_servers_but_not_its_node(context: Context) -> None:
     wait_until(lambda: not cell.leader().get("/v1/kv/job").json()[0].get("Session"), "the lock is released")
 
 
+def first_session_belongs_to_node(context: Context) -> None:
+    """A node with `--cell` owns even a session that is created right after the node's start."""
+    server = context.cell(["a"]).start()["a"]
+    # With another node in the cluster, the catalog takes a moment to load.
+    context.node("neighbour", join=[server]).wait_ready()
+    node = context.node("node", "--cell", server.http_address, join=[server])
+    session = wait_until(lambda: (it := node.put("/v1/session/create")).ok and it.json()["ID"], "a session is created")
+    expect(node.get(f"/v1/session/info/{session}").json()[0]["Node"] == "node", "the session belongs to a server")
+
+
 def simultaneous_watches_survive(context: Context) -> None:
     """Many watches whose timers expire together all outlast a moment in which no server answers."""
     cell = context.cell(["a"]).start()
@@ -103,6 +113,7 @@ def connections_are_reused(context: Context) -> None:
 if __name__ == "__main__":
     main(
         lock_survives_servers_but_not_its_node,
+        first_session_belongs_to_node,
         simultaneous_watches_survive,
         tokens_as_in_consul,
         connections_are_reused,

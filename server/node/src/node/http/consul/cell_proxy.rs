@@ -73,12 +73,15 @@ pub(super) async fn forward(
             "ask for this node by its address or as localhost, and not from a page of another site";
         return Err(HttpError(StatusCode::FORBIDDEN, why.to_owned()));
     }
+    let creates_session = first == "session" && path.contains("create");
     if state.cell.is_none() {
         state.catalog().await?;
+    } else if creates_session {
+        // Only the catalog shows whether the session can belong to this node. The named server serves in either case.
+        let _ = state.catalog().await;
     }
     // Some clients first ask whether there is a leader, and accept that there is none.
     let needs_none = first == "status" && head.method == Method::GET;
-    let creates_session = first == "session" && path.contains("create");
     let read = read_node(&state.handle, move |snapshot| {
         let name = creates_session.then(|| snapshot.node.local().name.as_bytes());
         let agent = name.and_then(|name| HeaderValue::from_bytes(name).ok());
