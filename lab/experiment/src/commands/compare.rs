@@ -13,8 +13,10 @@ use super::experiment::next_free_dir;
 use super::network::FileArgs;
 use super::report::{PAGE_NAME, Page, finish_comparison};
 use super::study::Progress;
-use super::values::{OutputFormat, SMALL_NETWORK_MAX, default_repeats};
-use crate::compare::{Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setup, Testbed};
+use super::values::{OutputFormat, RunBudget, SMALL_NETWORK_MAX};
+use crate::compare::{
+    Comparison, FILE_NAME, Failure, Plan, PlanError, Row, Setup, Testbed, copies_per_broadcast,
+};
 use crate::experiment::{self, Bandwidth, Payload};
 use crate::metrics::Runtime;
 use crate::report::write_file;
@@ -22,8 +24,9 @@ use crate::topology::{Graph, Source, SourceError};
 
 /// Number of nodes if the user names none.
 const NODES_DEFAULT: usize = 16;
-/// Default number of runs in virtual time. Fewer runs often miss the small gain of matching at ticks.
-const SIMULATED_REPEATS: u32 = 60;
+/// The work of a run is the number of copies that one row sends: by default, 128 copies of 8 broadcasts. Fewer than 60
+/// such runs often miss the small gain of matching at ticks.
+const RUN_BUDGET: RunBudget = RunBudget { runs_max: 60, usual_work: 128 * 8 };
 /// Number of lines that report the progress where no bar can be drawn.
 const PROGRESS_LINES: u64 = 5;
 
@@ -63,7 +66,7 @@ pub struct CompareArgs {
     #[arg(long, value_name = "LIST", value_delimiter = ',')]
     rows: Vec<Row>,
     /// Number of runs for each row, each with new nodes and another random overlay. More runs narrow the
-    /// intervals [default: 5, in virtual time with up to 128 nodes 60]
+    /// intervals [default: 5, in virtual time up to 60, depending on the network and on --broadcasts]
     #[arg(long, value_name = "R", value_parser = value_parser!(u32).range(2..=1_000))]
     repeat: Option<u32>,
     /// Number of measured broadcasts in each run [default: 8, with more than 128 nodes 2]
@@ -152,12 +155,14 @@ impl CompareArgs {
         };
         // A broadcast in a large network already averages over many paths.
         let broadcasts = if graph.nodes() <= SMALL_NETWORK_MAX { 8 } else { 2 };
-        let repeats = default_repeats(self.runtime, graph.nodes(), SIMULATED_REPEATS);
+        let broadcasts = self.broadcasts.unwrap_or(broadcasts);
+        let work = copies_per_broadcast(&graph) * u64::from(broadcasts);
+        let repeats = RUN_BUDGET.repeats(self.runtime, graph.nodes(), work);
         let setup = Setup {
             runtime: self.runtime,
             seed: self.seed,
             repeats: self.repeat.unwrap_or(repeats),
-            broadcasts: self.broadcasts.unwrap_or(broadcasts),
+            broadcasts,
             interval_ms: self.interval,
             payload_bytes: self.payload.bytes(),
             link_bits_per_second: self.link_capacity.map(Bandwidth::bits_per_second),
@@ -196,4 +201,35 @@ fn measure(testbed: &Testbed, broadcasts: u64) -> Result<Comparison, Box<dyn std
         let _ = bar.step(text);
     });
     Ok(bar.end(Some(comparison))?)
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(flatten)]
+        args: CompareArgs,
+    }
+
+    #[test]
+    fn only_cheap_runs_are_repeated_often() {
+        for (flags, repeats) in [
+            ("", 5),
+            ("--runtime sim", 60),
+            ("--runtime sim --broadcasts 1", 60),
+            ("--runtime sim --broadcasts 16", 30),
+            ("--runtime sim --nodes 64", 15),
+            ("--runtime sim --topology full --nodes 30", 8),
+            ("--runtime sim --nodes 256", 5),
+            ("--runtime sim --nodes 256 --repeat 9", 9),
+        ] {
+            let line = format!("compare {flags}");
+            let cli = Cli::try_parse_from(line.split_whitespace()).unwrap();
+            assert_eq!(cli.args.plan().unwrap().setup.repeats, repeats, "{flags}");
+        }
+    }
 }

@@ -19,7 +19,7 @@ use super::multicast::MulticastArgs;
 use super::network::FileArgs;
 use super::plumtree::PlumtreeArgs;
 use super::report::{PAGE_NAME, Page, finish};
-use super::values::{OutputFormat, default_repeats, dimension, given_or};
+use super::values::{OutputFormat, RunBudget, dimension, given_or};
 use crate::experiment::{
     self, Bandwidth, Churn, Conditions, Continue, Delay, ExtraOptionError, ExtraOptions, Keep,
     Kill, MESSAGES_MAX, Options, Payload, Place, RATE_MAX, Start, WorldPlan,
@@ -30,8 +30,9 @@ use crate::topology::{
 };
 use crate::trace::TraceFormat;
 
-/// Default number of runs in virtual time. With as many runs, Student's interval also holds for skewed times.
-const SIMULATED_REPEATS: u32 = 30;
+/// The work of a run is its nodes times its messages: by default, 16 nodes and one message. With 30 runs, Student's
+/// interval also holds for skewed times.
+const RUN_BUDGET: RunBudget = RunBudget { runs_max: 30, usual_work: 16 };
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true)]
@@ -57,8 +58,8 @@ pub struct ExperimentArgs {
     /// commas [default: all]
     #[arg(long, value_name = "LIST", value_parser = flag_values::modes)]
     modes: Vec<Listed<Mode>>,
-    /// Number of runs for each mode and network [default: 5, in virtual time with up to 128 nodes 30, with
-    /// --quick 1, with --suite 20]
+    /// Number of runs for each mode and network [default: 5, in virtual time up to 30, depending on the
+    /// nodes and messages, with --quick 1, with --suite 20]
     #[arg(long, value_name = "R", value_parser = clap::value_parser!(u32).range(1..))]
     repeat: Option<u32>,
     /// Defaults for intervals, fan-out and limits
@@ -338,10 +339,11 @@ impl ExperimentArgs {
             graphs.iter().try_for_each(|graph| check_delays(graph))?;
         }
         let nodes = graphs.iter().map(|graph| graph.nodes()).max().unwrap_or_default();
+        let work = nodes as u64 * u64::from(warm + messages);
         let repeats = match (self.suite, self.quick) {
             (Some(Suite::Thesis), _) => 20,
             (None, true) => 1,
-            (None, false) => default_repeats(place.runtime(), nodes, SIMULATED_REPEATS),
+            (None, false) => RUN_BUDGET.repeats(place.runtime(), nodes, work),
         };
         Ok(Options {
             graphs,
@@ -501,6 +503,8 @@ pub(super) mod tests {
         };
         let flags = ["", "--runtime sim", "--runtime sim --dim 4,8", "--runtime sim --quick"];
         assert_eq!(flags.map(repeats), [5, 30, 5, 1]);
+        let loads = ["--dim 2", "--dim 5", "--warm 1 --messages 2", "--messages 20"];
+        assert_eq!(loads.map(|load| repeats(&format!("--runtime sim {load}"))), [30, 15, 10, 5]);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use clap::ValueEnum;
 use crate::metrics::Runtime;
 use crate::topology::DIM_MAX;
 
-/// Largest number of nodes that gets the full number of runs and broadcasts by default.
+/// Largest number of nodes that can get many runs and broadcasts by default.
 pub(super) const SMALL_NETWORK_MAX: usize = 128;
 /// Default number of expensive runs. With three runs, an interval often misses even a difference of a hundred times.
 const FEW_REPEATS: u32 = 5;
@@ -34,12 +34,25 @@ pub(super) fn dimension() -> clap::builder::RangedI64ValueParser<u32> {
     clap::value_parser!(u32).range(1..=i64::from(DIM_MAX))
 }
 
-/// Returns the default number of runs, given the number that a small network gets in virtual time.
+/// The work that a command may spend on runs in virtual time, if the user names no number of runs.
 ///
-/// Times are skewed, so an interval over few runs is wide and often too low. Simulated runs are cheap enough for many.
-pub(super) const fn default_repeats(runtime: Runtime, nodes: usize, simulated: u32) -> u32 {
-    match runtime {
-        Runtime::Sim if nodes <= SMALL_NETWORK_MAX => simulated,
-        Runtime::Sim | Runtime::Udp => FEW_REPEATS,
+/// Times are skewed, so an interval over few runs is wide and often too low. Cheap runs are therefore repeated often.
+/// The budget counts work and not time, so that the same flags give the same results on every machine.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RunBudget {
+    /// Number of runs for the command's default network.
+    pub(super) runs_max: u32,
+    /// Work of one run on that network, in the command's own unit. Twice that work gets half as many runs.
+    pub(super) usual_work: u64,
+}
+
+impl RunBudget {
+    /// Returns the default number of runs, if each run has so many nodes and takes so much work.
+    pub(super) fn repeats(self, runtime: Runtime, nodes: usize, work: u64) -> u32 {
+        if runtime == Runtime::Udp || nodes > SMALL_NETWORK_MAX {
+            return FEW_REPEATS;
+        }
+        let affordable = u64::from(self.runs_max) * self.usual_work / work.max(1);
+        u32::try_from(affordable).unwrap_or(u32::MAX).clamp(FEW_REPEATS, self.runs_max)
     }
 }

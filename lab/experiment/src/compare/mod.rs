@@ -33,6 +33,7 @@ mod text;
 mod wires;
 
 pub use error::{CompareError, PlanError, ReadError, RunFailure};
+pub(crate) use plan::copies_per_broadcast;
 pub use plan::{Plan, Testbed};
 pub use result::{
     Comparison, Effect, FILE_NAME, FORMAT_VERSION, Failure, Gain, Link, NetworkMap, RowFigures,

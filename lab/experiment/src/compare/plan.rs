@@ -134,6 +134,13 @@ impl Testbed {
     }
 }
 
+/// Returns the number of copies that all nodes together send of one broadcast, in the rows without trees.
+pub(crate) fn copies_per_broadcast(graph: &Graph) -> u64 {
+    let nodes = graph.nodes();
+    let degree_max = (0..nodes).map(|node| graph.neighbors(node).len()).max().unwrap_or(1);
+    nodes as u64 * u64::from(copies_per_node(nodes, degree_max))
+}
+
 /// Returns the number of copies that each of so many nodes sends, if no node has more than `degree_max` links.
 pub(super) fn copies_per_node(nodes: usize, degree_max: usize) -> u32 {
     retransmit_mult(nodes, degree_max) * size_digits(nodes)
