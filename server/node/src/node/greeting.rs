@@ -14,7 +14,7 @@ use super::setup::NodeSetup;
 
 /// Prints the lines to standard error, unless the log's level hides information.
 pub(super) fn greet(setup: &NodeSetup, options: &ServerOptions, addr: SocketAddr) {
-    let lines = greeting::lines(addr, &setup.settings.wire, &invitation(setup));
+    let lines = greeting::lines(addr, &setup.settings.wire, &invitation(setup, addr));
     // A line of plain text would break the parser of a log in JSON.
     if options.log_format == Some(LogFormat::Json) {
         for line in &lines {
@@ -30,7 +30,10 @@ pub(super) fn greet(setup: &NodeSetup, options: &ServerOptions, addr: SocketAddr
 }
 
 /// Returns the command of another node, with the flags on which all nodes must agree, and without `--join`.
-fn invitation(setup: &NodeSetup) -> String {
+fn invitation(setup: &NodeSetup, addr: SocketAddr) -> String {
+    // Only a node on this machine can reach a loopback address, and that node needs ports of its own.
+    let is_local = addr.ip().to_canonical().is_loopback();
+    let free_port = is_local.then(|| SocketAddr::new(addr.ip(), 0).to_string());
     let Settings { preset, mode, wire, .. } = &setup.settings;
     let key_file = setup.key_file.as_ref().and_then(|file| file.path().file_name());
     let flags = [
@@ -38,6 +41,8 @@ fn invitation(setup: &NodeSetup) -> String {
         ("mode", (*mode != default_mode(*preset, Overrides::default())).then(|| mode.to_string())),
         ("label", (!wire.label.is_empty()).then(|| String::from_utf8_lossy(&wire.label).into())),
         ("encrypt-key-file", key_file.map(|name| name.to_string_lossy().into())),
+        ("bind", free_port.clone()),
+        ("http", free_port),
     ];
     let words =
         |(flag, value): (&str, Option<String>)| Some(format!(" --{flag} {}", quoted(&value?)));
