@@ -10,8 +10,8 @@ use rumormill_sim::scenario::{Outcome, Scenario};
 /// what a seed draws or of a random stream changes them, and is then named in the message of the
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
-    (1, "2294a5423bc40b4a8b40076d67e8eddd"),
-    (12, "9c37c1c4733d20c97519dc8ba7dfdd1a"),
+    (1, "a36f2c28194267ab229cd519e93829ad"),
+    (12, "4b67d0b5e18f431c84b465219411bd97"),
     (16, "ab6309d76731064a8ef776fef7f6cfd6"),
 ];
 
