@@ -331,8 +331,7 @@ impl ExperimentArgs {
         };
         let out = || if is_suite { PathBuf::from("out/suite") } else { next_free_dir() };
         let (overrides, modes) = (self.overrides, self.modes()?);
-        let warm = (warm > 0).then_some(settings::WARM);
-        let limited = overrides.limited().chain(warm);
+        let limited = overrides.limited().chain((warm > 0).then_some(settings::WARM));
         settings::check(limited, settings::Source::Flags, &modes, overrides)?;
         let graphs = self.graphs()?;
         if self.delay == Delay::File {
