@@ -222,20 +222,13 @@ mod tests {
         run(&plan, || ControlFlow::Continue(())).unwrap()
     }
 
-    /// Outbound loss is different: a faulty member's suspicion may be lost, while its later `Dead` message is accepted.
     #[test]
-    fn with_lifeguard_members_that_lose_inbound_packets_cause_no_false_deaths() {
-        for fault in [GrayFault::InboundLoss, GrayFault::FlipFlop] {
+    fn with_lifeguard_faulty_members_cause_no_false_deaths() {
+        for fault in [GrayFault::InboundLoss, GrayFault::OutboundLoss, GrayFault::FlipFlop] {
             let outcome = run_small(fault, true);
             assert_eq!((outcome.faulty, outcome.false_deaths), (2, 0), "{fault:?}: {outcome:?}");
             assert!(outcome.suspected > 0, "{fault:?} has an effect: {outcome:?}");
         }
-    }
-
-    #[test]
-    fn members_that_lose_outbound_packets_are_declared_dead_and_refute_it() {
-        let outcome = run_small(GrayFault::OutboundLoss, true);
-        assert!(outcome.returns > 0 && outcome.listed < Ratio::ONE, "{outcome:?}");
     }
 
     #[test]
