@@ -200,6 +200,12 @@ fn masking_one_kind_leaves_the_others_as_they_were() {
     assert_eq!(fired(&[Class::Partition]), [true, false]);
 }
 
+/// A corrupted offer claims billions of broadcasts. After the member has given those up, real broadcasts arrive out of order.
+#[test]
+fn a_corrupted_offer_costs_no_later_broadcast() {
+    run_seed(5, &Choice::default()).unwrap();
+}
+
 /// Where events are lost, what was seen of members is forgotten, and since when somebody is gone with it: in
 /// this seed somebody takes the name of one that had left for 5 s, in a cluster that gives it 4 s.
 #[test]

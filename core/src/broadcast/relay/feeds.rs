@@ -221,14 +221,15 @@ impl Feeds {
             state.settled = state.settled.max(serial.saturating_sub(piece.unsettled.into()));
         }
         // The origin cannot be sending a broadcast that was given up far ahead of all that have arrived. The claim of
-        // such serials was forged, and must not silence the feed for good.
+        // such serials was forged or corrupted, and must not silence the feed for good. All serials beyond the last
+        // arrival are awaited again, because this piece may have overtaken earlier broadcasts.
         let arrived_end = state.arrived_end;
         if serial >= arrived_end
             && state.end - serial > u16::MAX.into()
             && self.first_missing(feed, serial).is_none()
             && let Some(state) = self.feeds.get_mut(&feed)
         {
-            state.end = serial;
+            state.end = arrived_end;
             state.settled = arrived_end;
             self.note(feed, serial + 1, now);
         }
