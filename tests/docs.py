@@ -49,6 +49,7 @@ ELSEWHERE = [
     ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
     ("docs/benchmarks.md", r"^tests/(large_cell|store|crash).py|^\(cd lab/compare", ".ci/run"),
     ("docs/benchmarks.md", r"^tests/(datacenters|disk_space).py", ".ci/steps/processes.sh"),
+    ("docs/benchmarks.md", r"^STEADY_MEMBERS=", "runtime-sim/tests/steady.rs"),
     ("docs/benchmarks.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
     ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
     ("docs/hacking.md", r"^mdbook build", "tests/book.py"),
