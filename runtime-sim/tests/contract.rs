@@ -1,5 +1,6 @@
 //! The contract of the relay route on ordinary networks.
 
+use rumormill_sim::contract::Trial;
 use rumormill_sim::swarm::run_trial;
 
 #[test]
@@ -7,4 +8,14 @@ fn broadcasts_keep_their_contract_on_ordinary_networks() {
     let seeds = if crate::is_whole() { 0..100 } else { 0..4 };
     let failures: Vec<_> = seeds.filter_map(|seed| run_trial(seed).err()).collect();
     assert!(failures.is_empty(), "{failures:#?}");
+}
+
+/// The healthy members must request what the writer has sent while it was offline, and then get its backlog at once.
+#[test]
+fn a_writer_that_returns_from_an_outage_does_not_delay_the_others() {
+    let seeds = if crate::is_whole() { &[55, 100, 137][..] } else { &[55] };
+    for &seed in seeds {
+        assert!(Trial::draw(seed).to_string().contains("Offline"));
+        run_trial(seed).unwrap();
+    }
 }

@@ -254,7 +254,9 @@ impl Backlog {
         if duty.is_congested {
             // A piece that was sent before the last reduction cannot show whether that reduction was enough.
             if self.cut_at.is_none_or(|at| duty.began_at >= at) {
-                self.window = (self.window.min(self.in_flight) / 4 * 3).max(WINDOW_MIN);
+                // A writer that uses little of its window has hardly caused the congestion, and keeps more than it uses.
+                let used = self.in_flight.clamp(self.window / 4, self.window);
+                self.window = (used / 4 * 3).max(WINDOW_MIN);
                 (self.cut_at, self.relaxed_at) = (Some(now), now);
             }
         } else if was_full {
@@ -360,21 +362,29 @@ mod tests {
         finish(&mut backlog, WINDOW_INITIAL - 1, [NOW, NOW], false);
         finish(&mut backlog, WINDOW_INITIAL, [NOW, NOW], false);
         assert_eq!(backlog.window, WINDOW_INITIAL + 800);
-        finish(&mut backlog, 40_000, [NOW, later], true);
-        finish(&mut backlog, 40_000, [NOW, later], true);
-        assert_eq!(backlog.window, 30_000);
-        finish(&mut backlog, 40_000, [later, later], false);
-        assert_eq!(backlog.window, 30_100, "growth is cautious after a cut");
-        finish(&mut backlog, 40_000, [later, later + CAUTION_FOR], false);
-        assert_eq!(backlog.window, 30_900);
-        finish(&mut backlog, 800, [later, later + CAUTION_FOR], true);
-        assert_eq!(backlog.window, WINDOW_MIN);
+        finish(&mut backlog, 80_000, [NOW, later], true);
+        finish(&mut backlog, 80_000, [NOW, later], true);
+        assert_eq!(backlog.window, 60_000);
+        finish(&mut backlog, 80_000, [later, later], false);
+        assert_eq!(backlog.window, 60_100, "growth is cautious after a cut");
+        finish(&mut backlog, 80_000, [later, later + CAUTION_FOR], false);
+        assert_eq!(backlog.window, 60_900);
+    }
+
+    #[test]
+    fn a_window_that_is_hardly_used_needs_several_cuts_to_reach_its_minimum() {
+        let mut backlog = Backlog::new(1, WINDOW_MAX);
+        let windows = [(); 4].map(|()| {
+            finish(&mut backlog, 800, [NOW, NOW], true);
+            backlog.window
+        });
+        assert_eq!(windows, [48 << 10, 9 << 10, 1_728, WINDOW_MIN]);
     }
 
     #[test]
     fn an_unused_window_doubles_up_to_the_initial_one() {
         let mut backlog = Backlog::new(1, WINDOW_MAX);
-        finish(&mut backlog, 800, [NOW, NOW], true);
+        backlog.window = WINDOW_MIN;
         let mut window_after = |time| {
             backlog.relax(NOW + time);
             backlog.window

@@ -264,6 +264,12 @@ impl Peers {
         self.answered_at = Some(now);
         let peer = self.entry(now, member);
         peer.answered_at = Some(now);
+        // What is lost in an outage says nothing about the path afterwards, and would keep the window from growing.
+        if peer.timeouts >= SILENT_AFTER {
+            peer.loss = 0;
+            peer.unreliable_until = now;
+            peer.strained_until = peer.strained_until.max(now + AVOID_FOR);
+        }
         if core::mem::take(&mut peer.timeouts) > 0 {
             self.silent.remove(&member);
         }
@@ -421,6 +427,23 @@ mod tests {
         assert_eq!([(); 2].map(|()| peers.poll_pings(later, 8).len()), [1, 0]);
         peers.on_answer(later, a);
         assert!(peers.fitness(later, &table, a) == Fitness::Good && !peers.has_silent());
+    }
+
+    #[test]
+    fn the_losses_of_an_outage_do_not_count_once_the_peer_answers() {
+        let (table, [a, _]) = members();
+        let mut peers = Peers::default();
+        let window_use = WindowUse { charge: 2_000, ahead: 0 };
+        for flight in 1..=40 {
+            let sent_at = NOW + 50 * MS * flight;
+            peers.on_timeout(sent_at + MS, a, sent_at, window_use);
+        }
+        let back = NOW + 2_100 * MS;
+        peers.on_answer(back, a);
+        let verdicts = [back, back + AVOID_FOR].map(|now| peers.fitness(now, &table, a));
+        assert_eq!(verdicts, [Fitness::Strained, Fitness::Good]);
+        peers.on_delivery(back, a, AckSample { window_use, excess: MS, is_requested: false }, 0);
+        assert_eq!(peers.window(a), 1 + window_use.charge, "the window doubles in each round trip");
     }
 
     #[test]

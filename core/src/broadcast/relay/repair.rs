@@ -45,6 +45,8 @@ const REQUESTS_MAX: usize = 64;
 
 /// Duration of a repair from which this node asks the relays to skip it. Its link is evidently full, and the pieces of
 /// new broadcasts would only take room from those that it requests.
+///
+/// That holds only while most pieces come through repair. Otherwise the source is slow, and this node is not.
 const CATCHING_UP_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, Debug)]
@@ -65,6 +67,9 @@ pub(super) struct Requests {
     source: Option<MemberId>,
     /// The highest age of a recently relayed piece.
     lateness: Duration,
+    /// Recently received bytes that this node has requested, and that relays have brought unasked.
+    requested_bytes: usize,
+    pushed_bytes: usize,
     catching_up_until: Instant,
 }
 
@@ -76,17 +81,27 @@ impl Requests {
     fn late_after(&self) -> Duration {
         (LATE_MIN + self.lateness * 4).min(LATE_MAX)
     }
+
+    /// Lets the measurements of recent pieces fade. Call this at each gossip tick.
+    fn fade(&mut self) {
+        self.lateness -= self.lateness / 8;
+        self.requested_bytes -= self.requested_bytes / 8;
+        self.pushed_bytes -= self.pushed_bytes / 8;
+    }
 }
 
 impl RelayRoute {
     /// Records the arrival of a piece that this node needed and has stored.
     pub(super) fn on_useful_piece(&mut self, now: Instant, piece: &Piece<'_>) {
         let requests = &mut self.requests;
+        let len = piece.data.payload.len();
         if !piece.data.off_tree {
             requests.lateness =
                 requests.lateness.max(Duration::from_millis(piece.data.age_ms.into()));
+            requests.pushed_bytes = requests.pushed_bytes.saturating_add(len);
             return;
         }
+        requests.requested_bytes = requests.requested_bytes.saturating_add(len);
         if let Some(request) = requests.open.get_mut(&piece.position.feed) {
             request.has_helped = true;
             let source = request.to;
@@ -96,7 +111,9 @@ impl RelayRoute {
                 .filter(|it| it.to == source)
                 .for_each(|it| it.active_at = now);
         }
-        if self.feeds.on_repaired(now, piece.position) >= CATCHING_UP_AFTER {
+        if self.feeds.on_repaired(now, piece.position) >= CATCHING_UP_AFTER
+            && requests.requested_bytes >= requests.pushed_bytes
+        {
             requests.catching_up_until = now + CATCHING_UP_AFTER / 2;
         }
     }
@@ -185,7 +202,7 @@ impl RelayRoute {
 
     /// Expires old state, reports losses, and sends the requests that are due. Call this at each gossip tick.
     pub(super) fn repair(&mut self, cx: &mut Context, table: &Table) {
-        self.requests.lateness -= self.requests.lateness / 8;
+        self.requests.fade();
         self.archive.expire(cx.now.before(cx.params.payload_cache_for));
         let then = cx.now.before(cx.params.payloads_found_for());
         self.feeds.expire(cx.now, then, table);
