@@ -24,6 +24,9 @@ const CONTROL: &[u8] = b"RM\x1c";
 const TO_RECIPIENT: u8 = 0;
 const TO_CLUSTER: u8 = 3;
 
+/// The offset, in a [`piece`], of the low byte of the number of earlier broadcasts that are still under way.
+const UNSETTLED_AT: usize = 25;
+
 const ACKS: u8 = 0;
 const POLL: u8 = 2;
 const PING: u8 = 3;
@@ -105,6 +108,27 @@ fn pieces_that_never_complete_take_bounded_memory_which_is_freed() {
     cluster.run_for(40 * SECOND);
     assert_eq!(cluster.node(1).relay_bytes(), 0);
     assert_route_works(&mut cluster);
+}
+
+#[test]
+fn a_missing_broadcast_holds_back_later_ones_only_once() {
+    let mut cluster = relaying();
+    // The length of each payload is its serial. The piece says that all broadcasts from serial 0 on are under way.
+    let hear = |cluster: &mut Cluster, serial: u8| {
+        let len = u32::from(serial);
+        let mut packet = piece(TO_RECIPIENT, len, len, 0..len, len);
+        packet[UNSETTLED_AT] = serial;
+        cluster.hear(1, STRANGER, &packet);
+    };
+    let lengths_after = |cluster: &mut Cluster, time| {
+        cluster.run_for(time);
+        receipts(cluster).keys().map(Vec::len).collect::<Vec<_>>()
+    };
+    hear(&mut cluster, 1);
+    assert_eq!(lengths_after(&mut cluster, SECOND / 2), []);
+    assert_eq!(lengths_after(&mut cluster, SECOND), [1]);
+    hear(&mut cluster, 2);
+    assert!(lengths_after(&mut cluster, SECOND / 100).contains(&2));
 }
 
 #[test]

@@ -188,6 +188,18 @@ impl RelayRoute {
         self.sequencer.push(cx, position, (rumor, from), awaited, self.bytes_max / 2);
     }
 
+    /// Delivers the broadcasts that have waited too long for earlier ones. Call this at each gossip tick.
+    ///
+    /// The order of such a feed is broken anyway, so its later broadcasts do not wait for the same gap again.
+    pub(super) fn release_overdue(&mut self, now: Instant) {
+        for Position { feed, serial } in self.sequencer.overdue(now) {
+            if let Some(state) = self.feeds.get_mut(feed) {
+                state.overtaking = state.overtaking.max(serial);
+            }
+            self.sequencer.release(feed, self.feeds.first_awaited(feed));
+        }
+    }
+
     /// Accepts a broadcast from an earlier boot of this node, without delivering it to the application.
     ///
     /// The payload is still archived, because members that lack a broadcast request it from its origin.

@@ -62,6 +62,8 @@ pub(super) struct Feed {
     arrived_end: u32,
     /// The origin has finished sending all serials below this one. A missing lower serial is therefore lost, not late.
     pub(super) settled: u32,
+    /// The application has been given this serial out of order. Later broadcasts do not wait for those before it.
+    pub(super) overtaking: u32,
     /// Earlier broadcasts may predate this node's join. They are requested too, but their loss is not reported.
     owed_from: u32,
     pub(super) has_heartbeat: bool,
@@ -152,9 +154,10 @@ impl Feeds {
         self.gaps_after(feed, from).next().map(|(start, _)| start.max(from))
     }
 
-    /// Returns the first serial of a feed that is missing and may still be in flight.
+    /// Returns the first serial of a feed that is missing, may still be in flight, and has not been overtaken.
     pub(super) fn first_awaited(&self, feed: u64) -> Option<u32> {
-        self.first_missing(feed, self.get(feed)?.settled)
+        let state = self.get(feed)?;
+        self.first_missing(feed, state.settled.max(state.overtaking))
     }
 
     /// Returns the first serial of a feed that this node is owed and has not closed.

@@ -414,7 +414,7 @@ impl RelayRoute {
             self.ping(cx.now, table, peer);
         }
         self.follow_up(cx, table);
-        self.sequencer.release_overdue(cx.now);
+        self.release_overdue(cx.now);
         self.repair(cx, table);
     }
 

@@ -79,13 +79,11 @@ impl Sequencer {
         }
     }
 
-    /// Releases each broadcast that has waited for `HOLD_MAX`, together with the earlier broadcasts of its feed.
-    pub(super) fn release_overdue(&mut self, now: Instant) {
+    /// Returns the broadcasts that have waited for `HOLD_MAX`.
+    pub(super) fn overdue(&self, now: Instant) -> Vec<Position> {
         let overdue =
             self.held.iter().filter(|(_, receipt)| now >= receipt.rumor.received_at + HOLD_MAX);
-        for position in overdue.map(|(&position, _)| position).collect::<Vec<_>>() {
-            self.release(position.feed, Some(position.serial + 1));
-        }
+        overdue.map(|(&position, _)| position).collect()
     }
 
     /// Emits the event for the next released broadcast.
@@ -138,9 +136,9 @@ mod tests {
         cx.now += HOLD_MAX / 2;
         push(&mut sequencer, &mut cx, 3, usize::MAX);
         push(&mut sequencer, &mut cx, 1, usize::MAX);
-        sequencer.release_overdue(cx.now);
-        assert!(drain(&mut sequencer, &mut cx).is_empty());
-        sequencer.release_overdue(Instant::ZERO + HOLD_MAX);
+        assert!(sequencer.overdue(cx.now).is_empty() && drain(&mut sequencer, &mut cx).is_empty());
+        assert_eq!(sequencer.overdue(Instant::ZERO + HOLD_MAX), [Position { feed: 1, serial: 2 }]);
+        sequencer.release(1, Some(3));
         assert_eq!(drain(&mut sequencer, &mut cx), [1, 2]);
         sequencer.release(1, None);
         assert_eq!(drain(&mut sequencer, &mut cx), [3]);
