@@ -119,14 +119,18 @@ fn the_writer_waits_if_most_members_are_slow() {
 
 #[test]
 fn writers_that_overload_all_links_together_must_wait() {
-    const SIZE: usize = 8;
-    let mut cast = local(0, SIZE, |_, _| ());
+    let (size, seeds) = if crate::is_whole() { (8, 0..4) } else { (4, 0..1) };
+    seeds.for_each(|seed| overload_all_links(seed, size));
+}
+
+fn overload_all_links(seed: u64, size: usize) {
+    let mut cast = local(seed, size, |_, _| ());
     let link = Some(Bandwidth { bytes_per_second: 125_000, queue_bytes_max: 32_768 });
-    for index in 0..SIZE {
+    for index in 0..size {
         cast.world.set_bandwidth(id(index), link);
         cast.world.set_downlink(id(index), link);
     }
-    for origin in (0..SIZE).cycle().take(3_000) {
+    for origin in (0..size).cycle().take(3_000) {
         while !cast.node(origin).is_backlogged() {
             // The links carry under 4 MB in these 30 s, and each origin may be about 1 MB ahead.
             assert!(cast.say_long(origin, CHANNEL, 1_000) < 12_000);

@@ -1,7 +1,9 @@
 //! The broadcasts that this node has sent on the relay route, which it keeps for members that still lack them.
 //!
 //! Other members cache broadcasts too, but evict them whenever they need room. Only the origin's history is a promise:
-//! a broadcast is *pinned* here while it is in flight, and while a member for which the origin waits lacks it.
+//! a broadcast is *pinned* here while it is in flight, and while a member for which the origin waits lacks it. The
+//! time for which a broadcast is cached begins only when it is released. Under congestion a broadcast may be in flight
+//! for longer than that time, and a skipped member cannot request it before.
 
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -16,6 +18,8 @@ struct SentRumor {
     serial: u32,
     rumor: Arc<Rumor>,
     sent_at: Instant,
+    /// The time at which the broadcast last ceased to be pinned.
+    released_at: Instant,
     /// Bytes of all earlier broadcasts of the feed.
     offset: u64,
 }
@@ -75,23 +79,48 @@ impl History {
     pub(super) fn push(&mut self, now: Instant, serial: u32, rumor: Arc<Rumor>) {
         let offset = self.end_offset;
         self.end_offset += rumor_cost(&rumor) as u64;
-        self.rumors.push_back(SentRumor { serial, rumor, sent_at: now, offset });
+        self.rumors.push_back(SentRumor { serial, rumor, sent_at: now, released_at: now, offset });
     }
 
     /// Pins the broadcasts from `serial` on, and releases the earlier ones.
-    pub(super) fn pin(&mut self, serial: u32) {
+    pub(super) fn pin(&mut self, now: Instant, serial: u32) {
         if serial != self.pinned_from {
+            let first = self.rumors.partition_point(|sent| sent.serial < self.pinned_from);
+            let released = self.rumors.range_mut(first..).take_while(|sent| sent.serial < serial);
+            released.for_each(|sent| sent.released_at = now);
             self.pinned_from = serial;
             self.pinned_offset = self.offset_of(serial);
         }
     }
 
-    /// Forgets broadcasts that are not pinned: those sent before `then`, and the oldest beyond `bytes_max`.
+    /// Forgets broadcasts that are not pinned: those released before `then`, and the oldest beyond `bytes_max`.
     pub(super) fn trim(&mut self, then: Instant, bytes_max: usize) {
         while self.rumors.front().is_some_and(|sent| {
-            sent.serial < self.pinned_from && (sent.sent_at < then || self.bytes() > bytes_max)
+            sent.serial < self.pinned_from && (sent.released_at < then || self.bytes() > bytes_max)
         }) {
             self.rumors.pop_front();
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use core::time::Duration;
+
+    use super::*;
+    use crate::identity::Channel;
+
+    #[test]
+    fn a_broadcast_is_cached_from_the_time_at_which_it_is_released() {
+        let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
+        let mut history = History::default();
+        (0..3).for_each(|serial| history.push(at(0), serial, Arc::new(Rumor::sample(Channel(1)))));
+        history.pin(at(1), 1);
+        history.pin(at(40), 2);
+        let first_kept = [1, 2, 40, 41, 99].map(|then| {
+            history.trim(at(then), usize::MAX);
+            history.first_kept(0)
+        });
+        assert_eq!(first_kept, [0, 1, 1, 2, 2].map(Some));
     }
 }

@@ -359,7 +359,7 @@ impl RelayRoute {
             }
         }
         if has_own {
-            self.update_pin();
+            self.update_pin(cx.now);
             // Pieces whose recipients are all skipped settle at once, so the origin cannot wait for a tick to pause.
             self.audience.summarize(cx.now, &self.history);
         }

@@ -115,10 +115,10 @@ impl RelayRoute {
     }
 
     /// Pins the broadcasts that are in flight, and those that an awaited member lacks.
-    pub(super) fn update_pin(&mut self) {
+    pub(super) fn update_pin(&mut self, now: Instant) {
         self.settled =
             self.forwarder.duties.first_own_serial().unwrap_or_else(|| self.backlog.first_unsent());
-        self.history.pin(self.audience.awaited_from().unwrap_or(u32::MAX).min(self.settled));
+        self.history.pin(now, self.audience.awaited_from().unwrap_or(u32::MAX).min(self.settled));
     }
 
     // ── Backpressure ────────────────────────────────────────────────────────────────────────────
@@ -189,7 +189,7 @@ impl RelayRoute {
             self.audience.judge(cx.now, &self.history, self.settled, stalled);
         }
         self.audience.summarize(cx.now, &self.history);
-        self.update_pin();
+        self.update_pin(cx.now);
         self.history.trim(cx.now.before(cx.params.payload_cache_for), usize::MAX);
         for (member, needs_stream) in self.audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
             self.forwarder.transport.peers.mark_strained(cx.now, member);
@@ -255,7 +255,7 @@ impl RelayRoute {
             self.audience.on_progress(from, needed_from, (via == Via::Datagram).then_some(cx.now));
         }
         self.audience.summarize(cx.now, &self.history);
-        self.update_pin();
+        self.update_pin(cx.now);
         let is_gone = has_heartbeat
             && needed_from < self.settled
             && self.history.first_kept(needed_from) != Some(needed_from);
