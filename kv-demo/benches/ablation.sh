@@ -51,12 +51,12 @@ for topology; do
     # Its copies are queued again by whoever gets them, and what came first never ends: of thirty messages
     # the last ten would reach some 5 %, in 8 GB of memory. One alone shows what the copies cost.
     load=("${alone[@]}")
-    row "\`classic --dedup off\`, one message alone" classic --dedup off
+    row "\`classic --dedup off\`, with a single message per run" classic --dedup off
     load=("${many[@]}")
     row "\`classic\`" classic
-    row "links, at ticks" matching --immediate off --prune off --repair off --floor off
-    row "+ at once" matching --prune off --repair off --floor off
-    row "+ pruned to trees" matching --repair off --floor off
-    row "+ repair" matching --floor off
-    row "+ floor: \`matching\`" matching
+    row "sending along links, at ticks" matching --immediate off --prune off --repair off --floor off
+    row "+ forwarding at once (\`--immediate\`)" matching --prune off --repair off --floor off
+    row "+ pruning (\`--prune\`)" matching --repair off --floor off
+    row "+ repair (\`--repair\`)" matching --floor off
+    row "+ ring links (\`--floor\`), which completes \`matching\`" matching
 done

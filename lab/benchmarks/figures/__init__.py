@@ -1,0 +1,1 @@
+"""The sections of docs/benchmarks.md, and the code that measures them and writes their tables."""
