@@ -11,6 +11,7 @@ use kv_config::answers::{
     OPERATOR, RttView, ServiceView, StatusView,
 };
 use kv_config::{SeedAddr, port_diagnosis};
+use rumormill_basics::refusal_code::RefusalCode;
 use rumormill_lock::tls::explain_failure;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -20,6 +21,7 @@ use ureq::http::{HeaderValue, Request, Response, StatusCode};
 use ureq::middleware::MiddlewareNext;
 use ureq::{Body, ResponseExt as _, SendBody, Timeout};
 
+use self::raw::RawResponse;
 use crate::connection::{self, http_flag, root_url};
 use crate::routing;
 
@@ -349,14 +351,15 @@ impl NodeClient {
                     && port_diagnosis::is_cell(&self.addr) =>
             {
                 let text = answer.body_mut().read_to_string().unwrap_or_default();
-                let reason = if text.contains("is not a route of a cell") {
+                let response = RawResponse::new(&answer, text);
+                let reason = if response.is_refusal(RefusalCode::NoCellRoute) {
                     format!(
                         "the server of a cell at {} is too old to change its keys: upgrade it to 0.1.4 before the \
                          rotation continues at any member, or the cell is cut off",
                         self.addr
                     )
                 } else {
-                    text.trim_end().to_owned()
+                    response.text.trim_end().to_owned()
                 };
                 Err(RequestError::Refused { reason })
             }
@@ -426,7 +429,10 @@ impl NodeClient {
                 if status != StatusCode::NOT_FOUND || !port_diagnosis::is_cell(&self.addr) {
                     return Err(refused);
                 }
-                let why = routing::explain_not_found(&self.addr, answer.get_uri().path(), reason);
+                let response = RawResponse::new(&answer, reason.to_owned());
+                let has_route = !response.is_refusal(RefusalCode::NoCellRoute);
+                let why =
+                    routing::explain_not_found(&self.addr, answer.get_uri().path(), has_route);
                 Err(why.map_or(refused, RequestError::WrongPort))
             }
             _ => Err(self.unexpected(status.to_string())),

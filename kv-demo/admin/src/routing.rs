@@ -8,11 +8,11 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kv_config::answers::MemberView;
-use kv_config::greeting::NO_SEED_REACHED;
 use kv_config::terminal::escape;
 use kv_config::{SeedAddr, member_role, port_diagnosis};
+use rumormill_basics::refusal_code::RefusalCode;
 
-use crate::client::{NodeClient, RequestError};
+use crate::client::NodeClient;
 use crate::connection::http_flag;
 
 /// Timeout of a request that only improves a message.
@@ -65,12 +65,12 @@ pub(crate) fn is_live_node(member: &MemberView) -> bool {
     member.state == "alive" && !member_role::OTHERS.iter().any(|tag| member.tags.contains_key(*tag))
 }
 
-/// Explains the status 404 of a cell's server for `path`. Returns `None` if the server's own `reason` is the
+/// Explains the status 404 of a cell's server for `path`. Returns `None` if the server's own text is the
 /// explanation, because the server has the route.
-pub(crate) fn explain_not_found(addr: &SeedAddr, path: &str, reason: &str) -> Option<String> {
+pub(crate) fn explain_not_found(addr: &SeedAddr, path: &str, has_route: bool) -> Option<String> {
     let http = http_flag(addr);
     let (why, alternative) = match path.split('/').nth(1).unwrap_or_default() {
-        "rtt" if !reason.contains("is not a route") => return None,
+        "rtt" if has_route => return None,
         "members" | "events" | "rtt" | "status" => (
             "before version 0.1.4 a server does not report members",
             format!("`kv-demo cell status {http}` lists the servers"),
@@ -97,8 +97,7 @@ pub(crate) fn explain_not_found(addr: &SeedAddr, path: &str, reason: &str) -> Op
 #[must_use]
 pub fn explain_isolation(node: &NodeClient) -> Option<&'static str> {
     let node = NodeClient::with_timeout(node.addr.clone(), LOOKUP_TIMEOUT);
-    let (_, reason) = node.status_and_text("readyz").ok()?;
-    reason.starts_with(NO_SEED_REACHED).then_some(
+    node.get_raw("readyz").ok()?.is_refusal(RefusalCode::NoSeedReached).then_some(
         "this node has reached none of its seeds, so it lacks what other nodes have written: `kv-demo doctor` shows why",
     )
 }
@@ -128,8 +127,7 @@ pub fn explain_missing_cell(addr: &SeedAddr) -> Option<String> {
     if node.text("v1/status/peers").ok()?.trim() != "\"\"" {
         return None;
     }
-    let Err(RequestError::Refused { reason }) = node.text("v1/locks?stale") else { return None };
-    reason.starts_with("the cluster has no cell").then(|| {
+    node.get_raw("v1/locks?stale").ok()?.is_refusal(RefusalCode::NoCell).then(|| {
         let server = SeedAddr { host: addr.host.clone(), port: 8_500 };
         format!(
             "a node answers at {addr}, but it knows no cell: give the address of a cell's server, such as {}, or start \
@@ -148,10 +146,7 @@ pub fn explain_missing_redis(addr: &SeedAddr) -> Option<String> {
     }
     // No cell has this route, so the request needs no permission. Only the origin of the error matters.
     let node = NodeClient::with_timeout(addr.clone(), LOOKUP_TIMEOUT);
-    let Err(RequestError::Refused { reason }) = node.text("v1/redis/forwarded?stale") else {
-        return None;
-    };
-    reason.starts_with("this node does not answer that").then(|| {
+    node.get_raw("v1/redis/forwarded?stale").ok()?.is_refusal(RefusalCode::NoNodeRoute).then(|| {
         let server = SeedAddr { host: addr.host.clone(), port: 8_500 };
         format!(
             "the node at {addr} is older than 0.1.4, and does not forward the cell's Redis data: give the address of a \

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rumormill_coord::restore::{DataClient, Dataset, KeyVersion};
+use rumormill_host::refusal_code::RefusalCode;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde::Deserialize;
@@ -52,7 +53,11 @@ pub(crate) fn fetch(client: &Client, is_stale: bool) -> Result<Option<String>, C
     match client.get_path(&format!("{PATH}?{mode}")) {
         Ok(text) => Ok(Some(text)),
         // A node of 0.1.3 answers 404 as well, although its cell may have data.
-        Err(ClientError::Refused { status: 404, why }) if !why.starts_with("this node") => Ok(None),
+        Err(ClientError::Refused { status: 404, why })
+            if !RefusalCode::NoNodeRoute.matches(None, &why) =>
+        {
+            Ok(None)
+        }
         Err(error) => Err(error),
     }
 }

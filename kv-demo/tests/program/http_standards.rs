@@ -1,4 +1,4 @@
-//! What the standards ask of the HTTP ports: `HEAD`, `Allow`, and clients that half-close.
+//! What the standards ask of the HTTP ports: `HEAD`, `Allow`, and clients that half-close. Also our refusal codes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _, read_to_string};
@@ -6,6 +6,8 @@ use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 
 use kv_demo::node::http_routes;
 use rumormill_coord::http::route_patterns;
+use rumormill_host::forward::RULES_REQUIRED;
+use rumormill_host::refusal_code::RefusalCode;
 
 use crate::common::{Cell, Dir, Node, TIMEOUT, wait_for};
 
@@ -198,5 +200,30 @@ fn the_request_of_a_client_that_has_gone_is_cancelled() {
     for mut upstream in upstreams {
         upstream.set_read_timeout(Some(TIMEOUT)).unwrap();
         upstream.read_to_end(&mut Vec::new()).expect("the node closes the connection");
+    }
+}
+
+/// Programs of 0.1.4 read no codes, so each text must also keep its released phrase.
+#[test]
+fn refusals_have_their_code_and_their_released_phrase() {
+    let dir = Dir::new("refusal-codes");
+    let cell = Cell::start(&dir);
+    let node = Node::start(&dir, "n", &[]);
+    // This seed accepts connections and never answers.
+    let seed = TcpListener::bind("127.0.0.1:0").unwrap();
+    let lonely = Node::start(&dir, "lonely", &["--join", &seed.local_addr().unwrap().to_string()]);
+    for (addr, path, host, reason) in [
+        (node.http, "/v1/nothing", "localhost", RefusalCode::NoNodeRoute),
+        (cell.http, "/v1/nothing", "localhost", RefusalCode::NoCellRoute),
+        (node.http, "/v1/locks", "localhost", RefusalCode::NoCell),
+        (lonely.http, "/readyz", "localhost", RefusalCode::NoSeedReached),
+        (cell.http, "/v1/locks", RULES_REQUIRED, RefusalCode::UnknownToken),
+    ] {
+        let text = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
+        let response = wait_for(reason.name(), || {
+            let response = read_to_string(send(addr, &text)).unwrap();
+            (header(&response, RefusalCode::HEADER) == Some(reason.name())).then_some(response)
+        });
+        assert!(reason.matches(None, &response), "{response}");
     }
 }

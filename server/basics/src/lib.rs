@@ -9,8 +9,10 @@
 //! | [`escape`] | escaping of untrusted text |
 //! | [`file_limit`] | limit of open files, and so of connections |
 //! | [`password`] | passwords and tokens |
+//! | [`refusal_code`] | codes of HTTP errors |
 
 pub mod duration;
 pub mod escape;
 pub mod file_limit;
 pub mod password;
+pub mod refusal_code;

@@ -62,17 +62,8 @@ pub struct SendError {
     /// Body of the request if nothing was sent, so that any request may be tried again. `None`: the server may have
     /// received the request.
     pub unsent: Option<Body>,
-}
-
-/// Beginning of the reason if TLS has failed.
-const TLS_FAILURE: &str = "TLS: ";
-
-impl SendError {
-    /// Returns whether TLS has failed for a reason that no retry repairs, such as a refused client certificate.
-    #[must_use]
-    pub fn is_tls_failure(&self) -> bool {
-        self.reason.starts_with(TLS_FAILURE)
-    }
+    /// Whether TLS has failed for a reason that no retry repairs, such as a refused client certificate.
+    pub is_tls_failure: bool,
 }
 
 impl Upstream {
@@ -115,8 +106,12 @@ impl Upstream {
         let mut response = self.sender.try_send_request(request).await.map_err(|mut error| {
             let unsent = error.take_message().map(Request::into_body);
             let error = error.into_error();
-            let explanation = explain_failure(&error).map(|why| format!("{TLS_FAILURE}{why}"));
-            SendError { reason: explanation.unwrap_or_else(|| error.to_string()), unsent }
+            match explain_failure(&error) {
+                Some(why) => {
+                    SendError { reason: format!("TLS: {why}"), unsent, is_tls_failure: true }
+                }
+                None => SendError { reason: error.to_string(), unsent, is_tls_failure: false },
+            }
         })?;
         remove_hop_by_hop(response.headers_mut());
         Ok(response.map(Body::new))

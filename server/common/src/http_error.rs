@@ -5,15 +5,28 @@ use axum::response::{IntoResponse, Response};
 
 use crate::escape::{escape, hide_passwords};
 use crate::query::QueryError;
+use crate::refusal_code::RefusalCode;
 
 /// An error response: its status, and one line of text that names the fix.
-#[derive(Debug, PartialEq, Eq)]
-pub struct HttpError(pub StatusCode, pub String);
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HttpError {
+    /// Status of the response.
+    pub status: StatusCode,
+    /// Body of the response, without the final newline.
+    pub text: String,
+    refusal_code: Option<RefusalCode>,
+}
 
 impl HttpError {
     /// Creates an error with any status.
     pub fn new(status: StatusCode, text: impl Into<String>) -> Self {
-        Self(status, text.into())
+        Self { status, text: text.into(), refusal_code: None }
+    }
+
+    /// Adds the code by which our other programs recognise the error.
+    #[must_use]
+    pub fn with_refusal_code(self, code: impl Into<Option<RefusalCode>>) -> Self {
+        Self { refusal_code: code.into(), ..self }
     }
 
     /// Creates an error from the number of a status. An invalid number becomes 500.
@@ -36,9 +49,14 @@ impl IntoResponse for HttpError {
     fn into_response(self) -> Response {
         // The text usually ends up on a terminal, and may quote the input of another client.
         let mut response =
-            (self.0, format!("{}\n", escape(&hide_passwords(&self.1)))).into_response();
-        if self.0 == StatusCode::SERVICE_UNAVAILABLE {
+            (self.status, format!("{}\n", escape(&hide_passwords(&self.text)))).into_response();
+        if self.status == StatusCode::SERVICE_UNAVAILABLE {
             response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        if let Some(code) = self.refusal_code {
+            response
+                .headers_mut()
+                .insert(RefusalCode::HEADER, HeaderValue::from_static(code.name()));
         }
         response
     }

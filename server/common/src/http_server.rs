@@ -23,10 +23,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use axum::Router;
-use axum::body::{Body, HttpBody as _};
+use axum::body::HttpBody as _;
 use axum::extract::ConnectInfo;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use axum::http::{HeaderValue, Method, Request, StatusCode, header};
 use axum::middleware::from_fn_with_state;
 use axum::response::IntoResponse as _;
 use axum::serve::{Listener, ListenerExt as _};
@@ -60,9 +60,6 @@ const HEAD_LEN_MAX: usize = 128 << 10;
 const REFUSALS_MAX: usize = 16;
 /// Maximum time for refusing a client.
 const REFUSAL_TIMEOUT: Duration = Duration::from_secs(2);
-
-const TOO_MANY_CLIENTS: &str =
-    "too many clients are connected: close unused connections, or try again in a moment\n";
 
 /// A boxed future.
 type Pending<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -106,7 +103,12 @@ pub fn accept_client(head: &Parts) -> Result<(), HttpError> {
     if head.extensions.get::<Arc<ConnectionSlot>>().is_none_or(|slot| slot.promote()) {
         return Ok(());
     }
-    Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, TOO_MANY_CLIENTS.trim_end()))
+    Err(too_many_clients())
+}
+
+fn too_many_clients() -> HttpError {
+    let why = "too many clients are connected: close unused connections, or try again in a moment";
+    HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why)
 }
 
 /// Tells the server that a request lacks a valid secret. The connection is a stranger again, because a proxy may send
@@ -192,7 +194,7 @@ async fn serve_any(
             tokio::spawn(async move {
                 let accepted = timeout(REFUSAL_TIMEOUT, handshake::accept(stream, tls.as_ref()));
                 if let Ok(Some((stream, _))) = accepted.await {
-                    refuse(stream, StatusCode::SERVICE_UNAVAILABLE, TOO_MANY_CLIENTS).await;
+                    refuse(stream, too_many_clients()).await;
                 }
                 drop(permit);
             });
@@ -311,16 +313,11 @@ async fn serve_requests(
 }
 
 /// Responds to the first request with an error, and closes the connection.
-async fn refuse(mut stream: Box<dyn AnyStream>, status: StatusCode, text: &'static str) {
+async fn refuse(mut stream: Box<dyn AnyStream>, error: HttpError) {
     let has_body = AtomicBool::new(false);
     let response = service_fn(|request: Request<Incoming>| {
         has_body.store(!request.body().is_end_stream(), Ordering::Relaxed);
-        let mut response = Response::new(Body::from(text));
-        *response.status_mut() = status;
-        if status == StatusCode::SERVICE_UNAVAILABLE {
-            response.headers_mut().insert(header::RETRY_AFTER, HeaderValue::from_static("1"));
-        }
-        core::future::ready(Ok::<_, Infallible>(response))
+        core::future::ready(Ok::<_, Infallible>(error.clone().into_response()))
     });
     let respond = async {
         let mut builder = http1::Builder::new();

@@ -41,4 +41,4 @@ pub mod throttle;
 pub mod tls;
 pub mod watermark;
 
-pub use rumormill_basics::{duration, escape, file_limit};
+pub use rumormill_basics::{duration, escape, file_limit, refusal_code};

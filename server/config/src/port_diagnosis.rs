@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rumormill::wire::DecodeError;
 use rumormill::{Node, StreamError, StreamFailure};
+use rumormill_basics::refusal_code::RefusalCode;
 
 use crate::SeedAddr;
 use crate::member_role::is_server_of_cell;
@@ -213,8 +214,11 @@ fn probe(addr: &SeedAddr) -> Result<ServerKind, Option<String>> {
 fn check_tls_refusal(answer: &[u8]) -> Result<(), String> {
     let answer = String::from_utf8_lossy(answer);
     let text = answer.lines().last().unwrap_or_default();
-    let is_refusal =
-        text.contains("requires TLS") || text.contains("requires a client certificate");
+    let code =
+        answer.lines().find_map(|line| line.strip_prefix(RefusalCode::HEADER)?.strip_prefix(": "));
+    let is_refusal = [RefusalCode::TlsRequired, RefusalCode::CertificateRequired]
+        .iter()
+        .any(|reason| reason.matches(code.map(str::as_bytes), text));
     if is_refusal { Err(text.to_owned()) } else { Ok(()) }
 }
 

@@ -3,7 +3,9 @@
 use std::io::Read;
 
 use kv_config::port_diagnosis;
-use ureq::http::StatusCode;
+use rumormill_basics::refusal_code::RefusalCode;
+use ureq::Body;
+use ureq::http::{HeaderValue, Response, StatusCode};
 
 use super::{ANSWER_LEN_MAX, NodeClient, RequestError};
 use crate::connection::http_flag;
@@ -12,17 +14,43 @@ use crate::routing;
 /// Content type of a backup.
 const OCTETS: &str = "application/octet-stream";
 
+/// A response with any status.
+#[derive(Debug, Default)]
+pub(crate) struct RawResponse {
+    pub(crate) status: u16,
+    pub(crate) text: String,
+    refusal_code: Option<HeaderValue>,
+}
+
+impl RawResponse {
+    pub(super) fn new(head: &Response<Body>, text: String) -> Self {
+        let refusal_code = head.headers().get(RefusalCode::HEADER).cloned();
+        Self { status: head.status().as_u16(), text, refusal_code }
+    }
+
+    /// Returns whether the response is an error with this reason.
+    pub(crate) fn is_refusal(&self, reason: RefusalCode) -> bool {
+        let code = self.refusal_code.as_ref().map(HeaderValue::as_bytes);
+        self.status >= 400 && reason.matches(code, &self.text)
+    }
+}
+
 impl NodeClient {
-    /// Returns the status code and the text of a response, also if the status is that of an error.
-    pub(crate) fn status_and_text(&self, path: &str) -> Result<(u16, String), RequestError> {
+    /// Returns the response to a `GET` request, also if its status is that of an error.
+    pub(crate) fn get_raw(&self, path: &str) -> Result<RawResponse, RequestError> {
         match self.agent.get(self.url(path)).call() {
             Ok(mut response) => {
                 let text = response.body_mut().with_config().limit(ANSWER_LEN_MAX).read_to_string();
                 let text = text.map_err(|error| self.unexpected(error.to_string()))?;
-                Ok((response.status().as_u16(), text))
+                Ok(RawResponse::new(&response, text))
             }
-            failed => self.read(failed).map(|_| Default::default()),
+            failed => self.read(failed).map(|_| RawResponse::default()),
         }
+    }
+
+    /// Returns the status code and the text of a response, also if the status is that of an error.
+    pub(crate) fn status_and_text(&self, path: &str) -> Result<(u16, String), RequestError> {
+        self.get_raw(path).map(|response| (response.status, response.text))
     }
 
     /// Requests a backup of the node's store. The returned reader fails if the download is cut off.

@@ -168,7 +168,8 @@ impl DatacenterProxy {
         request: &ForwardedRequest,
     ) -> Result<Response, SendError> {
         let sent = connection.send(&request.head, request.body.clone().into());
-        let timed_out = |_| SendError { reason: "timed out".into(), unsent: None };
+        let timed_out =
+            |_| SendError { reason: "timed out".into(), unsent: None, is_tls_failure: false };
         let response = timeout(request.timeout, sent).await.map_err(timed_out)??;
         // Status 500 usually means that the server has no quorum. Do not reuse its connection in that case, so that the
         // next request may reach another server.
@@ -185,5 +186,5 @@ impl DatacenterProxy {
 
 /// Returns the error for a datacentre that does not exist. The status is 400, because a retry would not help.
 pub(super) fn unknown_datacenter(datacenter: &Datacenter, reason: &str) -> HttpError {
-    HttpError::bad_request(no_path(&datacenter.to_string(), reason).1)
+    HttpError::bad_request(no_path(&datacenter.to_string(), reason).text)
 }

@@ -14,6 +14,7 @@ use rumormill_host::guard::{
     is_cross_site, request_secret,
 };
 use rumormill_host::http_error::HttpError;
+use rumormill_host::refusal_code::RefusalCode;
 use thiserror::Error;
 
 /// Token that clients must send. Only its hash is kept.
@@ -44,11 +45,12 @@ pub(super) struct AccessDenied {
     pub(super) why: &'static str,
     /// Set if the request carried a token, but the wrong one.
     pub(super) has_wrong_token: bool,
+    code: Option<RefusalCode>,
 }
 
 impl From<AccessDenied> for HttpError {
     fn from(denied: AccessDenied) -> Self {
-        Self::new(StatusCode::FORBIDDEN, denied.why)
+        Self::new(StatusCode::FORBIDDEN, denied.why).with_refusal_code(denied.code)
     }
 }
 
@@ -60,15 +62,16 @@ pub(super) fn check(
     headers: &HeaderMap,
     addr: Option<SocketAddr>,
 ) -> Result<Caller, AccessDenied> {
-    let refused = |why| Err(AccessDenied { why, has_wrong_token: false });
+    let refused = |why| Err(AccessDenied { why, has_wrong_token: false, code: None });
     if token.is_none() && !access.has_rules() {
-        // Keep the phrases "by its address" and "token of this server" in the messages of this function. Nodes that
-        // forward requests to a cell recognise these errors by those phrases.
         if headers.get(header::HOST).is_some_and(|host| host == RULES_REQUIRED) {
-            return refused(
-                "Permission denied: the request was forwarded for a named token, but this cell has no rules and answers \
-                 only local clients that ask by its address: start its servers with --access-file",
-            );
+            let why = "Permission denied: the request was forwarded for a named token, but this cell has no rules and \
+                       answers only local clients that ask by its address: start its servers with --access-file";
+            return Err(AccessDenied {
+                why,
+                has_wrong_token: false,
+                code: Some(RefusalCode::UnknownToken),
+            });
         }
         if headers.contains_key(TEAM_CHECK) {
             return refused(CHECK_NEEDS_TOKEN);
@@ -98,7 +101,7 @@ pub(super) fn check(
         "Permission denied: this is not the token of this server"
     };
     let caller = access.authenticate(token.map(|token| &token.0), &secret, addr);
-    caller.ok_or(AccessDenied { why, has_wrong_token: true })
+    caller.ok_or(AccessDenied { why, has_wrong_token: true, code: Some(RefusalCode::UnknownToken) })
 }
 
 /// Returns the headers that identify the client, to be copied into a forwarded request.

@@ -423,7 +423,7 @@ mod tests {
     fn put(params: &str, value: &'static str) -> Result<KeyWrite, String> {
         let params = params::parse(Some(params), PUT_PARAMS).unwrap();
         let write = KeyWrite::put(&"k".into(), value.into(), &params);
-        write.map_err(|refused| refused.1)
+        write.map_err(|refused| refused.text)
     }
 
     fn step(params: &str) -> Op {

@@ -80,14 +80,14 @@ mod tests {
 
     #[test]
     fn only_the_default_namespace_is_accepted() {
-        assert!(parse(Some("ns=mine"), &[]).unwrap_err().1.contains("only be `default`"));
+        assert!(parse(Some("ns=mine"), &[]).unwrap_err().text.contains("only be `default`"));
         assert_eq!(parse(Some("ns=default&partition="), &[]), Ok(QueryParams::default()));
     }
 
     #[test]
     fn stale_and_consistent_exclude_each_other() {
         let both = parse(Some("stale&consistent"), READ_PARAMS).unwrap();
-        assert!(freshness(&both).unwrap_err().1.contains("exclude"));
+        assert!(freshness(&both).unwrap_err().text.contains("exclude"));
     }
 
     #[test]
@@ -98,7 +98,7 @@ mod tests {
         assert_eq!(read(",7"), Ok(Some(Ticket { asker: 10, number: 7, done: 6 })));
         assert_eq!(read(",7,3"), Ok(Some(Ticket { asker: 10, number: 7, done: 3 })));
         for invalid in ["", ",", ",x", ",0", ",7,7", ",7,3,1", ",-1"] {
-            assert!(read(invalid).unwrap_err().1.contains("UUID,NUMBER"), "{invalid}");
+            assert!(read(invalid).unwrap_err().text.contains("UUID,NUMBER"), "{invalid}");
         }
     }
 }

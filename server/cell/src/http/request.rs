@@ -12,6 +12,7 @@ use percent_encoding::percent_decode_str;
 use rumormill_host::access::Access;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
+use rumormill_host::refusal_code::RefusalCode;
 use rumormill_tokio::Cluster;
 
 use super::blocking::BlockingQueries;
@@ -94,7 +95,7 @@ pub(super) fn not_a_route(head: &Parts) -> HttpError {
         head.method,
         head.uri.path()
     );
-    HttpError::new(StatusCode::NOT_FOUND, why)
+    HttpError::new(StatusCode::NOT_FOUND, why).with_refusal_code(RefusalCode::NoCellRoute)
 }
 
 /// Reads a body of at most `max` bytes. The error for a longer body has Consul's text, on which clients split their

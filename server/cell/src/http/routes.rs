@@ -9,6 +9,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use rumormill_host::access::{Need, Scope};
 use rumormill_host::http_error::HttpError;
+use rumormill_host::refusal_code::RefusalCode;
 
 use super::permissions::Permissions;
 use super::request::{ApiRequest, not_a_route};
@@ -177,5 +178,5 @@ pub(super) fn explain_unknown(head: &Parts) -> HttpError {
         }
         _ => return not_a_route(head),
     };
-    HttpError::new(StatusCode::NOT_FOUND, why)
+    HttpError::new(StatusCode::NOT_FOUND, why).with_refusal_code(RefusalCode::NoCellRoute)
 }

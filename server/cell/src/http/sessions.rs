@@ -378,7 +378,7 @@ mod tests {
     use super::*;
 
     fn read(body: &str) -> Result<SessionSpec, String> {
-        parse_spec(body.as_bytes(), &"here".into(), SESSION_TTL_MIN).map_err(|refused| refused.1)
+        parse_spec(body.as_bytes(), &"here".into(), SESSION_TTL_MIN).map_err(|refused| refused.text)
     }
 
     #[test]
@@ -416,7 +416,7 @@ mod tests {
                 .map(|spec| spec.ttl)
         };
         assert_eq!(ttl(1), Ok(Some(Duration::from_secs(1))));
-        assert!(ttl(10).unwrap_err().1.contains("between 10s and 24h"));
+        assert!(ttl(10).unwrap_err().text.contains("between 10s and 24h"));
     }
 
     #[test]

@@ -455,7 +455,7 @@ mod tests {
 
     #[test]
     fn malformed_transactions_are_refused() {
-        let why = |body: &str| TxnPlan::parse(body.as_bytes()).unwrap_err().1;
+        let why = |body: &str| TxnPlan::parse(body.as_bytes()).unwrap_err().text;
         assert!(why("{").contains("Failed to parse body"));
         assert!(why(r#"[{"KV":{"Verb":"append","Key":"a"}}]"#).contains("check-not-exists"));
         assert!(

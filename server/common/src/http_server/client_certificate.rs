@@ -9,12 +9,14 @@ use super::client_method;
 use super::handshake::Security;
 use crate::access::Access;
 use crate::guard::{Password, client_addr, request_secret};
+use crate::http_error::HttpError;
+use crate::refusal_code::RefusalCode;
 
 /// Paths that need no client certificate, because orchestrators' probes have none.
 const PROBE_PATHS: [&str; 2] = ["/healthz", "/readyz"];
 
 const CERTIFICATE_REQUIRED: &str = "this server requires a client certificate: name one with --client-cert and \
-     --client-key; a node that forwards requests presents its --http-tls-cert\n";
+     --client-key; a node that forwards requests presents its --http-tls-cert";
 
 /// The tokens of a port. With them, the audit log can name the token of a client that has no certificate.
 #[derive(Clone, Debug, Default)]
@@ -46,5 +48,6 @@ pub(super) async fn require(
         Some(caller) => caller.record_refusal(&operation, None),
         None => tokens.access.record_refusal(addr, &operation, None),
     }
-    (StatusCode::FORBIDDEN, CERTIFICATE_REQUIRED).into_response()
+    let error = HttpError::new(StatusCode::FORBIDDEN, CERTIFICATE_REQUIRED);
+    error.with_refusal_code(RefusalCode::CertificateRequired).into_response()
 }

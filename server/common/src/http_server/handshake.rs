@@ -6,13 +6,14 @@ use core::pin::Pin;
 use core::task::{Context, Poll};
 use core::time::Duration;
 
-use axum::http::StatusCode;
 use tokio::io::{AsyncBufReadExt as _, AsyncWrite as _, BufReader};
 use tokio::time::timeout;
 use tokio_rustls::TlsAcceptor;
 use tokio_rustls::server::TlsStream;
 
 use super::{AnyStream, refuse};
+use crate::http_error::HttpError;
+use crate::refusal_code::RefusalCode;
 use crate::socket::close_lingering;
 use crate::tls::{HttpTls, is_tls_handshake};
 
@@ -20,7 +21,7 @@ use crate::tls::{HttpTls, is_tls_handshake};
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Error for clients that connect without TLS.
-const HTTPS_REQUIRED: &str = "this port requires TLS: write https:// in front of its address\n";
+const HTTPS_REQUIRED: &str = "this port requires TLS: write https:// in front of its address";
 
 /// Protection of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +52,8 @@ async fn accept_tls(
     let first = *stream.fill_buf().await.ok()?.first()?;
     let stream: Box<dyn AnyStream> = Box::new(stream);
     if !is_tls_handshake(first) {
-        refuse(stream, StatusCode::BAD_REQUEST, HTTPS_REQUIRED).await;
+        let error = HttpError::bad_request(HTTPS_REQUIRED);
+        refuse(stream, error.with_refusal_code(RefusalCode::TlsRequired)).await;
         return None;
     }
     match TlsAcceptor::from(tls.config()).accept(stream).into_fallible().await {

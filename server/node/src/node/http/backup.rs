@@ -47,12 +47,12 @@ async fn backup(
 ) -> Result<Response, HttpError> {
     let failed = |why: &dyn core::fmt::Display| {
         let why = format!("this node cannot copy its store ({why}): back up another node");
-        HttpError(StatusCode::SERVICE_UNAVAILABLE, why)
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why)
     };
     // This also waits for the initial sync, since a store that is still loading would make an incomplete backup.
     if !read_store(&handle, StoreService::has_disk).await? {
         let why = "this node keeps its store in memory only: back up a node that has a --data-dir";
-        return Err(HttpError(StatusCode::CONFLICT, why.to_owned()));
+        return Err(HttpError::new(StatusCode::CONFLICT, why));
     }
     permit.record_change(None);
     let hangs = || failed(&"its disk hangs");

@@ -197,14 +197,14 @@ impl<S: Send + Sync> FromRequestParts<S> for ReadAccess {
 fn browser_refusal() -> HttpError {
     let why = "a browser asks for this node by a name, which allows DNS rebinding: use the node's IP \
                address, a proxy with TLS, or a program that sends no Accept-Language";
-    HttpError(StatusCode::FORBIDDEN, why.to_owned())
+    HttpError::new(StatusCode::FORBIDDEN, why)
 }
 
 /// Rejects a write that may be a cross-site request forgery, as far as the browser's headers show.
 pub(super) fn check_change(parts: &Parts) -> Result<(), HttpError> {
     if is_cross_site(&parts.headers) || hides_origin(&parts.headers) {
         let why = "cross-site request: open this node by its IP address by hand, or use curl";
-        return Err(HttpError(StatusCode::FORBIDDEN, why.to_owned()));
+        return Err(HttpError::new(StatusCode::FORBIDDEN, why));
     }
     check_read(parts)
 }

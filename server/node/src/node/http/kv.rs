@@ -77,7 +77,7 @@ async fn read(
         Ok(Ok(None)) => {
             let why =
                 "too many requests wait for changes: try again in a moment, or without wait_ms";
-            Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()))
+            Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))
         }
         Ok(Err(refusal)) => Err(refusal),
         Err(_) => Ok(StatusCode::NOT_MODIFIED.into_response()),
@@ -93,9 +93,9 @@ async fn write(
     let value = body.map_err(|error| match error.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
             let why = format!("the value is too long: use {VALUE_LEN_MAX} bytes at most");
-            HttpError(StatusCode::PAYLOAD_TOO_LARGE, why)
+            HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, why)
         }
-        status => HttpError(status, error.to_string()),
+        status => HttpError::new(status, error.to_string()),
     })?;
     write_key(&handle, &permit, path_key(uri.path()), Some(value)).await
 }
@@ -198,13 +198,13 @@ async fn list(
 /// Returns the required parameter `key`.
 fn key_of(params: &QueryParams) -> Result<Bytes, HttpError> {
     let missing =
-        || HttpError(StatusCode::BAD_REQUEST, "the key is missing: add ?key=K".to_owned());
+        || HttpError::new(StatusCode::BAD_REQUEST, "the key is missing: add ?key=K".to_owned());
     params.one("key")?.ok_or_else(missing)
 }
 
 fn value_of(params: &QueryParams) -> Result<Bytes, HttpError> {
     let missing =
-        || HttpError(StatusCode::BAD_REQUEST, "the value is missing: add &val=V".to_owned());
+        || HttpError::new(StatusCode::BAD_REQUEST, "the value is missing: add &val=V".to_owned());
     params.one("val")?.ok_or_else(missing)
 }
 
@@ -221,7 +221,7 @@ impl<S: Send + Sync> FromRequest<S> for FormParams {
             return Ok(Self(query));
         }
         let form = String::from_request(request, state).await;
-        let form = form.map_err(|error| HttpError(error.status(), error.body_text()))?;
+        let form = form.map_err(|error| HttpError::new(error.status(), error.body_text()))?;
         Ok(Self(format!("{query}&{form}")))
     }
 }
@@ -304,6 +304,6 @@ impl From<WriteRejection> for HttpError {
             WriteRejection::Leaving | WriteRejection::Backlogged => StatusCode::SERVICE_UNAVAILABLE,
             WriteRejection::Store(_) | WriteRejection::Thesis(_) => StatusCode::BAD_REQUEST,
         };
-        Self(status, error.to_string())
+        Self::new(status, error.to_string())
     }
 }

@@ -48,7 +48,7 @@ impl<S: Send + Sync> FromRequestParts<S> for Operator {
             let peer = client_addr(parts).map(|addr| addr.ip());
             let has_token = parts.extensions.get::<Trusted>().is_some();
             let authorized = authorize(peer, has_token, &parts.headers);
-            authorized.map_err(|why| HttpError(StatusCode::FORBIDDEN, why.to_owned()))
+            authorized.map_err(|why| HttpError::new(StatusCode::FORBIDDEN, why))
         };
         admit(parts, check).map(Self)
     }
@@ -78,7 +78,7 @@ fn authorize(
 }
 
 fn bad_request(reason: impl Into<String>) -> HttpError {
-    HttpError(StatusCode::BAD_REQUEST, reason.into())
+    HttpError::new(StatusCode::BAD_REQUEST, reason.into())
 }
 
 async fn join(
@@ -130,7 +130,7 @@ async fn join_once(
         send_command(&state.handle, |reply| Command::JoinOnce { seeds, within, reply }).await?;
     let reached = reached.ok_or_else(|| {
         let why = "the node is busy joining: try again in a moment";
-        HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned())
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why)
     })?;
     Ok(own.chain(reached).collect())
 }
@@ -178,7 +178,7 @@ async fn forget(
     if send_command(&state.handle, |reply| Command::Forget { name, reply }).await? {
         Ok("the node has forgotten the member\n")
     } else {
-        Err(HttpError(StatusCode::NOT_FOUND, refused))
+        Err(HttpError::new(StatusCode::NOT_FOUND, refused))
     }
 }
 

@@ -69,7 +69,7 @@ impl HttpState {
             return Ok(Arc::clone(&catalog));
         }
         let why = "the node has just started and does not know yet what others run: ask again in a moment";
-        Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()))
+        Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))
     }
 }
 
@@ -86,12 +86,12 @@ pub(crate) struct EventLoop(pub(crate) Handle<Command>);
 impl KeyHolder for EventLoop {
     async fn read_keys(&self) -> Result<KeyStatus, RotationError> {
         let status = read_node(&self.0, |snapshot| KeyStatus::read(snapshot.node)).await;
-        status.map_err(|HttpError(_, why)| RotationError::Unavailable(why))
+        status.map_err(|error| RotationError::Unavailable(error.text))
     }
 
     async fn set_keys(&self, ring: Keyring) -> Result<(), RotationError> {
         let done = send_command(&self.0, |reply| Command::SetKeys { ring, reply }).await;
-        done.map_err(|HttpError(_, why)| RotationError::Unavailable(why))
+        done.map_err(|error| RotationError::Unavailable(error.text))
     }
 }
 
@@ -101,7 +101,7 @@ pub(super) async fn send_command<T>(
     command: impl FnOnce(oneshot::Sender<T>) -> Command,
 ) -> Result<T, HttpError> {
     let (reply, answer) = oneshot::channel();
-    let unavailable = |why: &str| HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned());
+    let unavailable = |why: &str| HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why);
     handle.send(command(reply)).map_err(|error| match error {
         rumormill_mio::HandleError::Full(_) => unavailable("the node is overloaded, try again"),
         rumormill_mio::HandleError::Stopped(_) => unavailable("the node is stopping"),
@@ -126,7 +126,7 @@ pub(super) async fn read_store<T: Send + 'static>(
     }
     let why =
         "the node has just started and is still fetching what others have: ask again in a moment";
-    Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()))
+    Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why))
 }
 
 /// Reads the node in the event loop, and returns what `read` has found.

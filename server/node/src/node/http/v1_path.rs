@@ -4,6 +4,7 @@
 use axum::http::StatusCode;
 use percent_encoding::percent_decode_str;
 use rumormill_host::http_error::HttpError;
+use rumormill_host::refusal_code::RefusalCode;
 
 /// Splits the path below `/v1` into its decoded segments. A name or ID at its end is one segment, even if it has slashes:
 /// most clients do not escape them.
@@ -36,7 +37,7 @@ fn is_id_next(before: &[&str], next: &str) -> bool {
 /// Returns the error for a path below `/v1` that is no route.
 pub(super) fn not_found() -> HttpError {
     let why = "this node does not answer that: docs/how-to/services.md lists what it does, and the method of each request";
-    HttpError::new(StatusCode::NOT_FOUND, why)
+    HttpError::new(StatusCode::NOT_FOUND, why).with_refusal_code(RefusalCode::NoNodeRoute)
 }
 
 #[cfg(test)]

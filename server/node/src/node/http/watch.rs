@@ -92,7 +92,7 @@ async fn rtt(
     let (from, to) = parse_rtt_query(query.as_deref())?;
     let result =
         read_node(&handle, move |snapshot| round_trip(snapshot.node, from.as_deref(), &to)).await?;
-    Ok(json(&result.map_err(|error| HttpError(StatusCode::NOT_FOUND, error.to_string()))?))
+    Ok(json(&result.map_err(|error| HttpError::new(StatusCode::NOT_FOUND, error.to_string()))?))
 }
 
 async fn leader(
@@ -105,7 +105,7 @@ async fn leader(
         Algorithm::named(&word).ok_or_else(|| {
             let names = Algorithm::ALL.map(|known| known.name()).join(", ");
             let why = format!("`{word}` is not an algorithm: use one of {names}");
-            HttpError(StatusCode::BAD_REQUEST, why)
+            HttpError::new(StatusCode::BAD_REQUEST, why)
         })
     });
     let question = LeaderQuery { algorithm: algorithm.transpose()?, key: params.one("key")? };
@@ -129,7 +129,7 @@ impl From<LeaderError> for HttpError {
             LeaderError::Busy => StatusCode::SERVICE_UNAVAILABLE,
             LeaderError::UnexpectedKey | LeaderError::NoKey => StatusCode::BAD_REQUEST,
         };
-        Self(status, error.to_string())
+        Self::new(status, error.to_string())
     }
 }
 
@@ -158,7 +158,9 @@ async fn readiness(State(handle): State<Handle<Command>>) -> Result<String, Http
     let (unready, warnings) =
         read_node(&handle, |snapshot| (snapshot.unready(), snapshot.warnings())).await?;
     if let Some(why) = unready {
-        return Err(HttpError(StatusCode::SERVICE_UNAVAILABLE, why.to_owned()));
+        let is_isolated = why == kv_config::greeting::NO_SEED_REACHED;
+        let code = is_isolated.then_some(rumormill_host::refusal_code::RefusalCode::NoSeedReached);
+        return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why).with_refusal_code(code));
     }
     let warnings = warnings.iter().map(|warning| format!("but {}\n", escape(warning)));
     Ok(["the node is ready\n".to_owned()].into_iter().chain(warnings).collect())

@@ -209,10 +209,10 @@ fn found_or_404(
 
 fn service_not_found(id: &str) -> HttpError {
     let why = format!("Unknown service ID {id:?}: /v1/agent/services lists those of this node");
-    HttpError(StatusCode::NOT_FOUND, why)
+    HttpError::new(StatusCode::NOT_FOUND, why)
 }
 
 fn check_not_found(id: &str) -> HttpError {
     let why = format!("Unknown check ID {id:?}: /v1/agent/checks lists those of this node");
-    HttpError(StatusCode::NOT_FOUND, why)
+    HttpError::new(StatusCode::NOT_FOUND, why)
 }

@@ -147,7 +147,8 @@ impl BlockingQueries {
 pub(super) async fn build_aside(
     build: impl FnOnce() -> Result<Bytes, HttpError> + Send + 'static,
 ) -> Result<Bytes, HttpError> {
-    let failed = |error: JoinError| HttpError(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
+    let failed =
+        |error: JoinError| HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, error.to_string());
     spawn_blocking(build).await.map_err(failed)?
 }
 

@@ -25,6 +25,7 @@ use rumormill_host::guard::{
     on_wrong_password,
 };
 use rumormill_host::query::{QueryParams, replace_param};
+use rumormill_host::refusal_code::RefusalCode;
 use rumormill_host::socket;
 use rumormill_lock::Tls;
 use rumormill_lock::tls::explain_failure;
@@ -71,7 +72,7 @@ pub(super) async fn forward(
     if is_cross_site(&head.headers) || !is_trusted && !is_asked_by_address(&head.headers) {
         let why =
             "ask for this node by its address or as localhost, and not from a page of another site";
-        return Err(HttpError(StatusCode::FORBIDDEN, why.to_owned()));
+        return Err(HttpError::new(StatusCode::FORBIDDEN, why));
     }
     let creates_session = first == "session" && path.contains("create");
     if state.cell.is_none() {
@@ -89,7 +90,7 @@ pub(super) async fn forward(
     });
     let (access, agent) = read.await?;
     match ForwardedRequest::new(head, body, agent).send_to_cell(state, &access).await {
-        Err(refusal) if needs_none && refusal.0 == StatusCode::INTERNAL_SERVER_ERROR => {
+        Err(refusal) if needs_none && refusal.status == StatusCode::INTERNAL_SERVER_ERROR => {
             Ok(rumormill_host::consul::json(&serde_json::json!("")))
         }
         answer => answer,
@@ -117,7 +118,8 @@ async fn servers<'a>(
                 NoServerError::NotAuthenticated => StatusCode::FORBIDDEN,
                 _ => StatusCode::INTERNAL_SERVER_ERROR,
             };
-            HttpError(status, why.to_string())
+            let code = (why == NoServerError::NoCell).then_some(RefusalCode::NoCell);
+            HttpError::new(status, why.to_string()).with_refusal_code(code)
         })?;
     let with_tls = servers_with_tls(&catalog, &state.name);
     let server = |addr: SocketAddr| {
@@ -316,7 +318,7 @@ impl ForwardedRequest {
                 let why = format!(
                     "the node cannot connect to its cell, so correct the flags of either: {why}"
                 );
-                return Err(HttpError(StatusCode::BAD_GATEWAY, why));
+                return Err(HttpError::new(StatusCode::BAD_GATEWAY, why));
             }
             if self.is_status || is_late {
                 return Err(HttpError::internal(format!("no server of the cell serves: {why}")));
@@ -379,10 +381,8 @@ impl ForwardedRequest {
         };
         match answered {
             Ok(answer) => self.judge(server, choice, answer),
-            Err(error) if self.is_read && error.is_tls_failure() => {
-                Attempt::TlsFailed(error.reason)
-            }
-            Err(SendError { reason, unsent: Some(body) }) => {
+            Err(error) if self.is_read && error.is_tls_failure => Attempt::TlsFailed(error.reason),
+            Err(SendError { reason, unsent: Some(body), .. }) => {
                 self.body = body;
                 Attempt::Unserved(reason)
             }
@@ -463,7 +463,7 @@ async fn check_server(
         };
         let (head, body) = match answer {
             Ok(answer) => answer.into_parts(),
-            Err(error) if error.is_tls_failure() => return Err(error.reason),
+            Err(error) if error.is_tls_failure => return Err(error.reason),
             Err(_) => return Ok(None),
         };
         let text = Limited::new(body, LEADER_LEN_MAX).collect().await;

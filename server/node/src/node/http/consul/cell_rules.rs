@@ -12,6 +12,7 @@ use axum::response::Response;
 use rumormill_host::forward::RULES_REQUIRED;
 use rumormill_host::guard::{FORWARDED_FOR, client_addr, is_local};
 use rumormill_host::http_error::HttpError;
+use rumormill_host::refusal_code::RefusalCode;
 
 use super::cell_proxy;
 use crate::node::http::guard::Trusted;
@@ -20,8 +21,6 @@ use crate::permit::Permit;
 
 /// Maximum length of a cell's refusal, in bytes.
 const REFUSAL_LEN_MAX: usize = 16 << 10;
-/// Words in the refusals of a cell that has no token, and of a cell that does not know the client's token.
-const UNKNOWN_TOKEN: [&str; 2] = ["by its address", "token of this server"];
 
 /// Forwards a request to a cell. The cell's audit log has the changes, and the node's has only the refusals.
 pub(super) async fn forward(
@@ -48,7 +47,7 @@ pub(super) async fn forward(
         head.headers.append(FORWARDED_FOR, client);
     }
     let result = cell_proxy::forward(state, head, body).await;
-    let status = result.as_ref().map_or_else(|error| error.0, Response::status);
+    let status = result.as_ref().map_or_else(|error| error.status, Response::status);
     if !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
         return result;
     }
@@ -61,7 +60,8 @@ async fn explain_refusal(refusal: Response) -> Result<Response, HttpError> {
     let (head, body) = refusal.into_parts();
     let text = to_bytes(body, REFUSAL_LEN_MAX).await;
     let text = text.map_err(|_| HttpError::new(head.status, "Permission denied by the cell"))?;
-    if UNKNOWN_TOKEN.iter().any(|words| String::from_utf8_lossy(&text).contains(words)) {
+    let code = head.headers.get(RefusalCode::HEADER).map(HeaderValue::as_bytes);
+    if RefusalCode::UnknownToken.matches(code, &String::from_utf8_lossy(&text)) {
         let why = "Permission denied: this node knows the token, but its cell does not: give the cell's servers an \
                    --access-file that has the token, which needs version 0.1.4 or later";
         return Err(HttpError::new(StatusCode::FORBIDDEN, why));

@@ -28,7 +28,7 @@ pub(super) async fn answer(
     let is_ours = state.agent.has_external(&change.node).await;
     if let Some(known) = catalog.node(&change.node).filter(|_| !is_ours) {
         let name = &known.host.name;
-        let conflict = |why| Err(HttpError(StatusCode::CONFLICT, why));
+        let conflict = |why| Err(HttpError::new(StatusCode::CONFLICT, why));
         match &known.host.registered_at {
             // The request spells the name in another case.
             Some(owner) if *owner == *state.name => change.node.clone_from(name),

@@ -113,7 +113,7 @@ async fn answer_one(
             "{id:?} is defined in {}: remove it there, and it is gone within seconds",
             file.display()
         );
-        return Err(HttpError(StatusCode::CONFLICT, why));
+        return Err(HttpError::new(StatusCode::CONFLICT, why));
     }
     let body = to_bytes(body, BODY_LEN_MAX).await;
     let body = body.map_err(|_| {
