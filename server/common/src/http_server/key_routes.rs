@@ -1,4 +1,6 @@
-//! The routes under `/keys`, through which `kv-demo keys` changes the encryption keys of a node or of a cell's server.
+//! The routes under `/keys`, through which `kv-demo keys` changes the encryption keys of a cell's server.
+//!
+//! A node has the same routes in its own table, and shares the limit and the parser here.
 
 use axum::Router;
 use axum::body::Bytes;
@@ -13,7 +15,7 @@ use crate::http_error::HttpError;
 use crate::query::QueryParams;
 
 /// Maximum size of a request body with a key, in bytes.
-const BODY_LEN_MAX: usize = 4 << 10;
+pub const BODY_LEN_MAX: usize = 4 << 10;
 /// Header that operators' requests need. A form or a script of another site cannot send it.
 const OPERATOR: &str = "kv-demo-operator";
 
@@ -40,7 +42,12 @@ pub struct KeySelection {
 }
 
 impl KeySelection {
-    fn parse(query: Option<&str>) -> Result<Self, HttpError> {
+    /// Parses the query of a request.
+    ///
+    /// # Errors
+    ///
+    /// If the key is missing, or a parameter is unknown or invalid.
+    pub fn parse(query: Option<&str>) -> Result<Self, HttpError> {
         let params = QueryParams::read(query, &["key", "force"])?;
         let missing = || HttpError::bad_request("the key is missing: add ?key=FINGERPRINT");
         let fingerprint = params.text("key")?.ok_or_else(missing)?;

@@ -8,12 +8,10 @@ use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 
-use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
 use hyper::body::Frame;
 use kv_config::answers::DISK_TIMEOUT;
 use rumormill_host::http_error::HttpError;
@@ -23,7 +21,7 @@ use tokio::time::timeout;
 
 use super::guard::ReadAccess;
 use super::revocable_body::until_revoked;
-use super::state::{HttpState, read_store, send_command};
+use super::state::{read_store, send_command};
 use crate::node::command::Command;
 use crate::node::store_service::StoreService;
 
@@ -37,11 +35,7 @@ static COPY_PERMIT: Semaphore = Semaphore::const_new(1);
 /// Number of parts of copies that the disk has taken. While this number grows, the disk is slow but does not hang.
 static COPIED_PARTS: AtomicU64 = AtomicU64::new(0);
 
-pub(super) fn routes() -> Router<HttpState> {
-    Router::new().route("/backup", get(backup))
-}
-
-async fn backup(
+pub(super) async fn backup(
     State(handle): State<Handle<Command>>,
     ReadAccess(permit): ReadAccess,
 ) -> Result<Response, HttpError> {

@@ -1,47 +1,58 @@
 //! Changes of the encryption keys, requested by HTTP (`kv-demo keys`) or by a Serf agent (`serf keys`).
 
-use std::sync::Arc;
-
-use axum::Router;
-use axum::extract::Request;
-use axum::http::Method;
-use axum::middleware::{Next, from_fn};
-use axum::response::Response;
-use kv_config::keys::{KeyChange, KeyManager};
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::{DefaultBodyLimit, FromRequest as _, RawQuery, Request, State};
+use kv_config::answers::KeysView;
+use kv_config::keys::{KeyChange, RotationError};
 use rumormill::AskId;
 use rumormill_host::http_error::HttpError;
-use rumormill_host::http_server::key_routes::{self, KeyRequest};
+use rumormill_host::http_server::key_routes::{BODY_LEN_MAX, KeySelection};
 
 use super::operate::Operator;
-use super::state::{EventLoop, HttpState};
+use super::state::HttpState;
 use crate::node::command::Command;
 
-pub(super) fn routes(manager: Arc<KeyManager<EventLoop>>) -> Router<HttpState> {
-    let routes = key_routes::routes(move |request| {
-        let manager = Arc::clone(&manager);
-        async move {
-            let view = match request {
-                KeyRequest::List => manager.list().await,
-                KeyRequest::Install(text) => manager.install(&text).await,
-                KeyRequest::Use(key) => {
-                    manager.change(KeyChange::Use(key.fingerprint), key.is_forced).await
-                }
-                KeyRequest::Remove(key) => {
-                    manager.change(KeyChange::Remove(key.fingerprint), key.is_forced).await
-                }
-            };
-            view.map_err(|error| HttpError::with_code(error.status(), error.to_string()))
-        }
-    });
-    routes.route_layer(from_fn(admit_operator))
+type KeysResponse = Result<Json<KeysView>, HttpError>;
+
+pub(super) async fn list(State(state): State<HttpState>, _: Operator) -> KeysResponse {
+    respond(state.keys.list().await)
 }
 
-/// Admits operators, and writes their changes to the audit log.
-async fn admit_operator(Operator(permit): Operator, request: Request, next: Next) -> Response {
-    if request.method() == Method::POST {
-        permit.record_change(None);
-    }
-    next.run(request).await
+pub(super) async fn install(
+    State(state): State<HttpState>,
+    Operator(permit): Operator,
+    mut request: Request,
+) -> KeysResponse {
+    permit.record_change(None);
+    DefaultBodyLimit::max(BODY_LEN_MAX).apply(&mut request);
+    let text = Bytes::from_request(request, &()).await;
+    let text = text.map_err(|error| HttpError::new(error.status(), error.body_text()))?;
+    respond(state.keys.install(&text).await)
+}
+
+pub(super) async fn make_primary(
+    State(state): State<HttpState>,
+    Operator(permit): Operator,
+    RawQuery(query): RawQuery,
+) -> KeysResponse {
+    permit.record_change(None);
+    let key = KeySelection::parse(query.as_deref())?;
+    respond(state.keys.change(KeyChange::Use(key.fingerprint), key.is_forced).await)
+}
+
+pub(super) async fn remove(
+    State(state): State<HttpState>,
+    Operator(permit): Operator,
+    RawQuery(query): RawQuery,
+) -> KeysResponse {
+    permit.record_change(None);
+    let key = KeySelection::parse(query.as_deref())?;
+    respond(state.keys.change(KeyChange::Remove(key.fingerprint), key.is_forced).await)
+}
+
+fn respond(result: Result<KeysView, RotationError>) -> KeysResponse {
+    result.map(Json).map_err(|error| HttpError::with_code(error.status(), error.to_string()))
 }
 
 /// Applies a Serf agent's change on a new thread and reports the outcome to the event loop. The core limits the number

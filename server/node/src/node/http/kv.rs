@@ -5,13 +5,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
 use axum::extract::{DefaultBodyLimit, FromRequest, RawQuery, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
-use axum::{Extension, Json, Router};
+use axum::{Extension, Json};
 use kv_store::plain::Version;
 use kv_store::{KEY_LEN_MAX, Listing, VALUE_LEN_MAX, WriteError};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
@@ -21,8 +19,8 @@ use tokio::time::Instant;
 
 use super::guard::{ReadAccess, WriteAccess};
 use super::query::QueryParams;
-use super::route_table::path_key;
-use super::state::{HttpState, read_node, read_store, send_command};
+use super::route::Argument;
+use super::state::{read_node, read_store, send_command};
 use crate::node::command::Command;
 use crate::node::watchers::NO_VALUE;
 use crate::node::write::WriteRejection;
@@ -39,6 +37,9 @@ pub(super) const HELP: &str = "GET /add?key=K&val=V   store a value\n\
 /// Header with the version of a value, as `milliseconds+counter by origin`.
 const VERSION: HeaderName = HeaderName::from_static("kv-version");
 
+/// Maximum length of a form in bytes. Percent-encoding may triple the size of the key and the value.
+const FORM_LEN_MAX: usize = 3 * (KEY_LEN_MAX + VALUE_LEN_MAX) + "key=&val=".len();
+
 /// Default number of keys per page.
 const DEFAULT_PAGE_LEN: u64 = 1_000;
 
@@ -46,26 +47,14 @@ const DEFAULT_PAGE_LEN: u64 = 1_000;
 const ESCAPED: &AsciiSet =
     &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~').remove(b'/').remove(b':');
 
-pub(super) fn routes() -> Router<HttpState> {
-    let key_routes = get(read).put(write).delete(remove);
-    // Percent-encoding may triple the size.
-    let form = DefaultBodyLimit::max(3 * (KEY_LEN_MAX + VALUE_LEN_MAX) + "key=&val=".len());
-    let cache = Extension(Arc::<ListingCache>::default());
-    Router::new()
-        .route("/add", get(add).post(add).layer(form))
-        .route("/del", get(del).post(del))
-        .route("/get", get(look_up))
-        .route("/kv", get(list).layer(cache))
-        .route("/kv/{*key}", key_routes.layer(DefaultBodyLimit::max(VALUE_LEN_MAX)))
-}
-
-async fn read(
+pub(super) async fn read(
     State(handle): State<Handle<Command>>,
     _: ReadAccess,
+    Extension(Argument(key)): Extension<Argument>,
     uri: Uri,
     headers: HeaderMap,
 ) -> Result<Response, HttpError> {
-    let (key, params) = (path_key(uri.path()), QueryParams::read(uri.query(), &["wait_ms"])?);
+    let params = QueryParams::read(uri.query(), &["wait_ms"])?;
     let wait = super::query::wait_time(&params)?;
     if wait.is_zero() {
         return Ok(value_response(read_store(&handle, move |store| store.get(&key)).await?));
@@ -84,12 +73,14 @@ async fn read(
     }
 }
 
-async fn write(
+pub(super) async fn write(
     State(handle): State<Handle<Command>>,
     WriteAccess(permit): WriteAccess,
-    uri: Uri,
-    body: Result<Bytes, BytesRejection>,
+    Extension(Argument(key)): Extension<Argument>,
+    mut request: Request,
 ) -> Result<HeaderMap, HttpError> {
+    DefaultBodyLimit::max(VALUE_LEN_MAX).apply(&mut request);
+    let body = Bytes::from_request(request, &()).await;
     let value = body.map_err(|error| match error.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
             let why = format!("the value is too long: use {VALUE_LEN_MAX} bytes at most");
@@ -97,20 +88,20 @@ async fn write(
         }
         status => HttpError::new(status, error.to_string()),
     })?;
-    write_key(&handle, &permit, path_key(uri.path()), Some(value)).await
+    write_key(&handle, &permit, key, Some(value)).await
 }
 
-async fn remove(
+pub(super) async fn remove(
     State(handle): State<Handle<Command>>,
     WriteAccess(permit): WriteAccess,
-    uri: Uri,
+    Extension(Argument(key)): Extension<Argument>,
 ) -> Result<HeaderMap, HttpError> {
-    write_key(&handle, &permit, path_key(uri.path()), None).await
+    write_key(&handle, &permit, key, None).await
 }
 
 /// Sorted keys, cached between the pages of a listing.
 #[derive(Debug, Default)]
-struct ListingCache {
+pub(super) struct ListingCache {
     listing: Mutex<Listing>,
     /// Time at which the listing is dropped. `None`: no task [maintains](Self::maintain) the cache.
     expires_at: Mutex<Option<Instant>>,
@@ -152,7 +143,7 @@ impl ListingCache {
 }
 
 /// Lists the keys that the client may read, percent-encoded as in paths.
-async fn list(
+pub(super) async fn list(
     State(handle): State<Handle<Command>>,
     Extension(cache): Extension<Arc<ListingCache>>,
     ReadAccess(permit): ReadAccess,
@@ -209,24 +200,25 @@ fn value_of(params: &QueryParams) -> Result<Bytes, HttpError> {
 }
 
 /// Parameters of a request: its query string, followed by a form body such as `curl -d` sends.
-struct FormParams(String);
+pub(super) struct FormParams(String);
 
 impl<S: Send + Sync> FromRequest<S> for FormParams {
     type Rejection = HttpError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, HttpError> {
+    async fn from_request(mut request: Request, state: &S) -> Result<Self, HttpError> {
         let query = request.uri().query().unwrap_or_default().to_owned();
         let kind = request.headers().get(CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
         if !kind.starts_with(b"application/x-www-form-urlencoded") {
             return Ok(Self(query));
         }
+        DefaultBodyLimit::max(FORM_LEN_MAX).apply(&mut request);
         let form = String::from_request(request, state).await;
         let form = form.map_err(|error| HttpError::new(error.status(), error.body_text()))?;
         Ok(Self(format!("{query}&{form}")))
     }
 }
 
-async fn add(
+pub(super) async fn add(
     State(handle): State<Handle<Command>>,
     WriteAccess(permit): WriteAccess,
     FormParams(form): FormParams,
@@ -237,7 +229,7 @@ async fn add(
     write_key(&handle, &permit, key, Some(value_of(&params)?)).await
 }
 
-async fn del(
+pub(super) async fn del(
     State(handle): State<Handle<Command>>,
     WriteAccess(permit): WriteAccess,
     FormParams(form): FormParams,
@@ -247,7 +239,7 @@ async fn del(
     write_key(&handle, &permit, key, None).await
 }
 
-async fn look_up(
+pub(super) async fn look_up(
     State(handle): State<Handle<Command>>,
     ReadAccess(permit): ReadAccess,
     RawQuery(query): RawQuery,

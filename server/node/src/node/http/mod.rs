@@ -10,10 +10,11 @@
 //! | `keys` | changes of the encryption keys, requested by HTTP or by a Serf agent |
 //! | `page` | the status page |
 //!
-//! Every request first passes `guard`, which applies the access rule that `route_table` has for the route.
+//! Every request goes through `dispatch`, which finds the rule and the handler of its route in `route_table`.
 
 mod backup;
 mod consul;
+mod dispatch;
 mod guard;
 mod keys;
 mod kv;
@@ -21,25 +22,25 @@ mod operate;
 mod page;
 mod query;
 mod revocable_body;
+mod route;
 mod route_table;
 mod state;
 mod tls;
-mod v1_path;
 mod watch;
 
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener};
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
-use axum::middleware::from_fn_with_state;
+use axum::{Extension, Router};
 use rumormill_host::http_server::PortTokens;
 use rumormill_host::strangers::PortLimits;
 use rumormill_host::tls::HttpTls;
 use rumormill_host::{file_limit, http_server};
 use tokio::sync::oneshot;
 
-use guard::{Admission, Token, guard};
+use state::Token;
 
 use crate::resp;
 
@@ -135,21 +136,12 @@ impl HttpServer {
     }
 }
 
+/// Must be called in the runtime that answers the requests.
 fn routes(state: HttpState) -> Router {
-    let admission = Admission {
-        token: state.token.clone(),
-        requires_token: state.requires_token || state.access.has_rules(),
-        access: state.access.clone(),
-    };
     Router::new()
-        .merge(backup::routes())
-        .merge(consul::routes())
-        .merge(keys::routes(state.keys.clone()))
-        .merge(kv::routes())
-        .merge(operate::routes())
-        .merge(page::routes())
-        .merge(watch::routes())
-        .layer(from_fn_with_state(admission, guard))
+        .fallback(dispatch::dispatch)
+        .layer(Extension(Arc::<kv::ListingCache>::default()))
+        .layer(Extension(consul::blocking_queries()))
         .with_state(state)
 }
 
@@ -169,8 +161,6 @@ pub(crate) fn bind(addr: SocketAddr) -> io::Result<TcpListener> {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
     use super::*;
     use rumormill_host::guard::Password;
 

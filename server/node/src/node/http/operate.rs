@@ -5,11 +5,10 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use axum::Json;
 use axum::extract::{FromRequestParts, RawQuery, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode, header};
-use axum::routing::post;
-use axum::{Json, Router};
 use bytes::Bytes;
 use kv_config::Seed;
 use kv_config::answers::{
@@ -29,15 +28,8 @@ use rumormill_host::http_error::HttpError;
 pub(super) const HELP: &str =
     "kv-demo join, forget, leave and keys ask for more, from this host only\n";
 
-pub(super) fn routes() -> Router<HttpState> {
-    Router::new()
-        .route("/join", post(join))
-        .route("/forget", post(forget))
-        .route("/leave", post(leave))
-}
-
-/// Extractor that admits requests from this host or with a token, unless a web page made them. The guard has
-/// checked that a named token has `operate`.
+/// Extractor that admits requests from this host or with a token, unless a web page made them. The route's
+/// rule has checked that a named token has `operate`.
 pub(super) struct Operator(pub(super) Permit);
 
 impl<S: Send + Sync> FromRequestParts<S> for Operator {
@@ -81,7 +73,7 @@ fn bad_request(reason: impl Into<String>) -> HttpError {
     HttpError::new(StatusCode::BAD_REQUEST, reason.into())
 }
 
-async fn join(
+pub(super) async fn join(
     State(state): State<HttpState>,
     Operator(permit): Operator,
     RawQuery(query): RawQuery,
@@ -165,7 +157,7 @@ fn seed_view(seed: &Seed, found: Found, reached: &[(SocketAddr, JoinOutcome)]) -
     SeedView { seed: seed.to_string(), unresolved, addresses }
 }
 
-async fn forget(
+pub(super) async fn forget(
     State(state): State<HttpState>,
     Operator(permit): Operator,
     RawQuery(query): RawQuery,
@@ -183,7 +175,7 @@ async fn forget(
 }
 
 /// Responds once the leave message has been sent; the process exits right afterwards.
-async fn leave(
+pub(super) async fn leave(
     State(state): State<HttpState>,
     Operator(permit): Operator,
 ) -> Result<String, HttpError> {

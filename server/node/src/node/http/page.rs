@@ -2,22 +2,15 @@
 
 use std::sync::LazyLock;
 
-use axum::Router;
 use axum::http::HeaderMap;
 use axum::response::{IntoResponse as _, Response};
-use axum::routing::get;
 use rumormill_host::page::{self, Page};
 
-use super::state::HttpState;
 use super::{consul, kv, operate, watch};
 
 static PAGE: LazyLock<Page> = LazyLock::new(Page::of_node);
 
-pub(super) fn routes() -> Router<HttpState> {
-    Router::new().route("/", get(home))
-}
-
-async fn home(headers: HeaderMap) -> Response {
+pub(super) async fn home(headers: HeaderMap) -> Response {
     if page::accepts_html(&headers) {
         return PAGE.response();
     }

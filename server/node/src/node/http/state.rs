@@ -11,11 +11,11 @@ use kv_config::keys::{KeyHolder, KeyManager, KeyStatus, RotationError};
 use kv_config::resolve::Resolver;
 use rumormill::Keyring;
 use rumormill_host::access::Access;
+use rumormill_host::guard::Password;
 use rumormill_mio::Handle;
 use tokio::sync::{oneshot, watch};
 use tokio::time::timeout;
 
-use super::guard::Token;
 use super::tls::NodeTls;
 use crate::node::command::Command;
 use crate::node::snapshot::NodeSnapshot;
@@ -30,6 +30,9 @@ const LOAD_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Time for which a request about services waits for the first catalog.
 const CATALOG_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// Token required from other hosts. `None`: no authentication.
+pub(super) type Token = Option<Arc<Password>>;
 
 /// State that HTTP handlers share.
 #[derive(Clone, Debug)]

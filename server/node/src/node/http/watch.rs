@@ -6,8 +6,7 @@ use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
-use axum::routing::get;
-use axum::{Extension, Json, Router};
+use axum::{Extension, Json};
 use kv_catalog::Catalog;
 use kv_config::answers::{
     Change, KnownLeader, LeaderQuery, LeaderView, MembersBody, NameView, StatusView,
@@ -46,27 +45,14 @@ pub(super) const HELP: &str = "GET /members           the members, JSON\n\
      GET /metrics           figures for Prometheus\n\
      GET /status            what this address shows in a browser, JSON\n";
 
-pub(super) fn routes() -> Router<HttpState> {
-    Router::new()
-        .route("/members", get(members))
-        .route("/services", get(services))
-        .route("/rtt", get(rtt))
-        .route("/leader", get(leader))
-        .route("/events", get(events))
-        .route("/healthz", get(health))
-        .route("/readyz", get(readiness))
-        .route("/metrics", get(metrics))
-        .route("/status", get(status))
-}
-
-async fn members(State(handle): State<Handle<Command>>) -> Result<Response, HttpError> {
+pub(super) async fn members(State(handle): State<Handle<Command>>) -> Result<Response, HttpError> {
     let members =
         read_node(&handle, |snapshot| MembersBody::new(snapshot.members(), snapshot.exclusions()))
             .await?;
     Ok(json(&members))
 }
 
-async fn services(
+pub(super) async fn services(
     State(state): State<HttpState>,
     Extension(permit): Extension<Permit>,
     RawQuery(query): RawQuery,
@@ -85,7 +71,7 @@ fn readable_services(catalog: &Catalog, permit: &Permit) -> Vec<NameView> {
     names
 }
 
-async fn rtt(
+pub(super) async fn rtt(
     State(handle): State<Handle<Command>>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, HttpError> {
@@ -95,7 +81,7 @@ async fn rtt(
     Ok(json(&result.map_err(|error| HttpError::new(StatusCode::NOT_FOUND, error.to_string()))?))
 }
 
-async fn leader(
+pub(super) async fn leader(
     State(handle): State<Handle<Command>>,
     RawQuery(query): RawQuery,
 ) -> Result<Json<LeaderView>, HttpError> {
@@ -133,7 +119,7 @@ impl From<LeaderError> for HttpError {
     }
 }
 
-async fn events(
+pub(super) async fn events(
     State(handle): State<Handle<Command>>,
     RawQuery(query): RawQuery,
 ) -> Result<Response, HttpError> {
@@ -150,11 +136,13 @@ async fn events(
 }
 
 /// Liveness probe: succeeds as long as the event loop runs.
-async fn health(State(handle): State<Handle<Command>>) -> Result<&'static str, HttpError> {
+pub(super) async fn health(
+    State(handle): State<Handle<Command>>,
+) -> Result<&'static str, HttpError> {
     read_node(&handle, |_| "the node runs\n").await
 }
 
-async fn readiness(State(handle): State<Handle<Command>>) -> Result<String, HttpError> {
+pub(super) async fn readiness(State(handle): State<Handle<Command>>) -> Result<String, HttpError> {
     let (unready, warnings) =
         read_node(&handle, |snapshot| (snapshot.unready(), snapshot.warnings())).await?;
     if let Some(why) = unready {
@@ -166,7 +154,9 @@ async fn readiness(State(handle): State<Handle<Command>>) -> Result<String, Http
     Ok(["the node is ready\n".to_owned()].into_iter().chain(warnings).collect())
 }
 
-async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, HttpError> {
+pub(super) async fn metrics(
+    State(state): State<HttpState>,
+) -> Result<impl IntoResponse, HttpError> {
     let mut metrics = read_node(&state.handle, |snapshot| {
         let mut metrics = metrics::collect(snapshot.node, snapshot.store_service, snapshot.clients);
         let help = "Datagrams dropped for hosts that do not answer ARP, or at a full socket.";
@@ -187,7 +177,7 @@ async fn metrics(State(state): State<HttpState>) -> Result<impl IntoResponse, Ht
     Ok(metrics)
 }
 
-async fn status(
+pub(super) async fn status(
     State(state): State<HttpState>,
     Extension(permit): Extension<Permit>,
     head: Parts,

@@ -4,6 +4,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse as _, Response};
 use kv_catalog::record::NODE_CHECKS_ID;
 use kv_catalog::{Health, Service};
+use kv_config::answers::{DISK_TIMEOUT, OPERATOR};
 use rumormill_host::consul::{
     REVISION, Staleness, VERSION, agent_member, agent_self, json, with_index,
 };
@@ -11,85 +12,84 @@ use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 use serde_json::{Value, json};
 
-use super::{filter, not_found, objects, parse_body, refused, unacknowledged};
+use super::{ConsulRequest, filter, objects, parse_body, refused, unacknowledged};
 use crate::node::directory::host;
-use crate::node::http::state::{HttpState, read_node};
-use crate::permit::Permit;
+use crate::node::http::state::read_node;
 use crate::services::{ChangeError, Found, read_check, read_report, read_service};
 
-pub(super) async fn answer_get(
-    state: &HttpState,
-    permit: &Permit,
-    path: &[&str],
-    params: &QueryParams,
-) -> Result<Response, HttpError> {
-    match path {
-        ["self"] => {
-            let about = read_node(&state.handle, |snapshot| {
-                let local = snapshot.node.local();
-                agent_self(&local, host(&local).datacenter(), false)
-            });
-            Ok(json(&about.await?))
-        }
-        ["members"] => {
-            let members = read_node(&state.handle, |snapshot| {
-                snapshot.node.members().map(|it| agent_member(&it)).collect::<Vec<_>>()
-            });
-            Ok(json(&members.await?))
-        }
-        ["version"] => Ok(json(&json!({"HumanVersion": VERSION, "SHA": REVISION}))),
-        _ => get_services_and_checks(state, permit, path, params).await,
-    }
+type ReadResult = Result<Response, HttpError>;
+/// Consul's clients expect an empty body after a change.
+type ChangeResult = Result<(), HttpError>;
+
+pub(in crate::node::http) async fn describe_self(request: ConsulRequest) -> ReadResult {
+    let about = read_node(&request.state.handle, |snapshot| {
+        let local = snapshot.node.local();
+        agent_self(&local, host(&local).datacenter(), false)
+    });
+    Ok(json(&about.await?))
 }
 
-async fn get_services_and_checks(
-    state: &HttpState,
-    permit: &Permit,
-    path: &[&str],
-    params: &QueryParams,
-) -> Result<Response, HttpError> {
-    let own = &*state.name;
-    let (node_checks, mut services) = state.agent.services().await;
-    // The id of a service that the client may not see looks like an unknown id. Only the audit log tells them apart.
-    services.retain(|service| {
-        let is_visible = permit.may_read_service(&service.name);
-        if !is_visible && matches!(path, ["service", id] | [.., "id", id] if *id == service.id) {
-            permit.record_refusal(Some(service.name.as_bytes()));
-        }
-        is_visible
+pub(in crate::node::http) async fn members(request: ConsulRequest) -> ReadResult {
+    let members = read_node(&request.state.handle, |snapshot| {
+        snapshot.node.members().map(|it| agent_member(&it)).collect::<Vec<_>>()
     });
-    let by_id =
-        |id: &str| services.iter().find(|it| it.id == id).ok_or_else(|| service_not_found(id));
-    match path {
-        ["services"] => {
-            let all = filter(params)?
-                .apply(services.iter().map(|it| objects::agent_service(it, 1)).collect());
-            Ok(json(&map_by(all, "ID")))
-        }
-        ["service", id] => {
-            Ok(with_index(json(&objects::agent_service(by_id(id)?, 1)), 1, Staleness::default()))
-        }
-        ["checks"] => {
-            let of_node =
-                node_checks.iter().map(|check| objects::health_check(own, None, check, 1));
-            let checks = of_node.chain(services.iter().flat_map(|it| checks_of(own, it))).collect();
-            Ok(json(&map_by(filter(params)?.apply(checks), "CheckID")))
-        }
-        ["health", "service", "id", id] => {
-            let service = by_id(id)?;
-            health(&[service], &service_health(own, service), params)
-        }
-        ["health", "service", "name", name] => {
-            let found: Vec<_> =
-                services.iter().filter(|it| it.name.eq_ignore_ascii_case(name)).collect();
-            if found.is_empty() {
-                return Err(service_not_found(name));
-            }
-            let all: Vec<_> = found.iter().map(|service| service_health(own, service)).collect();
-            health(&found, &json!(all), params)
-        }
-        _ => Err(not_found()),
+    Ok(json(&members.await?))
+}
+
+pub(in crate::node::http) async fn version(_: ConsulRequest) -> Response {
+    json(&json!({"HumanVersion": VERSION, "SHA": REVISION}))
+}
+
+pub(in crate::node::http) async fn services(request: ConsulRequest) -> ReadResult {
+    let (_, services) = request.state.agent.services().await;
+    let visible = services.iter().filter(|it| request.permit.may_read_service(&it.name));
+    let all = visible.map(|it| objects::agent_service(it, 1)).collect();
+    Ok(json(&map_by(filter(&request.params)?.apply(all), "ID")))
+}
+
+pub(in crate::node::http) async fn checks(request: ConsulRequest) -> ReadResult {
+    let own = &*request.state.name;
+    let (node_checks, services) = request.state.agent.services().await;
+    let visible = services.iter().filter(|it| request.permit.may_read_service(&it.name));
+    let of_node = node_checks.iter().map(|check| objects::health_check(own, None, check, 1));
+    let all = of_node.chain(visible.flat_map(|it| checks_of(own, it))).collect();
+    Ok(json(&map_by(filter(&request.params)?.apply(all), "CheckID")))
+}
+
+pub(in crate::node::http) async fn service(request: ConsulRequest) -> ReadResult {
+    let service = find_service(&request).await?;
+    Ok(with_index(json(&objects::agent_service(&service, 1)), 1, Staleness::default()))
+}
+
+pub(in crate::node::http) async fn health_by_id(request: ConsulRequest) -> ReadResult {
+    let service = find_service(&request).await?;
+    health(&[&service], &service_health(&request.state.name, &service), &request.params)
+}
+
+pub(in crate::node::http) async fn health_by_name(request: ConsulRequest) -> ReadResult {
+    let ConsulRequest { state, permit, argument: name, params, .. } = &request;
+    let (_, services) = state.agent.services().await;
+    let named = services.iter().filter(|it| it.name.eq_ignore_ascii_case(name));
+    let found: Vec<_> = named.filter(|it| permit.may_read_service(&it.name)).collect();
+    if found.is_empty() {
+        return Err(service_not_found(name));
     }
+    let all: Vec<_> = found.iter().map(|service| service_health(&state.name, service)).collect();
+    health(&found, &json!(all), params)
+}
+
+/// Returns the service whose id ends the path.
+async fn find_service(request: &ConsulRequest) -> Result<Service, HttpError> {
+    let ConsulRequest { state, permit, argument: id, .. } = request;
+    let (_, services) = state.agent.services().await;
+    let service =
+        services.into_iter().find(|it| it.id == *id).ok_or_else(|| service_not_found(id))?;
+    // The id of a service that the client may not see looks like an unknown id. Only the audit log tells them apart.
+    if !permit.may_read_service(&service.name) {
+        permit.record_refusal(Some(service.name.as_bytes()));
+        return Err(service_not_found(id));
+    }
+    Ok(service)
 }
 
 /// Turns a list of objects into a map, whose keys are the texts of one field.
@@ -127,66 +127,84 @@ fn health(found: &[&Service], all: &Value, params: &QueryParams) -> Result<Respo
 
 // ── Changes ─────────────────────────────────────────────────────────────────────────────────────────
 
-pub(super) async fn answer_put(
-    state: &HttpState,
-    permit: &Permit,
-    path: &[&str],
-    params: &QueryParams,
-    body: &[u8],
-) -> Result<Response, HttpError> {
-    let agent = &state.agent;
-    match path {
-        ["service", "register"] => {
-            let definition = read_service(parse_body(body)?).map_err(refused)?;
-            let replaces_checks = params.boolean("replace-existing-checks")?.unwrap_or_default();
-            agent.register(permit, definition, replaces_checks).await.map_err(unacknowledged)?;
-        }
-        ["service", "deregister", id] => {
-            found_or_404(agent.deregister(permit, id).await, || service_not_found(id))?;
-        }
-        ["service", "maintenance", id] => {
-            found_or_404(
-                agent.set_maintenance(permit, id, maintenance_reason(params)?).await,
-                || service_not_found(id),
-            )?;
-        }
-        ["maintenance"] => {
-            agent
-                .set_maintenance(permit, NODE_CHECKS_ID, maintenance_reason(params)?)
-                .await
-                .map_err(unacknowledged)?;
-        }
-        ["check", "register"] => {
-            let (id, check) = read_check(parse_body(body)?).map_err(refused)?;
-            found_or_404(agent.add_check(permit, &id, check).await, || service_not_found(&id))?;
-        }
-        ["check", "deregister", id] => {
-            found_or_404(agent.remove_check(permit, id).await, || check_not_found(id))?;
-        }
-        ["check", verb, id] => {
-            let note = params.text("note")?.unwrap_or_default();
-            let (health, output) = match *verb {
-                "pass" => (Health::Passing, note),
-                "warn" => (Health::Warning, note),
-                "fail" => (Health::Critical, note),
-                "update" => read_report(parse_body(body)?).map_err(refused)?,
-                _ => return Err(not_found()),
-            };
-            found_or_404(agent.report(permit, id, health, &output).await, || check_not_found(id))?;
-        }
-        ["reload"] => {
-            permit.record_change(None);
-            let reload =
-                agent.start_reload().map_err(|error| HttpError::internal(error.to_string()))?;
-            if tokio::time::timeout(kv_config::answers::DISK_TIMEOUT, reload).await.is_err() {
-                let why = "the disk with the files of --services does not respond: the node reloads them when it does";
-                return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why));
-            }
-        }
-        _ => return Err(not_found()),
+pub(in crate::node::http) async fn register_service(request: ConsulRequest) -> ChangeResult {
+    let ConsulRequest { state, permit, params, body, .. } = &request;
+    let definition = read_service(parse_body(body)?).map_err(refused)?;
+    let replaces_checks = params.boolean("replace-existing-checks")?.unwrap_or_default();
+    state.agent.register(permit, definition, replaces_checks).await.map_err(unacknowledged)
+}
+
+pub(in crate::node::http) async fn deregister_service(request: ConsulRequest) -> ChangeResult {
+    let ConsulRequest { state, permit, head, argument: id, .. } = &request;
+    // Consul's clients may remove any service. One that a file defines comes back with the next change of the file, so
+    // our own command tells its user to remove it there.
+    if head.headers.contains_key(OPERATOR)
+        && let Some(file) = state.agent.file_of(permit, id).await
+    {
+        let why = format!(
+            "{id:?} is defined in {}: remove it there, and it is gone within seconds",
+            file.display()
+        );
+        return Err(HttpError::new(StatusCode::CONFLICT, why));
     }
-    // Consul's clients expect an empty body.
-    Ok(StatusCode::OK.into_response())
+    found_or_404(state.agent.deregister(permit, id).await, || service_not_found(id))
+}
+
+pub(in crate::node::http) async fn maintain_service(request: ConsulRequest) -> ChangeResult {
+    let ConsulRequest { state, permit, argument: id, params, .. } = &request;
+    let found = state.agent.set_maintenance(permit, id, maintenance_reason(params)?).await;
+    found_or_404(found, || service_not_found(id))
+}
+
+pub(in crate::node::http) async fn maintain_node(request: ConsulRequest) -> ChangeResult {
+    let reason = maintenance_reason(&request.params)?;
+    let found = request.state.agent.set_maintenance(&request.permit, NODE_CHECKS_ID, reason).await;
+    found.map(drop).map_err(unacknowledged)
+}
+
+pub(in crate::node::http) async fn register_check(request: ConsulRequest) -> ChangeResult {
+    let (id, check) = read_check(parse_body(&request.body)?).map_err(refused)?;
+    let found = request.state.agent.add_check(&request.permit, &id, check).await;
+    found_or_404(found, || service_not_found(&id))
+}
+
+pub(in crate::node::http) async fn deregister_check(request: ConsulRequest) -> ChangeResult {
+    let ConsulRequest { state, permit, argument: id, .. } = &request;
+    found_or_404(state.agent.remove_check(permit, id).await, || check_not_found(id))
+}
+
+pub(in crate::node::http) async fn pass_check(request: ConsulRequest) -> ChangeResult {
+    report(&request, Health::Passing, request.params.text("note")?).await
+}
+
+pub(in crate::node::http) async fn warn_check(request: ConsulRequest) -> ChangeResult {
+    report(&request, Health::Warning, request.params.text("note")?).await
+}
+
+pub(in crate::node::http) async fn fail_check(request: ConsulRequest) -> ChangeResult {
+    report(&request, Health::Critical, request.params.text("note")?).await
+}
+
+pub(in crate::node::http) async fn update_check(request: ConsulRequest) -> ChangeResult {
+    let (health, output) = read_report(parse_body(&request.body)?).map_err(refused)?;
+    report(&request, health, Some(output)).await
+}
+
+/// Sets the result of the check whose id ends the path.
+async fn report(request: &ConsulRequest, health: Health, output: Option<String>) -> ChangeResult {
+    let ConsulRequest { state, permit, argument: id, .. } = request;
+    let found = state.agent.report(permit, id, health, &output.unwrap_or_default()).await;
+    found_or_404(found, || check_not_found(id))
+}
+
+pub(in crate::node::http) async fn reload(request: ConsulRequest) -> ChangeResult {
+    request.permit.record_change(None);
+    let reload = request.state.agent.start_reload();
+    let reload = reload.map_err(|error| HttpError::internal(error.to_string()))?;
+    tokio::time::timeout(DISK_TIMEOUT, reload).await.map(drop).map_err(|_| {
+        let why = "the disk with the files of --services does not respond: the node reloads them when it does";
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, why)
+    })
 }
 
 /// Reads `?enable` and `?reason`. `None` ends the maintenance.

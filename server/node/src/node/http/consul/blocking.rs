@@ -17,6 +17,7 @@ use tokio::time::{sleep, timeout};
 
 use rumormill_host::http_error::HttpError;
 
+use super::view::View;
 use super::visibility::Visibility;
 
 /// Delay for collecting changes before clients are woken. Otherwise each change of a burst would cause an answer to
@@ -33,18 +34,15 @@ const CACHE_LEN_MAX: usize = 16 << 20;
 /// Approximate size of a cache entry beside its texts, in bytes.
 const ENTRY_LEN: usize = 100;
 
-/// Resource that a client waits for: the segments of the path.
-type Resource = Vec<String>;
-/// Returns the index of a resource; `None` if no such resource exists.
-type FindIndex = fn(&Catalog, &[&str]) -> Option<u64>;
+/// Resource that a client waits for: a view, and its argument.
+type Resource = (View, String);
 
 /// An answer that is built once, for all requests that wait for it.
 type SharedAnswer = Arc<OnceCell<Bytes>>;
 
 /// Waiting requests, and the shared answers.
 #[derive(Debug)]
-pub(super) struct BlockingQueries {
-    find_index: FindIndex,
+pub(in crate::node::http) struct BlockingQueries {
     watchers: Watchers<Resource, ()>,
     /// Set once a task [follows](Self::follow_catalog) the catalog. The first request that waits starts it.
     is_following: OnceLock<()>,
@@ -70,9 +68,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 impl BlockingQueries {
     /// Must be called in the runtime that answers the requests.
-    pub(super) fn new(find_index: FindIndex) -> Self {
+    pub(super) fn new() -> Self {
         Self {
-            find_index,
             watchers: Watchers::default(),
             is_following: OnceLock::new(),
             turns: WakeQueue::new(),
@@ -84,11 +81,12 @@ impl BlockingQueries {
     pub(super) async fn wait(
         self: &Arc<Self>,
         catalog: &watch::Receiver<Arc<Catalog>>,
-        path: &[&str],
+        view: View,
+        argument: &str,
         seen: u64,
         max_wait: Duration,
     ) {
-        let current = (self.find_index)(&catalog.borrow(), path).unwrap_or_default();
+        let current = view.index(&catalog.borrow(), argument);
         if current > seen {
             return;
         }
@@ -96,7 +94,7 @@ impl BlockingQueries {
         if self.is_following.set(()).is_ok() {
             tokio::spawn(Arc::clone(self).follow_catalog(catalog.clone()));
         }
-        let resource = path.iter().map(|word| (*word).to_owned()).collect();
+        let resource = (view, argument.to_owned());
         if let Some(Watch { change, .. }) = self.watchers.watch(&resource, seen) {
             // After a timeout, or when the node ends, the client gets the same answer again.
             let _ = timeout(max_wait, change).await;
@@ -115,8 +113,8 @@ impl BlockingQueries {
         while catalog.changed().await.is_ok() {
             let present = Arc::clone(&catalog.borrow_and_update());
             for resource in self.watchers.topics() {
-                let path: Vec<&str> = resource.iter().map(String::as_str).collect();
-                let index = (self.find_index)(&present, &path).unwrap_or_default();
+                let (view, argument) = &resource;
+                let index = view.index(&present, argument);
                 self.watchers.notify(&resource, index, &(), &self.turns).await;
             }
             sleep(BURST_PAUSE).await;
@@ -188,10 +186,6 @@ mod tests {
 
     use super::*;
 
-    fn index(catalog: &Catalog, path: &[&str]) -> Option<u64> {
-        path.first().map(|name| catalog.index(kv_catalog::Resource::Service(name)))
-    }
-
     /// A catalog builder with a node `a`, and the channel that publishes its catalogs.
     fn builder_with_node() -> (CatalogBuilder, watch::Sender<Arc<Catalog>>) {
         let mut builder = CatalogBuilder::default();
@@ -220,12 +214,14 @@ mod tests {
         let (mut builder, catalogs) = builder_with_node();
         set(&mut builder, &catalogs, "web", 1);
         set(&mut builder, &catalogs, "db", 1);
-        let (queries, catalog) = (Arc::new(BlockingQueries::new(index)), catalogs.subscribe());
+        let (queries, catalog) = (Arc::new(BlockingQueries::new()), catalogs.subscribe());
         let wait = |name: &'static str| {
             let (queries, catalog) = (Arc::clone(&queries), catalog.clone());
-            let seen = index(&catalog.borrow(), &[name]).unwrap();
+            let seen = View::Service.index(&catalog.borrow(), name);
             let long = Duration::from_secs(600);
-            tokio::spawn(async move { queries.wait(&catalog, &[name], seen, long).await })
+            tokio::spawn(
+                async move { queries.wait(&catalog, View::Service, name, seen, long).await },
+            )
         };
         let web: Vec<_> = (0..100).map(|_| wait("web")).collect();
         let db = wait("db");
@@ -235,12 +231,16 @@ mod tests {
             web.await.unwrap();
         }
         assert!(!db.is_finished());
-        assert_eq!(queries.watchers.topics(), [["db"]], "web is forgotten");
+        assert_eq!(
+            queries.watchers.topics(),
+            [(View::Service, "db".to_owned())],
+            "web is forgotten"
+        );
         let old = Duration::from_secs(600);
-        queries.wait(&catalog, &["web"], 1, old).await;
-        queries.wait(&catalog, &["web"], 2, Duration::ZERO).await;
+        queries.wait(&catalog, View::Service, "web", 1, old).await;
+        queries.wait(&catalog, View::Service, "web", 2, Duration::ZERO).await;
         let began = tokio::time::Instant::now();
-        queries.wait(&catalog, &["web"], u64::MAX, old).await;
+        queries.wait(&catalog, View::Service, "web", u64::MAX, old).await;
         assert!(began.elapsed() >= AHEAD_WAIT_MAX, "an index from another node");
         drop(catalogs);
         db.await.unwrap();
@@ -248,7 +248,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_answer_is_built_once_for_each_catalog() {
-        let (queries, built) = (BlockingQueries::new(index), Arc::new(AtomicUsize::new(0)));
+        let (queries, built) = (BlockingQueries::new(), Arc::new(AtomicUsize::new(0)));
         let ask = async |catalog: u64, resource: &str, len: usize| {
             let count = Arc::clone(&built);
             let build = move || {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
-use kv_catalog::{Catalog, Health, Host, Instance, Node, Resource};
+use kv_catalog::{Catalog, Health, Host, Instance, Node};
 use kv_config::names;
 use rumormill_host::blocking::BlockingParams;
 use rumormill_host::consul::{Staleness, json_text, no_path, to_json, with_index};
@@ -14,37 +14,35 @@ use serde_json::{Value, json};
 use super::blocking::{BlockingQueries, build_aside};
 use super::filter::Filter;
 use super::visibility::Visibility;
-use super::{filter, not_found, objects, refused};
+use super::{ConsulRequest, View, filter, objects, refused};
 use crate::node::http::state::{HttpState, read_node};
-use crate::permit::Permit;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 
-pub(super) async fn answer(
-    state: &HttpState,
-    permit: &Permit,
-    queries: &Arc<BlockingQueries>,
-    path: &[&str],
-    params: &QueryParams,
+/// Responds with a view of the catalog. A blocking query first waits for a change of that view.
+pub(in crate::node::http) async fn answer(
+    request: ConsulRequest,
+    view: View,
 ) -> Result<Response, HttpError> {
-    if index(&state.catalog.borrow(), path).is_none() {
-        return Err(not_found());
-    }
+    let ConsulRequest { state, permit, head, argument, params, .. } = &request;
+    let queries = head.extensions.get::<Arc<BlockingQueries>>();
+    let queries =
+        queries.ok_or_else(|| HttpError::internal("the port has no state for queries"))?;
     let filter = filter(params)?;
     state.catalog().await?;
     if let Some(BlockingParams { after, wait }) = BlockingParams::read(params)? {
-        queries.wait(&state.catalog, path, after, wait).await;
+        queries.wait(&state.catalog, view, argument, after, wait).await;
     }
     let catalog = Arc::clone(&state.catalog.borrow());
-    let index = index(&catalog, path).unwrap_or_default();
+    let index = view.index(&catalog, argument);
     let distances = distances(state, params).await?;
     let own = catalog.node(&state.name).map(|node| node.host.datacenter());
     let named = params.text("dc")?.filter(|named| !named.is_empty());
     let datacenter = named.as_deref().or(own).unwrap_or_default().to_owned();
     let is_sorted = distances.is_some();
     let (generation, params) = (catalog.generation, params.clone());
-    let cache_key = format!("{path:?} {:?}", params.without(&["index", "wait"]));
-    let visibility = Visibility::new(&permit.caller, path);
+    let cache_key = format!("{view:?} {argument:?} {:?}", params.without(&["index", "wait"]));
+    let visibility = Visibility::new(&permit.caller, view);
     let request = CatalogRequest {
         catalog,
         datacenter,
@@ -59,11 +57,8 @@ pub(super) async fn answer(
     if named.is_some() && !is_known {
         return Err(no_path(datacenter, "no node has it in its tag `dc`"));
     }
-    let path: Vec<String> = path.iter().map(|word| (*word).to_owned()).collect();
-    let build = move || {
-        let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        to_json(&request.build_answer(&path)?)
-    };
+    let argument = argument.clone();
+    let build = move || to_json(&request.build_answer(view, &argument)?);
     // Distances between nodes change without a new catalog, so that the answer cannot be cached.
     let text = if is_sorted {
         build_aside(build).await
@@ -73,24 +68,6 @@ pub(super) async fn answer(
     let text = text?;
     queries.take_turn(&text).await;
     Ok(with_index(json_text(text), index, Staleness::default()))
-}
-
-/// Index of a resource; `None` if no such resource exists.
-pub(super) fn index(catalog: &Catalog, path: &[&str]) -> Option<u64> {
-    Some(catalog.index(match path {
-        ["catalog", "nodes" | "datacenters"] => Resource::Hosts,
-        ["catalog", "services"] => Resource::Names,
-        ["catalog", "service", name] | ["health", "service" | "checks", name] => {
-            Resource::Service(name)
-        }
-        ["catalog", "node" | "node-services", name] | ["health", "node", name] => {
-            Resource::Node(name)
-        }
-        ["health", "state", _] => Resource::Everything,
-        // There is no service mesh, so these never change.
-        ["catalog", "connect", _] | ["health", "connect" | "ingress", _] => return Some(1),
-        _ => return None,
-    }))
 }
 
 /// Estimated round-trip times from one member to others, by name.
@@ -129,21 +106,21 @@ struct CatalogRequest {
 }
 
 impl CatalogRequest {
-    fn build_answer(&self, path: &[&str]) -> Result<Value, HttpError> {
+    fn build_answer(&self, view: View, name: &str) -> Result<Value, HttpError> {
         let list = |all: Vec<Value>| Ok(Value::Array(self.filter.apply(all)));
-        match path {
-            ["catalog", "datacenters"] => {
+        match view {
+            View::Datacenters => {
                 let others: BTreeSet<_> =
                     self.datacenters().filter(|it| *it != self.datacenter).collect();
                 Ok(json!([&*self.datacenter].into_iter().chain(others).collect::<Vec<_>>()))
             }
-            ["catalog", "nodes"] => list(self.nodes()),
-            ["catalog", "services"] => Ok(self.services()),
-            ["catalog", "service", name] => {
+            View::Nodes => list(self.nodes()),
+            View::Services => Ok(self.services()),
+            View::Service => {
                 let found = self.instances(name, Health::Critical);
                 list(found.iter().map(|it| objects::catalog_service(it, self.index)).collect())
             }
-            ["health", "service", name] => {
+            View::ServiceHealth => {
                 let found = self.instances(name, self.worst_health()?);
                 let entries = found.iter().filter_map(|it| {
                     let node = self.catalog.nodes.get(&it.host.name)?;
@@ -151,7 +128,7 @@ impl CatalogRequest {
                 });
                 list(entries.collect())
             }
-            ["health", "checks", name] => {
+            View::ServiceChecks => {
                 let found = self.instances(name, Health::Critical);
                 let checks = found.iter().flat_map(|it| {
                     let checks = it.service.own_checks();
@@ -161,14 +138,12 @@ impl CatalogRequest {
                 });
                 list(checks.collect())
             }
-            ["health", "node", name] => {
+            View::NodeChecks => {
                 list(self.catalog.node(name).map(|node| self.checks_of(node)).unwrap_or_default())
             }
-            ["health", "state", state] => self.checks_in_state(state).and_then(list),
-            ["catalog", form @ ("node" | "node-services"), name] => {
-                Ok(self.node(name, *form == "node"))
-            }
-            _ => Ok(json!([])),
+            View::ChecksInState => self.checks_in_state(name).and_then(list),
+            View::Node | View::NodeServices => Ok(self.node(name, view == View::Node)),
+            View::Mesh => Ok(json!([])),
         }
     }
 

@@ -32,7 +32,6 @@ use rumormill_lock::tls::explain_failure;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
-use super::not_found;
 use crate::node::directory::cells::{
     CellAccess, CellChoice, NoServerError, ServerStatus, is_announced, servers_with_tls,
 };
@@ -40,9 +39,6 @@ use crate::node::http::guard::Trusted;
 use crate::node::http::state::{HttpState, read_node};
 use rumormill_host::http_error::HttpError;
 
-/// First path segments of requests that a cell answers.
-const CELL_PATHS: [&str; 8] =
-    ["kv", "session", "txn", "locks", "operator", "status", "snapshot", "redis"];
 /// Timeout for connecting to a server.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time without an answer before a server gets a health check. Longer than the delay for a wrong token: the check sends
@@ -65,9 +61,6 @@ pub(super) async fn forward(
 ) -> Result<Response, HttpError> {
     let path = head.uri.path().strip_prefix("/v1/").unwrap_or_default();
     let first = path.split('/').next().unwrap_or_default();
-    if !CELL_PATHS.contains(&first) {
-        return Err(not_found());
-    }
     let is_trusted = head.extensions.get::<Trusted>().is_some();
     if is_cross_site(&head.headers) || !is_trusted && !is_asked_by_address(&head.headers) {
         let why =

@@ -5,8 +5,8 @@
 //! a host name, which every cell without a token refuses as DNS rebinding. A cell with only the single token refuses
 //! the client's token anyway.
 
-use axum::body::{Body, to_bytes};
-use axum::http::request::Parts;
+use axum::body::to_bytes;
+use axum::extract::{Request, State};
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
 use rumormill_host::forward::RULES_REQUIRED;
@@ -14,21 +14,20 @@ use rumormill_host::guard::{FORWARDED_FOR, client_addr, is_local};
 use rumormill_host::http_error::HttpError;
 use rumormill_host::refusal_code::RefusalCode;
 
-use super::cell_proxy;
+use super::{admit_by_method, cell_proxy};
 use crate::node::http::guard::Trusted;
 use crate::node::http::state::HttpState;
-use crate::permit::Permit;
 
 /// Maximum length of a cell's refusal, in bytes.
 const REFUSAL_LEN_MAX: usize = 16 << 10;
 
 /// Forwards a request to a cell. The cell's audit log has the changes, and the node's has only the refusals.
-pub(super) async fn forward(
-    state: &HttpState,
-    permit: &Permit,
-    mut head: Parts,
-    body: Body,
+pub(in crate::node::http) async fn forward(
+    State(state): State<HttpState>,
+    request: Request,
 ) -> Result<Response, HttpError> {
+    let (mut head, body) = request.into_parts();
+    let permit = admit_by_method(&head)?;
     // A cell on loopback may protect its Redis data with a password alone. A node that is open to other hosts must not
     // let them bypass that password.
     let is_known = head.extensions.get::<Trusted>().is_some() || is_local(&head);
@@ -46,7 +45,7 @@ pub(super) async fn forward(
     if let Some(client) = client.and_then(|ip| HeaderValue::try_from(ip).ok()) {
         head.headers.append(FORWARDED_FOR, client);
     }
-    let result = cell_proxy::forward(state, head, body).await;
+    let result = cell_proxy::forward(&state, head, body).await;
     let status = result.as_ref().map_or_else(|error| error.status, Response::status);
     if !matches!(status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
         return result;

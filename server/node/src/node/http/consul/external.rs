@@ -4,26 +4,30 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use rumormill_host::http_error::HttpError;
+use serde_json::Value;
 
-use super::{parse_body, refused, unacknowledged};
-use crate::node::http::state::HttpState;
-use crate::permit::Permit;
+use super::{ConsulRequest, parse_body, refused, unacknowledged};
 use crate::services::ExternalChange;
 
-pub(super) async fn answer(
-    state: &HttpState,
-    permit: &Permit,
-    is_register: bool,
-    body: &[u8],
+pub(in crate::node::http) async fn register(request: ConsulRequest) -> Result<Response, HttpError> {
+    apply(request, ExternalChange::read_register).await
+}
+
+pub(in crate::node::http) async fn deregister(
+    request: ConsulRequest,
 ) -> Result<Response, HttpError> {
-    let (catalog, body) = (state.catalog().await?, parse_body(body)?);
+    apply(request, |body, _| ExternalChange::read_deregister(body)).await
+}
+
+/// Applies the change that `read` finds in the body. `read` also gets the datacentre of this node.
+async fn apply<E: ToString>(
+    request: ConsulRequest,
+    read: fn(Value, &str) -> Result<ExternalChange, E>,
+) -> Result<Response, HttpError> {
+    let ConsulRequest { state, permit, body, .. } = request;
+    let catalog = state.catalog().await?;
     let own_datacenter = catalog.node(&state.name).map_or("", |own| own.host.datacenter());
-    let change = if is_register {
-        ExternalChange::read_register(body, own_datacenter)
-    } else {
-        ExternalChange::read_deregister(body)
-    };
-    let mut change = change.map_err(refused)?;
+    let mut change = read(parse_body(&body)?, own_datacenter).map_err(refused)?;
     // Another node may hide an external node of this one, which must still be removable.
     let is_ours = state.agent.has_external(&change.node).await;
     if let Some(known) = catalog.node(&change.node).filter(|_| !is_ours) {

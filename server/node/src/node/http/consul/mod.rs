@@ -3,6 +3,7 @@
 //! | module | its task |
 //! |---|---|
 //! | `catalog` | `/v1/catalog` and `/v1/health`: the services of all nodes |
+//! | `view` | the parts of the catalog that those routes show |
 //! | `blocking` | requests that wait for changes of services |
 //! | `agent` | `/v1/agent`: services and checks of this node |
 //! | `external` | `/v1/catalog/register`: machines without a node |
@@ -11,36 +12,35 @@
 //! | `visibility` | the part of the catalog that a token may see |
 //! | `objects`, `filter` | JSON objects of the API; filter expressions |
 
-mod agent;
+pub(super) mod agent;
 mod blocking;
-mod catalog;
+pub(super) mod catalog;
 mod cell_proxy;
-mod cell_rules;
-mod external;
+pub(super) mod cell_rules;
+pub(super) mod external;
 mod filter;
 mod objects;
+mod view;
 mod visibility;
 
 use std::sync::Arc;
 
-use axum::body::{Body, to_bytes};
-use axum::extract::{Request, State};
+use axum::body::{Bytes, to_bytes};
+use axum::extract::{FromRequest, Request};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
-use axum::response::{IntoResponse as _, Response};
-use axum::routing::any;
-use axum::{Extension, Router};
-use kv_config::answers::OPERATOR;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::query::QueryParams;
 use serde_json::Value;
 
 use blocking::BlockingQueries;
 use filter::Filter;
+pub(super) use view::View;
 
 use super::guard::{admit, check_change, check_read};
+use super::route::Argument;
 use super::state::HttpState;
-use super::v1_path::{not_found, segments};
+use crate::permit::Permit;
 use crate::services::ChangeError;
 
 pub(super) const HELP: &str =
@@ -66,71 +66,46 @@ const PARAMS: [&str; 13] = [
     "replace-existing-checks",
 ];
 
-pub(super) fn routes() -> Router<HttpState> {
-    let queries = Arc::new(BlockingQueries::new(catalog::index));
-    Router::new().route("/v1/{*path}", any(answer)).layer(Extension(queries))
+/// Creates the state that all requests for the catalog share. Must be called in the runtime that answers them.
+pub(super) fn blocking_queries() -> Arc<BlockingQueries> {
+    Arc::new(BlockingQueries::new())
 }
 
-async fn answer(
-    State(state): State<HttpState>,
-    Extension(queries): Extension<Arc<BlockingQueries>>,
-    request: Request,
-) -> Response {
-    let (head, body) = request.into_parts();
-    answer_one(&state, &queries, head, body).await.unwrap_or_else(HttpError::into_response)
-}
-
-async fn answer_one(
-    state: &HttpState,
-    queries: &Arc<BlockingQueries>,
+/// A request that this node answers itself, and that no foreign web page has caused.
+pub(super) struct ConsulRequest {
+    state: HttpState,
+    permit: Permit,
     head: Parts,
-    body: Body,
-) -> Result<Response, HttpError> {
-    let permit = admit(&head, if head.method == Method::GET { check_read } else { check_change })?;
-    let segments = segments(head.uri.path());
-    let path: Vec<&str> = segments.iter().map(String::as_str).collect();
-    if !matches!(path[..], ["catalog" | "health" | "agent", ..]) {
-        return cell_rules::forward(state, &permit, head, body).await;
+    /// The name or the id that ends the path.
+    argument: String,
+    params: QueryParams,
+    body: Bytes,
+}
+
+impl FromRequest<HttpState> for ConsulRequest {
+    type Rejection = HttpError;
+
+    async fn from_request(request: Request, state: &HttpState) -> Result<Self, HttpError> {
+        let (head, body) = request.into_parts();
+        let permit = admit_by_method(&head)?;
+        let argument = head.extensions.get().map(Argument::text).unwrap_or_default();
+        let params = QueryParams::read_consul(head.uri.query(), &PARAMS);
+        let body = if head.method == Method::GET {
+            Bytes::new()
+        } else {
+            to_bytes(body, BODY_LEN_MAX).await.map_err(|_| {
+                refused(format!(
+                    "the body cannot be read: it may have at most {BODY_LEN_MAX} bytes"
+                ))
+            })?
+        };
+        Ok(Self { state: state.clone(), permit, head, argument, params, body })
     }
-    let params = QueryParams::read_consul(head.uri.query(), &PARAMS);
-    match (&head.method, &path[..]) {
-        (&Method::GET, ["agent", path @ ..]) => {
-            return agent::answer_get(state, &permit, path, &params).await;
-        }
-        (&Method::GET, path) => {
-            return catalog::answer(state, &permit, queries, path, &params).await;
-        }
-        (&Method::PUT, _) => {}
-        _ => return Err(not_found()),
-    }
-    // Consul's clients may remove any service. One that a file defines comes back with the next change of the file, so
-    // our own command tells its user to remove it there.
-    if let ["agent", "service", "deregister", id] = path[..]
-        && head.headers.contains_key(OPERATOR)
-        && let Some(file) = state.agent.file_of(&permit, id).await
-    {
-        let why = format!(
-            "{id:?} is defined in {}: remove it there, and it is gone within seconds",
-            file.display()
-        );
-        return Err(HttpError::new(StatusCode::CONFLICT, why));
-    }
-    let body = to_bytes(body, BODY_LEN_MAX).await;
-    let body = body.map_err(|_| {
-        refused(format!("the body cannot be read: it may have at most {BODY_LEN_MAX} bytes"))
-    })?;
-    let state = state.clone();
-    // A task of its own, so that a client that disconnects cannot stop a change halfway.
-    let answer = tokio::spawn(async move {
-        match &segments.iter().map(String::as_str).collect::<Vec<_>>()[..] {
-            ["agent", path @ ..] => agent::answer_put(&state, &permit, path, &params, &body).await,
-            ["catalog", verb @ ("register" | "deregister")] => {
-                external::answer(&state, &permit, *verb == "register", &body).await
-            }
-            _ => Err(not_found()),
-        }
-    });
-    answer.await.unwrap_or_else(|error| Err(HttpError::internal(error.to_string())))
+}
+
+/// Applies the defence against web pages that the request's method needs.
+fn admit_by_method(head: &Parts) -> Result<Permit, HttpError> {
+    admit(head, if head.method == Method::GET { check_read } else { check_change })
 }
 
 /// Error with status 400.

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kv_catalog::Node;
 use rumormill_host::access::{Caller, Need, Rules, Scope};
 
+use super::view::View;
 use crate::permit::fold_service_name;
 
 /// The rules by which a list is filtered, as they were when the list was requested. The default shows everything.
@@ -12,11 +13,11 @@ use crate::permit::fold_service_name;
 pub(super) struct Visibility(Option<Arc<Rules>>);
 
 impl Visibility {
-    /// Returns what `caller` may see of the resource at `path`. The result is the default wherever nothing has to be
+    /// Returns what `caller` may see of a view. The result is the default wherever nothing has to be
     /// filtered, so that clients with different tokens can share one response.
-    pub(super) fn new(caller: &Caller, path: &[&str]) -> Self {
-        // The guard has checked the name in these paths, and the response contains no other service.
-        if matches!(path, ["catalog" | "health", "service" | "checks", _]) {
+    pub(super) fn new(caller: &Caller, view: View) -> Self {
+        // The route's rule has checked the name of the service, and the response contains no other service.
+        if matches!(view, View::Service | View::ServiceHealth | View::ServiceChecks) {
             return Self::default();
         }
         Self(caller.rules().filter(|rules| !rules.allow(Need::Read(Scope::Services, b""))))
