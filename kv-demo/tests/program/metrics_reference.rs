@@ -29,7 +29,7 @@ The page is generated from the program's `HELP` and `TYPE` lines. After you chan
 
 /// The sections of the page, each with the prefixes of its metrics. The last section takes all other metrics.
 const SECTIONS: [(&str, &[&str]); 5] = [
-    ("The process", &["build_info", "access_", "audit_", "log_", "tls_"]),
+    ("The process", &["build_info", "access_", "audit_", "connections_", "log_", "tls_"]),
     ("The nodes' store and services", &["kv_", "services"]),
     ("Cells", &["cell_"]),
     ("Redis", &["redis_"]),

@@ -19,7 +19,7 @@ use crate::strangers::{PortLimits, Seat, Strangers, source};
 /// Maximum size in bytes of the requests and responses kept for all clients together.
 const MEMORY_MAX: usize = 256 << 20;
 /// Length in bytes from which a stranger's request counts as long. A stranger's request ends with its head.
-const LONG_REQUEST_LEN: usize = 32 << 10;
+const LONG_REQUEST_LEN: usize = 8 << 10;
 /// Maximum number of strangers with a long request. This limit bounds the memory of strangers.
 const LONG_REQUESTS_MAX: usize = 64;
 
@@ -221,9 +221,11 @@ impl ConnectionSlot {
     pub(crate) fn demote(&self) {
         let mut seats = self.seats();
         if let Some(strangers) = self.limiter.strangers.as_ref().filter(|_| seats.is_empty()) {
-            self.limiter.lock().remove(self.id);
+            let mut state = self.limiter.lock();
+            state.remove(self.id);
+            let free_places = self.limiter.connections_max.saturating_sub(state.connections.len());
             self.accounted.store(0, Ordering::Relaxed);
-            seats.push(strangers.seat(self.source, &self.eviction));
+            seats.push(strangers.seat_borrowing(free_places, self.source, &self.eviction));
         }
     }
 
@@ -373,6 +375,21 @@ mod tests {
         assert!(is_connected(&idle) && admit().promote());
         idle.demote();
         assert!(!is_connected(&idle) && limiter.lock().memory.total() == 0);
+    }
+
+    #[tokio::test]
+    async fn a_burst_borrows_the_free_places_of_clients_and_no_more() {
+        let is_evicted = async |slot: &ConnectionSlot| {
+            tokio::time::timeout(core::time::Duration::ZERO, slot.evicted()).await.is_ok()
+        };
+        let limiter = ConnectionLimiter::new(PortLimits { clients: 8, strangers: 2 });
+        let admit = || limiter.admit(ip("192.0.2.1")).unwrap();
+        let burst = [(); 10].map(|()| admit());
+        assert!(burst[..6].iter().all(|it| it.promote()));
+        let _one_too_many = admit();
+        for (position, slot) in burst.iter().enumerate() {
+            assert_eq!(is_evicted(slot).await, position == 6, "only the oldest stranger goes");
+        }
     }
 
     fn ip(text: &str) -> IpAddr {

@@ -5,22 +5,46 @@
 //! behind the stranger in the kernel's queue. So a port always accepts, and each new connection first takes a seat in a
 //! small budget of its own. When that budget is full, the address with the most seats loses its oldest seat. A client
 //! that authenticates gives up its seat, and only then counts against the port's limit.
+//!
+//! Valid clients are strangers too until they have spoken, and thousands of them may connect at once. So strangers may
+//! also borrow the places that clients leave free. No client loses by that, because a client always begins as a stranger,
+//! and takes its place along when it authenticates.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::Notify;
 
-/// Maximum number of unauthenticated connections of a port. So many clients can be in their handshakes at once.
-pub const STRANGERS_MAX: usize = 1_024;
+use crate::metrics::Metrics;
+
+/// Maximum number of unauthenticated connections of a port, which bounds their memory. A port's listen queue holds as
+/// many connections, so the port can take in any burst that the kernel has accepted.
+pub const STRANGERS_MAX: usize = 4_096;
+/// Maximum number of file descriptors that a port sets aside for strangers, and so withholds from clients.
+const RESERVE_MAX: usize = 1_024;
+
+/// Number of connections that newer connections have displaced, at all ports of the process.
+static DISPLACED: AtomicU64 = AtomicU64::new(0);
+
+/// Counts a connection that was closed to make room. Only a port that does not use [`Strangers`] must call this.
+pub fn count_displaced() {
+    DISPLACED.fetch_add(1, Ordering::Relaxed);
+}
+
+/// Adds the metric about displaced connections.
+pub fn add_metrics(metrics: &mut Metrics) {
+    let help = "Unauthenticated connections that a full port has closed to make room for newer connections.";
+    metrics.add("connections_displaced_total", help, DISPLACED.load(Ordering::Relaxed));
+}
 
 /// The numbers of connections that a port allows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PortLimits {
     /// Maximum number of connections that have authenticated, or need not.
     pub clients: usize,
-    /// Maximum number of other connections. 0 if the port asks for no secret.
+    /// Number of places that are reserved for other connections. 0 if the port asks for no secret.
     pub strangers: usize,
 }
 
@@ -28,7 +52,7 @@ impl PortLimits {
     /// Divides the `files` of a port. A port that asks for a secret sets a quarter aside for strangers.
     #[must_use]
     pub fn new(files: usize, clients_max: usize, requires_secret: bool) -> Self {
-        let strangers = if requires_secret { files.div_ceil(4).min(STRANGERS_MAX) } else { 0 };
+        let strangers = if requires_secret { files.div_ceil(4).min(RESERVE_MAX) } else { 0 };
         Self { clients: (files - strangers).min(clients_max), strangers }
     }
 }
@@ -79,10 +103,21 @@ impl Strangers {
     /// Gives a connection a seat. The connection must close when `eviction` is notified.
     #[must_use]
     pub fn seat(self: &Arc<Self>, from: IpAddr, eviction: &Arc<Notify>) -> Seat {
+        self.seat_borrowing(0, from, eviction)
+    }
+
+    /// Like [`seat`](Self::seat), at a port whose clients leave `free_places` unused.
+    pub(crate) fn seat_borrowing(
+        self: &Arc<Self>,
+        free_places: usize,
+        from: IpAddr,
+        eviction: &Arc<Notify>,
+    ) -> Seat {
         let mut state = self.lock();
-        if state.taken >= self.seats_max
+        if state.taken >= (self.seats_max + free_places).min(STRANGERS_MAX)
             && let Some(evicted) = state.evict()
         {
+            count_displaced();
             evicted.notify_one();
         }
         state.last_id += 1;

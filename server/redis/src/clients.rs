@@ -1,8 +1,8 @@
 //! Clients of a server, for `CLIENT LIST` and `CLIENT KILL`, and the metrics about them.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
 
 use bytes::Bytes;
 
@@ -68,8 +68,8 @@ impl ClientInfo {
 #[derive(Debug, Default)]
 pub struct Clients {
     infos: BTreeMap<ClientKey, (ClientInfo, Activity)>,
-    /// Clients that have yet to give the password.
-    unauthenticated: BTreeSet<ClientKey>,
+    /// Clients that have yet to give the password, by their address and then by their id.
+    unauthenticated: BTreeMap<IpAddr, BTreeMap<u64, ClientKey>>,
     /// Clients removed by `CLIENT KILL`. The server still has to close the connections.
     killed: Vec<ClientKey>,
     /// Number of clients since the start.
@@ -139,7 +139,7 @@ impl Clients {
 
     /// Removes a client, if present.
     pub fn remove(&mut self, client: ClientKey) -> Option<ClientInfo> {
-        self.unauthenticated.remove(&client);
+        self.set_authenticated(client, true);
         self.infos.remove(&client).map(|(info, _)| info)
     }
 
@@ -175,10 +175,14 @@ impl Clients {
 
     /// Notes whether a client has given the password, or needs none.
     pub fn set_authenticated(&mut self, client: ClientKey, is_authenticated: bool) {
-        if is_authenticated {
-            self.unauthenticated.remove(&client);
-        } else {
-            self.unauthenticated.insert(client);
+        let Some((ip, id)) = self.get(client).map(|info| (info.addr.ip(), info.id)) else { return };
+        if !is_authenticated {
+            self.unauthenticated.entry(ip).or_default().insert(id, client);
+        } else if let Some(of_address) = self.unauthenticated.get_mut(&ip) {
+            of_address.remove(&id);
+            if of_address.is_empty() {
+                self.unauthenticated.remove(&ip);
+            }
         }
     }
 
@@ -186,20 +190,16 @@ impl Clients {
     /// from the address that has the most such connections. A crowd at one address thus displaces only itself.
     #[must_use]
     pub fn first_unauthenticated(&self) -> Option<ClientKey> {
-        let strangers =
-            || self.unauthenticated.iter().filter_map(|&key| Some((key, self.get(key)?)));
-        let mut counts = BTreeMap::<_, usize>::new();
-        for (_, info) in strangers() {
-            *counts.entry(info.addr.ip()).or_default() += 1;
-        }
-        let first = strangers().min_by_key(|(_, info)| (Reverse(counts[&info.addr.ip()]), info.id));
-        first.map(|(key, _)| key)
+        let oldest_of_each = self.unauthenticated.values().filter_map(|of_address| {
+            Some((Reverse(of_address.len()), of_address.first_key_value()?))
+        });
+        oldest_of_each.min().map(|(_, (_, &client))| client)
     }
 
     /// Number of clients that have not given the password.
     #[must_use]
     pub fn count_unauthenticated(&self) -> usize {
-        self.unauthenticated.len()
+        self.unauthenticated.values().map(BTreeMap::len).sum()
     }
 
     /// Clients whose connections must be closed after `CLIENT KILL`.

@@ -4,9 +4,9 @@ use core::sync::atomic::Ordering;
 
 use axum::response::{IntoResponse as _, Response};
 use rumormill_host::http_error::HttpError;
-use rumormill_host::log_output;
 use rumormill_host::metrics::Metrics;
 use rumormill_host::tls::expiry;
+use rumormill_host::{log_output, strangers};
 
 use super::redis_stats;
 use super::request::ApiRequest;
@@ -37,6 +37,7 @@ pub(super) async fn handle(request: ApiRequest<'_>) -> Result<Response, HttpErro
     add_gossip(&mut metrics, &api.cluster.call(|node, _| node.figures()));
     api.access.add_metrics(&mut metrics);
     log_output::add_metrics(&mut metrics);
+    strangers::add_metrics(&mut metrics);
     expiry::add_metrics(&mut metrics);
     redis_stats::add_metrics(&mut metrics, api).await?;
     let (help, version) = ("The program's version, as a label.", env!("CARGO_PKG_VERSION"));

@@ -42,7 +42,7 @@ use rumormill_host::access::{Access, RedisCaller};
 use rumormill_host::client_memory::{ClientMemory, round_down_to_step};
 use rumormill_host::guard::PASSWORD_TIMEOUT;
 pub use rumormill_host::guard::Password;
-use rumormill_host::strangers::STRANGERS_MAX;
+use rumormill_host::strangers::{STRANGERS_MAX, count_displaced};
 pub use rumormill_host::tls::ServerConfig;
 use rumormill_host::tls::{TLS_REQUIRED, is_tls_handshake};
 use rumormill_host::{file_limit, socket};
@@ -221,7 +221,7 @@ impl SharedState {
     /// Disconnects an unauthenticated client to make room for a new connection.
     fn disconnect_unauthenticated(&self) -> bool {
         let first = self.clients().first_unauthenticated();
-        first.is_some_and(|client| self.disconnect(client))
+        first.inspect(|_| count_displaced()).is_some_and(|client| self.disconnect(client))
     }
 }
 

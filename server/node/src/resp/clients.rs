@@ -20,6 +20,7 @@ use rumormill::Instant;
 use rumormill_host::access::Access;
 use rumormill_host::client_memory::ClientMemory;
 use rumormill_host::file_limit;
+use rumormill_host::strangers::count_displaced;
 use rumormill_host::tls::ServerConfig;
 use rumormill_mio::{Ctl, NodeKey};
 use rumormill_redis::clients::{ClientInfo, ClientMetric};
@@ -232,6 +233,7 @@ impl Clients {
                 .shared
                 .clients
                 .first_unauthenticated()
+                .inspect(|_| count_displaced())
                 .is_some_and(|key| self.remove(ctl, token_of(key)))
         {
             let mut reply = Vec::new();

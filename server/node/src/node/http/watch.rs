@@ -166,6 +166,7 @@ pub(super) async fn metrics(
     .await?;
     state.access.add_metrics(&mut metrics);
     log_output::add_metrics(&mut metrics);
+    rumormill_host::strangers::add_metrics(&mut metrics);
     expiry::add_metrics(&mut metrics);
     let build_info = format!("build_info{{version=\"{VERSION}\"}}");
     metrics.add(&build_info, "Always 1; the label is the version of the program.", 1);
