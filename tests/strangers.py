@@ -11,13 +11,16 @@ import ssl
 import threading
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from pathlib import Path
 
-from harness import AccessFile, Cell, Certificate, Context, Node, expect, free_port, main, wait_until
+from harness import AccessFile, Cell, Certificate, Context, Node, expect, free_port, main, require, wait_until
 
 FILES = 1024
 # Twice the connections that the largest port holds with that many files.
 CROWD = 1000
+# More valid clients than a port reserves places for strangers.
+BURST = 1100
 STRANGER_HOST = "127.0.0.9"
 # Pause before each new connection of the crowd, so that the test leaves processor time to the servers.
 RECONNECT_PAUSE_S = 0.01
@@ -29,6 +32,9 @@ WRONG_PASSWORD = b"GET " + b"k" * 1000 + b"\r\nRESET\r\nAUTH wrong\r\n"
 WRONG_KEY = b"rumormill noise1\x00\x00\x00\x40" + bytes(64)
 UNFINISHED_TLS = b"\x16\x03\x01\x40\x00" + bytes(8000)
 UNFINISHED_REQUEST = b"GET / HTTP/1.1\r\nx: " + b"x" * 60000
+# The length, a header, and a question for the SOA record of the node's domain.
+DNS_QUERY = b"\x00\x18" + b"id\x00\x00\x00\x01" + bytes(6) + b"\x06consul\x00\x00\x06\x00\x01"
+UNFINISHED_DNS_QUERY = b"\xff\xff" + bytes(9000)
 
 
 @contextlib.contextmanager
@@ -102,8 +108,8 @@ def start_limited(process: Node, *flags: str | Path) -> None:
     process.start()
 
 
-def use_client_ports(process: Node, token: str) -> None:
-    """Makes a probe, an HTTP request and a Redis login, each on a new connection. None may fail even once."""
+def use_client_ports(process: Node, token: str, dns_port: int | None) -> None:
+    """Makes a probe, a request, a Redis login and a DNS query, each on a new connection. None may fail even once."""
     probe = process.get("/healthz")
     expect(probe.ok, f"{process.name} fails its probe:", probe)
     expect(process.get("/members").ok, f"{process.name} refuses a valid token")
@@ -111,6 +117,10 @@ def use_client_ports(process: Node, token: str) -> None:
     with process.tls.wrap_socket(connection, server_hostname=process.host) if process.tls else connection as redis:
         redis.sendall(f"AUTH {token}\r\n".encode())
         expect(redis.recv(16) == b"+OK\r\n", f"{process.name} refuses a Redis client")
+    if dns_port:
+        with socket.create_connection((process.host, dns_port), 10) as dns:
+            dns.sendall(DNS_QUERY)
+            expect(dns.recv(512)[2:4] == b"id", f"{process.name} does not answer DNS over TCP")
 
 
 def crowd_client_ports(context: Context, certificate: Certificate | None) -> None:
@@ -120,6 +130,9 @@ def crowd_client_ports(context: Context, certificate: Certificate | None) -> Non
     for process in (Node(context.program, context.folder, "node"), Cell(context.program, context.folder, ["a"])["a"]):
         audit = context.folder / f"{process.name}.audit"
         process.headers["X-Consul-Token"] = token
+        dns_port = free_port() if process.subcommand == "node" else None
+        if dns_port:
+            process.flags += ["--dns", f"127.0.0.1:{dns_port}"]
         if certificate:
             process.flags += certificate.flags("http") + certificate.flags("resp")
             process.tls = certificate.client_context()
@@ -131,16 +144,19 @@ def crowd_client_ports(context: Context, certificate: Certificate | None) -> Non
             crowd(process.http_port, [b"", unfinished, WRONG_TOKEN], process.tls),
             crowd(process.redis_port, [b"", unfinished[:9000], WRONG_PASSWORD], process.tls),
             crowd(process.gossip_port, [b"", b"\x0a\x00\x00", WRONG_KEY]),
+            crowd(dns_port, [b"", UNFINISHED_DNS_QUERY, DNS_QUERY]) if dns_port else contextlib.nullcontext(),
         ):
             # The crowds have connected all at once, and the process may still be accepting those connections.
             burst = timed(lambda process=process: process.get("/members", timeout=60))
-            slowest = max(timed(lambda process=process: use_client_ports(process, token)) for _ in range(20))
+            slowest = max(timed(partial(use_client_ports, process, token, dns_port)) for _ in range(20))
             files = len(os.listdir(f"/proc/{process.pid}/fd"))
             growth = memory(process) - memory_before
             newcomer = context.node(f"{process.name}-newcomer", *keys, join=[process])
             wait_until(lambda newcomer=newcomer: newcomer.get("/members").json()["live"] == 2, "a member joins")
+            displaced = process.metrics().value("rumormill_connections_displaced_total")
+        expect(displaced >= CROWD, f"{process.name} has counted too few displaced connections:", displaced)
         logs = audit.stat().st_size + len(process.log())
-        print(f"{process.name}: {burst:.2f} s behind the first burst, then at most {slowest:.2f} s for three clients")
+        print(f"{process.name}: {burst:.2f} s behind the first burst, then at most {slowest:.2f} s for all ports")
         print(f"{process.name}: {files} files, {growth >> 20} MiB more memory, {logs >> 10} KiB of logs")
         expect(files < FILES and growth < MEMORY_GROWTH_MAX and logs < LOG_GROWTH_MAX, "a bound is exceeded")
         for it in (newcomer, process):
@@ -148,13 +164,39 @@ def crowd_client_ports(context: Context, certificate: Certificate | None) -> Non
 
 
 def client_ports(context: Context) -> None:
-    """The HTTP, Redis and gossip ports of a node and of a server serve their clients beside a crowd."""
+    """The HTTP, Redis, DNS and gossip ports of a node and of a server serve their clients beside a crowd."""
     crowd_client_ports(context, None)
 
 
 def client_ports_with_tls(context: Context) -> None:
     """The same holds with TLS."""
     crowd_client_ports(context, Certificate(context.folder))
+
+
+def burst_of_valid_clients(context: Context) -> None:
+    """Clients that all connect before any of them sends its token are all served."""
+    files = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
+    require(files >= 6 * BURST, "HOSTS", f"raise the hard limit of open files to {6 * BURST}")
+    secrets = {"KV_DEMO_HTTP_TOKEN": "s3cret", "KV_DEMO_RESP_PASSWORD": "s3cret"}
+    node = context.node("node", "--require-token", env=secrets)
+    server = context.cell(["a"])["a"]
+    server.env = {**server.env, **secrets}
+    server.start()
+    server.wait_ready()
+    request = b"GET /v1/agent/self HTTP/1.1\r\nhost: localhost\r\nx-consul-token: s3cret\r\n\r\n"
+    for process, port, opening, reply in (
+        (node, node.http_port, request, b"HTTP/1.1 200"),
+        (server, server.http_port, request, b"HTTP/1.1 200"),
+        (server, server.redis_port, b"AUTH s3cret\r\n", b"+OK"),
+    ):
+        with contextlib.ExitStack() as stack:
+            clients = [stack.enter_context(socket.create_connection((process.host, port), 10)) for _ in range(BURST)]
+            # The port accepts in order, so it has accepted all connections once it answers the last one.
+            for group in clients[-1:], clients[:-1]:
+                for client in group:
+                    client.sendall(opening)
+                served = sum(client.recv(4096).startswith(reply) for client in group)
+                expect(served == len(group), f"{process.name} has served only {served} valid clients at port {port}")
 
 
 def server_ports(context: Context) -> None:
@@ -211,4 +253,4 @@ def reset_gains_no_time(context: Context) -> None:
 if __name__ == "__main__":
     hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
-    main(client_ports, client_ports_with_tls, server_ports, reset_gains_no_time)
+    main(client_ports, client_ports_with_tls, burst_of_valid_clients, server_ports, reset_gains_no_time)

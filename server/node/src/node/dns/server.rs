@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use kv_catalog::dns::{Answer, Transport};
 use kv_config::resolve::exchange;
+use rumormill_host::strangers::Strangers;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
-use tokio::sync::Semaphore;
+use tokio::task::yield_now;
 use tokio::time::{sleep, timeout};
 
 use super::resolver::DnsResolver;
@@ -62,21 +63,28 @@ async fn serve_udp(socket: Arc<DnsSocket>, resolver: &Arc<DnsResolver>) {
     }
 }
 
+/// DNS has no authentication, so every connection stays a [stranger](rumormill_host::strangers). Silent connections thus
+/// displace each other, and cannot fill the port.
 async fn serve_tcp(listener: TcpListener, resolver: &Arc<DnsResolver>) {
-    let permits = Arc::new(Semaphore::new(super::sockets_max()));
+    let strangers = Strangers::new(super::sockets_max());
     loop {
-        let Ok((stream, _)) = listener.accept().await else {
+        // Queries are answered, and displaced connections close, even while connections keep arriving.
+        yield_now().await;
+        let Ok((stream, from)) = listener.accept().await else {
             sleep(ERROR_PAUSE).await;
             continue;
         };
-        if let Ok(permit) = Arc::clone(&permits).try_acquire_owned() {
-            let resolver = Arc::clone(resolver);
-            tokio::spawn(async move {
+        let eviction = Arc::default();
+        let seat = strangers.seat(from.ip(), &eviction);
+        let resolver = Arc::clone(resolver);
+        tokio::spawn(async move {
+            tokio::select! {
                 // Each connection ends with an error: the client has closed it, or was idle for too long.
-                let _ = serve_connection(stream, &resolver).await;
-                drop(permit);
-            });
-        }
+                _ = serve_connection(stream, &resolver) => {}
+                () = eviction.notified() => {}
+            }
+            drop(seat);
+        });
     }
 }
 
