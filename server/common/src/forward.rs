@@ -36,7 +36,8 @@ pub const AGENT: HeaderName = HeaderName::from_static("rumormill-node");
 
 /// Maximum number of connections in a [`Pool`].
 const POOLED_MAX: usize = 64;
-/// Maximum time for which a connection in a [`Pool`] is reused. A server closes an idle connection after a minute, and a
+/// Maximum age at which a connection in a [`Pool`] is reused, however busy it is. Only a new handshake notices that a
+/// certificate has expired or an authority was removed. Also, a server closes an idle connection after a minute, and a
 /// write that met the closing could not be repeated.
 const POOLED_FOR: Duration = Duration::from_secs(30);
 
@@ -52,6 +53,7 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
 pub struct Upstream {
     addr: SocketAddr,
     sender: SendRequest<Body>,
+    opened_at: Instant,
 }
 
 /// Failure to get the response to a forwarded request.
@@ -78,7 +80,7 @@ impl Upstream {
     ) -> Result<Self, String> {
         let started = connector::start_client(&Builder::new(), stream).await;
         let sender = started.map_err(|error| error.to_string())?;
-        Ok(Self { addr, sender })
+        Ok(Self { addr, sender, opened_at: Instant::now() })
     }
 
     /// Returns whether the connection is open and idle.
@@ -127,14 +129,15 @@ pub struct Pool(Mutex<Vec<Pooled>>);
 struct Pooled {
     upstream: Upstream,
     has_tls: bool,
-    since: Instant,
 }
 
 impl Pool {
     /// Takes the idle connection to a server that was used last.
     pub fn take(&self, addr: SocketAddr, has_tls: bool) -> Option<Upstream> {
         let (mut pooled, now) = (self.lock(), Instant::now());
-        pooled.retain(|it| !it.upstream.sender.is_closed() && now < it.since + POOLED_FOR);
+        pooled.retain(|it| {
+            !it.upstream.sender.is_closed() && now < it.upstream.opened_at + POOLED_FOR
+        });
         let fits = |it: &Pooled| {
             it.upstream.addr == addr && it.has_tls == has_tls && it.upstream.is_ready()
         };
@@ -148,7 +151,7 @@ impl Pool {
         if pooled.len() >= POOLED_MAX {
             pooled.remove(0);
         }
-        pooled.push(Pooled { upstream, has_tls, since: Instant::now() });
+        pooled.push(Pooled { upstream, has_tls });
     }
 
     /// Closes the idle connections to a server.
@@ -158,5 +161,24 @@ impl Pool {
 
     fn lock(&self) -> MutexGuard<'_, Vec<Pooled>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn use_does_not_extend_the_life_of_a_pooled_connection() {
+        let addr = SocketAddr::from(([192, 0, 2, 1], 8_500));
+        let (stream, _server) = tokio::io::duplex(64);
+        let mut upstream = Upstream::start(addr, stream).await.unwrap();
+        upstream.sender.ready().await.unwrap();
+        let pool = Pool::default();
+        pool.put(upstream, false);
+        let mut upstream = pool.take(addr, false).expect("a young connection is reused");
+        upstream.opened_at -= POOLED_FOR;
+        pool.put(upstream, false);
+        assert!(pool.take(addr, false).is_none());
     }
 }
