@@ -1,5 +1,8 @@
 //! Changes of the encryption keys, requested by HTTP (`kv-demo keys`) or by a Serf agent (`serf keys`).
 
+use std::io;
+use std::sync::LazyLock;
+
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, FromRequest as _, RawQuery, Request, State};
@@ -8,6 +11,7 @@ use kv_config::keys::{KeyChange, RotationError};
 use rumormill::AskId;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::http_server::key_routes::{BODY_LEN_MAX, KeySelection};
+use tokio::runtime;
 
 use super::operate::Operator;
 use super::state::HttpState;
@@ -55,20 +59,27 @@ fn respond(result: Result<KeysView, RotationError>) -> KeysResponse {
     result.map(Json).map_err(|error| HttpError::with_code(error.status(), error.to_string()))
 }
 
-/// Applies a Serf agent's change on a new thread and reports the outcome to the event loop. The core limits the number
-/// of pending changes.
+/// Runtime for the changes that Serf agents request, since a node may run without its HTTP thread.
+///
+/// The runtime never ends. A change that has timed out on a slow disk must still be applied once it is saved.
+static SERF_RUNTIME: LazyLock<io::Result<runtime::Handle>> = LazyLock::new(|| {
+    let runtime = runtime::Builder::new_current_thread().enable_time().build()?;
+    let handle = runtime.handle().clone();
+    let run = move || runtime.block_on(std::future::pending::<()>());
+    std::thread::Builder::new().name("keys".to_owned()).spawn(run)?;
+    Ok(handle)
+});
+
+/// Applies a Serf agent's change in the background, and reports the outcome to the event loop.
 pub(crate) fn change_keys(state: HttpState, ask: AskId, change: &rumormill::KeyChange) {
+    let runtime = match &*SERF_RUNTIME {
+        Ok(runtime) => runtime,
+        Err(error) => return tracing::error!(%error, "the keys cannot be changed"),
+    };
     let change = change.clone();
-    let run = move || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        let outcome = match runtime {
-            Ok(runtime) => runtime.block_on(state.keys.change_for_serf(&change)),
-            Err(error) => Err(error.to_string()),
-        };
+    runtime.spawn(async move {
+        let outcome = state.keys.change_for_serf(&change).await;
         // If the node has stopped, no answer is needed.
         let _ = state.handle.send(Command::KeysChanged { ask, outcome });
-    };
-    if let Err(error) = std::thread::Builder::new().name("keys".to_owned()).spawn(run) {
-        tracing::error!(%error, "the keys cannot be changed");
-    }
+    });
 }
