@@ -1,16 +1,34 @@
 #!/usr/bin/env python3
-"""A node acts as the agent of Consul's clients: for their sessions, their watches and their tokens."""
+"""A node acts as the agent of Consul's clients: for their sessions, their watches and their tokens.
+
+With RUMORMILL_WHOLE=1, Consul's Go client also holds locks through 36 restarts of servers.
+"""
 
 import base64
+import itertools
+import os
 import signal
 import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import AccessFile, Cell, Certificate, Context, HttpConnection, Node, expect, main, wait_until
+from harness import (
+    AccessFile,
+    Cell,
+    Certificate,
+    Context,
+    HttpConnection,
+    Node,
+    expect,
+    main,
+    require_programs,
+    run,
+    wait_until,
+)
 
 READS = 1000
 WATCHES = 40
+IS_WHOLE = os.environ.get("RUMORMILL_WHOLE", "0") != "0"
 
 
 def lock_survives_servers_but_not_its_node(context: Context) -> None:
@@ -34,6 +52,43 @@ def lock_survives_servers_but_not_its_node(context: Context) -> None:
         expect(watch.result().json()[0]["Session"] == session, "the lock is lost")
     node.kill()
     wait_until(lambda: not cell.leader().get("/v1/kv/job").json()[0].get("Session"), "the lock is released")
+
+
+def go_client_holds_locks(context: Context) -> None:
+    """Consul's Go client keeps its locks while the servers restart in every order, and loses them with its machine."""
+    require_programs("go", need="CLIENTS")
+    program = context.folder / "holder"
+    module = Path(__file__).resolve().parent / "services/go"
+    run("go", "build", "-C", module, "-buildvcs=false", "-o", program, "./holder", timeout=900)
+    cell = context.cell().start()
+    node = context.node("node", join=list(cell))
+    wait_until(lambda: node.put("/v1/kv/other", "1").ok, "the node forwards")
+    holder = context.spawn("holder", program, env={"CONSUL_HTTP_ADDR": node.http_address})
+    wait_until(lambda: "holding both locks" in holder.log(), "the client has its locks")
+
+    def sessions() -> list[str | None]:
+        return [cell.leader().get(f"/v1/kv/{key}").json()[0].get("Session") for key in ("leased", "bound")]
+
+    held = sessions()
+    expect(all(held), "the cell does not show the locks:", held)
+    # The watches must be older than the 10 s for which a node retries any request.
+    time.sleep(11)
+    for end in (Node.stop, Node.kill):
+        for order in itertools.permutations(cell):
+            for server in order:
+                end(server)
+                # The server stays away long enough for an election.
+                cell.put("other", "1")
+                server.start()
+                server.wait_ready()
+                wait_until(lambda server=server: server.get("/v1/operator/autopilot/health").ok, "the cell is healthy")
+            names = [server.name for server in order]
+            expect(holder.is_running and sessions() == held, f"a lock is lost after {end.__name__} of {names}")
+    holder.kill()
+    node.kill()
+    died = time.monotonic()
+    wait_until(lambda: not any(sessions()), "both locks are released", 120)
+    print(f"both locks were released {time.monotonic() - died:.0f} s after their machine had died")
 
 
 def first_session_belongs_to_node(context: Context) -> None:
@@ -113,6 +168,7 @@ def connections_are_reused(context: Context) -> None:
 if __name__ == "__main__":
     main(
         lock_survives_servers_but_not_its_node,
+        *([go_client_holds_locks] if IS_WHOLE else []),
         first_session_belongs_to_node,
         simultaneous_watches_survive,
         tokens_as_in_consul,
