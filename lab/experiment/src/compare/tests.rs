@@ -6,6 +6,7 @@ use std::path::Path;
 use super::plan::RunSpec;
 use super::*;
 use crate::metrics::Runtime;
+use crate::summary::estimate::Better;
 use crate::topology::{Graph, Topology};
 
 fn plan(topology: Topology, nodes: usize) -> Plan {
@@ -160,6 +161,27 @@ fn a_dead_node_on_a_bus_stops_matching_but_neither_random_gossip_nor_repair() {
     assert_eq!(gain.reached_percent.verdict, Verdict::Loss);
     assert_eq!([gain.time_ms.verdict, gain.crossings.verdict], [Verdict::NotComparable; 2]);
     assert!(!comparison.sentence(&gain).contains("saves"));
+}
+
+#[test]
+fn a_rare_miss_is_a_remark_and_is_never_rounded_to_all_nodes() {
+    let rows = vec![Row::MembersAtOnce, Row::NeighboursAtOnce];
+    let mut comparison = run(Plan { rows, ..plan(Topology::Hypercube, 4) });
+    let text = |comparison: &mut Comparison, percents: [f64; 3]| {
+        let pairs = percents.map(|percent| (percent, 100.0));
+        let reach = Difference::of_pairs(&pairs, Better::Higher);
+        comparison.rows[0].reached_percent = reach.before;
+        comparison.gains[0].reached_percent = reach;
+        comparison.to_text(1_000)
+    };
+    let rare = text(&mut comparison, [100.0, 100.0, 99.9]);
+    assert!(rare.contains(" kB\n") && !rare.contains("reaches"), "{rare}");
+    assert!(rare.contains("\"random members, at once\" reached 99.9 %."), "{rare}");
+    assert!(rare.contains("So few runs can miss a rare event"), "{rare}");
+    let steady = text(&mut comparison, [99.98; 3]);
+    assert!(steady.contains("reaches 100 % of the nodes instead of 99.9 %;"), "{steady}");
+    let many = text(&mut comparison, [90.0; 3]);
+    assert!(many.contains(" 90 % ") && !many.contains("kB"), "{many}");
 }
 
 #[test]

@@ -13,16 +13,19 @@ use crate::columns::{Field, sheet};
 use crate::metrics::Runtime;
 use crate::prose::{list, wrap};
 use crate::report::range;
-use crate::summary::estimate::{Difference, Estimate, ROUNDING, Verdict};
+use crate::summary::estimate::{Difference, Estimate, REACH_TOLERANCE, ROUNDING, Verdict};
 
 /// Factor by which a flood among processes may exceed the longest path without a remark.
 const MACHINE_FACTOR_MAX: f64 = 1.25;
 
-/// The column of a table in which some node was missed.
+/// Number of runs below which the legend warns that the intervals may be too narrow.
+const TRUSTED_RUNS_MIN: u32 = 30;
+
+/// The column of a table in which some row missed many nodes.
 const REACHED: Field<RowFigures> =
     (Column::new("reached", 1), |figures| percent(figures.reached_percent.mean));
 
-/// The columns of a table in which all nodes were reached.
+/// The columns of a table in which all nodes, or nearly all, were reached.
 const FIELDS: [Field<RowFigures>; 7] = [
     (Column::words("sends to"), |figures| figures.row.targets().to_string()),
     (Column::words("when"), |figures| figures.row.timing().to_owned()),
@@ -121,12 +124,29 @@ impl Comparison {
         self.rows.iter().all(|figures| figures.reached_percent.mean > 100.0 - ROUNDING)
     }
 
-    /// Returns the table, whose first two columns name the row. If some node was missed, the share of the reached nodes
-    /// takes the place of the bytes, so that the table still fits a terminal of 80 columns.
+    /// Returns whether a row missed so many nodes that its other figures cannot be compared with those of a full row.
+    fn has_missed_many(&self) -> bool {
+        self.rows.iter().any(|figures| figures.reached_percent.mean < 100.0 - REACH_TOLERANCE)
+    }
+
+    /// Names the rows that missed a few nodes, unless the table has a column for that.
+    fn miss_remark(&self) -> Option<String> {
+        let rows = self.rows.iter().filter(|it| it.reached_percent.mean <= 100.0 - ROUNDING);
+        let describe = |figures: &RowFigures| {
+            let share = percent(figures.reached_percent.mean);
+            format!("\"{}, {}\" reached {share}", figures.row.targets(), figures.row.timing())
+        };
+        let rows: Vec<String> = rows.map(describe).collect();
+        (!rows.is_empty() && !self.has_missed_many())
+            .then(|| format!(" Some broadcasts missed a node: {}.", rows.join("; ")))
+    }
+
+    /// Returns the table, whose first two columns name the row. If a row missed many nodes, the share of the reached
+    /// nodes takes the place of the bytes, so that the table still fits a terminal of 80 columns.
     #[must_use]
     pub fn sheet(&self) -> Sheet {
         let mut fields = FIELDS.to_vec();
-        if !self.has_reached_all() {
+        if self.has_missed_many() {
             fields.pop();
             fields.insert(2, REACHED);
         }
@@ -136,9 +156,13 @@ impl Comparison {
     /// Returns a paragraph that explains the columns and the uncertainties.
     #[must_use]
     pub fn legend(&self) -> String {
-        let (time, bytes) = match self.has_reached_all() {
-            true => ("all live nodes have it", ", and kB are the copies' bytes on all links"),
-            false => ("the last of the reached nodes has it", ""),
+        let time = match self.has_reached_all() {
+            true => "all live nodes have it",
+            false => "the last of the reached nodes has it",
+        };
+        let bytes = match self.has_missed_many() {
+            true => "",
+            false => ", and kB are the copies' bytes on all links",
         };
         let is_open = |gain: &Gain| {
             [gain.time_ms, gain.crossings].iter().any(|it| it.verdict == Verdict::NotShown)
@@ -149,12 +173,21 @@ impl Comparison {
             }
             false => "",
         };
+        // No interval can allow for an event that no run has shown.
+        let caveat = match self.setup.repeats < TRUSTED_RUNS_MIN {
+            true => {
+                " So few runs can miss a rare event, such as a broadcast that waits for a tick, and the intervals are \
+                 then too narrow."
+            }
+            false => "",
+        };
         format!(
             "Figures are per broadcast, and the time ends when {time}. A copy crosses each link on its path. The \
              busiest link is the one that most copies cross{bytes}. The random overlay is the physical graph with its \
              nodes shuffled. ± is the 95 % confidence interval over the {} runs; times and crossings without ± were \
-             the same in all runs.{advice}{}",
+             the same in all runs.{caveat}{advice}{}{}",
             self.setup.repeats,
+            self.miss_remark().unwrap_or_default(),
             self.machine_remark().unwrap_or_default()
         )
     }
@@ -199,9 +232,8 @@ impl Comparison {
         };
         let condition = condition.replace("random overlay", "a random overlay");
         let mut clauses = Vec::new();
-        let Difference { before, after, verdict, .. } = gain.reached_percent;
-        if verdict != Verdict::Equal {
-            clauses.push(reach_clause(before, after, verdict));
+        if gain.differs_in_reach() {
+            clauses.push(reach_clause(&gain.reached_percent));
         }
         if gain.time_ms.verdict == Verdict::NotComparable {
             clauses.push("time and link crossings are therefore not comparable".to_owned());
@@ -268,9 +300,14 @@ fn clause(difference: &Difference, figure: &str, unit: &str) -> String {
     format!("{verb} {size}{unit} ({share}from {} to {})", plain(before), plain(after))
 }
 
-fn reach_clause(before: Estimate, after: Estimate, verdict: Verdict) -> String {
+fn reach_clause(reach: &Difference) -> String {
+    let Difference { before, after, verdict, .. } = *reach;
     let remark = if verdict == Verdict::NotShown { ", a difference that is not shown" } else { "" };
-    format!("reaches {after} % of the nodes instead of {before} %{remark}")
+    format!(
+        "reaches {} of the nodes instead of {}{remark}",
+        percent(after.mean),
+        percent(before.mean)
+    )
 }
 
 /// Formats a percentage, rounded down so that 100 % means all.
@@ -291,6 +328,15 @@ fn bit_rate(bits_per_second: u64) -> String {
 
 fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+impl Gain {
+    /// Returns whether the difference in the reached nodes is worth a statement: the runs show it, or it is too large
+    /// for a comparison of the other figures.
+    pub(crate) fn differs_in_reach(&self) -> bool {
+        matches!(self.reached_percent.verdict, Verdict::Gain | Verdict::Loss)
+            || self.time_ms.verdict == Verdict::NotComparable
+    }
 }
 
 impl Difference {

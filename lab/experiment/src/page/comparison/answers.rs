@@ -26,7 +26,7 @@ pub(super) fn summary(comparison: &Comparison) -> String {
     for gains in comparison.gains.chunk_by(|a, b| a.effect == b.effect) {
         let (name, meaning) = describe(gains[0].effect);
         let mut body = format!("<p class=\"way\">{meaning}</p>\n<p>{place}:</p>\n");
-        if gains.iter().any(|gain| gain.reached_percent.verdict != Verdict::Equal) {
+        if gains.iter().any(Gain::differs_in_reach) {
             body +=
                 &answer("Nodes reached", "percentage points", gains, |gain| gain.reached_percent);
         }
