@@ -11,6 +11,7 @@ use percent_encoding::percent_decode_str;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::BlockingClient;
 use thiserror::Error;
+use ureq::http::StatusCode;
 
 pub use self::elsewhere::{OtherStore, find_elsewhere};
 use crate::client::{NodeClient, RequestError, encode_path};
@@ -62,6 +63,12 @@ impl StoreKind {
             Self::Cell => "the cell's store",
         }
     }
+}
+
+/// Returns whether a node refuses to read a key because its store is still loading, and not because of the token.
+#[must_use]
+pub fn is_loading(node: &NodeClient, key: &str) -> bool {
+    node.status_of(&format!("kv/{}", encode_path(key))) == Some(StatusCode::SERVICE_UNAVAILABLE)
 }
 
 /// Client for a key-value store. All methods fail with [`KvError`].
