@@ -181,8 +181,7 @@ fn cells(member: &MemberView, view: &MembersView) -> Vec<String> {
         Some(BasisView::Hint { .. }) => " (may lead)",
         None => "",
     };
-    let mut tags = member.tags.clone();
-    tags.retain(|key, _| !kv_config::member_role::is_internal_tag(key));
+    let tags = kv_config::member_role::user_tags(&member.tags);
     vec![
         format!("{}{own}{leads}", escape(&member.name)),
         member.state.clone(),
@@ -309,6 +308,19 @@ mod tests {
         assert!(table.contains("datagrams only"), "{table}");
         assert!(table.contains("2 live, 1 seed(s) not reached yet"), "{table}");
         assert!(table.ends_with("\ntwo nodes are called b: rename one"), "{table}");
+    }
+
+    #[test]
+    fn the_table_hides_only_the_tags_of_rumormill() {
+        let tags =
+            |keys: &[&str]| keys.iter().map(|&key| (key.to_owned(), "x".to_owned())).collect();
+        let own = ["chat-room", "coord", "coord-x", "election-day"];
+        let mut view = view();
+        view.members[0].tags = tags(&own);
+        view.members[1].tags = tags(&["chat", "chat-order", "coord", "coord-port", "election"]);
+        let table = table(&view, 0, 200);
+        assert!(own.iter().all(|key| table.contains(&format!("{key}=x"))), "{table}");
+        assert_eq!(table.matches("=x").count(), own.len(), "{table}");
     }
 
     #[test]

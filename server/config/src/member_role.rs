@@ -32,10 +32,37 @@ pub const ELECTION: &str = "election";
 /// Tag with the address of a server's Redis port.
 const REDIS: &str = "coord-redis";
 
-/// Returns whether a tag serves Rumormill's own parts to find each other. The status page hides the same tags.
+/// The tags by which Rumormill's own parts find each other. The status page has the same list, in `cards.js`.
+const INTERNAL_TAGS: [&str; 17] = [
+    CHAT,
+    "chat-end",
+    "chat-order",
+    CELL,
+    DAMAGE,
+    "coord-expect",
+    HEALTH,
+    HTTP,
+    "coord-idle",
+    "coord-level",
+    "coord-memory",
+    "coord-silent",
+    ELECTION,
+    LOST_CELL,
+    REDIS,
+    ROTATES_KEYS,
+    SERVED_CELL,
+];
+/// Tag with the id of a server of a cell. On any other member, a tag of this name is the user's.
+const SERVER_ID: &str = "coord";
+
+/// Returns the tags that a user has given to a member, without those by which Rumormill's own parts find each other.
 #[must_use]
-pub fn is_internal_tag(key: &str) -> bool {
-    key == ELECTION || matches!(key.split('-').next(), Some("coord" | CHAT))
+pub fn user_tags(tags: &Tags) -> Tags {
+    let is_internal =
+        |key: &str| INTERNAL_TAGS.contains(&key) || key == SERVER_ID && tags.contains_key(CELL);
+    let mut own = tags.clone();
+    own.retain(|key, _| !is_internal(key));
+    own
 }
 
 /// Whether a member is a server of a cell.
