@@ -177,18 +177,13 @@ fn a_node_does_not_forward_queries_to_itself() {
 }
 
 #[test]
-fn connections_beyond_the_limit_are_closed() {
+fn a_connection_beyond_the_limit_displaces_the_oldest() {
     let (server, _catalogs) = start_web(None, 1);
     let connect = || TcpStream::connect(server).unwrap();
     let mut all: Vec<_> = (0..super::sockets_max()).map(|_| connect()).collect();
     // Each connection is served.
     assert!(all.iter_mut().all(|stream| query_tcp(stream, "web.service.consul").is_some()));
-    assert_eq!(query_tcp(&mut connect(), "web.service.consul"), None);
-    assert!(query_tcp(&mut all[0], "web.service.consul").is_some());
-    drop(all);
-    let mut again = std::iter::repeat_with(|| query_tcp(&mut connect(), "web.service.consul"));
-    assert!(
-        again.by_ref().take(10_000).any(|answer| answer.is_some()),
-        "closed connections make room"
-    );
+    assert!(query_tcp(&mut connect(), "web.service.consul").is_some());
+    assert_eq!(all[0].read(&mut [0]).unwrap(), 0, "the oldest connection is closed");
+    assert!(all[1..].iter_mut().all(|stream| query_tcp(stream, "web.service.consul").is_some()));
 }
