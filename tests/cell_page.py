@@ -62,7 +62,7 @@ def check(program, open_page, sizes):
                 if name == "a":
                     wait_until(lambda: request("127.0.0.1", http_port, "GET", "/readyz").status, "the server listens", 20, 0.1)
                     page = open_page(f"http://127.0.0.1:{http_port}/", "#banner")
-                    page.banner("Degraded", "does not belong to a cell yet")
+                    page.banner("Degraded", "This server has not joined a cell yet")
                     assert not page.one("#cell-tile").is_displayed(), "there is no quorum to describe"
             lock(HOSTILE_KEY)
             page.until("the lock is held", lambda: [row for row in page.rows("#locks") if "kv-demo lock, process" in row[1]])
@@ -83,18 +83,21 @@ def check(program, open_page, sizes):
                 page.look(f"cell-{name}", size)
                 page.look(f"cell-{name}-dark", size, dark=True)
             running[2].kill()
-            page.banner("Degraded", "The cell's server c does not answer")
-            assert "cannot lose a server" in page.one("#effect").text
+            page.banner("Degraded", "The cell has no failure tolerance")
+            page.until("the server is named", lambda: "The cell's server c " in page.one("#also").text)
+            assert "cannot lose a server" in page.one("#cell-tile").text
             start("node", "--name", "n", "--join", f"127.0.0.1:{gossip[0]}",
                   "--bind", f"127.0.0.1:{ports[9]}", "--http", f"127.0.0.1:{ports[10]}")
             wait_until(lambda: request("127.0.0.1", ports[10], "PUT", f"/kv/{key}", "at the node").ok, "the node serves", 20, 0.1)
             page = open_page(f"http://127.0.0.1:{ports[10]}/", "#servers tr")
             check_both_stores(page)
             running[1].kill()
-            page.banner("Outage", "The cell has lost its quorum: b and c do not answer")
+            page.banner("Outage", "The cell has lost its quorum")
+            page.until("both servers are named", lambda: all(f"server {name} " in page.one("#also").text for name in "bc"))
             page.look("quorum", sizes[0][0])
             running[0].kill()
-            page.banner("Outage", "The cell does not answer")
+            page.until("no server answers", lambda: "no answer" in page.one("#cell-tile").text)
+            page.banner("Outage", "The cell ")
         finally:
             for process in reversed(running):
                 process.kill()

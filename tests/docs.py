@@ -593,13 +593,14 @@ def check_verdicts():
         return re.sub(r"\\\n\s*", "", source).lower()
 
     admin = ROOT / "kv-demo/admin/src"
-    doctor = "\n".join(read_source(path) for path in sorted(admin.glob("doctor*/**/*.rs")) + sorted(admin.glob("doctor.rs")) if path.stem != "tests")
+    paths = [*sorted((ROOT / "server/config/src/diagnosis").glob("*.rs")), admin / "doctor.rs"]
+    doctor = "\n".join(read_source(path) for path in paths if path.stem != "tests")
     faults = read_source(ROOT / "server/config/src/answers/host_fault.rs")
     shared = read_source(ROOT / "server/config/src/membership/problems.rs")
-    # A verdict's text stands in its `Finding::new(..)`, or between that and the previous one of the function.
+    # A verdict's text stands in its `Problem::new(..)`, or between that and the previous one of the function.
     verdicts = []
     for function in re.split(r"\n(?:pub\S* )?fn ", doctor):
-        ends = [found.end() for found in re.finditer(r'finding::new\((?:"[^"]*"|[^";])*?(?:;|\n})', function)]
+        ends = [found.end() for found in re.finditer(r'problem::new\((?:"[^"]*"|[^";])*?(?:;|\n})', function)]
         verdicts += [function[start:end] for start, end in zip([0, *ends], ends)]
     verdicts = [text for text in verdicts if re.search(r'"[^"\n]* [^"\n]*"', text)] + re.findall(r'"([^"\n]+: [^"\n]+)"', faults)
     verdicts += re.findall(r'"(the (?:cell|election) [^"\n]+)"', shared)

@@ -129,7 +129,7 @@ def check_pair(program, browser, folder):
     b = start_node(program, "server", "--join", a.gossip_address, "--tag", "coord-damage=full-disk", "--election", "bully")
     try:
         page = Page(browser, f"http://{a.http_address}/", folder)
-        page.banner("Degraded", "server has a full disk")
+        page.banner("Degraded", "The disk of the cell's server server is full")
         page.until("the leader is named", lambda: "server is the leader" in page.one("#election").text)
         assert "coord" not in page.one("body").text and "election=" not in page.one("body").text, "internal tags are hidden"
         page.one("#gossip summary").click()
@@ -178,7 +178,7 @@ def check_services(page, a, b):
         service = {"Name": "web", "ID": f"web-{node.name}", "Port": 80, "Check": {"TTL": "1h", "Status": "passing"}}
         expect(node.put("/v1/agent/service/register", json.dumps(service)).ok, "the service is not registered")
     update(b, "critical")
-    page.banner("Degraded", "Service web is failing on b")
+    page.banner("Degraded", "The service web is failing on b")
     ((state, instance, output),) = page.rows("#failing")
     assert (state, instance.split("\n")[0], output) == ("critical", "web-b on b", HOSTILE_KEY), page.rows("#failing")
     page.look("check", NARROW)
@@ -186,7 +186,7 @@ def check_services(page, a, b):
     page.until("a click lists the instances", lambda: page.first("#services") == ["web", "web-b on b", "web-a on a"])
     page.search("")
     update(a, "critical")
-    page.banner("Outage", "Service web has no healthy instance")
+    page.banner("Outage", "The service web has no healthy instance")
     for node in (a, b):
         update(node, "passing")
     page.banner("Healthy", "Everything is working")
@@ -222,8 +222,9 @@ def check_hang(page, a, c):
 
 def check_deaths(page, a, b, c):
     c.kill()
-    page.banner("Degraded", "is dead")
-    assert page.rows("#failing")[0][0] == "dead" and page.first("#members")[0] == SHOWN_NAME
+    page.banner("Degraded", f"{SHOWN_NAME} does not answer any more")
+    page.until("the member is dead", lambda: page.rows("#failing")[0][0] == "dead")
+    assert page.first("#members")[0] == SHOWN_NAME
     page.until("and its link goes", lambda: page.count("#net .down") == 1)
     b.send_signal(signal.SIGTERM)
     page.until("a member that left looks different", lambda: page.count("#net .left") == page.count("#net .down") == 1)
@@ -258,6 +259,7 @@ def check_crowd(browser, folder, html, headers, status):
     ]
     cluster = {**status["cluster"], "node": "n0", "live": 499, "members": members}
     status.update(cluster={**cluster, "members": members[:250]}, members_left_out=250, behind=["n20"])
+    status["findings"] = [{"is_outage": False, "what": "n7 and n8 do not answer any more", "fix": "check them"}]
     bodies = {"/status": status, "/members": cluster, "/v1/status/peers": "", "/v1/agent/self": {"Config": {}}}
 
     class Handler(http.server.BaseHTTPRequestHandler):
@@ -267,7 +269,7 @@ def check_crowd(browser, folder, html, headers, status):
             self.send_header("content-type", "text/html; charset=utf-8" if is_page else "application/json")
             self.send_header("content-security-policy", headers["content-security-policy"])
             self.end_headers()
-            self.wfile.write((html if is_page else json.dumps(bodies.get(self.path, []))).encode())
+            self.wfile.write((html if is_page else json.dumps(bodies.get(self.path.partition("?")[0], []))).encode())
 
         def log_message(self, *_):
             pass
@@ -275,7 +277,7 @@ def check_crowd(browser, folder, html, headers, status):
     server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     threading.Thread(target=server.serve_forever, daemon=True).start()
     page = Page(browser, f"http://127.0.0.1:{server.server_port}/", folder)
-    page.banner("Degraded", "Member n8 is dead")
+    page.banner("Degraded", "n7 and n8 do not answer any more")
     assert page.one("#members-tile").text.split("\n")[1:] == ["498 of 500", "alive; 1 dead, 1 suspect"]
     assert page.first("#members")[:3] == ["n8", "n7", "n0"] and page.one("#members-note").text == "Showing 10 of 500."
     page.look("crowd-narrow", NARROW)

@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader};
 use std::net::SocketAddr;
 use std::process::Stdio;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::common::{Cell, Dir, Node, binary, free_ports, signal_process, wait_for};
 
@@ -18,6 +18,26 @@ fn wait_for_report(http: SocketAddr, is_expected: impl Fn(&Value) -> bool) -> Va
         assert_eq!(report["healthy"], output.status.success(), "{report}");
         Some(report).filter(&is_expected)
     })
+}
+
+/// Waits until the status for the page contains `words`, and has exactly the findings and notes of `doctor`.
+#[track_caller]
+fn wait_for_agreement(http: SocketAddr, get_status: impl Fn() -> String, words: &str) {
+    wait_for_report(http, |report| {
+        let status: Value = serde_json::from_str(&get_status()).unwrap();
+        let (mut findings, mut notes) = (Vec::new(), Vec::new());
+        for found in status["findings"].as_array().unwrap() {
+            let [what, fix] = ["what", "fix"].map(|field| found[field].as_str().unwrap());
+            if found["is_note"] == true {
+                notes.push(format!("{what}: {fix}"));
+            } else {
+                findings.push(json!({ "what": what, "fix": fix }));
+            }
+        }
+        names(&status, words)
+            && report["findings"] == json!(findings)
+            && report["notes"] == json!(notes)
+    });
 }
 
 /// Runs a command at a node, and returns its standard output.
@@ -40,7 +60,8 @@ fn a_server_and_a_node_both_report_a_lost_quorum() {
     wait_for_report(first.http, |report| names(report, "has not joined a cell"));
     let node = Node::start(&dir, "n", &["--join", &gossip]);
     wait_for_report(node.http, |report| names(report, "the cell has not formed"));
-    assert!(node.get("/status").1.contains("the cell has not formed"), "the page agrees");
+    assert!(node.get("/status").1.contains("the cell has not formed"));
+    wait_for_agreement(node.http, || node.get("/status?findings").1, "the cell has not formed");
     let second = Cell::start_at(&other_dir, "b", &other_gossip, &other_http, &flags);
     let report = wait_for_report(first.http, |report| report["healthy"] == true);
     assert!(report["kind"] == "server" && report["cell"]["healthy_voters"] == 2, "{report}");
@@ -70,7 +91,9 @@ fn an_election_without_a_leader_is_a_problem() {
     let flags = ["--election", "votes", "--expect", "2", "--data-dir", data.to_str().unwrap()];
     let voter = Node::start(&dir, "a", &flags);
     wait_for_report(voter.http, |report| names(report, "the election by votes has no leader"));
-    assert!(voter.get("/status").1.contains("by votes has no leader"), "the page agrees");
+    assert!(voter.get("/status").1.contains("by votes has no leader"));
+    wait_for_agreement(voter.http, || voter.get("/status?findings").1, "by votes has no leader");
+    assert_eq!(voter.get("/status?findings=[").0, 400);
 }
 
 #[test]
@@ -84,6 +107,24 @@ fn a_failing_service_is_reported_without_changing_the_exit_code() {
             && report["notes"].to_string().contains("web has no healthy instance")
     });
     assert!(!run(a.http, &["doctor"]).contains("no problem found"));
+    wait_for_agreement(a.http, || a.get("/status?findings").1, "web has no healthy instance");
+}
+
+#[test]
+fn the_page_of_a_seed_reports_a_node_with_another_key() {
+    let dir = Dir::new("doctor-key");
+    let [ours, theirs] = ["ours", "theirs"].map(|name| {
+        let key = String::from_utf8(binary().arg("keygen").output().unwrap().stdout).unwrap();
+        dir.file(name, &key).to_str().unwrap().to_owned()
+    });
+    let seed = Node::start(&dir, "a", &["--encrypt-key-file", &ours]);
+    let flags = ["--encrypt-key-file", &theirs, "--join", &seed.join()];
+    let _stranger = Node::start(&dir, "b", &flags);
+    wait_for_agreement(
+        seed.http,
+        || seed.get("/status?findings").1,
+        "none of the keys can decrypt",
+    );
 }
 
 #[test]

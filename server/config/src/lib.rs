@@ -9,6 +9,7 @@
 //! | [`flag_values`] | parsers for lists, modes and election algorithms |
 //! | [`answers`] | response bodies of a node's HTTP API |
 //! | [`membership`] | the member list, its changes and round trips, as nodes and cells report them |
+//! | [`diagnosis`] | the judgement that `kv-demo doctor` and the status page show |
 //! | [`keys`], [`secret`] | key files, tokens, passwords |
 //! | [`resolve`] | lookup of host and service names |
 //! | [`tag`], [`member_role`] | member tags, and the role of a member according to its tags |
@@ -22,6 +23,7 @@
 //! | [`text_file`] | text files in any encoding and with any line ends |
 
 pub mod answers;
+pub mod diagnosis;
 pub mod exit;
 pub mod flag_values;
 pub mod fnv;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kv_config::answers::{MembersBody, StatusView};
+use kv_config::diagnosis::{Evidence, diagnose};
 use kv_config::membership::{
     ChangeLog, StatusBody, exclusions, gossip_status, members_view, now_ms, round_trip, subject,
 };
@@ -55,6 +56,28 @@ impl MemberSource for Membership {
         let view = self.cluster.call(|node, now| gossip_status(node, now, &self.changes.borrow()));
         let excluded = self.cluster.call(|node, now| exclusions(node, now));
         to_json(&StatusBody::new(StatusView { unready, ..view }, false).with_excluded(excluded))
+    }
+
+    fn diagnosed_status(
+        &self,
+        unready: Option<String>,
+        metrics: &str,
+        cell: &str,
+    ) -> Result<Bytes, HttpError> {
+        let mut evidence = Evidence::new(true);
+        evidence.add_cell(cell).map_err(|error| HttpError::bad_request(error.to_string()))?;
+        evidence.add_metrics(metrics);
+        let view = self.cluster.call(|node, now| {
+            let changes = self.changes.borrow();
+            evidence.view = members_view(node, now, &changes);
+            evidence.excluded = exclusions(node, now);
+            evidence.changes = changes.since(0);
+            evidence.add_metrics(&node.figures());
+            StatusView { unready, ..gossip_status(node, now, &changes) }
+        });
+        evidence.add_status(&view);
+        let body = StatusBody::new(view, false).with_findings(Some(diagnose(&evidence)));
+        to_json(&body.with_excluded(evidence.excluded))
     }
 
     fn round_trip(&self, from: Option<&str>, to: &str) -> Result<Bytes, HttpError> {

@@ -15,6 +15,17 @@ pub trait MemberSource: Debug + Send + Sync {
     /// Returns the body of `/status`. `unready` is the reason why the server is not ready.
     fn status(&self, unready: Option<String>) -> Result<Bytes, HttpError>;
 
+    /// Returns the body of `/status?findings`. `metrics` are those of the access file and of the certificates, and
+    /// `cell` is the value of the parameter.
+    fn diagnosed_status(
+        &self,
+        unready: Option<String>,
+        _metrics: &str,
+        _cell: &str,
+    ) -> Result<Bytes, HttpError> {
+        self.status(unready)
+    }
+
     /// Returns the body of `/rtt`. `from` defaults to this server.
     fn round_trip(&self, from: Option<&str>, to: &str) -> Result<Bytes, HttpError>;
 

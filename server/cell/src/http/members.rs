@@ -7,6 +7,9 @@ use axum::response::Response;
 use rumormill_host::consul::json_text;
 use rumormill_host::http_error::HttpError;
 use rumormill_host::http_server::member_routes::{parse_events_query, parse_rtt_query};
+use rumormill_host::metrics::Metrics;
+use rumormill_host::query::QueryParams;
+use rumormill_host::tls::expiry;
 use tokio::time::timeout;
 
 use super::member_source::MemberSource;
@@ -27,7 +30,14 @@ pub(super) async fn list(request: ApiRequest<'_>) -> Result<Response, HttpError>
 pub(super) async fn status(request: ApiRequest<'_>) -> Result<Response, HttpError> {
     let source = source(&request)?;
     let readiness = request.api.handle.read(Freshness::Local, None, check_readiness).await?;
-    source.status(readiness.err()).map(json_text)
+    let params = QueryParams::pick(request.head.uri.query(), &["findings"]);
+    let Some(cell) = params.text("findings")? else {
+        return source.status(readiness.err()).map(json_text);
+    };
+    let mut metrics = Metrics::default();
+    request.api.access.add_metrics(&mut metrics);
+    expiry::add_metrics(&mut metrics);
+    source.diagnosed_status(readiness.err(), &metrics.0, &cell).map(json_text)
 }
 
 /// Handles `/rtt`.

@@ -2,8 +2,18 @@
 
 const ROWS_AT_FIRST = 10;
 const ROWS_PER_CLICK = 100;
-// Tags by which Rumormill's own parts find each other.
-const INTERNAL_TAG = /^(coord|chat)(-|$)|^election$/;
+// Tags by which Rumormill's own parts find each other. `kv-demo members` has the same list, in `member_role.rs`.
+const INTERNAL_TAG =
+  /^(election|chat(-end|-order)?|coord-(cell|damage|expect|health|http|idle|keys|level|lost-cell|memory|port|redis|silent))$/;
+// What each health of a cell's server means.
+const SERVER_STATES = {
+  unreachable: "does not answer",
+  "disk-full": "has a full disk",
+  "disk-stalled": "has a disk that hangs or is very slow",
+  restoring: "has lost log entries",
+  "catching-up": "is catching up with the log",
+  "no-leader": "does not hear Raft's leader",
+};
 const TONES = { alive: "good", passing: "good", suspect: "warn", warning: "warn", dead: "bad", critical: "bad" };
 
 // The number of items that each card shows, after clicks on its button.
@@ -13,9 +23,42 @@ const matches = (...texts) => texts.some((text) => text.toLowerCase().includes(q
 const badge = (text, note = "") => ({ text, note, kind: TONES[text] ?? "unknown" });
 const publicTags = ({ tags }) =>
   Object.entries(tags)
-    .filter(([key]) => !INTERNAL_TAG.test(key))
+    .filter(([key]) => !INTERNAL_TAG.test(key) && !(key === "coord" && isServer({ tags })))
     .map((tag) => tag.join("="));
 const inState = ({ since_ms: since }) => `for ${duration(Math.max(1000, since))}`;
+const isMaintenance = ({ Type }) => Type === "maintenance";
+const instanceName = ({ ServiceID, Node }) => `${brief(ServiceID, 40)} on ${brief(Node, 40)}`;
+
+// Counts the servers in Raft's configuration. The result is undefined while the page does not have the configuration.
+function cellState() {
+  const servers = current("raft")?.Servers.slice().sort((a, b) => ORDER.compare(a.Node, b.Node));
+  if (!servers?.length) return undefined;
+  const voters = servers.filter(({ Voter }) => Voter);
+  const quorum = Math.floor(voters.length / 2) + 1;
+  const leader = servers.find(({ Leader, Health }) => Leader && Health !== "unreachable" && Health !== "no-leader");
+  const running = voters.filter(({ Health }) => ["healthy", "no-leader", "catching-up"].includes(Health)).length;
+  const spare = voters.filter(({ Health }) => Health === "healthy").length - quorum;
+  // In a cell without a leader, a server that hears no leader is not at fault.
+  const sick = servers.filter(({ Health }) => Health !== "healthy" && (Health !== "no-leader" || leader));
+  return { servers, voters, quorum, leader, running, spare, sick };
+}
+
+const tolerance = ({ spare }) => (spare > 0 ? `can lose ${count(spare, "server")}` : "cannot lose a server");
+const sickServers = () => cellState()?.sick ?? [];
+
+// Returns the dead or suspect members, except the servers that are listed as part of their cell.
+function failedMembers(state) {
+  const servers = sickServers().map(({ Node }) => Node);
+  return membersIn(state).filter(({ name }) => !servers.includes(name));
+}
+
+// Returns the checks that do not pass, the critical ones first.
+function failingChecks() {
+  const rank = (check) => (isMaintenance(check) ? 2 : check.Status === "critical" ? 0 : 1);
+  return [...(current("checks") ?? [])].sort(
+    (a, b) => rank(a) - rank(b) || ORDER.compare(a.ServiceName + a.Node, b.ServiceName + b.Node),
+  );
+}
 
 // Fills a card with the first of its items. During a search, a card without a match or a note is hidden.
 function showCard(id, items, toRows, { isShown = true, note = "", empty = "" } = {}) {
@@ -42,10 +85,10 @@ function showTile(id, value, note = "", tone = "") {
 
 function showFailing() {
   const addressOf = (name) => members().find((member) => member.name === name)?.addr;
-  const servers = sickServers().map(({ name, health, fault, advice }) => [
+  const servers = sickServers().map(({ Node: name, Health: health }) => [
     { text: health === "unreachable" ? "down" : "sick", kind: health === "unreachable" ? "bad" : "warn" },
     { text: brief(name), note: joined(["server of the cell", addressOf(name)]), find: name },
-    `The server ${fault}. ${advice}`,
+    `The server ${Object.hasOwn(SERVER_STATES, health) ? SERVER_STATES[health] : `reports ${health}`}.`,
   ]);
   const silent = [...failedMembers("dead"), ...failedMembers("suspect")].map((member) => [
     badge(member.state),
@@ -174,7 +217,7 @@ function showCell() {
   const cell = cellState();
   const role = (server) => (server === cell.leader ? "Raft leader" : server.Voter ? "voter" : "learner");
   const state = (server) => {
-    const health = cell.healthOf(server);
+    const health = server.Health;
     if (health === "no-leader" && !cell.leader) return { text: "waits for a quorum", kind: "unknown" };
     return {
       text: health.replace("no-leader", "cut off").replace("-", " "),

@@ -71,9 +71,23 @@ function setCellToken(token) {
 
 let allMembers = { members: [], change: null, at: -Infinity };
 
-// Returns the status with all members. The response has at most 250, and those that are not alive come first.
+// Returns what the page has learnt from the cell. The server needs that for its findings, and a node cannot ask the cell
+// itself, because only the page has the cell's token.
+function describeCell() {
+  if (errors.raft) return isDenied(errors.raft) ? {} : { Error: errors.raft.message };
+  const { Bytes, MaxBytes, Policy, OthersAllow } = current("redis") ?? {};
+  return {
+    Servers: data.raft?.Servers.map(({ Node, Voter, Leader, Health, Alive }) => ({ Node, Voter, Leader, Health, Alive })),
+    Redis: { Bytes, MaxBytes, Policy, OthersAllow },
+  };
+}
+
+// Returns the status with its findings and all members. The response has at most 250 members, and those that are not
+// alive come first.
 async function requestStatus(path) {
-  const status = await requestJson(path);
+  const coversCell = !!(data.raft || errors.raft);
+  const parameters = new URLSearchParams({ findings: coversCell ? JSON.stringify(describeCell()) : "" });
+  const status = { ...(await requestJson(`${path}?${parameters}`)), coversCell };
   const { cluster } = status;
   if (status.members_left_out > 0) {
     const maxAge = allMembers.change === cluster.last_change ? MEMBERS_MAX_AGE_MS : MEMBERS_REFRESH_MS;
@@ -91,6 +105,7 @@ async function requestStatus(path) {
 }
 
 const members = () => current("status")?.cluster.members ?? [];
+const membersIn = (state) => members().filter((member) => member.state === state);
 // The live members that are missing from the steady view, each with its `name`, `reason`, `cause` and `since_ms`.
 const exclusions = () => Object.entries(current("status")?.excluded ?? {}).map(([name, why]) => ({ name, ...why }));
 const ownName = () => data.status?.cluster.node ?? data.self?.Config.NodeName ?? location.host;

@@ -5,7 +5,7 @@ const SEARCH_DELAY_MS = 250;
 
 function render() {
   if (!answeredAt && !errors.probe) return;
-  const { tone, state, cause, effect, also } = diagnose();
+  const { tone, state, cause, effect, also } = describeState();
   $("banner").className = tone;
   for (const [id, text] of Object.entries({ state, cause, effect, name: brief(ownName()) })) setText($(id), text);
   fillList($("also"), also);

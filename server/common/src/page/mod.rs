@@ -7,7 +7,7 @@
 //! | `page.html`, `page.css` | structure and style |
 //! | `text.js` | formatting, and the only code that inserts text |
 //! | `data.js` | requests and their failures |
-//! | `health.js` | the state and its cause, for the banner |
+//! | `health.js` | the banner, which shows the server's findings |
 //! | `cards.js` | failures, members, services, the cell, locks and Redis |
 //! | `keys.js` | lookup of keys in both stores |
 //! | `network.js` | a node's links and recent writes |

@@ -10,7 +10,6 @@ const ORDER = new Intl.Collator("en", { numeric: true });
 const number = (value) => value.toLocaleString("en");
 const count = (value, noun) => `${number(value)} ${noun}${value === 1 ? "" : "s"}`;
 const joined = (parts, separator = " · ") => parts.filter(Boolean).join(separator);
-const verb = (subjects, singular, plural) => (subjects.length === 1 ? singular : plural);
 
 function duration(ms) {
   let value = Math.max(0, ms);
@@ -42,13 +41,6 @@ function brief(name, max = 60) {
 }
 
 const clip = (text, max) => (text.length > max ? `${text.slice(0, max)}…` : text);
-
-// Returns "a", "a and b", or "a, b, c and 7 more".
-function listed(names) {
-  const shown = names.slice(0, 3).map((name) => brief(name, 40));
-  if (names.length > 3) shown.push(`${number(names.length - 3)} more`);
-  return joined([shown.slice(0, -1).join(", "), shown.at(-1)], " and ");
-}
 
 // Escapes control characters, and marks that are invisible or change the direction of text. Two different names could
 // otherwise look the same.

@@ -1,4 +1,4 @@
-//! Judges the cell and the election by the member list. `kv-demo doctor` and the status page both show this judgement.
+//! Judges the cell and the election by the member list, as a part of the [diagnosis](crate::diagnosis).
 //!
 //! The servers of a cell gossip their state in tags. So the judgement needs neither a connection to the cell nor the
 //! cell's token, and it also holds for a cell that has never formed.
@@ -19,10 +19,23 @@ const NAMED_MAX: usize = 7;
 pub struct Problem {
     /// Whether something has stopped that used to work.
     pub is_outage: bool,
+    /// Whether the fault is an application's, so that it does not change the exit code of `kv-demo doctor`.
+    pub is_note: bool,
     /// Description of the fault, as a sentence without a capital and a full stop.
     pub what: String,
     /// Advice, in the same form.
     pub fix: String,
+}
+
+impl Problem {
+    pub(crate) fn new(what: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self { is_outage: false, is_note: false, what: what.into(), fix: fix.into() }
+    }
+
+    pub(crate) const fn into_outage(mut self) -> Self {
+        self.is_outage = true;
+        self
+    }
 }
 
 /// The faults that the member list shows.
@@ -89,13 +102,14 @@ fn judge_cell(view: &MembersView) -> Option<Problem> {
     } else {
         ("the cell has no leader, so writes and locks fail", advise_raft_ports(view))
     };
-    Some(Problem { is_outage: true, what: what.to_owned(), fix })
+    Some(Problem::new(what, fix).into_outage())
 }
 
 fn judge_unformed_cell(view: &MembersView) -> Option<Problem> {
     let waiting = servers(view).filter(|server| is_live(server)).count();
     (waiting > 0).then(|| Problem {
         is_outage: false,
+        is_note: false,
         what: "the cell has not formed yet, so writes and locks fail".to_owned(),
         fix: format!(
             "start as many servers as --expect says, all with the same --expect and with --join; gossip knows {waiting} \
@@ -112,6 +126,7 @@ fn judge_election(view: &MembersView) -> Option<Problem> {
     let participants = view.members.iter().filter(takes_part).count();
     Some(Problem {
         is_outage: false,
+        is_note: false,
         what: format!("the election by {algorithm} has no leader"),
         fix: format!(
             "if this lasts, start a majority of --expect nodes with --election {algorithm}; gossip knows {participants} \

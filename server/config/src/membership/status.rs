@@ -3,7 +3,7 @@
 use rumormill::{Instant, Node};
 use serde::Serialize;
 
-use super::problems::Problems;
+use super::problems::{Problem, Problems};
 use super::{ChangeLog, members_view, now_ms};
 use crate::answers::{Exclusions, MemberView, MembersView, StatusView};
 use crate::{member_role, names};
@@ -21,11 +21,14 @@ pub struct StatusBody {
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     hides_keys: bool,
     excluded: Exclusions,
+    /// The diagnosis, if the client has asked for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    findings: Option<Vec<Problem>>,
     #[serde(flatten, serialize_with = "with_problems")]
     view: StatusView,
 }
 
-/// Serializes a status together with the judgement of its members, which the status page shows.
+/// Serializes a status together with the judgement of its members.
 fn with_problems<S: serde::Serializer>(
     view: &StatusView,
     serializer: S,
@@ -44,7 +47,13 @@ impl StatusBody {
     /// be incomplete.
     #[must_use]
     pub const fn new(view: StatusView, hides_keys: bool) -> Self {
-        Self { version: env!("CARGO_PKG_VERSION"), hides_keys, excluded: Exclusions::new(), view }
+        Self {
+            version: env!("CARGO_PKG_VERSION"),
+            hides_keys,
+            excluded: Exclusions::new(),
+            findings: None,
+            view,
+        }
     }
 
     /// Adds the members that are missing from the steady view.
@@ -54,6 +63,12 @@ impl StatusBody {
             excluded.pop_last();
         }
         Self { excluded, ..self }
+    }
+
+    /// Adds the result of the [diagnosis](crate::diagnosis), if the client has asked for it.
+    #[must_use]
+    pub fn with_findings(self, findings: Option<Vec<Problem>>) -> Self {
+        Self { findings, ..self }
     }
 }
 

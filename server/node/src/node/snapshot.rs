@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kv_config::answers::{Exclusions, LeaderQuery, LeaderView, MembersView, StatusView};
+use kv_config::diagnosis::Evidence;
 use kv_config::membership::{CONFLICT_SHOWN_MS, ChangeLog, exclusions, members_view};
 use kv_config::names;
 use kv_node_shared::wall;
@@ -87,6 +88,16 @@ impl NodeSnapshot<'_> {
 
     pub(super) fn exclusions(&self) -> Exclusions {
         exclusions(self.node, self.now)
+    }
+
+    /// Returns the evidence for a diagnosis that only the event loop has, except the status.
+    pub(super) fn evidence(&self) -> Evidence {
+        let mut evidence = Evidence::new(false);
+        evidence.view = self.members();
+        evidence.excluded = self.exclusions();
+        evidence.changes = self.changes.since(0);
+        evidence.add_metrics(&metrics::collect(self.node, self.store_service, None).0);
+        evidence
     }
 
     pub(super) fn status(&self) -> StatusView {

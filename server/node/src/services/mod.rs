@@ -44,7 +44,7 @@ pub use file_error::FileError;
 use files::DefinitionFolder;
 use registration::Registration;
 use saved::SavedEntry;
-pub(crate) use view::{first_service_names, service_names, services_named};
+pub(crate) use view::{failing_checks, first_service_names, service_names, services_named};
 
 /// Settings of services and of Consul's API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

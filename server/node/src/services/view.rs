@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use kv_catalog::{Catalog, Health, Instance, Instances};
 use kv_config::answers::{NameView, ServiceView};
+use kv_config::diagnosis::FailingCheck;
 
 /// Maximum number of names in an overview.
 const NAMES_SHOWN: usize = 32;
@@ -41,6 +42,25 @@ pub(crate) fn service_names(catalog: &Catalog) -> Vec<NameView> {
         }
     };
     catalog.names().map(view).collect()
+}
+
+/// Returns the checks that do not pass in the datacentre of the node `own`. Of the services, only the readable ones count.
+pub(crate) fn failing_checks(
+    catalog: &Catalog,
+    own: &str,
+    is_readable: impl Fn(&str) -> bool,
+) -> Vec<FailingCheck> {
+    let datacenter = catalog.node(own).map(|node| node.host.datacenter()).unwrap_or_default();
+    let mut failing = Vec::new();
+    for node in catalog.nodes.values().filter(|node| node.host.is_in(datacenter)) {
+        let name = &node.host.name;
+        failing.extend(node.checks.iter().filter_map(|check| FailingCheck::new(name, "", check)));
+        for service in node.services.values().filter(|service| is_readable(&service.name)) {
+            let checks = service.own_checks();
+            failing.extend(checks.filter_map(|it| FailingCheck::new(name, &service.name, it)));
+        }
+    }
+    failing
 }
 
 /// Selects the names for an overview, unhealthy ones first. Also returns the number of names that are left out.

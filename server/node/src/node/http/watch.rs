@@ -11,6 +11,8 @@ use kv_catalog::Catalog;
 use kv_config::answers::{
     Change, KnownLeader, LeaderQuery, LeaderView, MembersBody, NameView, StatusView,
 };
+use kv_config::diagnosis::diagnose;
+use kv_config::membership::problems::Problem;
 use kv_config::membership::{StatusBody, round_trip};
 use kv_config::terminal::escape;
 use kv_store::Element;
@@ -19,6 +21,7 @@ use rumormill_host::access::{Caller, Need, Scope};
 use rumormill_host::consul::json;
 use rumormill_host::http_server::member_routes::{parse_events_query, parse_rtt_query};
 use rumormill_host::log_output;
+use rumormill_host::metrics::Metrics;
 use rumormill_host::tls::expiry;
 use rumormill_mio::Handle;
 
@@ -30,7 +33,7 @@ use crate::node::leader::LeaderError;
 use crate::node::metrics;
 use crate::node::snapshot::NodeSnapshot;
 use crate::permit::{Permit, fold_service_name};
-use crate::services::{first_service_names, service_names, services_named};
+use crate::services::{failing_checks, first_service_names, service_names, services_named};
 use rumormill_host::http_error::HttpError;
 
 /// Version of the program, which all packages of the workspace share.
@@ -197,7 +200,30 @@ pub(super) async fn status(
     (view.services, view.services_left_out) = first_service_names(services);
     view.file_errors = state.agent.file_errors();
     let hides_keys = !permit.caller.may(Need::Read(Scope::Keys, b""));
-    Ok(json(&StatusBody::new(view, hides_keys).with_excluded(excluded)))
+    let findings = match QueryParams::pick(head.uri.query(), &["findings"]).text("findings")? {
+        Some(cell) => Some(diagnose_node(&state, &permit, &view, &cell).await?),
+        None => None,
+    };
+    Ok(json(&StatusBody::new(view, hides_keys).with_excluded(excluded).with_findings(findings)))
+}
+
+/// Returns the findings for the status page. `cell` describes what the client has learnt from the cell.
+async fn diagnose_node(
+    state: &HttpState,
+    permit: &Permit,
+    status: &StatusView,
+    cell: &str,
+) -> Result<Vec<Problem>, HttpError> {
+    let mut evidence = read_node(&state.handle, |snapshot| snapshot.evidence()).await?;
+    evidence.add_cell(cell).map_err(|error| HttpError::bad_request(error.to_string()))?;
+    evidence.add_status(status);
+    let mut metrics = Metrics::default();
+    state.access.add_metrics(&mut metrics);
+    expiry::add_metrics(&mut metrics);
+    evidence.add_metrics(&metrics.0);
+    let catalog = Arc::clone(&state.catalog.borrow());
+    evidence.checks = failing_checks(&catalog, &state.name, |name| permit.may_read_service(name));
+    Ok(diagnose(&evidence))
 }
 
 /// Returns the status without the keys that `caller` may not read.

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use kv_config::answers::{Change, ChangeKind, MemberView, MembersView};
-use kv_config::member_role::CELL;
-use kv_config::port_diagnosis::NO_GOSSIP;
 use rumormill::Reach;
 
-use super::report::{Report, is_loopback};
-use super::{Finding, enumerate};
+use super::enumerate;
+use super::evidence::{Evidence, is_loopback};
+use crate::answers::{Change, ChangeKind, MemberView, MembersView};
+use crate::member_role::CELL;
+use crate::membership::problems::Problem;
+use crate::port_diagnosis::NO_GOSSIP;
 
 /// Length of the IP and UDP headers of a datagram, in bytes.
 const HEADERS_LEN: u64 = 48;
@@ -19,42 +20,45 @@ pub(super) const SAME_FAULT_MS: u64 = 60_000;
 /// Fix for keyrings that differ between nodes.
 const SAME_KEYS: &str = "give all nodes the same --encrypt-key-file; `kv-demo keys list` shows the keys of a node that has some";
 
-pub(super) fn findings(report: &Report) -> Vec<Finding> {
+pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
     let mut found = Vec::new();
-    if !report.has_members() {
+    if !evidence.has_members() {
         return found;
     }
-    let silent = silent_members(&report.view);
+    let silent = silent_members(&evidence.view);
     // The findings about the cell already name its dead servers.
-    let is_unnamed = |name: &&str| !report.cell.as_ref().is_some_and(|cell| cell.is_dead(name));
-    found.extend(silent_finding(&silent.iter().copied().filter(is_unnamed).collect::<Vec<_>>()));
-    found.extend(seed_finding(report, &silent));
-    found.extend(only_cells_finding(&report.view).filter(|_| !report.is_server));
-    found.extend(one_way_findings(report, &silent));
-    found.extend(left_behind_finding(report, &silent));
-    found.extend(exclusion_findings(report));
-    for (name, why) in &report.view.conflicts {
-        found.push(Finding::new(format!("two nodes are called {name}"), why));
+    let is_unnamed = |name: &&str| !evidence.cell.as_ref().is_some_and(|cell| cell.is_dead(name));
+    let unnamed: Vec<&str> = silent.iter().copied().filter(is_unnamed).collect();
+    found.extend(silent_finding(&unnamed, &evidence.view));
+    found.extend(seed_finding(evidence, &silent));
+    found.extend(only_cells_finding(&evidence.view).filter(|_| !evidence.is_server));
+    found.extend(one_way_findings(evidence, &silent));
+    found.extend(left_behind_finding(evidence, &silent));
+    found.extend(exclusion_findings(evidence));
+    for (name, why) in &evidence.view.conflicts {
+        found.push(Problem::new(format!("two nodes are called {name}"), why));
     }
-    if let Some(when) = rejection_time(report, "label_mismatches") {
+    if let Some(when) = rejection_time(evidence, "label_mismatches") {
         let what = format!("received datagrams from a cluster with another label {when}");
-        found.push(Finding::new(what, "if they belong here, give all nodes the same --label"));
+        found.push(Problem::new(what, "if they belong here, give all nodes the same --label"));
     }
-    if let Some(when) = rejection_time(report, "undecryptable") {
+    if let Some(when) = rejection_time(evidence, "undecryptable") {
         let what = format!("received datagrams that none of the keys can decrypt {when}");
-        found.push(Finding::new(what, SAME_KEYS));
+        found.push(Problem::new(what, SAME_KEYS));
     }
-    if is_slow(report, &silent) {
-        let what =
-            format!("the node is slow: its health score is {}, and 0 is good", report.view.health);
-        found.push(Finding::new(what, "give it more processor time, or look for lost packets"));
+    if is_slow(evidence, &silent) {
+        let what = format!(
+            "the node is slow: its health score is {}, and 0 is good",
+            evidence.view.health
+        );
+        found.push(Problem::new(what, "give it more processor time, or look for lost packets"));
     }
     // Long datagrams are fragmented, so a small MTU matters only if datagrams get lost.
-    let mtu = report.mtu.filter(|&mtu| mtu < DATAGRAM_LEN + HEADERS_LEN);
+    let mtu = evidence.mtu.filter(|&mtu| mtu < DATAGRAM_LEN + HEADERS_LEN);
     if let Some(mtu) = mtu
         && silent.is_empty()
-        && loses_datagrams(&report.view)
-        && uses_networks(&report.view)
+        && evidence.loses_datagrams()
+        && uses_networks(&evidence.view)
     {
         let what = format!(
             "a network interface of this host has an MTU of {mtu} bytes, and datagrams are longer"
@@ -63,34 +67,34 @@ pub(super) fn findings(report: &Report) -> Vec<Finding> {
             "if it connects the nodes, set `packet_size_max = {}` below [defaults] in their --config files",
             mtu.saturating_sub(HEADERS_LEN)
         );
-        found.push(Finding::new(what, fix));
+        found.push(Problem::new(what, fix));
     }
     found
 }
 
 /// Says when packets of a kind were rejected, if that may still be happening. Nodes of 0.1.3 and earlier export only the
 /// counter, so their rejections may be of any age.
-fn rejection_time(report: &Report, metric: &str) -> Option<&'static str> {
-    match report.figures.get(&format!("{metric}_recently")) {
+fn rejection_time(evidence: &Evidence, metric: &str) -> Option<&'static str> {
+    match evidence.figures.get(&format!("{metric}_recently")) {
         Some(&recent) => (recent > 0).then_some("in the last minute"),
-        None => (report.figure(&format!("{metric}_total")) > 0)
+        None => (evidence.figure(&format!("{metric}_total")) > 0)
             .then_some("at some time since the node started, perhaps long ago"),
     }
 }
 
 /// Whether the health score is the node's own fault. Probes of dead members raise the score, too, and only
 /// each answer of a live member lowers the score by a point. A single point is a single lost probe.
-fn is_slow(report: &Report, silent: &[&str]) -> bool {
+fn is_slow(evidence: &Evidence, silent: &[&str]) -> bool {
     use ChangeKind::{Failed, Left, Restarted};
     let is_recent_death = |change: &Change| {
-        matches!(change.what, Failed | Left | Restarted) && is_recent(report, change)
+        matches!(change.what, Failed | Left | Restarted) && is_recent(evidence, change)
     };
-    let has_others = report.view.live > 1 && silent.is_empty();
-    report.view.health > 1 && has_others && !report.changes.iter().any(is_recent_death)
+    let has_others = evidence.view.live > 1 && silent.is_empty();
+    evidence.view.health > 1 && has_others && !evidence.changes.iter().any(is_recent_death)
 }
 
-const fn is_recent(report: &Report, change: &Change) -> bool {
-    report.now_ms.saturating_sub(change.at_ms) < SAME_FAULT_MS
+const fn is_recent(evidence: &Evidence, change: &Change) -> bool {
+    evidence.now_ms.saturating_sub(change.at_ms) < SAME_FAULT_MS
 }
 
 /// Names of the members that do not answer and did not leave.
@@ -99,42 +103,45 @@ fn silent_members(view: &MembersView) -> Vec<&str> {
     others.filter(|it| matches!(&*it.state, "dead" | "suspect")).map(|it| &*it.name).collect()
 }
 
-fn silent_finding(silent: &[&str]) -> Option<Finding> {
+fn silent_finding(silent: &[&str], view: &MembersView) -> Option<Problem> {
     let (do_not, they_run) = match silent {
         [] => return None,
         [_] => ("does not", "it runs"),
         _ => ("do not", "they run"),
     };
     let what = format!("{} {do_not} answer any more", enumerate(silent));
-    Some(Finding::new(
-        what,
-        format!("check whether {they_run} and whether the network is partitioned"),
-    ))
+    let first = view.members.iter().find(|member| member.name == silent[0])?;
+    let others = if silent.len() > 1 { " and to the others" } else { "" };
+    let fix = format!(
+        "check whether {they_run}, and whether the network and its firewalls let UDP and TCP through to {}{others}",
+        first.addr
+    );
+    Some(Problem::new(what, fix))
 }
 
 /// Reports the members that answer, but that the broadcasts of this node have left behind.
-fn left_behind_finding(report: &Report, silent: &[&str]) -> Option<Finding> {
-    let names: Vec<_> = report
+fn left_behind_finding(evidence: &Evidence, silent: &[&str]) -> Option<Problem> {
+    let names: Vec<_> = evidence
         .left_behind
         .iter()
         .map(String::as_str)
         .filter(|name| !silent.contains(name))
         .collect();
     names.first()?;
-    Some(Finding::new(
+    Some(Problem::new(
         format!("{} cannot keep up with the broadcasts of this node", enumerate(&names)),
         "check the bandwidth, the packet loss and the processor load there, or write less",
     ))
 }
 
 /// Reports the members that the steady view excludes, in one finding for each cause.
-fn exclusion_findings(report: &Report) -> impl Iterator<Item = Finding> {
+fn exclusion_findings(evidence: &Evidence) -> impl Iterator<Item = Problem> {
     let mut by_cause = BTreeMap::<&str, Vec<&str>>::new();
-    for (name, exclusion) in &report.excluded {
+    for (name, exclusion) in &evidence.excluded {
         by_cause.entry(&exclusion.cause).or_default().push(name);
     }
     by_cause.into_iter().map(|(cause, names)| {
-        Finding::new(
+        Problem::new(
             format!("the steady view excludes {}: {cause}", enumerate(&names)),
             "look for packet loss, overload or a crash loop there. A member is readmitted after 45 quiet probe intervals",
         )
@@ -142,57 +149,57 @@ fn exclusion_findings(report: &Report) -> impl Iterator<Item = Finding> {
 }
 
 /// Reports seeds that do not answer, if the node is alone.
-fn seed_finding(report: &Report, silent: &[&str]) -> Option<Finding> {
-    if report.view.live > 1 {
+fn seed_finding(evidence: &Evidence, silent: &[&str]) -> Option<Problem> {
+    if evidence.view.live > 1 {
         return None;
     }
-    let last = report.last_failed_seed();
-    if report.view.seeds_waiting > 0
+    let last = evidence.last_failed_seed();
+    if evidence.view.seeds_waiting > 0
         && let Some(change) = last
         && let Some(fix) = access_fix(&change.cause)
     {
         let what = format!("{} refuses this node: {}", change.member, change.cause);
-        return Some(Finding::new(what, fix));
+        return Some(Problem::new(what, fix));
     }
     if let Some(change) = last.filter(|it| it.cause.starts_with(NO_GOSSIP))
-        && report.view.seeds_waiting > 0
+        && evidence.view.seeds_waiting > 0
     {
         let (cause, _) = change.cause.split_once(':').unwrap_or((&change.cause, ""));
         let fix = "give --join its gossip port, 7946 by default";
-        return Some(Finding::new(format!("{} is {cause}", change.member), fix));
+        return Some(Problem::new(format!("{} is {cause}", change.member), fix));
     }
     // The node is alone because all others failed.
     if !silent.is_empty() {
         return None;
     }
-    if report.view.seeds_waiting == 0 {
+    if evidence.view.seeds_waiting == 0 {
         // A cell of one server is complete, and a server that waits for others has a finding of its own.
-        if report.is_server {
+        if evidence.is_server {
             return None;
         }
-        let own = report.view.members.iter().find(|member| member.name == report.view.node);
+        let own = evidence.view.members.iter().find(|member| member.name == evidence.view.node);
         let fix = if own.is_some_and(|own| own.addr.parse().is_ok_and(is_loopback)) {
             "if there are other members on this host, join one: kv-demo join HOST:PORT. For other hosts, first give \
              the node another --bind or --advertise than a loopback address"
         } else {
             "if there are other members, join one: kv-demo join HOST:PORT"
         };
-        return Some(Finding::new("the node is alone and has no seeds", fix));
+        return Some(Problem::new("the node is alone and has no seeds", fix));
     }
     let what = last.map_or_else(
         || "no seed has answered yet".to_owned(),
         |change| format!("{} does not answer: {}", change.member, change.cause),
     );
-    let fix = if report.is_seed_port_closed {
+    let fix = if evidence.is_seed_port_closed {
         "its host answers that nothing listens at this port: start a node there, or correct --join"
     } else {
         "check that its host is up and runs a node at this address, and that firewalls let UDP and TCP through to it"
     };
-    Some(Finding::new(what, fix))
+    Some(Problem::new(what, fix))
 }
 
 /// Reports a node whose only other members are servers of a cell.
-fn only_cells_finding(view: &MembersView) -> Option<Finding> {
+fn only_cells_finding(view: &MembersView) -> Option<Problem> {
     let others = || view.members.iter().filter(|it| it.name != view.node && it.state == "alive");
     if !others().any(|it| it.tags.contains_key(CELL))
         || others().any(|it| !it.tags.contains_key(CELL))
@@ -201,7 +208,7 @@ fn only_cells_finding(view: &MembersView) -> Option<Finding> {
     }
     let what = "all other members are servers of a cell, which do not store the keys of nodes";
     let fix = "join a node, too: kv-demo join HOST:PORT. Clients ask a cell at its HTTP port, by default 8500";
-    Some(Finding::new(what, fix))
+    Some(Problem::new(what, fix))
 }
 
 /// Fix for a seed that answered, but refused the node because of its keys or label.
@@ -217,14 +224,14 @@ fn access_fix(cause: &str) -> Option<&'static str> {
 }
 
 /// Reports members that only UDP or only TCP reaches.
-fn one_way_findings(report: &Report, silent: &[&str]) -> Vec<Finding> {
-    let view = &report.view;
+fn one_way_findings(evidence: &Evidence, silent: &[&str]) -> Vec<Problem> {
+    let view = &evidence.view;
     let is_other = |it: &&MemberView| it.name != view.node && it.state == "alive";
     let others = || {
         view.members
             .iter()
             .filter(is_other)
-            .filter(|it| !is_falling_silent(report, &it.name, silent))
+            .filter(|it| !is_falling_silent(evidence, &it.name, silent))
     };
     let ways = [
         (Reach::DatagramsOnly, "UDP reaches {}, TCP does not", "TCP"),
@@ -243,34 +250,30 @@ fn one_way_findings(report: &Report, silent: &[&str]) -> Vec<Finding> {
             format!("open {blocked} to {} in the firewalls between", first.addr)
         };
         let is_new = |member: &&MemberView| {
-            last_reach_change(report, &member.name).is_some_and(|change| is_recent(report, change))
+            last_reach_change(evidence, &member.name)
+                .is_some_and(|change| is_recent(evidence, change))
         };
         let doubt =
             "a lost packet or a busy member looks the same for a while; if it lasts a minute, ";
         let fix = if such.iter().all(is_new) { format!("{doubt}{fix}") } else { fix };
-        Some(Finding::new(what, fix))
+        Some(Problem::new(what, fix))
     };
     ways.into_iter().filter_map(judge).collect()
 }
 
-fn last_reach_change<'a>(report: &'a Report, member: &str) -> Option<&'a Change> {
-    report.changes.iter().rev().find(|it| it.what == ChangeKind::Reach && it.member == member)
+fn last_reach_change<'a>(evidence: &'a Evidence, member: &str) -> Option<&'a Change> {
+    evidence.changes.iter().rev().find(|it| it.what == ChangeKind::Reach && it.member == member)
 }
 
 /// Whether the transports to a member changed at about the time when others failed: then this member is
 /// failing, too.
-fn is_falling_silent(report: &Report, member: &str, silent: &[&str]) -> bool {
-    let Some(reach) = last_reach_change(report, member) else { return false };
-    report.changes.iter().any(|change| {
+fn is_falling_silent(evidence: &Evidence, member: &str, silent: &[&str]) -> bool {
+    let Some(reach) = last_reach_change(evidence, member) else { return false };
+    evidence.changes.iter().any(|change| {
         matches!(change.what, ChangeKind::Suspected | ChangeKind::Failed)
             && silent.contains(&&*change.member)
             && change.at_ms.abs_diff(reach.at_ms) <= SAME_FAULT_MS
     })
-}
-
-fn loses_datagrams(view: &MembersView) -> bool {
-    let lost = Reach::StreamsOnly.to_string();
-    view.members.iter().any(|member| member.state == "alive" && member.reach == lost)
 }
 
 /// Whether there are members beyond this host's loopback interface, which has no small MTU.

@@ -14,12 +14,16 @@ pub(super) struct CellServer {
 
 /// The servers of a cell, as one of them sees them. The list is empty if that server has not joined a cell.
 #[derive(Debug)]
-pub(super) struct CellReport(pub(super) Vec<CellServer>);
+pub struct CellReport(pub(super) Vec<CellServer>);
 
 impl CellReport {
     /// Parses the response of `/v1/operator/raft/configuration`.
-    pub(super) fn parse(text: &str) -> Option<Self> {
-        let response: Value = serde_json::from_str(text).ok()?;
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        Self::from_json(&serde_json::from_str(text).ok()?)
+    }
+
+    pub(super) fn from_json(response: &Value) -> Option<Self> {
         let server = |server: &Value| {
             // Servers of 0.1.3 and earlier do not list the health, and Consul lists neither field.
             let fallback = if server["Alive"] == false { "unreachable" } else { "healthy" };
@@ -37,6 +41,13 @@ impl CellReport {
     pub(super) fn leader(&self) -> Option<&str> {
         let leader = self.0.iter().find(|it| it.is_leader && it.health != "unreachable");
         leader.map(|leader| &*leader.name)
+    }
+
+    /// Returns whether the cell has a leader. A server that is cut off knows no leader, but gossip still tells it that a
+    /// quorum of the others is healthy.
+    pub(super) fn has_leader(&self) -> bool {
+        let is_cut_off = self.0.iter().any(|server| server.health == "no-leader");
+        self.leader().is_some() || is_cut_off && self.healthy_voters() >= self.quorum()
     }
 
     fn count_voters(&self, matches: fn(&str) -> bool) -> usize {
@@ -64,7 +75,8 @@ impl CellReport {
     }
 
     /// Returns whether the cell is in a state that every election causes for a moment.
-    pub(super) fn is_settling(&self) -> bool {
+    #[must_use]
+    pub fn is_settling(&self) -> bool {
         let is_passing =
             |server: &CellServer| matches!(&*server.health, "no-leader" | "catching-up");
         self.has_running_quorum() && (self.leader().is_none() || self.0.iter().any(is_passing))
@@ -74,15 +86,19 @@ impl CellReport {
         self.0.iter().any(|server| server.name == name && server.health == "unreachable")
     }
 
-    pub(super) fn summary(&self) -> String {
-        let leader =
-            self.leader().map_or_else(|| "no leader".to_owned(), |it| format!("{it} leads"));
+    /// Returns the leader and the health of the voters, as a line of text.
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let unknown = if self.has_leader() { "the leader is not heard" } else { "no leader" };
+        let leader = self.leader().map_or_else(|| unknown.to_owned(), |it| format!("{it} leads"));
         let (healthy, voters, spare) =
             (self.healthy_voters(), self.voters(), self.failure_tolerance());
         format!("{leader}; {healthy} of {voters} voters are healthy; {spare} more can fail")
     }
 
-    pub(super) fn to_json(&self) -> Value {
+    /// Returns the same figures as [`summary`](Self::summary), as a JSON object.
+    #[must_use]
+    pub fn to_json(&self) -> Value {
         json!({
             "leader": self.leader(),
             "voters": self.voters(),

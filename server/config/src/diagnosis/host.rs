@@ -1,0 +1,45 @@
+//! Findings about the machine on which a node or a cell's server runs.
+
+use super::evidence::Evidence;
+use super::{NEARLY_FULL_PERCENT, is_nearly_full};
+use crate::answers::HostFault;
+use crate::membership::problems::Problem;
+
+/// Maximum clock skew against most other members, in milliseconds.
+const CLOCK_OFF_MAX_MS: u64 = 500;
+
+pub(super) fn findings(evidence: &Evidence) -> Vec<Problem> {
+    let mut found = Vec::new();
+    let fix = "correct the file, and it counts within seconds";
+    found.extend(evidence.file_errors.iter().map(|error| Problem::new(error, fix)));
+    let fault = evidence.unready.as_deref().and_then(HostFault::named);
+    found.extend(fault.map(|(what, fix)| Problem::new(what, fix)));
+    if evidence.figure("access_file_failing") > 0 {
+        let what = "the access file was rejected, so the previous tokens stay in force, even revoked tokens";
+        let fix = "correct the --access-file: the log names the mistake and its line";
+        found.push(Problem::new(what, fix));
+    }
+    if evidence.figure("tls_certificates_expiring") > 0 {
+        let has_expired =
+            evidence.figure("tls_expiry_timestamp_seconds") <= evidence.now_ms / 1_000;
+        let what = if has_expired {
+            "a TLS certificate has expired"
+        } else {
+            "a TLS certificate expires soon"
+        };
+        found.push(Problem::new(what, "renew the file that the log names, which needs no restart"));
+    }
+    let off = evidence.figure("kv_clock_off_ms");
+    if off > CLOCK_OFF_MAX_MS {
+        let what = format!("clock skew: this clock differs by {off} ms from most others");
+        found
+            .push(Problem::new(what, "set it, and keep it right with chrony or systemd-timesyncd"));
+    }
+    found
+}
+
+pub(super) fn store_note(evidence: &Evidence) -> Option<Problem> {
+    let what = format!("the nodes' store is above {NEARLY_FULL_PERCENT} % of its limit");
+    is_nearly_full(evidence.store_bytes, evidence.store_bytes_max)
+        .then(|| Problem::new(what, "delete keys before the store rejects writes"))
+}

@@ -1,0 +1,81 @@
+//! The judgement of a node or of a cell's server. `kv-demo doctor` and the status page both show this judgement.
+//!
+//! [`diagnose`] is a pure function of the [`Evidence`]. `doctor` collects the evidence through the HTTP API, so that it
+//! can also examine earlier releases. The page asks its server for `/status?findings`, and the server collects the
+//! evidence from its own state.
+//!
+//! A finding must describe the present. A counter only says that something has happened since the start, and is no
+//! reason for a finding.
+//!
+//! | module | job |
+//! |---|---|
+//! | `evidence` | the data on which all findings rest |
+//! | `servers` | parses a cell's list of servers |
+//! | `host` | findings about the machine: disk, files and clock |
+//! | `gossip` | findings about members, seeds and firewalls |
+//! | `cell` | findings about a cell: leader, quorum and sick servers |
+//! | `services` | notes about failing services and checks |
+
+mod cell;
+mod evidence;
+mod gossip;
+mod host;
+mod servers;
+mod services;
+
+pub use evidence::{CellEvidenceError, Evidence, is_loopback};
+pub use servers::CellReport;
+pub use services::FailingCheck;
+
+use crate::membership::problems::{Problem, Problems};
+
+/// Maximum number of members named in a finding.
+const NAMED_MAX: usize = 5;
+/// Percentage of a memory limit above which a note warns. The alerts in `deploy/` use the same value.
+const NEARLY_FULL_PERCENT: u64 = 90;
+
+/// Returns the present faults, each with its fix. The notes come last.
+#[must_use]
+pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
+    let mut found = host::findings(evidence);
+    let Problems { cell, election } = Problems::of(&evidence.view);
+    found.extend(election);
+    // Gossip and Raft both know of a sick disk.
+    for finding in cell::findings(evidence, cell).into_iter().chain(gossip::findings(evidence)) {
+        if !found.contains(&finding) {
+            found.push(finding);
+        }
+    }
+    // Most faults also keep the server from being ready, and their findings say more.
+    if found.is_empty()
+        && let Some(why) = &evidence.unready
+    {
+        found.push(Problem::new(why, "wait a moment, then ask again"));
+    }
+    // Health checks rely on the exit code of `doctor`. They must not restart every node when one application fails or
+    // stores too much.
+    let notes = services::notes(evidence).into_iter();
+    let notes = notes.chain(host::store_note(evidence)).chain(cell::redis_notes(evidence));
+    found.extend(notes.map(|note| Problem { is_note: true, ..note }));
+    found
+}
+
+const fn is_nearly_full(bytes: u64, bytes_max: u64) -> bool {
+    bytes_max > 0 && bytes > bytes_max / 100 * NEARLY_FULL_PERCENT
+}
+
+/// Joins names into a list for a sentence, and shortens a long list.
+fn enumerate(names: &[&str]) -> String {
+    let mut shown: Vec<String> = names.iter().take(NAMED_MAX).map(ToString::to_string).collect();
+    if names.len() > NAMED_MAX {
+        shown.push(format!("{} more", names.len() - NAMED_MAX));
+    }
+    match shown.split_last() {
+        Some((last, [])) => last.clone(),
+        Some((last, others)) => format!("{} and {last}", others.join(", ")),
+        None => String::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests;
