@@ -51,6 +51,8 @@ $("search").addEventListener("input", () => {
   clearTimeout(typing);
   typing = setTimeout(() => location.replace(searchLink($("search").value)), SEARCH_DELAY_MS);
 });
+// The form exists only because browsers expect one around a password field.
+$("token-field").addEventListener("submit", (event) => event.preventDefault());
 $("token").addEventListener("change", () => {
   setCellToken($("token").value);
   $("token").value = "";
