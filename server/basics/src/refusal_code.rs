@@ -10,7 +10,7 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum RefusalCode {
-    /// A node has no such route below `/v1`.
+    /// A node has no such route.
     NoNodeRoute,
     /// A cell's server has no such route.
     NoCellRoute,
