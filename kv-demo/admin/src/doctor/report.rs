@@ -7,6 +7,7 @@ use std::time::Duration;
 use kv_config::diagnosis::{CellReport, Evidence, FailingCheck, is_loopback};
 use kv_config::member_role::SERVED_CELL;
 use kv_config::port_diagnosis;
+use rumormill_basics::refusal_code::RefusalCode;
 
 use crate::client::{NodeClient, RequestError};
 
@@ -69,30 +70,32 @@ impl Report {
     }
 
     fn collect_cell(&mut self, client: &NodeClient) {
-        let mut response = client.status_and_text(SERVERS);
+        let is_settling = |text: &str| CellReport::parse(text).is_some_and(|it| it.is_settling());
+        let mut response = client.get_raw(SERVERS);
         for _ in 0..SETTLING_CHECKS {
-            let Ok((200, text)) = &response else { break };
-            if !CellReport::parse(text).is_some_and(|cell| cell.is_settling()) {
+            if !response.as_ref().is_ok_and(|it| it.status == 200 && is_settling(&it.text)) {
                 break;
             }
             std::thread::sleep(SETTLING_INTERVAL);
-            response = client.status_and_text(SERVERS);
+            response = client.get_raw(SERVERS);
         }
         let evidence = &mut self.evidence;
-        match response {
-            Ok((200, text)) => {
-                evidence.cell = CellReport::parse(&text);
+        let Ok(response) = response else {
+            evidence.cell_error = Some("no response in time".to_owned());
+            return;
+        };
+        let text = response.text.trim_end();
+        match response.status {
+            200 => {
+                evidence.cell = CellReport::parse(text);
                 // Earlier releases lack this route.
                 evidence.add_redis(&client.get("v1/redis?stale").unwrap_or_default());
             }
             // The token may be meant for the nodes alone, which says nothing about the cell's health.
-            Ok((401 | 403, why)) => {
-                self.gaps.push(format!("the cell was not examined: {}", why.trim_end()));
-            }
+            401 | 403 => self.gaps.push(format!("the cell was not examined: {text}")),
             // A node of an early version does not forward the request, and responds with 404.
-            Ok((status, why)) if status == 404 || why.starts_with("the cluster has no cell") => {}
-            Ok((_, why)) => evidence.cell_error = Some(why.trim_end().to_owned()),
-            Err(_) => evidence.cell_error = Some("no response in time".to_owned()),
+            status if status == 404 || response.is_refusal(RefusalCode::NoCell) => {}
+            _ => evidence.cell_error = Some(text.to_owned()),
         }
     }
 
