@@ -35,6 +35,8 @@ PAGES = ["README.md", "SECURITY.md", "CHANGELOG.md", *(str(page.relative_to(ROOT
 TIMEOUT_S = 60
 WALK_TIMEOUT_S = 400
 WALKS_AT_ONCE = 4
+# The sections of the benchmarks that a walk measures in small sizes.
+SMALL_SECTIONS = "matching-loses|deaths|mass-start|mass-death|elections|multicast"
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
@@ -47,10 +49,6 @@ ELSEWHERE = [
     ("docs/how-to/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
     ("docs/how-to/experiment.md#run-a-topology-by-hand", r"^kv-demo topology|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
     ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
-    ("docs/benchmarks.md", r"^tests/(large_cell|store|crash).py|^\(cd lab/compare", ".ci/run"),
-    ("docs/benchmarks.md", r"^tests/(datacenters|disk_space).py", ".ci/steps/processes.sh"),
-    ("docs/benchmarks.md", r"^STEADY_MEMBERS=", "runtime-sim/tests/steady.rs"),
-    ("docs/benchmarks.md", r"^cargo test -p kv-lab", "lab/experiment/tests/simulated/main.rs"),
     ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
     ("docs/hacking.md", r"^mdbook build", "tests/book.py"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
@@ -66,9 +64,7 @@ NOT_RUN = [
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
     ("docs/how-to/upgrading.md", r"^sudo systemctl|^until ", "restarts this machine's systemd units; tests/rolling.py and tests/cell_upgrade.py restart one by one"),
-    ("docs/benchmarks.md", r"^\S+/benches/|^cargo bench|--example million|^\(cd lab/worlds|--ignored", "a benchmark: minutes of an idle machine"),
-    ("docs/benchmarks.md", r"^tests/access_cost.py|^lab/networks/", "a benchmark: minutes of an idle machine"),
-    ("docs/benchmarks.md", r"^lab/footprint/", "a measurement: minutes of builds in a workspace of its own"),
+    ("docs/benchmarks.md", rf"^lab/benchmarks/run.py(?! (--list|{SMALL_SECTIONS})$)", "a benchmark: minutes of an idle machine, or a build of its own"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),
     ("docs/hacking.md", r"^lab/mutants/", "changes the sources, and builds the core dozens of times"),
@@ -505,12 +501,8 @@ def troubleshooting(m):
 SMALL = {
     r"--dim [\d,]+": "--dim 3",
     r"--nodes \d+": "--nodes 16",
-    # Of so few nodes only one would survive, which cannot tell that from its own isolation.
-    r"--share 90%": "--share 75%",
     r"--(repeat|seeds|calibrate-rounds) \d+": r"--\1 1",
     r"--runs \d+": "--runs 2 --sites 50",
-    r"experiment election$": "experiment election --runs 1 --members 3",
-    r"experiment multicast$": "experiment multicast --members 3 --rate 1 --loss 0%",
     r"experiment plumtree$": "experiment plumtree --nodes 50 --cycles 2 --deaths 50 --runs 1",
     r"target/release/": "",
 }
@@ -523,6 +515,24 @@ SIMULATED = re.compile(r"\bsim\b|experiment [a-z]")
 @walk
 def simulations(m):
     m.type([it for it in MEASUREMENTS if SIMULATED.search(it.text)], replace=SMALL)
+
+
+@walk
+def benchmarks(m):
+    """The runner must understand the programs' flags and reports. It gets programs that shrink every measurement."""
+    sizes = [
+        r"s/--nodes [0-9]+/--nodes 8/",
+        r"s/--repeat [0-9]+/--repeat 2/",
+        # Of so few nodes only one would survive, which cannot tell that from its own isolation.
+        r"s/--share [0-9]+%/--share 50%/",
+        r"s/experiment election/& --runs 1 --members 3/",
+        r"s/multicast --members [0-9,]+/multicast --members 3 --rate 1 --loss 0%/",
+    ]
+    Path("small").mkdir()
+    for name in ("kv-demo", "sim"):
+        m.write_script(f"small/{name}", f"exec {name} $(echo \"$*\" | sed -E '{';'.join(sizes)}')")
+    commands = [it for it in section("benchmarks.md") if it.text.startswith("lab/")]
+    m.type(commands, replace={"^": f"{ROOT}/", "$": " --programs small --out figures"})
 
 
 @walk
