@@ -1,6 +1,6 @@
 //! Decodes messages in the format that the [parent module](super) describes, and checks their limits.
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use thiserror::Error;
 
 use super::format::{
@@ -101,7 +101,7 @@ impl MessageReader {
     }
 
     fn byte(&mut self) -> Result<u8, WireError> {
-        Ok(self.take(1)?[0])
+        self.input.try_get_u8().map_err(|_| WireError::Truncated)
     }
 
     fn word(&mut self) -> Result<u64, WireError> {
