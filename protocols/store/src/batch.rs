@@ -13,6 +13,7 @@
 //! drops the writes that B has received but no longer lists.
 
 use std::collections::BTreeSet;
+use std::iter;
 
 use bytes::Bytes;
 
@@ -206,35 +207,26 @@ impl Store {
     /// Lists the writes that are current at this node, starting after the given write.
     ///
     /// The list takes about `room` bytes in a message, at one byte for each write.
-    pub(crate) fn current_writes(
-        &self,
-        (origin, number): (OriginId, u64),
-        mut room: usize,
-    ) -> CurrentWrites {
+    pub(crate) fn current_writes(&self, start: (OriginId, u64), mut room: usize) -> CurrentWrites {
         let mut left = CurrentWrites::default();
-        // The ledger may be long, so we read only one entry more than the list can hold.
-        let retired = self.origins.ledger.changed_after(0, origin).take(room / ORIGIN_LEN + 1);
-        let vector: VersionVector = retired.chain(self.origins.short_vector().iter()).collect();
-        for (id, frontier) in vector.iter().filter(|&(id, _)| id >= origin) {
+        for mut run in self.received_ranges(start, room / ORIGIN_LEN + 1) {
             let Some(rest) = room.checked_sub(ORIGIN_LEN) else {
-                left.next = Some((id, 0));
+                left.next = Some((run.origin, run.after));
                 break;
             };
             room = rest;
-            let after = if id == origin { number } else { 0 };
-            let mut run = WriteRange { origin: id, after, last: frontier, numbers: Vec::new() };
-            let Some(writer) = self.origins.find(id) else {
+            let Some(writer) = self.origins.find(run.origin) else {
                 // The writer is retired, and none of its writes is current.
                 left.runs.push(run);
                 continue;
             };
-            for (number, row) in self.origins.get(writer).log.after(after) {
-                if number > frontier {
+            for (number, row) in self.origins.get(writer).log.after(run.after) {
+                if number > run.last {
                     break;
                 }
                 if room == 0 {
                     run.last = number - 1;
-                    left.next = Some((id, number - 1));
+                    left.next = Some((run.origin, number - 1));
                     break;
                 }
                 if self.table.has_dot(row, writer, number) {
@@ -248,6 +240,40 @@ impl Store {
             }
         }
         left
+    }
+
+    /// Returns the first `count` ranges of writes that have arrived here after the write `start`, without numbers.
+    ///
+    /// The ranges beyond gaps are included, because this store never accepts such a write again. A returning node
+    /// that kept the write would differ from this store for ever.
+    fn received_ranges(
+        &self,
+        start: (OriginId, u64),
+        count: usize,
+    ) -> impl Iterator<Item = WriteRange> {
+        let (first, number) = start;
+        // The ledger may be long, so we read only the entries that we can need. The first one may have no range left.
+        let retired = self.origins.ledger.changed_after(0, first).take(count + 1);
+        let held = self.origins.iter_held().map(|(_, known)| known);
+        let unretired =
+            held.filter(|known| known.has_unretired_writes() || known.received.has_gap());
+        let origins: BTreeSet<OriginId> = retired
+            .map(|(origin, _)| origin)
+            .chain(unretired.map(|known| known.id).filter(|&origin| origin >= first))
+            .collect();
+        let ranges = origins.into_iter().flat_map(move |origin| {
+            let known = self.origins.find(origin).map(|writer| self.origins.get(writer));
+            let beyond_gaps = known.map_or(&[][..], |known| known.received.ranges_beyond_gaps());
+            let skipped = if origin == first { number } else { 0 };
+            let ranges = iter::once((1, self.origins.frontier(origin)));
+            ranges.chain(beyond_gaps.iter().copied()).map(move |(lowest, last)| WriteRange {
+                origin,
+                after: skipped.max(lowest - 1),
+                last,
+                numbers: Vec::new(),
+            })
+        });
+        ranges.filter(|range| range.after < range.last).take(count)
     }
 
     /// Returns up to `count` writes from the local log that lie in the range `run` and have numbers above `after`.

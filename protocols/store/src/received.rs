@@ -25,6 +25,11 @@ impl ReceivedWrites {
         !self.out_of_order.is_empty()
     }
 
+    /// Returns the ranges `first..=last` beyond the frontier, in ascending order.
+    pub(crate) fn ranges_beyond_gaps(&self) -> &[(u64, u64)] {
+        &self.out_of_order
+    }
+
     pub(crate) fn has(&self, number: u64) -> bool {
         let follows = self.out_of_order.partition_point(|&(first, _)| first <= number);
         number <= self.frontier || follows > 0 && number <= self.out_of_order[follows - 1].1

@@ -140,9 +140,15 @@ pub(crate) fn live(seed: u64, mut act: impl FnMut(&mut SeededRng, &mut World, us
     world
 }
 
+/// Returns whether the tests run in their full form.
+pub(crate) fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}
+
 /// The seeds of the worlds that are tried.
 pub(crate) fn seeds() -> Range<u64> {
-    let seeds = std::env::var("STORE_SEEDS").map_or(40, |seeds| seeds.parse().unwrap());
+    let usual = if is_whole() { 40 } else { 12 };
+    let seeds = std::env::var("STORE_SEEDS").map_or(usual, |seeds| seeds.parse().unwrap());
     let start = std::env::var("STORE_START").map_or(0, |start| start.parse().unwrap());
     start..start + seeds
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use kv_store::{Limits, Listing, Origin, Replica, SetOptions, Store, snapshot};
 
-use crate::convergence::seeds;
+use crate::convergence::{is_whole, seeds};
 use crate::world::{BATCH, DATAGRAM_LEN, EPOCH_MS, World};
 
 const LEDGER_PAGE: u8 = 11;
@@ -139,7 +139,7 @@ fn run_history(seed: u64, rounds: usize) {
 #[test]
 fn no_write_is_lost_and_no_key_revives_under_restarts_partitions_and_late_returns() {
     seeds().step_by(8).for_each(|seed| run_history(seed, 8));
-    if std::env::var_os("RUMORMILL_WHOLE").is_some() {
+    if is_whole() {
         run_history(1, 100);
     }
 }
@@ -279,4 +279,38 @@ fn a_late_node_learns_of_a_delete_whose_writer_has_left_no_item() {
     world.meet();
     world.run(5_000);
     assert_eq!((world.get(2, "deleted"), store(&world, 2).len()), (None, 1));
+}
+
+#[test]
+fn a_late_node_drops_deleted_keys_that_the_others_had_received_beyond_a_gap() {
+    // The list of current writes takes several messages if there are many gaps and many keys.
+    for (writers, keys) in [(1, 1), (3, 1_000)] {
+        let mut world = World::new(3, writers + 1);
+        let key = |writer, index| format!("{writer}-{index}");
+        for writer in 1..=writers {
+            for index in 0..keys {
+                // The first write is never broadcast, and the partition begins before node 0 can fetch it.
+                world.nodes[writer].told = world.set(writer, &writer.to_string(), "v").number;
+                world.set(writer, &key(writer, index), "v");
+                world.set(writer, &format!("kept-{}", key(writer, index)), "v");
+                let told = world.nodes[writer].told;
+                let now = world.now(0);
+                for news in world.nodes[writer].replica.store_mut().news(told, DATAGRAM_LEN) {
+                    world.nodes[0].replica.receive(now, &news).unwrap();
+                }
+                // The new value supersedes the write, so the tombstone no longer refers to that write.
+                world.set(0, &key(writer, index), "newer");
+                world.delete(0, &key(writer, index));
+            }
+        }
+        world.nodes[0].side = 1;
+        world.meet();
+        world.run(12 * MINUTE);
+        assert_eq!(store(&world, 0).deleted(), 0);
+
+        world.nodes[0].side = 0;
+        world.meet();
+        assert!(world.run_until_equal(MINUTE).is_some(), "{}", world.differences());
+        assert_eq!(store(&world, 0).len(), writers * (keys + 1));
+    }
 }
