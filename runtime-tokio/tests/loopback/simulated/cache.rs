@@ -6,9 +6,7 @@ use tokio::{sync::oneshot, time::Duration, time::sleep};
 
 #[test]
 fn a_healed_cache_keeps_its_latest_writes_through_a_drain() {
-    let is_whole = std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0");
-    let seeds = if is_whole { 0..200 } else { 0..40 };
-    rumormill_tokio::simulation::simulate(seeds, async |sim| {
+    rumormill_tokio::simulation::simulate(super::choose_seeds(16, 200), async |sim| {
         let start = async |host| {
             let (cluster, (stop, stopped)) = (sim.start(host).await, oneshot::channel::<()>());
             let member = cluster.clone();

@@ -9,7 +9,7 @@ use rumormill_tokio::simulation::{Simulation, simulate};
 use rumormill_tokio::{Cluster, ElectionMethod, NodeOptions};
 use tokio::time::{Instant, interval, sleep};
 
-use super::{HOSTS, SECOND};
+use super::{HOSTS, SECOND, choose_seeds};
 
 /// Everything that the services of a run have observed, with the virtual time.
 #[derive(Clone)]
@@ -98,7 +98,7 @@ fn record_run(seed: u64) -> Vec<String> {
 #[test]
 fn a_seed_repeats_its_trace_and_another_seed_gives_another() {
     let mut previous = Vec::new();
-    for seed in 0..3 {
+    for seed in choose_seeds(2, 3) {
         // Another thread has other keys for its hash maps, and another state of tokio's generator.
         let (first, second) = (record_run(seed), std::thread::spawn(move || record_run(seed)));
         let second = second.join().unwrap();

@@ -51,6 +51,15 @@ fn figure(cluster: &Cluster, name: &str) -> u64 {
     figures.lines().find_map(|line| line.strip_prefix(&start)).unwrap().parse().unwrap()
 }
 
+/// Waits until a figure has a value. It checks only once a second, because rendering all figures is expensive.
+async fn wait_for_figure(cluster: &Cluster, name: &str, value: u64, limit: Duration) {
+    let start = Instant::now();
+    while figure(cluster, name) != value {
+        assert!(start.elapsed() < limit, "the figure {name} has not reached {value}");
+        sleep(SECOND).await;
+    }
+}
+
 #[test]
 fn an_entry_expires_on_time_also_behind_a_partition_and_after_the_member_has_ended() {
     simulate(0..1, async |sim| {
@@ -74,7 +83,7 @@ fn an_entry_expires_on_time_also_behind_a_partition_and_after_the_member_has_end
         assert!(maps.iter().all(|map| keys(map) == ["extended", "kept"]));
         drop(eve);
         sim.heal();
-        sim.wait_until(15 * MINUTE, || figure(&ada, "tombstones") == 0).await;
+        wait_for_figure(&ada, "tombstones", 0, 15 * MINUTE).await;
         Ok(())
     });
 }
@@ -88,7 +97,7 @@ fn a_burst_of_entries_expires_at_once() {
         assert_eq!(at_bob.iter().count(), 5_000);
         sleep(Duration::from_millis(3)).await;
         assert_eq!(at_bob.iter().count(), 0);
-        sim.wait_until(2 * MINUTE, || figure(&bob, "bytes") == 0).await;
+        wait_for_figure(&bob, "bytes", 0, 2 * MINUTE).await;
         Ok(())
     });
 }
@@ -210,7 +219,7 @@ fn a_snapshot_revives_no_removed_key_whether_or_not_its_tombstone_is_left() {
         sleep(3 * SECOND).await;
         if sim.seed() % 2 == 0 {
             // Only the hidden entry stays in memory.
-            sim.wait_until(15 * MINUTE, || figure(&ada, "tombstones") == 1).await;
+            wait_for_figure(&ada, "tombstones", 1, 15 * MINUTE).await;
         }
         let mut seed = ada;
         if sim.seed() % 4 < 2 {
@@ -247,7 +256,7 @@ fn members_that_all_restart_from_snapshots_of_different_ages_agree_on_the_latest
         sleep(SECOND).await;
         at_ada.remove("removed")?;
         at_ada.set("added", "v")?;
-        sim.wait_until(2 * MINUTE, || figure(&ada, "tombstones") == 0).await;
+        wait_for_figure(&ada, "tombstones", 0, 2 * MINUTE).await;
         let (new, mut maps) = (at_ada.snapshot(), Vec::new());
         sim.crash("ada").await;
         sim.crash("bob").await;

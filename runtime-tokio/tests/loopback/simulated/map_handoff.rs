@@ -7,20 +7,23 @@ use rumormill_tokio::simulation::simulate;
 use tokio::time::{Instant, sleep};
 
 use super::map_entries::start_with_maps;
-use super::{HOSTS, MINUTE, SECOND};
+use super::{HOSTS, MINUTE, SECOND, choose_seeds};
 
 /// Time in which a leaving member must learn that a member has its values, although the links are congested.
 const CONFIRMED_WITHIN: Duration = Duration::from_secs(2);
 
+fn list_keys(prefix: &str, count: usize) -> impl Iterator<Item = String> {
+    (0..count).map(move |key| format!("{prefix}{key}"))
+}
+
 fn fill(map: &Map, prefix: &str, count: usize, len: usize) {
-    (0..count).for_each(|key| map.set(&format!("{prefix}{key}"), vec![7; len]).unwrap());
+    list_keys(prefix, count).for_each(|key| map.set(&key, vec![7; len]).unwrap());
 }
 
 #[test]
 fn every_loss_is_reported_and_a_handoff_with_enough_time_succeeds() {
-    let seeds = if std::env::var_os("RUMORMILL_WHOLE").is_some() { 2_000 } else { 20 };
     let mut losses = 0;
-    simulate(0..seeds, async |sim| {
+    simulate(choose_seeds(20, 2_000), async |sim| {
         let hosts = ["ada", "bob", "eve", "new", "newer"];
         let (members, maps) = start_with_maps(&sim, HOSTS).await;
         let mut members = Vec::from(members);
@@ -42,7 +45,6 @@ fn every_loss_is_reported_and_a_handoff_with_enough_time_succeeds() {
         let (staying, leaving): (Vec<_>, Vec<_>) =
             (0..5).partition(|&index| index == survivor || sim.random(5) == 0);
         let limit = [SECOND / 20, SECOND, 4 * SECOND, MINUTE, MINUTE][sim.random(5)];
-        let count = 40 + 3 * leaving.len();
         let mut tasks = Vec::new();
         for &index in &leaving {
             // The second round supersedes the first, so other members receive the values beyond a gap.
@@ -60,7 +62,10 @@ fn every_loss_is_reported_and_a_handoff_with_enough_time_succeeds() {
                 result.is_err()
             }));
         }
-        let has_all = |&index: &usize| maps[index].iter().count() == count;
+        let new_keys = leaving.iter().flat_map(|&index| list_keys(hosts[index], 3));
+        let keys: Vec<_> = new_keys.chain(list_keys("old", 40)).collect();
+        // This runs for every 10 ms of virtual time, so it stops at the first missing key.
+        let has_all = |&index: &usize| keys.iter().all(|key| maps[index].get(key).is_some());
         let mut was_safe = false;
         if limit < MINUTE {
             sleep(limit.saturating_sub(CONFIRMED_WITHIN)).await;

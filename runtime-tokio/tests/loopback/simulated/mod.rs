@@ -18,6 +18,7 @@ mod membership;
 mod requests;
 mod rotation;
 
+use std::ops::Range;
 use std::time::Duration;
 
 use rumormill_tokio::Cluster;
@@ -26,6 +27,12 @@ use rumormill_tokio::simulation::Simulation;
 const HOSTS: [&str; 3] = ["ada", "bob", "eve"];
 const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
+
+/// Returns `usual` seeds, or `whole` seeds if `RUMORMILL_WHOLE` asks for the full form of the tests.
+fn choose_seeds(usual: u64, whole: u64) -> Range<u64> {
+    let is_whole = std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0");
+    0..if is_whole { whole } else { usual }
+}
 
 /// Starts a member on each host, and waits until all know each other.
 async fn start_joined<const N: usize>(sim: &Simulation, hosts: [&str; N]) -> [Cluster; N] {

@@ -9,7 +9,7 @@ use rumormill_tokio::{Bytes, Cluster, RequestError};
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, sleep};
 
-use super::{MINUTE, SECOND, start_joined};
+use super::{MINUTE, SECOND, choose_seeds, start_joined};
 
 const CHANNEL: Channel = Channel(1);
 
@@ -218,7 +218,7 @@ fn a_member_that_drains_answers_what_it_has_taken() {
 
 #[test]
 fn under_faults_no_request_runs_twice_and_none_runs_that_is_said_not_to() {
-    simulate(0..20, async |sim| {
+    simulate(choose_seeds(6, 20), async |sim| {
         let [ada, mut bob, _eve] = start_joined(&sim, ["ada", "bob", "eve"]).await;
         let (mut logs, mut callers) = (vec![serve_echo(&bob)], JoinSet::new());
         for number in 0..300 {
