@@ -1,9 +1,12 @@
 //! Measures what past writers cost a cluster of 50 replicas after 15 quiet minutes of virtual time.
 //!
-//! Usage: `history STARTS KEYS`. Each start is a new writer that overwrites one key. The store also has `KEYS` values
-//! of 100 bytes. The program needs Linux, where it reads its processor time from `/proc`.
+//! Usage: `history STARTS KEYS`. Each start is a new writer that overwrites one key. The program measures twice: with
+//! one more key for each live member, and with `KEYS` more keys. These keys have values of 100 bytes. The program needs
+//! Linux, where it reads its processor time from `/proc`.
 
 #![allow(clippy::unwrap_used, clippy::print_stdout, reason = "this is a measurement")]
+
+use std::ops::Range;
 
 use kv_store::{Limits, Now, Origin, Replica, SetOptions, Store};
 
@@ -74,6 +77,33 @@ impl Cluster {
             assert_eq!(replica.store().get(b"key").unwrap(), value[..]);
         }
     }
+
+    fn write_keys(&mut self, keys: Range<u32>) {
+        for key in keys {
+            let store = self.replicas[key as usize % usize::from(MEMBERS)].store_mut();
+            store.set(self.now, &key.to_be_bytes(), &[0; 100], SetOptions::default()).unwrap();
+        }
+    }
+
+    /// Waits for 15 quiet minutes, and prints the costs of one member.
+    fn measure(&mut self) {
+        self.run(900, 1_000);
+        let before = processor_micros();
+        self.run(300, 1_000);
+        let idle = (processor_micros() - before) / 300 / u64::from(MEMBERS);
+        self.meet(1);
+        let meeting = self.deliver() / usize::from(MEMBERS - 1);
+        let digest = self.replicas[0].store().digest();
+        assert!(self.replicas.iter().all(|replica| replica.store().digest() == digest));
+        let _profiler = dhat::Profiler::builder().testing().build();
+        let copy = self.replicas[1].store().clone();
+        let memory = dhat::HeapStats::get().curr_bytes;
+        println!(
+            "{} keys, {} retired writers: idle {idle} µs/s per member, meeting {meeting} B, store {memory} B",
+            copy.len(),
+            copy.retired_writers()
+        );
+    }
 }
 
 fn main() {
@@ -87,10 +117,7 @@ fn main() {
         replicas: replicas.collect(),
         now: Now { wall_ms: 1_700_000_000_000, steady_ms: 0 },
     };
-    for key in 0..keys {
-        let store = cluster.replicas[key as usize % usize::from(MEMBERS)].store_mut();
-        store.set(cluster.now, &key.to_be_bytes(), &[0; 100], SetOptions::default()).unwrap();
-    }
+    cluster.write_keys(0..MEMBERS.into());
     (0..MEMBERS).for_each(|member| cluster.meet(member));
     cluster.run(20, 1_000);
     for number in 1..=starts {
@@ -100,19 +127,7 @@ fn main() {
             cluster.run(5, 60_000);
         }
     }
-    cluster.run(900, 1_000);
-
-    let before = processor_micros();
-    cluster.run(300, 1_000);
-    let idle = (processor_micros() - before) / 300 / u64::from(MEMBERS);
-    cluster.meet(1);
-    let meeting = cluster.deliver() / usize::from(MEMBERS - 1);
-    let _profiler = dhat::Profiler::builder().testing().build();
-    let copy = cluster.replicas[1].store().clone();
-    let memory = dhat::HeapStats::get().curr_bytes;
-    println!(
-        "{} keys, {} retired writers: idle {idle} µs/s per member, meeting {meeting} B, store {memory} B",
-        copy.len(),
-        copy.retired_writers()
-    );
+    cluster.measure();
+    cluster.write_keys(MEMBERS.into()..keys);
+    cluster.measure();
 }
