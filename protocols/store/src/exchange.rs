@@ -86,6 +86,8 @@ struct Peer {
     /// Milliseconds by which the member's wall clock is ahead of ours. Negative if the member's clock is behind.
     ahead_ms: i64,
     has_clock: bool,
+    /// Time at which the member's last status arrived, on the steady clock.
+    status_at: u64,
     /// Time at which an unanswered status request is repeated over a stream.
     retry_at: Option<u64>,
     /// True if the member's last message showed that it understands summaries and ack requests.
@@ -109,6 +111,7 @@ impl Peer {
     fn on_status(&mut self, now: Now, wall_ms: u64, is_reply: bool) {
         self.ahead_ms = wall_ms.cast_signed().wrapping_sub(now.wall_ms.cast_signed());
         self.has_clock = true;
+        self.status_at = now.steady_ms;
         self.retry_at.take_if(|_| is_reply);
     }
 }

@@ -27,6 +27,8 @@ const FULL_PAUSE_MS: u64 = 10_000;
 /// Time for which statuses are sent more often after a fetch. It is long enough for the fetched writes to become
 /// overdue, so that members which also lack them will fetch them.
 const BUSY_AFTER_FETCH_MS: u64 = OVERDUE_AFTER_MS + 500;
+/// Silence after which a leaving member has probably exited, in milliseconds. Such a member sends ten statuses a second.
+const EXITED_AFTER_MS: u64 = 1_000;
 
 /// Maximum number of writes that one call compares with a list of current writes, which takes about a millisecond.
 /// `DROPPED_MAX` limits the writes that one call drops in the same way.
@@ -149,9 +151,12 @@ impl Replica {
         if !is_member || now.steady_ms < self.full_until {
             return false;
         }
+        // An offer by stream does not count, because statuses in a stream may wait behind a batch. Two live members could
+        // then replace each other again and again.
+        let is_abandoned = !self.by_stream && self.has_source_exited(now);
         // A member's reply may be queued behind a long backlog of other messages, which must not hold up the writes of
         // everybody else. We switch only once, because the cause may also be our own link.
-        if let Some(fetch) = &mut self.fetch {
+        if let Some(fetch) = self.fetch.as_mut().filter(|_| !is_abandoned) {
             if !fetch.is_replaceable || *fetch.from == *from {
                 return false;
             }
@@ -193,6 +198,15 @@ impl Replica {
         });
         self.send_next_request(now);
         true
+    }
+
+    /// Returns whether the fetch waits for a leaving member that has fallen silent.
+    ///
+    /// A member may exit as soon as it has an heir. The other leaving members must not wait for the fetch's timeout.
+    fn has_source_exited(&self, now: Now) -> bool {
+        let waiting = self.fetch.as_ref().filter(|fetch| fetch.is_handoff && !fetch.is_busy());
+        let source = waiting.and_then(|fetch| self.peers.get(&fetch.from));
+        source.is_some_and(|peer| now.steady_ms >= peer.status_at + EXITED_AFTER_MS)
     }
 
     /// Sends the request of the fetch's present stage, with a new request number.

@@ -23,7 +23,8 @@ fn fill(map: &Map, prefix: &str, count: usize, len: usize) {
 #[test]
 fn every_loss_is_reported_and_a_handoff_with_enough_time_succeeds() {
     let mut losses = 0;
-    simulate(choose_seeds(20, 2_000), async |sim| {
+    // With seed 872, a member that stays fetches from a leaving member at the moment of its exit.
+    simulate(choose_seeds(20, 2_000).chain([872]), async |sim| {
         let hosts = ["ada", "bob", "eve", "new", "newer"];
         let (members, maps) = start_with_maps(&sim, HOSTS).await;
         let mut members = Vec::from(members);
