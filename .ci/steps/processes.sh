@@ -102,12 +102,14 @@ step_browser() {
     needs_program
     check tests/page.sh "$KV"
     check tests/status.sh "$KV"
+    if is_whole; then check tests/diagnosis.sh "$KV"; fi
 }
 
 # The commands of the README and of docs/ work.
 step_docs() {
     needs_program
     check tests/docs.py "$KV"
+    if is_whole; then check tests/intervals.py "$KV"; fi
 }
 
 # The manual builds as a book, whose links lead somewhere and whose search works.
