@@ -214,6 +214,10 @@ async fn diagnose_node(
     status: &StatusView,
     cell: &str,
 ) -> Result<Vec<Problem>, HttpError> {
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method's path would fix the snapshot's lifetime"
+    )]
     let mut evidence = read_node(&state.handle, |snapshot| snapshot.evidence()).await?;
     evidence.add_cell(cell).map_err(|error| HttpError::bad_request(error.to_string()))?;
     evidence.add_status(status);
