@@ -263,9 +263,11 @@ mod tests {
     #[test]
     fn the_commands_and_flags_that_doctor_advises_exist() {
         let text = concat!(
-            include_str!("../admin/src/doctor/cell.rs"),
-            include_str!("../admin/src/doctor/gossip.rs"),
-            include_str!("../admin/src/doctor/host.rs")
+            include_str!("../admin/src/doctor.rs"),
+            include_str!("../../server/config/src/diagnosis/cell.rs"),
+            include_str!("../../server/config/src/diagnosis/gossip.rs"),
+            include_str!("../../server/config/src/diagnosis/host.rs"),
+            include_str!("../../server/config/src/diagnosis/services.rs")
         );
         let lines: Vec<_> = text.lines().filter(|line| !line.trim().starts_with("//")).collect();
         let (all, text) = (Cli::command(), lines.join("\n"));
