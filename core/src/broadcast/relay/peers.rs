@@ -426,7 +426,7 @@ mod tests {
         let later = NOW + PERIOD;
         assert_eq!([(); 2].map(|()| peers.poll_pings(later, 8).len()), [1, 0]);
         peers.on_answer(later, a);
-        assert!(peers.fitness(later, &table, a) == Fitness::Good && !peers.has_silent());
+        assert!(peers.fitness(later, &table, a) == Fitness::Strained && !peers.has_silent());
     }
 
     #[test]
