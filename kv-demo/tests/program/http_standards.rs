@@ -1,4 +1,4 @@
-//! What the standards ask of the HTTP ports: `HEAD`, `Allow`, and clients that half-close. Also our refusal codes.
+//! Tests of the HTTP ports for `HEAD`, `Allow`, clients that half-close, and the codes of refusals.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read as _, Write as _, read_to_string};

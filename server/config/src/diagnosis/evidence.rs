@@ -15,7 +15,7 @@ use crate::answers::{Change, ChangeKind, Exclusions, MembersView, NameView, Stat
 /// Maximum number of servers in a list that a client supplies. The time of the judgement grows with the square.
 const SERVERS_MAX: usize = 256;
 
-/// What is known about a node or a cell's server.
+/// The facts about a node or a cell's server from which a diagnosis is made.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Evidence {

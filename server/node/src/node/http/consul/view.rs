@@ -2,7 +2,7 @@
 
 use kv_catalog::{Catalog, Resource};
 
-/// What a request reads. The name of a service or of a node, or a state, is the argument of the request's path.
+/// The data that a request reads. The request's path gives the name of the service or the node, or the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::node::http) enum View {
     Datacenters,
