@@ -19,3 +19,13 @@ fn a_writer_that_returns_from_an_outage_does_not_delay_the_others() {
         run_trial(seed).unwrap();
     }
 }
+
+/// Members lose everything for 50 ms at a time, while large payloads are under way. Such a burst must not disqualify a
+/// relay, because the last relay that is left would be overloaded.
+#[test]
+fn bursts_of_loss_do_not_leave_all_work_to_one_relay() {
+    for seed in [9_100_353, 9_100_383, 9_100_947] {
+        assert!(Trial::draw(seed).to_string().contains("bursts of 50ms"));
+        run_trial(seed).unwrap();
+    }
+}

@@ -243,6 +243,11 @@ impl Audience {
             > self.live.saturating_sub(unreachable)
     }
 
+    /// Returns whether most of the members that answer are laggards.
+    pub(super) fn do_most_lag(&self, now: Instant) -> bool {
+        self.holds_for_most(now, |_| true)
+    }
+
     /// Leaves the laggards behind that are much slower than the cluster, which has received all serials below
     /// `settled`. `stalled` is the time since the last call in which the writers have waited for laggards.
     pub(super) fn judge(
@@ -252,7 +257,7 @@ impl Audience {
         settled: u32,
         stalled: Duration,
     ) {
-        let is_common = self.holds_for_most(now, |_| true);
+        let is_common = self.do_most_lag(now);
         for laggard in self.laggards.values_mut() {
             let next = Trial {
                 began_at: now,

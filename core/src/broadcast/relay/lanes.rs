@@ -18,6 +18,8 @@ pub(super) struct Lane {
     pub(super) answers: VecDeque<u32>,
     /// The unacknowledged transmissions, oldest first.
     pub(super) sent: VecDeque<Ticket>,
+    /// Number of datagrams that have been sent.
+    pub(super) datagrams: u32,
     /// Bytes of the queued pushes.
     pub(super) queued_bytes: usize,
     /// Estimated bytes that the unacknowledged datagrams occupy in the peer's receive buffer.

@@ -191,8 +191,12 @@ impl RelayRoute {
         self.audience.summarize(cx.now, &self.history);
         self.update_pin(cx.now);
         self.history.trim(cx.now.before(cx.params.payload_cache_for), usize::MAX);
+        // If most members lag, the cause is this node, and avoiding them would leave all work to the few others.
+        let is_common = self.audience.do_most_lag(cx.now);
         for (member, needs_stream) in self.audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
-            self.forwarder.transport.peers.mark_strained(cx.now, member);
+            if !is_common {
+                self.forwarder.transport.peers.mark_strained(cx.now, member);
+            }
             self.send_heartbeat(cx, table, member, 0, Via::Datagram);
             if needs_stream {
                 self.send_heartbeat(cx, table, member, 0, Via::Stream);

@@ -10,7 +10,6 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::bbr::{bytes_at, smooth};
-use super::controls::ACK_DELAY;
 use crate::log::debug;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
@@ -64,7 +63,7 @@ pub(super) enum Fitness {
     /// The member loses many more datagrams than the others, or the steady view excludes it. As a relay it would lose
     /// the acks of healthy members too, and would skip those members.
     Unreliable,
-    /// The member is suspected, or has not answered since a timeout.
+    /// The member is suspected, or has not answered since a timeout while most others have.
     Doubtful,
     /// The member cannot keep up, and gets only the pieces that it requests.
     Slow,
@@ -95,6 +94,9 @@ impl Excess {
 struct Peer {
     /// The limit for unacknowledged bytes. It protects the peer's downlink and its receive buffer.
     window: usize,
+    /// The time at which the first loss of a flight was noticed, and the window that the losses of that flight must leave.
+    recovery_began_at: Instant,
+    recovery_window: usize,
     /// The shortest round trip in this period and the one before.
     base_rtt: Option<Duration>,
     /// The shortest round trip in this period, and the number of samples.
@@ -103,8 +105,8 @@ struct Peer {
     excess: Excess,
     /// The smoothed share of lost datagrams, in 65 536ths.
     loss: u32,
-    /// The time at which the last lost datagram was sent.
-    lost_at: Instant,
+    /// The number of the last lost datagram.
+    last_lost: Option<u32>,
     answered_at: Option<Instant>,
     /// Number of timeouts since the last answer, and the time of the latest one.
     timeouts: u8,
@@ -117,6 +119,27 @@ struct Peer {
     used_at: Instant,
 }
 
+impl Peer {
+    fn end_silence(&mut self, now: Instant) {
+        // What is lost in an outage says nothing about the path afterwards, and would keep the window from growing.
+        if core::mem::take(&mut self.timeouts) >= SILENT_AFTER {
+            self.loss = 0;
+            self.unreliable_until = now;
+            self.strained_until = self.strained_until.max(now + AVOID_FOR);
+        }
+    }
+
+    /// Takes a lost datagram off the window. The losses of one flight at most halve the window, like those of one
+    /// recovery period in RFC 9002.
+    fn shrink_window(&mut self, now: Instant, sent_at: Instant, charge: usize) {
+        if sent_at >= self.recovery_began_at {
+            self.recovery_began_at = now;
+            self.recovery_window = self.window.div_ceil(2);
+        }
+        self.window = self.window.saturating_sub(charge).max(self.recovery_window.min(self.window));
+    }
+}
+
 /// The place of a datagram in its peer's window.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct WindowUse {
@@ -124,6 +147,8 @@ pub(super) struct WindowUse {
     pub(super) charge: usize,
     /// Bytes that were unacknowledged at the peer when the datagram was sent.
     pub(super) ahead: usize,
+    /// The datagram's number among those for its peer.
+    pub(super) number: u32,
 }
 
 impl WindowUse {
@@ -159,8 +184,8 @@ pub(super) struct Peers {
     /// The highest base round-trip time of any peer. It is assumed for peers that have not been measured.
     farthest: Option<Duration>,
     period_began_at: Instant,
-    /// One bit for each of the last 32 acks. A bit is set if the ack's sender reported that it was busy.
-    busy_acks: u32,
+    /// Number of peers whose last ack said that they were busy.
+    busy: usize,
     /// The time of the last answer from any peer.
     pub(super) answered_at: Option<Instant>,
 }
@@ -179,7 +204,10 @@ impl Peers {
             Some(peer) if peer.timeouts >= SILENT_AFTER => Fitness::Silent,
             Some(peer) if now < peer.slow_until => Fitness::Slow,
             _ if !is_alive => Fitness::Doubtful,
-            Some(peer) if peer.timeouts > 0 => Fitness::Doubtful,
+            // A burst that overflows this node's own queue makes most peers time out, and the rest cannot do their work.
+            Some(peer) if peer.timeouts > 0 && self.silent.len() * 2 <= table.live() => {
+                Fitness::Doubtful
+            }
             Some(peer) if now < peer.unreliable_until => Fitness::Unreliable,
             Some(peer) if now < peer.strained_until => Fitness::Strained,
             Some(peer) if Some(now) < peer.busy_until && !self.are_mostly_busy() => Fitness::Busy,
@@ -230,20 +258,22 @@ impl Peers {
         self.by_member.get(&member).is_some_and(|peer| peer.answered_at > Some(then))
     }
 
-    /// Returns whether at least half of the last acks came from busy members.
-    pub(super) const fn are_mostly_busy(&self) -> bool {
-        self.busy_acks.count_ones() >= u32::BITS / 2
+    /// Returns whether most peers are busy. Peers are counted and not acks, because a relay that gets too much of the
+    /// work also sends most of the acks.
+    pub(super) fn are_mostly_busy(&self) -> bool {
+        self.busy * 2 > self.by_member.len()
     }
 
     /// Records the busy flag of an ack.
     pub(super) fn note_busy(&mut self, now: Instant, member: MemberId, is_busy: bool) {
-        self.busy_acks = self.busy_acks << 1 | u32::from(is_busy);
         let until = &mut self.entry(now, member).busy_until;
+        let was_busy = until.is_some();
         *until = is_busy.then(|| match *until {
             // Each try of a member that stays busy delays a broadcast, so such a member is tried more rarely.
             Some(ended) if ended <= now => now + PERIOD,
             earlier => earlier.unwrap_or(now).max(now + AVOID_FOR),
         });
+        self.busy = self.busy + usize::from(is_busy) - usize::from(was_busy);
     }
 
     /// Avoids a member as a relay for a while.
@@ -261,16 +291,16 @@ impl Peers {
 
     /// Records an ack or a pong.
     pub(super) fn on_answer(&mut self, now: Instant, member: MemberId) {
+        // If no peer answered, the outage was this node's own. The first peer to answer must not get the work of all.
+        if self.silent.len() == self.by_member.len() {
+            self.by_member.values_mut().for_each(|peer| peer.end_silence(now));
+            self.silent.clear();
+        }
         self.answered_at = Some(now);
         let peer = self.entry(now, member);
         peer.answered_at = Some(now);
-        // What is lost in an outage says nothing about the path afterwards, and would keep the window from growing.
-        if peer.timeouts >= SILENT_AFTER {
-            peer.loss = 0;
-            peer.unreliable_until = now;
-            peer.strained_until = peer.strained_until.max(now + AVOID_FOR);
-        }
-        if core::mem::take(&mut peer.timeouts) > 0 {
+        if peer.timeouts > 0 {
+            peer.end_silence(now);
             self.silent.remove(&member);
         }
     }
@@ -303,9 +333,9 @@ impl Peers {
         ack: AckSample,
         rate: u64,
     ) {
-        let WindowUse { charge, ahead } = ack.window_use;
+        let WindowUse { charge, ahead, .. } = ack.window_use;
         let usual = self.excess.mean;
-        let late = (usual + MARGIN) * 2;
+        let late = usual * 2 + MARGIN;
         // A long answer to a slow peer fills that peer's queue, which says nothing about the other peers.
         if !ack.is_requested || ahead == 0 {
             self.excess.measure(ack.excess.min(late));
@@ -318,7 +348,10 @@ impl Peers {
             return self.mark_strained(now, member);
         }
         if peer.window < (ahead * 2).max(BUFFER_SHARE / 2) {
-            let growth = if peer.loss < HEAVY_LOSS { charge } else { charge / 4 };
+            // As in TCP Veno, loss on a path without a queue is no congestion. Only answers make use of that, because the
+            // origins would wait for the retransmissions of pushes.
+            let has_room = peer.loss < HEAVY_LOSS || ack.is_requested && ack.excess <= usual;
+            let growth = if has_room { charge } else { charge / 4 };
             let on_path = bytes_at(rate, peer.base_rtt.unwrap_or_default() + usual);
             peer.window = (peer.window + growth).min(BUFFER_SHARE + on_path);
         }
@@ -332,9 +365,10 @@ impl Peers {
         sent_at: Instant,
         window_use: WindowUse,
     ) {
-        // One lost message of acks makes a whole burst time out, which counts as one loss.
-        let previous = core::mem::replace(&mut self.entry(now, member).lost_at, sent_at);
-        let is_new_loss = u32::from(sent_at > previous + ACK_DELAY);
+        // A short outage, a longer route or one lost message of acks makes a run of datagrams time out. That counts as one
+        // loss, because it says little about the datagrams that follow.
+        let previous = self.entry(now, member).last_lost.replace(window_use.number);
+        let is_new_loss = u32::from(previous != Some(window_use.number.wrapping_sub(1)));
         // Consecutive losses at one peer count once for the common rate. In a small cluster, a single lossy peer would
         // otherwise set the standard by which it is judged.
         if self.last_lossy_peer.replace(member) != Some(member) {
@@ -342,7 +376,7 @@ impl Peers {
         }
         let usual_loss = self.loss;
         let peer = self.entry(now, member);
-        peer.window = peer.window.saturating_sub(window_use.charge).max(1);
+        peer.shrink_window(now, sent_at, window_use.charge);
         peer.loss += is_new_loss * ((1 << 16) - peer.loss) / window_use.loss_weight();
         if peer.loss > HEAVY_LOSS + 2 * usual_loss {
             peer.unreliable_until = now + PERIOD;
@@ -379,6 +413,7 @@ impl Peers {
         self.by_member
             .retain(|&member, _| table.get(member).is_some_and(|record| record.state.is_live()));
         self.silent.retain(|member| self.by_member.contains_key(member));
+        self.busy = self.by_member.values().filter(|peer| peer.busy_until.is_some()).count();
     }
 
     /// Forgets unused peers and renews the base round-trip times, once per `PERIOD`.
@@ -413,13 +448,18 @@ mod tests {
         (table, ids)
     }
 
+    /// Returns the datagram with this number, which is sent while a whole window is unacknowledged.
+    const fn datagram(number: u32) -> WindowUse {
+        WindowUse { charge: 2_000, ahead: BUFFER_SHARE / 2, number }
+    }
+
     #[test]
     fn a_peer_is_silent_after_three_unanswered_flights_and_until_it_answers() {
         let (table, [a, _]) = members();
         let mut peers = Peers::default();
         let verdicts = [0, 0, 0, 1, 2].map(|flight| {
             let sent_at = NOW + MS * flight;
-            peers.on_timeout(sent_at + MS, a, sent_at, WindowUse { charge: 1, ahead: 0 });
+            peers.on_timeout(sent_at + MS, a, sent_at, datagram(flight));
             peers.fitness(NOW, &table, a)
         });
         assert_eq!(verdicts[3..], [Fitness::Doubtful, Fitness::Silent]);
@@ -433,10 +473,10 @@ mod tests {
     fn the_losses_of_an_outage_do_not_count_once_the_peer_answers() {
         let (table, [a, _]) = members();
         let mut peers = Peers::default();
-        let window_use = WindowUse { charge: 2_000, ahead: 0 };
+        let window_use = datagram(0);
         for flight in 1..=40 {
             let sent_at = NOW + 50 * MS * flight;
-            peers.on_timeout(sent_at + MS, a, sent_at, window_use);
+            peers.on_timeout(sent_at + MS, a, sent_at, datagram(2 * flight));
         }
         let back = NOW + 2_100 * MS;
         peers.on_answer(back, a);
@@ -447,15 +487,51 @@ mod tests {
     }
 
     #[test]
+    fn a_run_of_losses_counts_once_but_scattered_losses_make_a_peer_unreliable() {
+        let (table, [a, _]) = members();
+        let verdicts = [1, 2].map(|step| {
+            let mut peers = Peers::default();
+            peers.on_answer(NOW + 50 * MS, a);
+            for index in 0..40 {
+                peers.on_timeout(NOW + 100 * MS, a, NOW + MS * index, datagram(step * index));
+            }
+            assert_eq!(peers.window(a), BUFFER_SHARE / 4, "one flight halves the window");
+            peers.fitness(NOW + 100 * MS, &table, a)
+        });
+        assert_eq!(verdicts, [Fitness::Good, Fitness::Unreliable]);
+    }
+
+    #[test]
+    fn timeouts_of_all_peers_are_blamed_on_this_node() {
+        let (table, [a, b]) = members();
+        let mut peers = Peers::default();
+        let mut verdicts = Vec::new();
+        for flight in 1..=3 {
+            let sent_at = NOW + 50 * MS * flight;
+            for peer in [a, b] {
+                peers.on_timeout(sent_at + MS, peer, sent_at, datagram(flight));
+                verdicts.push(peers.fitness(sent_at, &table, b));
+            }
+        }
+        assert_eq!([verdicts[1], verdicts[5]], [Fitness::Good, Fitness::Silent]);
+        peers.on_answer(NOW + PERIOD, a);
+        assert_eq!(
+            [a, b].map(|it| peers.fitness(NOW + PERIOD, &table, it)),
+            [Fitness::Strained; 2]
+        );
+    }
+
+    #[test]
     fn a_busy_peer_is_avoided_unless_most_are_busy() {
         let (table, [a, b]) = members();
         let mut peers = Peers::default();
-        peers.note_busy(NOW, a, true);
+        peers.note_busy(NOW, b, false);
+        (0..100).for_each(|_| peers.note_busy(NOW, a, true));
         assert_eq!(
             [NOW, NOW + AVOID_FOR].map(|now| peers.fitness(now, &table, a)),
             [Fitness::Busy, Fitness::Good]
         );
-        (0..15).for_each(|_| peers.note_busy(NOW, b, true));
+        peers.note_busy(NOW, b, true);
         assert_eq!(peers.fitness(NOW, &table, a), Fitness::Good);
     }
 

@@ -241,7 +241,9 @@ impl Transport {
         let departure = self.bbr.depart(now, self.peers.base_rtt(table, copy.to));
         self.bbr.on_sent(now, departure, len);
         let burst = self.uplink.on_sent(now, len);
-        let window_use = WindowUse { charge: len + DATAGRAM_CHARGE, ahead: lane.in_flight };
+        lane.datagrams = lane.datagrams.wrapping_add(1);
+        let charge = len + DATAGRAM_CHARGE;
+        let window_use = WindowUse { charge, ahead: lane.in_flight, number: lane.datagrams };
         copy.datagram = Some(SentDatagram { len, window_use, departure, burst });
         lane.in_flight += window_use.charge;
         if lane.deadline.is_none() {
@@ -354,9 +356,11 @@ impl Transport {
                     self.lanes.entry(to).overdue_bytes += datagram.len;
                 }
             }
+            // A peer that answers may have lost only its ack, so it gets a second attempt. Another relay would send the
+            // piece to the whole scope again.
             let is_replaced = copy.task.has_other_relays
                 && !copy.is_poll()
-                && !self.peers.has_answered_since(to, sent_at);
+                && (copy.timeouts > 0 || !self.peers.has_answered_since(to, sent_at));
             copy.timeouts += 1;
             if copy.timeouts >= TIMEOUTS_MAX {
                 self.peers.mark_slow(now, to);
