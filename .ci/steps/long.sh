@@ -1,6 +1,33 @@
 # shellcheck shell=bash
 # The long parts, which run by name and with `all`
 
+# Programs with caches, locks, limits and jobs go on while a node or a cell's leader is killed.
+step_redis_programs() {
+    needs_program
+    check tests/redis/caches/programs.py "$KV" --times 2
+    check tests/redis/cell/programs.py "$KV" --times 2 --pause 5
+    check tests/redis/queues/queues.py "$KV" --only arq --times 2
+    check tests/redis/queues/waiters.py "$KV" --clients 1000 --seconds 5
+}
+
+# Nomad places a job, and Patroni fails over, with a node and a cell in Consul's place.
+step_consul_programs() {
+    needs_program
+    check tests/services/programs.py "$KV"
+}
+
+# Our members do not harm a cluster of Alertmanagers or of Consul's agents that they have joined.
+step_guests() {
+    needs_program
+    check tests/guests.py "$KV"
+}
+
+# The package works on a clean Debian.
+step_debian() {
+    needs_program
+    check deploy/test-package.sh "$KV"
+}
+
 # The optimised program runs the experiment, and in virtual time gives the same bytes as the debug build.
 step_optimised() {
     local build

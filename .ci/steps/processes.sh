@@ -124,12 +124,6 @@ step_book() {
     PATH=$prefix/bin:$PATH check tests/book.py
 }
 
-# The package works on a clean Debian.
-step_debian() {
-    needs_program
-    check deploy/test-package.sh "$KV"
-}
-
 # Clients of Redis work unchanged, and get the same replies as from a real redis-server.
 step_redis_clients() {
     needs_program
@@ -143,15 +137,6 @@ step_redis_import() {
     check tests/redis/import.py "$KV" --keys 2000 --from redis-8.6 valkey-9.1
 }
 
-# Programs with caches, locks, limits and jobs go on while a node or a cell's leader is killed.
-step_redis_programs() {
-    needs_program
-    check tests/redis/caches/programs.py "$KV" --times 2
-    check tests/redis/cell/programs.py "$KV" --times 2 --pause 5
-    check tests/redis/queues/queues.py "$KV" --only arq --times 2
-    check tests/redis/queues/waiters.py "$KV" --clients 1000 --seconds 5
-}
-
 # Clients of Consul's agents follow services unchanged.
 step_consul_clients() {
     needs_program
@@ -159,22 +144,10 @@ step_consul_clients() {
     check tests/services/tls_and_terminal.py "$KV"
 }
 
-# Nomad places a job, and Patroni fails over, with a node and a cell in Consul's place.
-step_consul_programs() {
-    needs_program
-    check tests/services/programs.py "$KV"
-}
-
 # Consul's Go client, Prometheus, Patroni and redis-py work over TLS, each with a token of its own.
 step_secured_clients() {
     needs_program
     check tests/services/secured.py "$KV"
-}
-
-# Our members do not harm a cluster of Alertmanagers or of Consul's agents that they have joined.
-step_guests() {
-    needs_program
-    check tests/guests.py "$KV"
 }
 
 # Nodes work behind NAT, with two addresses, and with a new address.
