@@ -152,9 +152,7 @@ impl Node {
                 speaker,
                 control,
             ),
-            Ok(UserMessage::Speaker(Speaker::Query)) => {
-                self.broadcast.start_sending_name(self.cx.now);
-            }
+            Ok(UserMessage::Speaker(Speaker::Query)) => self.broadcast.on_name_query(self.cx.now),
             Ok(UserMessage::Speaker(Speaker::Name(name))) => {
                 answers.given +=
                     usize::from(self.membership.verify_source(&mut self.cx, from, name));

@@ -90,6 +90,22 @@ fn a_much_slower_member_is_left_behind_and_named_and_counts_its_losses() {
     assert_eq!(cast.node(0).members_left_behind().count(), 0);
 }
 
+/// Probes are rare here, as those between any two members of a large cluster are. So they do not reveal the new addresses.
+#[test]
+fn members_behind_nat_get_what_they_request() {
+    let mut cast = local(0, 24, |_, config| config.probe_interval = Some(60 * SECOND));
+    cast.run(40 * SECOND);
+    let troubled: Vec<_> = (20..24).map(id).collect();
+    for (&process, host) in troubled.iter().zip(1..) {
+        cast.world.set_source(process, ([100, 64, 0, host], 4_000).into());
+    }
+    cast.world.set_partition(&troubled);
+    let number = cast.say_long(0, CHANNEL, 1_000);
+    cast.run(3 * SECOND);
+    cast.world.open_links();
+    assert_delivered(&mut cast, 5 * SECOND, number..number + 1);
+}
+
 #[test]
 fn a_somewhat_slower_member_loses_nothing() {
     let mut cast = small(false);

@@ -233,6 +233,14 @@ impl Broadcast {
         self.named_until = Some(now + NAMED_FOR);
     }
 
+    /// Handles a peer's request for this node's name. On the relay route, that peer need not be a neighbour.
+    pub(crate) fn on_name_query(&mut self, now: Instant) {
+        self.start_sending_name(now);
+        if let Some(route) = &mut self.relay {
+            route.send_name_until(now + NAMED_FOR);
+        }
+    }
+
     /// Returns whether this node currently adds its name to its datagrams.
     fn is_sending_name(&self, now: Instant) -> bool {
         self.named_until.is_some_and(|until| now < until)

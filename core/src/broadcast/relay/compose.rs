@@ -11,6 +11,7 @@ use crate::identity::NodeName;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::output::Output;
+use crate::time::Instant;
 use crate::wire::message::MessageType;
 use crate::wire::packet::{Checksum, PacketWriter};
 use crate::wire::relay::RelayControl;
@@ -18,6 +19,12 @@ use crate::wire::speaker::Speaker;
 use crate::wire::{Full, Sink, SliceWriter};
 
 impl RelayRoute {
+    /// Adds this node's name to its control messages until `then`. A peer that does not know this node's source address
+    /// refuses its requests and pings, and needs the name to learn that address.
+    pub(in crate::broadcast) const fn send_name_until(&mut self, then: Instant) {
+        self.named_until = then;
+    }
+
     /// Writes the next datagram. Acks and requests go first. Pieces follow at the rate that congestion control allows.
     pub(in crate::broadcast) fn poll_datagram(
         &mut self,
@@ -33,6 +40,9 @@ impl RelayRoute {
                 let mut writer = cx.writer(buf, Checksum::Present);
                 let written = put_user_message(&mut writer, |out| out.put(&message));
                 cx.stats.packets_unfit += u64::from(written.is_none());
+                if cx.now < self.named_until {
+                    put_name(&mut writer, my_name);
+                }
                 cx.finish(to, &mut writer)
             } else {
                 self.send_own_pieces(cx, table);
@@ -88,10 +98,15 @@ impl RelayRoute {
         if has_retransmission {
             // Behind NAT, the peer may mistake this node for another member and send the acks there. Adding our name
             // lets the peer identify us.
-            put_user_message(&mut writer, |out| Speaker::Name(my_name.as_bytes()).encode(out));
+            put_name(&mut writer, my_name);
         }
         cx.finish(addr?, &mut writer)
     }
+}
+
+/// Adds this node's name to a datagram, if it fits.
+fn put_name(writer: &mut PacketWriter<'_>, my_name: &NodeName) {
+    put_user_message(writer, |out| Speaker::Name(my_name.as_bytes()).encode(out));
 }
 
 /// Adds a user message to a datagram. Returns the message's length, or `None` if it does not fit.

@@ -168,6 +168,8 @@ pub(super) struct RelayRoute {
     started_at: Option<Instant>,
     /// The last time at which a piece of this node was given up without any ack.
     unanswered_at: Option<Instant>,
+    /// The time until which control messages are sent with this node's name.
+    named_until: Instant,
     /// The control messages that must be sent over streams.
     stream_messages: Vec<(MemberId, Bytes)>,
     /// The version of the member table that was read last, and the kind of non-relaying members in that version.
@@ -203,6 +205,7 @@ impl RelayRoute {
             settled: 0,
             started_at: None,
             unanswered_at: None,
+            named_until: Instant::ZERO,
             stream_messages: Vec::new(),
             members: None,
 
