@@ -20,6 +20,14 @@ fn a_writer_that_returns_from_an_outage_does_not_delay_the_others() {
     }
 }
 
+/// The member is declared dead, and returns over TCP as often as broadcasts expire. That must not keep them from expiring.
+#[test]
+fn a_member_without_udp_that_returns_again_and_again_counts_its_losses() {
+    let seed = 9_300_711;
+    assert!(Trial::draw(seed).to_string().contains("UdpBlocked"));
+    run_trial(seed).unwrap();
+}
+
 /// Members lose everything for 50 ms at a time, while large payloads are under way. Such a burst must not disqualify a
 /// relay, because the last relay that is left would be overloaded.
 #[test]

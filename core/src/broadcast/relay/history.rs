@@ -18,8 +18,9 @@ struct SentRumor {
     serial: u32,
     rumor: Arc<Rumor>,
     sent_at: Instant,
-    /// The time at which the broadcast last ceased to be pinned.
-    released_at: Instant,
+    /// The time at which the broadcast first ceased to be pinned. A member that is left behind again and again could
+    /// otherwise keep the broadcast forever, and would never learn that it has missed it.
+    released_at: Option<Instant>,
     /// Bytes of all earlier broadcasts of the feed.
     offset: u64,
 }
@@ -79,7 +80,7 @@ impl History {
     pub(super) fn push(&mut self, now: Instant, serial: u32, rumor: Arc<Rumor>) {
         let offset = self.end_offset;
         self.end_offset += rumor_cost(&rumor) as u64;
-        self.rumors.push_back(SentRumor { serial, rumor, sent_at: now, released_at: now, offset });
+        self.rumors.push_back(SentRumor { serial, rumor, sent_at: now, released_at: None, offset });
     }
 
     /// Pins the broadcasts from `serial` on, and releases the earlier ones.
@@ -87,7 +88,7 @@ impl History {
         if serial != self.pinned_from {
             let first = self.rumors.partition_point(|sent| sent.serial < self.pinned_from);
             let released = self.rumors.range_mut(first..).take_while(|sent| sent.serial < serial);
-            released.for_each(|sent| sent.released_at = now);
+            released.for_each(|sent| _ = sent.released_at.get_or_insert(now));
             self.pinned_from = serial;
             self.pinned_offset = self.offset_of(serial);
         }
@@ -96,7 +97,8 @@ impl History {
     /// Forgets broadcasts that are not pinned: those released before `then`, and the oldest beyond `bytes_max`.
     pub(super) fn trim(&mut self, then: Instant, bytes_max: usize) {
         while self.rumors.front().is_some_and(|sent| {
-            sent.serial < self.pinned_from && (sent.released_at < then || self.bytes() > bytes_max)
+            let is_expired = sent.released_at.unwrap_or(sent.sent_at) < then;
+            sent.serial < self.pinned_from && (is_expired || self.bytes() > bytes_max)
         }) {
             self.rumors.pop_front();
         }
