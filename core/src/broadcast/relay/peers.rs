@@ -482,8 +482,11 @@ mod tests {
         peers.on_answer(back, a);
         let verdicts = [back, back + AVOID_FOR].map(|now| peers.fitness(now, &table, a));
         assert_eq!(verdicts, [Fitness::Strained, Fitness::Good]);
+        let closed = peers.window(a);
+        assert!(closed < window_use.charge);
         peers.on_delivery(back, a, AckSample { window_use, excess: MS, is_requested: false }, 0);
-        assert_eq!(peers.window(a), 1 + window_use.charge, "the window doubles in each round trip");
+        let growth = peers.window(a) - closed;
+        assert_eq!(growth, window_use.charge, "the window doubles in each round trip");
     }
 
     #[test]

@@ -500,7 +500,8 @@ mod tests {
 
     impl Sender {
         fn new(has_other_relays: bool) -> Self {
-            let (table, _) = Table::sample(1);
+            // The second member stands for this node.
+            let (table, _) = Table::sample(2);
             let (peer, now) = (table.find(b"0").unwrap(), Instant::ZERO);
             let position = Position { feed: 1, serial: 0 };
             let fragment =
@@ -577,6 +578,18 @@ mod tests {
         let mut sender = Sender::new(true);
         assert_eq!(core::iter::from_fn(|| sender.transmit()).count(), 1);
         sender.assert_failed(Fitness::Doubtful);
+    }
+
+    #[test]
+    fn a_relay_that_others_can_replace_gets_a_second_attempt_if_it_answers() {
+        let mut sender = Sender::new(true);
+        let mut transmissions = 0;
+        while sender.transmit().is_some() {
+            transmissions += 1;
+            sender.transport.peers.on_answer(sender.now + Duration::from_millis(1), sender.peer);
+        }
+        assert_eq!(transmissions, 2);
+        sender.assert_failed(Fitness::Good);
     }
 
     #[test]
