@@ -69,8 +69,8 @@
 //! 2. **A much slower member does not slow the others.** A member that is silent for some seconds, or is less than half as
 //!    fast as most others, is [left behind](Node::members_left_behind). It catches up at the speed of its link while
 //!    the broadcasts are still kept. [`ExtraConfig::wait_for_all_members`] makes the origin wait for it instead.
-//! 3. **[`EventKind::RumorsMissed`] is exact.** It counts every broadcast that will never arrive, and no other. Only
-//!    the losses of a partition of more than five minutes may go unreported.
+//! 3. **[`EventKind::RumorsMissed`] is exact.** It counts every broadcast that will never arrive, and no other. Losses
+//!    may go unreported after a partition of more than five minutes, and at a member that keeps being declared dead.
 //!
 //! Trees and mode `classic` promise less. They have backpressure, and never deliver a burst twice, but they do not
 //! report losses. Members of release 0.1.4 take part in the relay route, but these promises need 0.1.5 on all members.

@@ -90,7 +90,7 @@ fn a_much_slower_member_is_left_behind_and_named_and_counts_its_losses() {
     assert_eq!(cast.node(0).members_left_behind().count(), 0);
 }
 
-/// Probes are rare here, as those between any two members of a large cluster are. So they do not reveal the new addresses.
+/// In a large cluster, a member rarely probes any given peer. Probes are as rare here, so they do not reveal the new addresses.
 #[test]
 fn members_behind_nat_get_what_they_request() {
     let mut cast = local(0, 24, |_, config| config.probe_interval = Some(60 * SECOND));

@@ -130,13 +130,14 @@ impl Peer {
     }
 
     /// Takes a lost datagram off the window. The losses of one flight at most halve the window, like those of one
-    /// recovery period in RFC 9002.
-    fn shrink_window(&mut self, now: Instant, sent_at: Instant, charge: usize) {
+    /// recovery period in RFC 9002. Lost retransmissions can close the window, because some paths drop every burst.
+    fn shrink_window(&mut self, now: Instant, sent_at: Instant, lost: WindowUse) {
         if sent_at >= self.recovery_began_at {
             self.recovery_began_at = now;
             self.recovery_window = self.window.div_ceil(2);
         }
-        self.window = self.window.saturating_sub(charge).max(self.recovery_window.min(self.window));
+        let least = if lost.is_repeat { 1 } else { self.recovery_window.min(self.window) };
+        self.window = self.window.saturating_sub(lost.charge).max(least);
     }
 }
 
@@ -149,6 +150,8 @@ pub(super) struct WindowUse {
     pub(super) ahead: usize,
     /// The datagram's number among those for its peer.
     pub(super) number: u32,
+    /// Whether the datagram repeats one that has timed out.
+    pub(super) is_repeat: bool,
 }
 
 impl WindowUse {
@@ -292,7 +295,10 @@ impl Peers {
     /// Records an ack or a pong.
     pub(super) fn on_answer(&mut self, now: Instant, member: MemberId) {
         // If no peer answered, the outage was this node's own. The first peer to answer must not get the work of all.
-        if self.silent.len() == self.by_member.len() {
+        let was_silent = |peer: &Peer| peer.timeouts >= SILENT_AFTER;
+        if self.silent.len() == self.by_member.len()
+            && self.by_member.get(&member).is_some_and(was_silent)
+        {
             self.by_member.values_mut().for_each(|peer| peer.end_silence(now));
             self.silent.clear();
         }
@@ -366,9 +372,10 @@ impl Peers {
         window_use: WindowUse,
     ) {
         // A short outage, a longer route or one lost message of acks makes a run of datagrams time out. That counts as one
-        // loss, because it says little about the datagrams that follow.
+        // loss, unless the retransmissions are lost too.
         let previous = self.entry(now, member).last_lost.replace(window_use.number);
-        let is_new_loss = u32::from(previous != Some(window_use.number.wrapping_sub(1)));
+        let is_in_run = previous == Some(window_use.number.wrapping_sub(1));
+        let is_new_loss = u32::from(window_use.is_repeat || !is_in_run);
         // Consecutive losses at one peer count once for the common rate. In a small cluster, a single lossy peer would
         // otherwise set the standard by which it is judged.
         if self.last_lossy_peer.replace(member) != Some(member) {
@@ -376,7 +383,7 @@ impl Peers {
         }
         let usual_loss = self.loss;
         let peer = self.entry(now, member);
-        peer.shrink_window(now, sent_at, window_use.charge);
+        peer.shrink_window(now, sent_at, window_use);
         peer.loss += is_new_loss * ((1 << 16) - peer.loss) / window_use.loss_weight();
         if peer.loss > HEAVY_LOSS + 2 * usual_loss {
             peer.unreliable_until = now + PERIOD;
@@ -450,7 +457,7 @@ mod tests {
 
     /// Returns the datagram with this number, which is sent while a whole window is unacknowledged.
     const fn datagram(number: u32) -> WindowUse {
-        WindowUse { charge: 2_000, ahead: BUFFER_SHARE / 2, number }
+        WindowUse { charge: 2_000, ahead: BUFFER_SHARE / 2, number, is_repeat: false }
     }
 
     #[test]
@@ -502,6 +509,31 @@ mod tests {
             peers.fitness(NOW + 100 * MS, &table, a)
         });
         assert_eq!(verdicts, [Fitness::Good, Fitness::Unreliable]);
+    }
+
+    #[test]
+    fn a_run_of_lost_retransmissions_closes_the_window_and_makes_a_peer_unreliable() {
+        let (table, [a, _]) = members();
+        let mut peers = Peers::default();
+        peers.on_answer(NOW + 50 * MS, a);
+        for index in 0..40 {
+            let lost = WindowUse { is_repeat: true, ..datagram(index) };
+            peers.on_timeout(NOW + 100 * MS, a, NOW + MS * index, lost);
+        }
+        assert_eq!(peers.window(a), 1);
+        assert_eq!(peers.fitness(NOW + 100 * MS, &table, a), Fitness::Unreliable);
+    }
+
+    #[test]
+    fn one_timeout_of_a_healthy_peer_does_not_revive_a_silent_one() {
+        let (table, [dead, healthy]) = members();
+        let mut peers = Peers::default();
+        for (flight, peer) in (1..).zip([dead, dead, dead, healthy]) {
+            let sent_at = NOW + 50 * MS * flight;
+            peers.on_timeout(sent_at + MS, peer, sent_at, datagram(flight));
+        }
+        peers.on_answer(NOW + PERIOD, healthy);
+        assert_eq!(peers.fitness(NOW + PERIOD, &table, dead), Fitness::Silent);
     }
 
     #[test]

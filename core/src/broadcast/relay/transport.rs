@@ -243,7 +243,9 @@ impl Transport {
         let burst = self.uplink.on_sent(now, len);
         lane.datagrams = lane.datagrams.wrapping_add(1);
         let charge = len + DATAGRAM_CHARGE;
-        let window_use = WindowUse { charge, ahead: lane.in_flight, number: lane.datagrams };
+        let is_repeat = copy.timeouts > 0;
+        let window_use =
+            WindowUse { charge, ahead: lane.in_flight, number: lane.datagrams, is_repeat };
         copy.datagram = Some(SentDatagram { len, window_use, departure, burst });
         lane.in_flight += window_use.charge;
         if lane.deadline.is_none() {
