@@ -2,7 +2,7 @@
 //!
 //! Other members cache broadcasts too, but evict them whenever they need room. Only the origin's history is a promise:
 //! a broadcast is *pinned* here while it is in flight, and while a member for which the origin waits lacks it. The
-//! time for which a broadcast is cached begins only when it is released. Under congestion a broadcast may be in flight
+//! time for which a broadcast is cached begins when it is first released. Under congestion a broadcast may be in flight
 //! for longer than that time, and a skipped member cannot request it before.
 
 use alloc::collections::VecDeque;

@@ -63,7 +63,7 @@ pub(super) enum Fitness {
     /// The member loses many more datagrams than the others, or the steady view excludes it. As a relay it would lose
     /// the acks of healthy members too, and would skip those members.
     Unreliable,
-    /// The member is suspected, or has not answered since a timeout while most others have.
+    /// The member is suspected, or has not answered since a timeout. Timeouts do not count if most members have them.
     Doubtful,
     /// The member cannot keep up, and gets only the pieces that it requests.
     Slow,
@@ -94,7 +94,7 @@ impl Excess {
 struct Peer {
     /// The limit for unacknowledged bytes. It protects the peer's downlink and its receive buffer.
     window: usize,
-    /// The time at which the first loss of a flight was noticed, and the window that the losses of that flight must leave.
+    /// The time at which the first loss of a flight was noticed, and the size to which that flight may shrink the window.
     recovery_began_at: Instant,
     recovery_window: usize,
     /// The shortest round trip in this period and the one before.
@@ -207,7 +207,7 @@ impl Peers {
             Some(peer) if peer.timeouts >= SILENT_AFTER => Fitness::Silent,
             Some(peer) if now < peer.slow_until => Fitness::Slow,
             _ if !is_alive => Fitness::Doubtful,
-            // A burst that overflows this node's own queue makes most peers time out, and the rest cannot do their work.
+            // If most peers time out, this node's own queue has overflowed. Avoiding them would overload the few others.
             Some(peer) if peer.timeouts > 0 && self.silent.len() * 2 <= table.live() => {
                 Fitness::Doubtful
             }
@@ -354,8 +354,8 @@ impl Peers {
             return self.mark_strained(now, member);
         }
         if peer.window < (ahead * 2).max(BUFFER_SHARE / 2) {
-            // As in TCP Veno, loss on a path without a queue is no congestion. Only answers make use of that, because the
-            // origins would wait for the retransmissions of pushes.
+            // As in TCP Veno, loss on a path without a queue is no congestion. The rule applies only to requested pieces,
+            // because an origin would have to wait while a pushed piece is retransmitted.
             let has_room = peer.loss < HEAVY_LOSS || ack.is_requested && ack.excess <= usual;
             let growth = if has_room { charge } else { charge / 4 };
             let on_path = bytes_at(rate, peer.base_rtt.unwrap_or_default() + usual);
