@@ -128,7 +128,8 @@ fn each_datacentre_answers_for_the_other() {
     assert_eq!(here.ask("GET", "kv/color?dc=d/c", "").status, 400);
     assert_eq!(here.ask_as("guess", "GET", "kv/color?dc=dc2", "").status, 403);
 
-    there.runtime.shutdown_background();
+    // A server that is still shutting down could answer the next request.
+    there.runtime.shutdown_timeout(TIMEOUT);
     let began = Instant::now();
     let gone = here.ask("GET", "kv/color?dc=dc2", "");
     assert_eq!(gone.status, 500);
@@ -215,9 +216,9 @@ fn who_lacks_the_keys_gets_no_answer(here: &Server) {
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let ask =
         format!("GET /v1/kv/color HTTP/1.1\r\nHost: localhost\r\nX-Consul-Token: {TOKEN}\r\n\r\n");
-    stream.write_all(&[7; 16]).unwrap();
-    stream.write_all(&u32::try_from(ask.len()).unwrap().to_be_bytes()).unwrap();
-    stream.write_all(ask.as_bytes()).unwrap();
+    let len = u32::try_from(ask.len()).unwrap().to_be_bytes();
+    // The server closes the connection as soon as it has read the greeting, so a second write could fail.
+    stream.write_all(&[&[7; 16][..], &len, ask.as_bytes()].concat()).unwrap();
     let mut said = Vec::new();
     // It may end with what was asked unread.
     let _ = stream.read_to_end(&mut said);
