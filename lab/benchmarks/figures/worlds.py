@@ -43,10 +43,13 @@ def measure_continents(bench: Bench) -> list[str]:
         for name in PROTOCOLS
     ]
     header = ["Writers", "Protocol", "RMR", "Median delivery time, ms", "p99, ms", *OVER_DIRECT]
-    traffic = [[title, format_number(all_writers[name]["all_bytes"])] for name, title in PROTOCOLS.items()]
+    traffic = [
+        [title, *(format_number(results[name]["all_bytes"]) for results in (one_writer, all_writers))]
+        for name, title in PROTOCOLS.items()
+    ]
     return [
         format_table([*header, "Copies between regions"], rows),
-        format_table(["Protocol", "Bytes that a member sends per message"], traffic),
+        format_table(["Bytes that a member sends per message", "One member writes", "All write in turn"], traffic),
     ]
 
 
