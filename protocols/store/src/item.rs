@@ -18,8 +18,8 @@ use bytes::Bytes;
 
 use crate::digest::{VisibleVersion, hash_numbers};
 use crate::hlc::Hlc;
+use crate::limits::WriteError;
 use crate::origin::{Dot, OriginIndex, Origins, Stamp};
-use crate::store::WriteError;
 
 /// State of a key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -32,7 +32,7 @@
 //! | `batch`, `wire` | batches of missing writes, and the encoding of messages |
 //! | `row_set` | sets of rows |
 //! | `state` | the indexes and queues that a store keeps beside its table |
-//! | `store::limits` | limits, and the errors of writes |
+//! | `limits` | limits, and the errors of writes |
 //! | `store::overflow` | detects that the store is too full for the writes of other nodes |
 //! | `store::bookkeeping` | updates counts and indexes when an item changes |
 //! | `store::collect` | garbage collection of tombstones |
@@ -62,6 +62,7 @@ pub mod hlc;
 mod index;
 mod item;
 mod ledger;
+mod limits;
 mod listing;
 mod log;
 pub mod origin;

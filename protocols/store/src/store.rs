@@ -16,7 +16,6 @@ mod ephemeral;
 mod events;
 mod evict;
 mod latest;
-mod limits;
 mod out_of_order;
 mod overflow;
 mod requested_expiry;
@@ -24,13 +23,13 @@ mod retire;
 
 use bytes::Bytes;
 
-pub use crate::state::events::KeyEvent;
-pub use crate::state::latest::LATEST_MAX;
-pub use collections::Collection;
-pub use limits::{
+pub use crate::limits::{
     ELEMENT_LEN_MAX, FullPolicy, KEY_LEN_MAX, Limits, VALUE_LEN_MAX, WriteError, check,
     check_element,
 };
+pub use crate::state::events::KeyEvent;
+pub use crate::state::latest::LATEST_MAX;
+pub use collections::Collection;
 
 use crate::digest::Digest;
 use crate::hlc::{Clock, Hlc};

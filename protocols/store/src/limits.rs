@@ -17,16 +17,16 @@ pub enum FullPolicy {
     /// New values are refused.
     #[default]
     Refuse,
-    /// New values are accepted. The caller [evicts keys](super::Store::evict), and
-    /// [reports](super::Store::set_eviction_failed) when it finds none.
+    /// New values are accepted. The caller [evicts keys](crate::Store::evict), and
+    /// [reports](crate::Store::set_eviction_failed) when it finds none.
     Evict,
 }
 
 /// Maximum size of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum memory in bytes. The limit applies to the [whole store](super::Store::bytes), or only to the
-    /// [live keys](super::Store::live_bytes) if eviction is enabled.
+    /// Maximum memory in bytes. The limit applies to the [whole store](crate::Store::bytes), or only to the
+    /// [live keys](crate::Store::live_bytes) if eviction is enabled.
     pub bytes_max: usize,
     /// Policy when the limit is reached.
     pub when_full: FullPolicy,
