@@ -13,15 +13,16 @@ LIBRARIES = {"rumormill": "Rumormill", "iroh": "iroh-gossip", "gossipsub": "Goss
 # The share of late packets at which `lab/networks` warns of a busy machine.
 LATE_SHARE_MAX = 0.02
 STEADY_PHASE = "20kB x 10/s"
+FLOOD_PHASES = {"64B": "64 bytes", "1kB": "1 kB", "20kB": "20 kB", "1MB": "1 MB"}
 
 
-def measure_phase(bench: Bench, scenario: str, phase: str = STEADY_PHASE) -> list[dict[str, Any]]:
-    """Returns the result of each library, in the order of `LIBRARIES`."""
+def measure_scenario(bench: Bench, scenario: str) -> dict[str, list[dict[str, Any]]]:
+    """Returns the results of each phase, in the order of `LIBRARIES`."""
     drivers: list[str | Path] = ["--bin", bench.drivers] if bench.drivers else []
     output = bench.run(ROOT / "lab/networks/compare.py", scenario, "--save /dev/stdout", *drivers)
     results = [json.loads(line) for line in output.splitlines() if line.startswith("{")]
-    by_library = {result["library"]: result for result in results if result["phase"] == phase}
-    return [by_library[library] for library in LIBRARIES]
+    by_key = {(result["phase"], result["library"]): result for result in results}
+    return {phase: [by_key[phase, library] for library in LIBRARIES] for phase, _ in by_key}
 
 
 def format_delays(result: dict[str, Any]) -> str:
@@ -32,9 +33,7 @@ def format_delays(result: dict[str, Any]) -> str:
 
 
 def measure_ordinary(bench: Bench) -> list[str]:
-    clean = measure_phase(bench, "clean")
-    jitter = measure_phase(bench, "jitter30")
-    upload = measure_phase(bench, "upload")
+    clean, jitter, upload = (measure_scenario(bench, name)[STEADY_PHASE] for name in ("clean", "jitter30", "upload"))
     delays = [
         ["no disturbance", *map(format_delays, clean)],
         ["up to 30 ms of jitter", *map(format_delays, jitter)],
@@ -48,18 +47,23 @@ def measure_ordinary(bench: Bench) -> list[str]:
     return [format_table(["Network", *names], delays), format_table(["Traffic", *names], traffic)]
 
 
+def format_throughput(result: dict[str, Any]) -> str:
+    return note_missed(format_number(result["mb_per_s"], 1), result["delivered_share"])
+
+
 def measure_harder(bench: Bench) -> list[str]:
-    flood = measure_phase(bench, "flood3", "64B")
-    lossy = measure_phase(bench, "lossy-member")
+    flood = measure_scenario(bench, "flood8")
+    lossy = measure_scenario(bench, "lossy-member")[STEADY_PHASE]
     rows = [
-        ["a flood of small messages: MB/s delivered", *(format_number(it["mb_per_s"], 1) for it in flood)],
-        ["a lossy member: median / p99 at the healthy members, ms", *map(format_delays, lossy)],
+        [f"a flood of messages of {size}: MB/s delivered", *map(format_throughput, flood[phase])]
+        for phase, size in FLOOD_PHASES.items()
     ]
+    rows.append(["a lossy member: median / p99 at the healthy members, ms", *map(format_delays, lossy)])
     return [format_table(["Case", *LIBRARIES.values()], rows)]
 
 
 NEEDS = [ROOT_USER, IP, GO, require_program("cc", "gcc")]
 SECTIONS = [
     Section("networks", measure_ordinary, minutes=4, builds="lab/networks", needs=NEEDS),
-    Section("harder-networks", measure_harder, minutes=3, builds="lab/networks", needs=NEEDS),
+    Section("harder-networks", measure_harder, minutes=4, builds="lab/networks", needs=NEEDS),
 ]
