@@ -10,7 +10,7 @@
 //! - `rumormill-mio` for programs with their own event loop.
 //!
 //! This crate itself is `no_std` and needs only `alloc`, so it also runs in a simulator or a browser. It can be built
-//! for microcontrollers, but has not been run on one, and fits only on large ones. The code takes about half a megabyte
+//! for microcontrollers, but has not been run on one, and fits only on large ones. The code takes over half a megabyte
 //! of flash, and a busy member can take megabytes of heap unless you lower its limits. Joining a cluster requires a
 //! stream transport such as TCP. The measurements are in `docs/benchmarks.md#footprint` in the repository.
 //!
@@ -71,6 +71,9 @@
 //!    the broadcasts are still kept. [`ExtraConfig::wait_for_all_members`] makes the origin wait for it instead.
 //! 3. **[`EventKind::RumorsMissed`] is exact.** It counts every broadcast that will never arrive, and no other. Losses
 //!    may go unreported after a partition of more than five minutes, and at a member that keeps being declared dead.
+//!
+//! The first two promises each have a known exception. If several members restart at once, a member that keeps up can miss
+//! a broadcast, and reports that loss. A slow or lossy member can delay the others for some seconds, mostly on narrow links.
 //!
 //! Trees and mode `classic` promise less. They have backpressure, and never deliver a burst twice, but they do not
 //! report losses. Members of release 0.1.4 take part in the relay route, but these promises need 0.1.5 on all members.
