@@ -28,6 +28,12 @@ step_debian() {
     check deploy/test-package.sh "$KV"
 }
 
+# The README's first command works in a directory of its own, without the features that the workspace turns on.
+step_lab() {
+    export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/lab
+    run_lab cargo run --locked -p kv-lab --
+}
+
 # The optimised program runs the experiment, and in virtual time gives the same bytes as the debug build.
 step_optimised() {
     local build

@@ -65,12 +65,6 @@ step_release() {
     cargo build --release --package kv-demo
 }
 
-# Builds the program of the README's first command, in a directory of its own as in a fresh clone.
-step_lab() {
-    CARGO_TARGET_DIR=$LAB_TARGET_DIR cargo build --locked -p kv-lab
-}
-LAB_TARGET_DIR=$CARGO_TARGET_DIR/lab
-
 RELEASED_KV=$CACHE/kv-demo-${RELEASES[0]}
 
 # Builds the program of the latest release without the lab, once on each machine.
