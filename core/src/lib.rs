@@ -77,6 +77,7 @@
 //!
 //! Trees and mode `classic` promise less. They have backpressure, and never deliver a burst twice, but they do not
 //! report losses. Members of release 0.1.4 take part in the relay route, but these promises need 0.1.5 on all members.
+//! A member that uses mode `classic` or runs memberlist gets separate copies, and can miss a broadcast without notice.
 //!
 //! # The contract
 //!

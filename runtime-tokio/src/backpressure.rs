@@ -23,8 +23,8 @@ const BROADCAST_BYTES_MIN: usize = BATCH_BYTES_MAX / 256;
 impl State {
     /// Returns whether the node has room for another broadcast.
     fn may_broadcast(&self) -> bool {
-        // A node reports a backlog only if it broadcasts through relays. Any other node just drops broadcasts
-        // when its queue is full, so we also keep that queue half empty.
+        // Some modes never report a backlog, and just drop broadcasts when their queue is full. So we also keep that
+        // queue half empty.
         let room = self.node.params().rumor_queue_bytes_max / 2;
         self.batch_bytes < BATCH_BYTES_MAX
             && !self.node.is_backlogged()
