@@ -35,8 +35,10 @@ pub(crate) struct Asker {
 pub(crate) enum Intent {
     /// Send a direct probe.
     Ping { target: MemberId, seq: SeqNo },
-    /// Ping `target` outside this node's own probes: for another member, or to check its source address or its loss.
+    /// Ping `target` outside this node's own probes: for another member, or to check its source address.
     RelayedPing { target: MemberId, seq: SeqNo },
+    /// Ping `target` to measure its packet loss.
+    LossCheckPing { target: MemberId, seq: SeqNo },
     /// Ask `relay` to probe `target` for us.
     AskRelay { relay: MemberId, target: MemberId, seq: SeqNo },
     /// Notify a member that it is suspected, so that it can refute.

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use rumormill::{Config, EventKind, ExclusionReason, MemberState, Node, Params, Watch};
+use rumormill::{Channel, Config, EventKind, ExclusionReason, MemberState, Node, Params, Watch};
 
 use crate::util::{Accuse, Cluster, accusation, addr, alive_message, name, still};
 
@@ -151,6 +151,23 @@ fn a_path_that_loses_everything_is_no_reason_for_a_suspicion() {
     world.run_for(60 * SECOND);
     assert!(world.node(0).stats().loss_checks > 0);
     assert!(!world.facts(0).iter().any(|fact| matches!(fact, EventKind::Suspected { .. })));
+}
+
+#[test]
+fn a_loss_check_does_not_spend_the_transmissions_of_a_rumour() {
+    let mut world = world(6);
+    world.cut_datagrams(SICK, 0);
+    assert!(world.run_until(20 * SECOND, |world| world.node(0).stats().loss_checks > 0));
+    world.act(0, |node, now| node.broadcast(now, Channel(1), b"news")).unwrap();
+    world.sent.clear();
+    world.run_for(SECOND);
+    let (pings, others): (Vec<_>, Vec<_>) = world
+        .sent
+        .iter()
+        .map(|sent| (sent.to, sent.bytes.windows(4).any(|bytes| bytes == b"news")))
+        .partition(|&(to, _)| to == addr(SICK));
+    assert_eq!(pings, [(addr(SICK), false); 4]);
+    assert!(others.iter().any(|&(_, has_rumour)| has_rumour), "a probe carries the rumour");
 }
 
 #[test]

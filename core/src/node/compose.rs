@@ -46,6 +46,7 @@ impl Node {
                     node.membership.me().ping(record, seq).encode(out)
                 })
             }
+            Intent::LossCheckPing { target, seq } => self.compose_loss_check(target, seq, buf),
             Intent::AskRelay { relay, target, seq } => {
                 self.compose_request(relay, target, seq, buf)
             }
@@ -143,6 +144,24 @@ impl Node {
             .and_then(|()| writer.part(|out| accusation.encode(MessageType::SUSPECT, out)));
         self.cx.expect_fit(written)?;
         self.cx.finish(addr, &mut writer)
+    }
+
+    /// Writes a ping of a loss check, without gossip.
+    ///
+    /// These pings leave in bursts. If they carried gossip, one burst would spend all transmissions of an update or a
+    /// rumour on a single member, and on one that seems to lose packets.
+    fn compose_loss_check(
+        &mut self,
+        target: MemberId,
+        seq: SeqNo,
+        buf: &mut [u8],
+    ) -> Option<Output> {
+        self.cx.datagram.begin(Cause::RelayedProbe);
+        let record = self.membership.table().get(target)?;
+        let mut writer = self.cx.writer(buf, Checksum::Absent);
+        let written = writer.part(|out| self.membership.me().ping(record, seq).encode(out));
+        self.cx.expect_fit(written)?;
+        self.cx.finish(record.addr.socket_addr(), &mut writer)
     }
 
     /// Writes a datagram that tells a suspect of the suspicion. Returns `None` if the member is no longer suspected.

@@ -97,7 +97,7 @@ impl Membership {
                 for _ in 0..PINGS_PER_TICK {
                     let seq = cx.pings.next();
                     check.unanswered.push(seq);
-                    cx.intend(Intent::RelayedPing { target, seq });
+                    cx.intend(Intent::LossCheckPing { target, seq });
                 }
                 check.sent += PINGS_PER_TICK;
                 self.prober.loss_check = Some(check);
