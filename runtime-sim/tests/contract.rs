@@ -20,6 +20,15 @@ fn a_writer_that_returns_from_an_outage_does_not_delay_the_others() {
     }
 }
 
+/// The acks of the slow member must not lengthen the timeouts for the others, or each lost datagram costs them seconds.
+#[test]
+fn a_slow_member_with_a_deep_buffer_does_not_delay_the_others() {
+    for seed in [21, 9_702_559] {
+        assert!(Trial::draw(seed).to_string().contains("SlowDownlink"));
+        run_trial(seed).unwrap();
+    }
+}
+
 /// The member is declared dead, and returns over TCP as often as broadcasts expire. That must not keep them from expiring.
 #[test]
 fn a_member_without_udp_that_returns_again_and_again_counts_its_losses() {

@@ -44,7 +44,8 @@ const CRUISE_ROUNDS: u8 = 5;
 /// Allowance for coarse timers and batched acks. Sending may run ahead of the rate by this time.
 const GRANULARITY: Duration = Duration::from_millis(4);
 
-/// Maximum queue that the window allows after `Startup`. Probes wait in the same queue, and must not time out.
+/// Maximum queue that the window allows. Probes wait in the same queue, and must not time out. `Startup` observes this
+/// limit only when acks have shown a longer queue, because its estimate of the bandwidth is usually far too low.
 const QUEUE_MAX: Duration = Duration::from_millis(100);
 
 /// The bandwidth is lowered if more than one of this many bytes is lost. It replaces `BBR.LossThresh`, whose 2 % an
@@ -97,6 +98,8 @@ pub(super) struct Bbr {
     base_rtt: Duration,
     /// The mean delay beyond the shortest round trip that this node does not cause, such as jitter.
     jitter: Duration,
+    /// Whether the last ack showed a queue of more than `QUEUE_MAX`, which jitter does not explain.
+    has_long_queue: bool,
     round: Round,
     /// Number of further rounds whose delivery rate shows a lack of data, and not the limit of the uplink.
     app_limited_rounds: u8,
@@ -127,6 +130,7 @@ impl Bbr {
             bandwidth: 0,
             base_rtt: Duration::ZERO,
             jitter: Duration::ZERO,
+            has_long_queue: false,
             round: Round::default(),
             app_limited_rounds: 1,
             full_at: None,
@@ -229,6 +233,9 @@ impl Bbr {
         excess: Option<Duration>,
     ) {
         let is_news = self.release(departure);
+        if let Some(excess) = excess.filter(|_| is_news) {
+            self.has_long_queue = excess > QUEUE_MAX + 2 * self.jitter;
+        }
         if let Some(excess) = excess.filter(|_| is_news && departure.is_unqueued) {
             self.jitter = smooth(self.jitter, excess, 8);
         }
@@ -345,7 +352,12 @@ impl Bbr {
     fn set_limits(&mut self) {
         let rtt = self.rtt() + GRANULARITY;
         if self.phase == Phase::Startup {
-            self.window = bytes_at(self.bandwidth.max(self.round_rate()), 2 * rtt) + INITIAL_WINDOW;
+            let bandwidth = self.bandwidth.max(self.round_rate());
+            let burst = match self.has_long_queue {
+                true => bytes_at(bandwidth, QUEUE_MAX).clamp(MIN_WINDOW, INITIAL_WINDOW),
+                false => INITIAL_WINDOW,
+            };
+            self.window = bytes_at(bandwidth, 2 * rtt) + burst;
             self.rate = 2 * rate_of(self.window, rtt);
             return;
         }
@@ -449,6 +461,28 @@ mod tests {
         let (rerouted, _) =
             saturate(1_250_000, |ms| if ms < 3_000 { Duration::ZERO } else { 150 * MS });
         assert!(jittery >= 75 && rerouted >= 75, "{jittery} % and {rerouted} %");
+    }
+
+    #[test]
+    fn a_very_slow_uplink_loses_the_initial_window_once_its_queue_shows() {
+        let mut bbr = Bbr::new();
+        let mut send = || {
+            let departure = bbr.depart(Instant::ZERO, Some(BASE));
+            bbr.on_sent(Instant::ZERO, departure, LEN);
+            departure
+        };
+        let departures = [(); 10].map(|()| send());
+        let windows = [0, 1, 2, 3].map(|index: u8| {
+            let excess = 50 * MS * index.into();
+            bbr.on_ack(
+                Instant::ZERO + BASE + excess,
+                departures[usize::from(index)],
+                LEN,
+                Some(excess),
+            );
+            bbr.window
+        });
+        assert!(windows[2] > INITIAL_WINDOW && windows[3] < 2 * MIN_WINDOW, "{windows:?}");
     }
 
     #[test]

@@ -184,6 +184,8 @@ pub(super) struct Peers {
     loss: u32,
     /// The peer of the last lost datagram.
     last_lossy_peer: Option<MemberId>,
+    /// The peer of the last ack, and the usual excess before that peer's run of acks began.
+    ack_run: Option<(MemberId, Duration)>,
     /// The highest base round-trip time of any peer. It is assumed for peers that have not been measured.
     farthest: Option<Duration>,
     period_began_at: Instant,
@@ -340,7 +342,12 @@ impl Peers {
         rate: u64,
     ) {
         let WindowUse { charge, ahead, .. } = ack.window_use;
-        let usual = self.excess.mean;
+        // A peer must not set the standard by which it is judged. The last acks of a burst all come from the slowest peer,
+        // and the usual excess would follow that peer's growing queue.
+        let is_comparable = ahead > 0 && self.by_member.len() > 1;
+        let run = self.ack_run.filter(|&(peer, _)| peer == member && is_comparable);
+        let usual = run.map_or(self.excess.mean, |(_, usual)| usual);
+        self.ack_run = Some((member, usual));
         let late = usual * 2 + MARGIN;
         // A long answer to a slow peer fills that peer's queue, which says nothing about the other peers.
         if !ack.is_requested || ahead == 0 {
@@ -522,6 +529,21 @@ mod tests {
         }
         assert_eq!(peers.window(a), 1);
         assert_eq!(peers.fitness(NOW + 100 * MS, &table, a), Fitness::Unreliable);
+    }
+
+    #[test]
+    fn the_growing_queue_of_one_peer_does_not_lengthen_the_timeout_of_another() {
+        let (table, [slow, healthy]) = members();
+        let mut peers = Peers::default();
+        let mut acknowledge = |peer, excess| {
+            let excess = peers.measure(NOW, &table, peer, MS + excess).unwrap_or_default();
+            let sample = AckSample { window_use: datagram(0), excess, is_requested: false };
+            peers.on_delivery(NOW, peer, sample, 0);
+        };
+        acknowledge(healthy, Duration::ZERO);
+        (0..100).for_each(|index| acknowledge(slow, 10 * MS * index));
+        assert!(peers.timeout(&table, healthy) < 3 * MARGIN);
+        assert_eq!(peers.fitness(NOW, &table, slow), Fitness::Strained);
     }
 
     #[test]
