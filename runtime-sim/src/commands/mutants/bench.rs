@@ -44,6 +44,11 @@ pub(super) enum BenchError {
     Program(&'static str, io::Error),
     #[error("{0} does not build:\n{1}")]
     Build(String, String),
+    #[error(
+        "the build of {0} took more than {seconds} s; try again on a less busy machine, and keep the build with --target",
+        seconds = HANG_TIMEOUT.as_secs()
+    )]
+    SlowBuild(String),
     #[error("{0} printed what cannot be read: {1}")]
     Words(String, serde_json::Error),
     #[error("{0} has no test of this name")]
@@ -159,9 +164,8 @@ impl Bench {
     fn build(&self, name: &str, args: &[&str]) -> Result<(), BenchError> {
         match self.run("cargo", &mut self.cargo(args))? {
             End::Exit(status) if status.success() => Ok(()),
-            End::Exit(_) | End::Stuck => {
-                Err(BenchError::Build(name.to_owned(), self.last_errors()))
-            }
+            End::Exit(_) => Err(BenchError::Build(name.to_owned(), self.last_errors())),
+            End::Stuck => Err(BenchError::SlowBuild(name.to_owned())),
         }
     }
 
