@@ -15,6 +15,7 @@
 
 use super::anchors::{Anchors, RADIUS};
 use super::forwarder::FLAT_MAX;
+use super::peers::Fitness;
 use super::transport::Transport;
 use crate::context::Context;
 use crate::membership::member::MemberId;
@@ -108,7 +109,10 @@ impl Regions {
             // Probes wait behind broadcasts, which must not make a cluster in one location elect anchors.
             let radius = RADIUS + transport.peers.queueing_delay().min(RADIUS * 4);
             let is_distant = |(id, record): (MemberId, &Record)| {
-                let is_far = table.rtt(id) > Some(radius);
+                // A slow member only looks far, because its answers wait in its own queue. Its shortest round trip
+                // shows that, and so does its being busy or late.
+                let is_far = table.rtt(id).min(transport.peers.base_rtt(table, id)) > Some(radius)
+                    && transport.peers.fitness(cx.now, table, id) == Fitness::Good;
                 record.state.is_live() && (is_far || record.is_outside(cx.params.zone))
             };
             self.has_distant_member = table.iter().any(is_distant);
