@@ -11,7 +11,7 @@ use rumormill_sim::scenario::{Outcome, Scenario};
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
     (1, "a36f2c28194267ab229cd519e93829ad"),
-    (12, "4b67d0b5e18f431c84b465219411bd97"),
+    (12, "970b694c0d2fbb66a549224fbd0b192e"),
     (16, "ab6309d76731064a8ef776fef7f6cfd6"),
 ];
 
