@@ -28,10 +28,13 @@ step_debian() {
     check deploy/test-package.sh "$KV"
 }
 
-# The README's first command works in a directory of its own, without the features that the workspace turns on.
+# The README's commands for the lab work in a directory of their own, without the features that the workspace turns on.
 step_lab() {
     export CARGO_TARGET_DIR=$CARGO_TARGET_DIR/lab
-    run_lab cargo run --locked -p kv-lab --
+    cargo run --locked -p kv-lab -- compare --repeat 2 --broadcasts 2 --out "$OUT/lab-compare"
+    test -s "$OUT/lab-compare/comparison.json"
+    cargo run --locked -p kv-lab -- experiment --quick --out "$OUT/lab-quick"
+    test -s "$OUT/lab-quick/results.json"
 }
 
 # The optimised program runs the experiment, and in virtual time gives the same bytes as the debug build.

@@ -69,16 +69,12 @@ step_same_page() {
 # The README's comparison and experiment run in their quick forms.
 step_experiment() {
     needs build
-    run_lab "$DEBUG_DIR/kv-lab"
-    "$DEBUG_DIR/kv-demo" report "$OUT/$STEP/quick" >/dev/null
-}
-
-run_lab() { # COMMAND...
     # All rows of the comparison with processes, but few broadcasts. Their times depend on the machine, and are not judged.
-    "$@" compare --repeat 2 --broadcasts 2 --out "$OUT/$STEP/compare"
-    test -s "$OUT/$STEP/compare/comparison.json"
-    "$@" experiment --quick --out "$OUT/$STEP/quick"
-    test -s "$OUT/$STEP/quick/results.json"
+    "$DEBUG_DIR/kv-lab" compare --repeat 2 --broadcasts 2 --out "$OUT/compare"
+    test -s "$OUT/compare/comparison.json"
+    "$DEBUG_DIR/kv-lab" experiment --quick --out "$OUT/quick"
+    test -s "$OUT/quick/results.json"
+    "$DEBUG_DIR/kv-demo" report "$OUT/quick" >/dev/null
 }
 
 # The swarms begin above the seeds that Cargo's tests run.
