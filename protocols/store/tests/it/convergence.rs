@@ -205,7 +205,13 @@ fn writes_pass_by_streams_while_a_firewall_drops_datagrams_of_a_node_and_by_data
 /// Nobody is left who could fill the gap.
 #[test]
 fn what_came_of_a_writer_that_was_killed_in_a_burst_all_have() {
+    // Members exchange whole statuses when they meet, and only summaries later. Both must reveal the gap.
+    [0, 10_000].into_iter().for_each(kill_a_writer_in_a_burst);
+}
+
+fn kill_a_writer_in_a_burst(after_ms: u64) {
     let mut world = World::new(1, 4);
+    world.run(after_ms);
     for number in 0..100 {
         world.set(0, &format!("key-{number}"), &"long".repeat(4_000));
     }
