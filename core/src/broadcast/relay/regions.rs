@@ -112,7 +112,10 @@ impl Regions {
                 // A slow member only looks far, because its answers wait in its own queue. Its shortest round trip
                 // shows that, and so does its being busy or late.
                 let is_far = table.rtt(id).min(transport.peers.base_rtt(table, id)) > Some(radius)
-                    && transport.peers.fitness(cx.now, table, id) == Fitness::Good;
+                    && !matches!(
+                        transport.peers.fitness(cx.now, table, id),
+                        Fitness::Busy | Fitness::Strained | Fitness::Slow
+                    );
                 record.state.is_live() && (is_far || record.is_outside(cx.params.zone))
             };
             self.has_distant_member = table.iter().any(is_distant);
