@@ -148,8 +148,8 @@ impl Node {
 
     /// Writes a ping of a loss check, without gossip.
     ///
-    /// These pings leave in bursts. If they carried gossip, one burst would spend all transmissions of an update or a
-    /// rumour on a single member, and on one that seems to lose packets.
+    /// A loss check sends its pings in bursts. If the pings carried gossip, one burst would spend all transmissions of
+    /// an update or a rumour on a single member, which already seems to lose packets.
     fn compose_loss_check(
         &mut self,
         target: MemberId,

@@ -109,8 +109,8 @@ impl Regions {
             // Probes wait behind broadcasts, which must not make a cluster in one location elect anchors.
             let radius = RADIUS + transport.peers.queueing_delay().min(RADIUS * 4);
             let is_distant = |(id, record): (MemberId, &Record)| {
-                // A slow member only looks far, because its answers wait in its own queue. Its shortest round trip
-                // shows that, and so does its being busy or late.
+                // The answers of a slow member wait in that member's queue, which makes the member look far. So only the
+                // shortest round trip counts, and a member that is busy or late does not count at all.
                 let is_far = table.rtt(id).min(transport.peers.base_rtt(table, id)) > Some(radius)
                     && !matches!(
                         transport.peers.fitness(cx.now, table, id),
