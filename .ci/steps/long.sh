@@ -105,7 +105,6 @@ step_worlds() {
     needs build release
     check runtime-mio/tests/interop/soak.sh --seconds 40
 
-    cargo build --release --package kv-demo --package rumormill-sim --bin sim
     "$DEBUG_DIR/sim" swarm --seeds 20 --format json >"$OUT/debug.json"
     "$sim" swarm --seeds 20 --format json >"$OUT/release.json"
     check cmp "$OUT/debug.json" "$OUT/release.json"
@@ -198,6 +197,6 @@ step_network_peers() {
 # A test finds each planted bug.
 step_bugs() {
     local crate
-    cargo build --release --package rumormill-sim
+    needs release
     for crate in core group coord store; do check "$RELEASE_DIR/sim" mutants --crate $crate; done
 }

@@ -60,9 +60,9 @@ step_build() {
     cargo test --workspace --no-run
 }
 
-# Builds the optimised program.
+# Builds the optimised programs, in the same way as the benchmarks do.
 step_release() {
-    cargo build --release --package kv-demo
+    cargo build --release --locked
 }
 
 RELEASED_KV=$CACHE/kv-demo-${RELEASES[0]}
