@@ -81,6 +81,11 @@ def format_median_time(runs: list[dict[str, Any]]) -> str:
     return note_missed(median, statistics.mean(run["reliability"] for run in runs))
 
 
+def format_slowest_time(runs: list[dict[str, Any]]) -> str:
+    times = [run["t_full_ms"] for run in runs]
+    return "not all arrive" if None in times else format_number(max(times))
+
+
 def measure_deaths(bench: Bench) -> list[str]:
     experiment = "experiment --runtime sim --modes matching --nodes 512 --delay uniform:10 --warm 20 --keep figures"
     rows = []
@@ -91,8 +96,9 @@ def measure_deaths(bench: Bench) -> list[str]:
             first = [run for run in runs if run["message"] == 0]
             later = [run for run in runs if run["message"] == 3]
             redundancy = format_number(statistics.median(run["rmr"] for run in first), 2)
-            rows.append([title, f"{percent} %", format_median_time(first), format_median_time(later), redundancy])
-    times = ["Delivery time of the first message, ms", "Delivery time of the later message, ms"]
+            times = [format_median_time(first), format_median_time(later), format_slowest_time(runs)]
+            rows.append([title, f"{percent} %", *times, redundancy])
+    times = ["First message, ms", "Later message, ms", "Slowest message, ms"]
     return [format_table(["Topology", "Dead members", *times, "RMR of the first message"], rows)]
 
 
