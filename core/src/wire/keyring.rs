@@ -10,6 +10,7 @@
 //! PKCS#7, and version 1 has no padding. The caller supplies the additional authenticated data (`aad`). For a datagram,
 //! that is the cluster's label. For a stream, it is the frame's header followed by the label.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -55,8 +56,8 @@ pub enum KeyError {
 /// A secret that all members of a cluster share. It is wiped when dropped and never printed.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Key {
-    bytes: [u8; 32],
-    len: usize,
+    /// The secret is on the heap, because each move of an array would leave a copy that nothing wipes.
+    bytes: Box<[u8]>,
 }
 
 impl Key {
@@ -72,21 +73,19 @@ impl Key {
         if !KEY_LENS.contains(&bytes.len()) {
             return Err(KeyError::Length { len: bytes.len() });
         }
-        let mut key = Self { bytes: [0; 32], len: bytes.len() };
-        key.bytes[..bytes.len()].copy_from_slice(bytes);
-        Ok(key)
+        Ok(Self { bytes: bytes.into() })
     }
 
     /// The secret itself.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
-        &self.bytes[..self.len]
+        &self.bytes
     }
 }
 
 impl fmt::Debug for Key {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Key({} bytes)", self.len)
+        write!(f, "Key({} bytes)", self.bytes.len())
     }
 }
 
@@ -545,6 +544,21 @@ mod tests {
         assert_eq!(ring.remove(&a), Ok(true));
         assert_eq!(ring.remove(&a), Ok(false));
         assert_eq!(ring.keys().collect::<Vec<_>>(), [&c, &b]);
+    }
+
+    /// A secret that moves leaves a copy behind, and dropping the key does not wipe that copy.
+    #[test]
+    fn a_secret_stays_in_one_place_until_its_key_is_dropped() {
+        let watched = key(0);
+        let place = watched.as_bytes().as_ptr();
+        let mut ring = ring(&[key(1)]);
+        ring.install(watched).unwrap();
+        for byte in 2..KEYS_MAX as u8 {
+            ring.install(key(byte)).unwrap();
+        }
+        ring.use_key(&key(0)).unwrap();
+        ring.remove(&key(1)).unwrap();
+        assert_eq!(ring.primary().unwrap().as_bytes().as_ptr(), place);
     }
 
     #[test]
