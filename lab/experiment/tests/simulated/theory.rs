@@ -1,8 +1,7 @@
 //! The simulated experiment against theory: with the thesis' delays, without piggyback and with phases
 //! at random, spreading must take the time that first principles and an independent simulator say.
 //!
-//! The larger dimensions take minutes and are run by hand: `kv-demo experiment --suite thesis --delay
-//! thesis --piggyback off --phase random`; the closing figures stand in docs/validation.md.
+//! The larger dimensions take minutes, so they are run by hand. docs/validation.md has the commands and the results.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
