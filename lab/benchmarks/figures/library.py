@@ -40,7 +40,7 @@ def measure_packets(bench: Bench) -> list[str]:
 def format_heap(cell: str) -> str:
     kilobytes, percent = find(r"^(\d+) kB(?:, (\d+) % delivered)?$", cell)
     is_overloaded = percent and int(percent) < DELIVERED_PERCENT_MIN
-    return format_number(int(kilobytes), 0, "kB (overloaded)" if is_overloaded else "kB")
+    return format_number(int(kilobytes), 0, f"kB (only {percent} % delivered)" if is_overloaded else "kB")
 
 
 def measure_footprint(bench: Bench) -> list[str]:
