@@ -5,8 +5,8 @@ and each node knows who offers what.
 leave     20 000 writes to one node, which leaves at once
 restart   all five restart one after the other while clients write to them
 deaf      a firewall drops all datagrams to one of them, which the node and `doctor` must tell within ten seconds
-cut       half of them hear nothing of the others while clients write on both sides
 services  each offers a service; one is killed, one leaves, and half of them hear nothing of the others
+cut       half of them hear nothing of the others while clients write on both sides
 
 In `restart` and `cut` each write must reach all others in reach: half of them within a second, 99 of 100 within three.
 After the cut all nodes must hold the same within five seconds. What a killed node offers must be gone everywhere within
@@ -17,7 +17,7 @@ The nodes listen on loopback addresses of their own (127.78.0.NODE). To cut them
 own and two user ids, which needs root, unshare, iproute2 and nftables. Without these the last three parts are skipped, unless
 RUMORMILL_REQUIRE_HOSTS=1 makes that a failure.
 
-usage: store.py KV-DEMO [--cut SECONDS] [--only leave,restart,deaf,cut,services] [--untimed]
+usage: store.py KV-DEMO [--cut SECONDS] [--only leave,restart,deaf,services,cut] [--untimed]
 """
 
 import argparse
@@ -333,7 +333,9 @@ def own_network():
 
 
 def main():
-    scenes = {"leave": leave, "restart": restart, "deaf": deaf, "cut": cut, "services": services}
+    # `services` must have the first partition. After a second one, the steady view excludes the other side as flapping,
+    # and service discovery then omits that side for 45 s.
+    scenes = {"leave": leave, "restart": restart, "deaf": deaf, "services": services, "cut": cut}
     parser = argparse.ArgumentParser(usage=__doc__.rsplit("usage: ", 1)[1])
     parser.add_argument("program", type=lambda path: str(Path(path).resolve(strict=True)))
     parser.add_argument("--cut", type=float, default=60)
