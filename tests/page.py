@@ -68,7 +68,12 @@ class Page:
         return self.browser.current_url
 
     def figures(self, name):
-        return {panel.get_attribute("data-mode"): int(panel.get_attribute(f"data-{name}")) for panel in self.all(".panel")}
+        def read(browser):
+            panels = browser.execute_script("return [...document.querySelectorAll('.panel')].map(it => ({ ...it.dataset }))")
+            # A new panel has no figures until it is drawn for the first time.
+            return all(name in panel for panel in panels) and {panel["mode"]: int(panel[name]) for panel in panels}
+
+        return WebDriverWait(self.browser, TIMEOUT_S, 0.05).until(read, f"waited in vain: the panels show {name}")
 
     def at(self, panel, member):
         """Where a member is, from the middle of its panel's view."""
