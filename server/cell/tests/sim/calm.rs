@@ -130,6 +130,25 @@ fn uncommitted_entries_are_also_truncated_on_disk() {
     cell.run(5 * SECOND, World::is_whole);
 }
 
+/// Several writes wait for one slow disk. When the disk finishes the first write, the later ones are not safe yet.
+#[test]
+fn each_write_waits_for_its_own_sync() {
+    const SYNC: Time = 500 * MS;
+    let mut cell = Trio::new(1);
+    let (leader, others) = cell.servers();
+    cell.lose(others[1]);
+    cell.world.servers.get_mut(&others[0]).unwrap().disk_takes_at_least = SYNC;
+    let writes = ["first", "second", "third"].map(|key| {
+        cell.wait(100 * MS);
+        (key, cell.world.now, cell.begin(leader, put(key)))
+    });
+    for (key, began, call) in writes {
+        let (answer, at) = cell.answer(call);
+        assert!(matches!(answer, Ok(ClientResponse::Changed(Outcome::Done(_)))), "{answer:?}");
+        assert!(at - began >= SYNC, "the {key} write is answered before a majority has saved it");
+    }
+}
+
 /// A restarted server must not ask removed servers for a vote.
 #[test]
 fn a_change_of_the_servers_outlives_a_power_failure() {
