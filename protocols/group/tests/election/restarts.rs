@@ -20,11 +20,22 @@ fn voter(now: Instant, ballot: Ballot<NodeName>) -> Election {
     voter
 }
 
-/// What it wants after somebody asked for its vote.
+/// Encodes a message, after the byte that names the algorithm.
+fn encode(message: VoteMessage) -> Bytes {
+    let mut bytes = vec![4];
+    message.put(&mut bytes);
+    bytes.into()
+}
+
+/// Returns the voter's outputs after a candidate has asked for its vote.
 fn asked(voter: &mut Election, now: Instant, candidate: &str, epoch: u64) -> Vec<Output<Event>> {
-    let mut ask = vec![4];
-    VoteMessage::Ask { epoch, is_trial: false, position: (0, 0) }.put(&mut ask);
-    voter.handle_message(now, &peer(candidate), &Bytes::from(ask)).unwrap();
+    let request = VoteMessage::Ask { epoch, is_trial: false, position: (0, 0) };
+    told(voter, now, candidate, request)
+}
+
+/// Returns the voter's outputs after a message.
+fn told(voter: &mut Election, now: Instant, from: &str, word: VoteMessage) -> Vec<Output<Event>> {
+    voter.handle_message(now, &peer(from), &encode(word)).unwrap();
     let next = std::iter::from_fn(|| match voter.poll_output() {
         Output::Timer(_) => None,
         output => Some(output),
@@ -47,6 +58,16 @@ fn a_vote_is_stored_before_it_is_given_and_outlives_the_voter() {
     let mut again = voter(free, ballot);
     assert_eq!(asked(&mut again, free + PROMISE, "c", 5), []);
     assert!(matches!(&asked(&mut again, free + PROMISE, "b", 5)[..], [Output::Send(..)]));
+}
+
+/// An acknowledgement would extend the old leader's lease, although this vote may have elected a new leader.
+#[test]
+fn a_voter_of_a_later_epoch_promises_the_old_leader_nothing() {
+    let free = Instant::ZERO + PROMISE;
+    let mut voter = voter(Instant::ZERO, Ballot::default());
+    asked(&mut voter, free, "b", 5);
+    let outputs = told(&mut voter, free, "c", VoteMessage::Beat { epoch: 4, sent: 0 });
+    assert_eq!(outputs, [Output::Send(peer("c"), encode(VoteMessage::Newer { epoch: 5 }))]);
 }
 
 /// It may have told a leader so, and cannot know.
