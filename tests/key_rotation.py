@@ -59,6 +59,10 @@ def fingerprints(member: Node) -> list[str]:
     return re.findall(r"\b[0-9a-f]{16}\b", member.cli("keys", "list").stdout)
 
 
+def member_names(member: Node) -> list[str]:
+    return [it["name"] for it in member.get("/members").json()["members"]]
+
+
 class Deployment:
     """A cell of three servers with two nodes, and a cell of one server in another datacentre. Each has its own key file."""
 
@@ -272,6 +276,9 @@ def from_serf(context: Context) -> None:
     agent = [f"-bind=127.0.0.1:{free_port()}", f"-encrypt={old.text.strip()}", f"-join={server.gossip_address}"]
     context.spawn("serf", "serf", "agent", "-node=agent", rpc, *agent)
     wait_until(lambda: run("serf", "members", rpc, check=False).stdout.count("alive") == 3, "Serf sees all members")
+    # A member answers only the agents that it lists, and a query can overtake the news of the agent's join.
+    for member in server, node:
+        wait_until(lambda member=member: "agent" in member_names(member), f"{member.name} lists the agent")
     for step, key in ("install", new), ("use", new), ("remove", old):
         run("serf", "keys", rpc, f"-{step}={key.text.strip()}")
     for member in server, node:

@@ -218,6 +218,33 @@ fn an_operator_of_agents_changes_the_keys_through_the_application() {
 }
 
 #[test]
+fn a_query_that_overtakes_its_agents_join_is_answered_only_when_repeated() {
+    let confirm_change = |cluster: &mut Cluster| {
+        let [(install, _)] = wanted(cluster)[..] else { panic!("asked once") };
+        cluster.act(1, |node, now| node.answer_key_change(now, install, Ok(())));
+        cluster.run_for(SECOND);
+    };
+    let mut cluster = Cluster::new(3, &keyed());
+    cluster.act(2, |node, now| node.join(now, &[util::addr(1)]));
+    cluster.run_for(SECOND);
+
+    // Node 2 passes on a query of node 0, which node 1 does not list yet.
+    let early = query(INSTALL, 0);
+    cluster.act(2, |node, now| node.broadcast(now, Channel::BARE, &early)).expect("it is short");
+    cluster.run_for(SECOND);
+    confirm_change(&mut cluster);
+    assert!(answers(&mut cluster).is_empty(), "a non-member gets no answer");
+    assert_eq!(cluster.node(1).stats().query_answers_dropped, 1);
+
+    cluster.act(0, |node, now| node.join(now, &[util::addr(2)]));
+    assert!(cluster.run_until(10 * SECOND, |cluster| cluster.node(1).live_members() == 3));
+    ask(&mut cluster, Asked { id: 2, ..INSTALL });
+    confirm_change(&mut cluster);
+    let [done] = &answers(&mut cluster)[..] else { panic!("answered once") };
+    assert!(done.ends_with(b"\xa6Result\xc3"), "{done:?}");
+}
+
+#[test]
 fn keys_are_neither_told_nor_changed_where_plaintext_passes() {
     let open = [
         config(),
