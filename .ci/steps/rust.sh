@@ -7,10 +7,13 @@ step_test() {
     cargo test --workspace ${KEEP_GOING:+--no-fail-fast}
 }
 
-# The README's command for the property tests selects those of the simulator and of the store.
+# The README's command for the property tests selects those of the simulator and of the store, and compiles nothing.
 step_properties() {
     needs build
-    cargo test --workspace --test it -- properties:: convergence:: --list >"$OUT/properties"
+    cargo test --workspace --test it -- properties:: convergence:: --list 2>&1 | tee "$OUT/properties"
+    if grep -q '^ *Compiling ' "$OUT/properties"; then
+        fail "the command builds crates again: see the comment on shlex in Cargo.toml for a likely cause"
+    fi
     check grep -q '^properties::any_faults_that_end' "$OUT/properties"
     check grep -q '^convergence::all_stores_are_equal' "$OUT/properties"
 }
