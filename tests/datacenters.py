@@ -172,6 +172,8 @@ def lose_a_server(one, other):
         expect("a read past a dead server", one.ask(server, "GET", f"kv/k?raw&dc={other.name}")[:2], (200, "v"))
     other.start("a")
     until("the dead server comes back", lambda: other.ask("a", "GET", "kv/k")[0] == 200)
+    # The server joins the WAN pool in the background. Until then, it does not know the other datacentre's name.
+    until("the returned server reaches the other datacentre", other.knows_others)
     print(f"a server of {other.name} died, and the others answered {one.name}")
 
 

@@ -44,6 +44,8 @@ def check(cell):
         mount(cell.folder / name, SMALL)
         cell[name].start()
     cell.write("first", 1)
+    # A server that has not received the log yet refuses writes too, which the loop below would take for a full disk.
+    wait_until(lambda: serves(cell, ["first"]), "all servers serve", WITHIN_S, 0.1)
     kept, said = ["first"], "true"
     for number in range(200):
         said = put(cell, "a", f"k{number}", b"x" * 200_000)
