@@ -446,6 +446,10 @@ impl Node {
     /// requested the change.
     ///
     /// On failure, pass the reason as one line of text. Returns `false` if the request has expired.
+    ///
+    /// `true` does not promise that the operator gets the answer. For example, the node drops the answer if it does not
+    /// list the operator's agent as a live member yet, and counts it in
+    /// [`Stats::query_answers_dropped`](crate::Stats::query_answers_dropped).
     pub fn answer_key_change(
         &mut self,
         now: Instant,
