@@ -66,7 +66,7 @@ spec:
             matchLabels: {app: kv-demo}
       containers:
         - name: node
-          image: registry.example.org/kv-demo:0.1.5
+          image: registry.example.org/kv-demo:0.1.6
           args:
             - --join=kv-demo-members
             - --encrypt-key-file=/secrets/keys
