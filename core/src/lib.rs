@@ -100,7 +100,7 @@
 //!    ids.
 //!
 //! A peer can cause an `Err`, but not a panic, unless this crate has a bug. Debug builds verify the consistency of the
-//! whole state at every drain, with [`Node::check_invariants`].
+//! whole state with [`Node::check_invariants`]: at every drain while the state is small, and less often as it grows.
 //!
 //! # Errors
 //!

@@ -128,6 +128,7 @@ impl Cluster {
                     peer.remember(&event.fact);
                 }
                 Output::Timer(deadline) => {
+                    peer.node.check_invariants();
                     peer.deadline = deadline;
                     // Beside those that waited and word of those lost, what the drain itself caused.
                     let caused_max = 1 + peer.node.streams_open();
@@ -161,7 +162,7 @@ impl Cluster {
         }
     }
 
-    /// What holds whenever a node is drained, beside the invariants that it checks itself.
+    /// What holds whenever a node is drained, beside its own invariants.
     fn check(&mut self, at: usize) {
         let Peer { node, ends, members_max, streams_max, left, .. } = &mut self.peers[at];
         assert!(node.members().count() <= *members_max, "the table stays within its limit");

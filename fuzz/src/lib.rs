@@ -22,7 +22,7 @@
 //! Whole nodes cost far more than decoding does, and a fuzzer sees more if only some inputs go to
 //! them: [`Nodes`].
 //!
-//! The node checks its own invariants whenever it is drained. libFuzzer runs these functions from
+//! A node's own invariants are checked whenever it is drained. libFuzzer runs these functions from
 //! `fuzz_targets/`; `core/tests/corpora.rs` includes this very file and runs them over
 //! the committed corpora, [`seeds`] among them, on stable Rust, in `cargo test`. So the checks use the
 //! core, the standard library and `arbitrary` only, and name each other relatively.

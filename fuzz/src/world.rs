@@ -252,6 +252,7 @@ impl World {
                     continue;
                 }
                 Output::Timer(wake_at) => {
+                    self.node.check_invariants();
                     self.actions.push(NetworkAction::Wake(wake_at));
                     return;
                 }

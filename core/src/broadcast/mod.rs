@@ -191,6 +191,12 @@ impl Broadcast {
         self.relay.iter().for_each(|route| route.check());
     }
 
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(crate) fn check_cost(&self) -> usize {
+        let relay = self.relay.as_ref().map_or(0, |route| route.check_cost());
+        self.rumors.check_cost() + self.overlay.check_cost() + relay
+    }
+
     // ── Status and metrics ──────────────────────────────────────────────────────────────────────
 
     /// Number of rumours that wait to be sent again.

@@ -76,6 +76,11 @@ impl PayloadCache {
         assert!(bytes <= self.bytes_max, "the cache stays within its bytes");
         assert_eq!(self.rumors.len(), self.order.len(), "every payload has its age");
     }
+
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(crate) fn check_cost(&self) -> usize {
+        self.rumors.len()
+    }
 }
 
 #[cfg(test)]

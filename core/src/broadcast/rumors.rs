@@ -263,6 +263,11 @@ impl Rumors {
         let bytes: usize = self.delayed.iter().map(|r| r.rumor.message_len()).sum();
         assert_eq!(bytes, self.delayed_bytes, "the resting bytes are counted");
     }
+
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(crate) fn check_cost(&self) -> usize {
+        self.queue.len() + self.cache.check_cost() + self.delayed.len()
+    }
 }
 
 /// Returns whether a rumour is too old to be gossiped.

@@ -28,6 +28,11 @@ impl Membership {
         assert!(left || me.state == MemberState::Alive, "we never declare ourselves dead");
     }
 
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(crate) fn check_cost(&self) -> usize {
+        self.table.records() + self.updates.queue.len()
+    }
+
     /// Checks some of the names, different ones each time, so that a node of a large cluster does not spend all its
     /// time on checks.
     fn check_table(&self, cx: &Context) {

@@ -81,6 +81,8 @@ pub struct Node {
     broadcast: Broadcast,
     serf: Serf,
     direct: Direct,
+    /// Drains since a debug build last checked the invariants.
+    unchecked_drains: usize,
 }
 
 /// Initial members of a node, itself included.
@@ -150,6 +152,7 @@ impl Node {
             broadcast,
             serf: Serf::default(),
             direct: Direct::new(rng_seed),
+            unchecked_drains: 0,
             cx: Context::new(now, params, rng_seed, rngs),
         }
     }
@@ -517,8 +520,9 @@ impl Node {
         if self.direct.flush(&mut self.cx, &self.membership, &mut self.streams) {
             return self.poll_output(buf);
         }
-        #[cfg(debug_assertions)]
-        self.check_invariants();
+        if cfg!(debug_assertions) {
+            self.check_invariants_if_due();
+        }
         self.cx.stats.eager_flips += self.broadcast.take_eager_flips();
         let deadline = self.deadline();
         self.cx.set_deadline(deadline);

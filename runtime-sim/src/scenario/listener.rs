@@ -150,7 +150,7 @@ impl App for Listener {
         if self.disk == Disk::Saved && self.turns.is_multiple_of(SYNC_EVERY) {
             self.saved.clone_from(&self.heard);
         }
-        // With debug assertions, the node already checks its invariants whenever its outputs are drained.
+        // With debug assertions, the node already checks its invariants when its outputs are drained.
         if !cfg!(debug_assertions) && self.is_audit_due(ctl.node().live_members()) {
             ctl.node().check_invariants();
         }

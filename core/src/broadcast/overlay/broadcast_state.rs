@@ -371,6 +371,11 @@ impl BroadcastStates {
         };
         assert!(self.hot.iter().all(is_listed), "only hot rumours are under repair");
     }
+
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(crate) fn check_cost(&self) -> usize {
+        self.broadcasts.len()
+    }
 }
 
 #[cfg(test)]

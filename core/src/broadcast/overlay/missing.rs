@@ -238,6 +238,11 @@ impl MissingRumors {
         assert!(self.named.values().all(|&named| named > 0));
         assert!(self.missing.values().all(|missing| missing.holders.len() <= HOLDERS_MAX));
     }
+
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(crate) fn check_cost(&self) -> usize {
+        self.missing.len()
+    }
 }
 
 /// Estimates each tree's *lag*: how long after the first news of a rumour the tree delivers its payload.

@@ -338,6 +338,11 @@ impl Overlay {
         self.proxies.check();
         self.requests.check();
     }
+
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(crate) fn check_cost(&self) -> usize {
+        self.broadcasts.check_cost() + self.missing.check_cost() + self.proxies.repeats.check_cost()
+    }
 }
 
 #[cfg(test)]

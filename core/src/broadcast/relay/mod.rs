@@ -474,6 +474,11 @@ impl RelayRoute {
             "memory is bounded"
         );
     }
+
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(super) fn check_cost(&self) -> usize {
+        self.forwarder.transport.len()
+    }
 }
 
 /// Returns the name of a piece's origin, shared with the member table if the origin is known.

@@ -111,6 +111,11 @@ impl Repeats {
     pub(crate) fn check(&self) {
         assert_eq!(self.bytes, self.count_bytes(), "the bytes for plain members are counted");
     }
+
+    /// Number of entries in the long collections that [`Self::check`] walks.
+    pub(crate) fn check_cost(&self) -> usize {
+        self.waiting.len()
+    }
 }
 
 #[cfg(test)]
