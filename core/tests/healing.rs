@@ -242,3 +242,57 @@ fn news_of_members_does_not_starve_rumours() {
         }
     }
 }
+
+/// Node 2 is the seed of the others. It goes away, and a stranger gets its address.
+#[test]
+fn a_stranger_at_the_address_of_a_forgotten_seed_is_not_merged() {
+    for (leaves, forgets_after) in [(true, 0), (true, 60), (false, 0), (false, 60)] {
+        let mut cluster = Cluster::new(3, &Config::lan());
+        (0..2).for_each(|index| cluster.act(index, |node, now| node.join(now, &[addr(2)])));
+        cluster.run_for(5 * SECOND);
+        if leaves {
+            cluster.act(2, Node::leave);
+            cluster.run_for(5 * SECOND);
+        }
+        cluster.crash(2);
+        cluster.run_for(forgets_after * SECOND);
+        (0..2).for_each(|index| cluster.act(index, |node, _| node.forget_seeds(&[addr(2)])));
+        cluster.run_for(60 * SECOND);
+        cluster.start_as(2, 9, Config::lan());
+        cluster.run_for(120 * SECOND);
+        let sizes = [0, 1, 2].map(|index| cluster.node(index).live_members());
+        assert_eq!(sizes, [2, 2, 1], "leaves: {leaves}, forgotten after {forgets_after} s");
+    }
+}
+
+#[test]
+fn a_seed_that_is_no_longer_retried_still_heals() {
+    let mut cluster = Cluster::new(1, &Config::lan());
+    cluster.grow(2);
+    cluster.act(0, |node, now| node.join(now, &[addr(1)]));
+    cluster.act(0, |node, _| node.stop_joining(&[addr(1)]));
+    cluster.run_for(SECOND);
+    assert_eq!(cluster.node(0).seeds_waiting(), 0);
+    cluster.start(1, Config::lan());
+    assert!(cluster.run_until(31 * SECOND, |cluster| all_see(cluster, 2)));
+}
+
+/// No seed helps here, so the halves must find each other among their losses.
+#[test]
+fn a_partition_heals_soon_however_many_members_were_killed_before() {
+    const SIZE: usize = 6;
+    let mut cluster = Cluster::joined(SIZE, &Config::lan());
+    for index in 0..SIZE {
+        cluster.act(index, |node, _| node.forget_seeds(&[addr(0)]));
+        for worker in 100..200 {
+            cluster.hear(index, worker, &crate::util::alive_message(worker, addr(worker), 1));
+        }
+    }
+    assert!(cluster.run_until(900 * SECOND, |cluster| all_see(cluster, SIZE)));
+    for round in 0..if crate::is_whole() { 8 } else { 2 } {
+        part(&mut cluster, SIZE, SIZE / 2);
+        cluster.run_for(100 * SECOND);
+        cluster.heal();
+        assert!(cluster.run_until(40 * SECOND, |cluster| all_see(cluster, SIZE)), "round {round}");
+    }
+}

@@ -28,7 +28,7 @@ impl Seeds {
         let lease = known.map_or_else(|| Arc::new(seed), |index| self.0.remove(index));
         if self.0.len() >= SEEDS_MAX {
             let oldest = self.0.iter().position(|lease| Arc::strong_count(lease) == 1);
-            node.forget_seeds(oldest.map(|index| *self.0.remove(index)).as_slice());
+            node.stop_joining(oldest.map(|index| *self.0.remove(index)).as_slice());
         }
         let refused_before = node.stats().seeds_refused;
         node.join(now, &[seed]);

@@ -1,14 +1,23 @@
 //! Heals partitions by contacting *lost peers* (members that were declared dead) and seeds again.
 //!
 //! memberlist forgets dead members after a while and never dials them again, so a long partition becomes permanent.
-//! This node remembers their addresses, and occasionally starts a push/pull with one of them. The whole cluster makes
-//! about six such attempts per minute, whatever its size. Ringpop uses the same rate.
+//! This node remembers their addresses, and occasionally contacts them. About six members search per minute, whatever
+//! the size of the cluster. Ringpop uses the same rate.
+//!
+//! Each search tries one missing seed, one of the latest losses and one older loss. The three are drawn separately, so
+//! that a hundred workers that were killed yesterday cannot crowd out the other side of today's partition.
+//!
+//! A seed is trusted by its address, until the application forgets the seed. A lost peer is trusted only by its name,
+//! because its address may have gone to a member of another cluster. So the push/pull with a lost peer starts only after
+//! the peer has answered a ping for that name.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 
 use super::push_pull::SEEDS_MAX;
+use super::table::{Record, Table};
+use crate::identity::NodeName;
 use crate::rng::Rng;
 use crate::time::Instant;
 
@@ -18,11 +27,22 @@ pub(super) const LOST_MAX: usize = 128;
 /// Average number of members in the whole cluster that contact a lost peer in each healing interval.
 const SEARCHERS: usize = 3;
 
+/// Number of the latest losses that are drawn separately from the older ones.
+const RECENT_LOSSES: usize = 4;
+
 /// A peer that was believed dead.
-#[derive(Clone, Copy, Debug)]
-struct LostPeer {
-    addr: SocketAddr,
+#[derive(Clone, Debug)]
+pub(super) struct LostPeer {
+    pub(super) name: NodeName,
+    pub(super) addr: SocketAddr,
     since: Instant,
+}
+
+/// The addresses to contact in one healing interval.
+#[derive(Debug, Default)]
+pub(super) struct Search {
+    pub(super) seeds: Vec<SocketAddr>,
+    pub(super) lost: Vec<LostPeer>,
 }
 
 /// Lost peers and seeds, to be contacted again.
@@ -30,22 +50,28 @@ struct LostPeer {
 pub(crate) struct Healer {
     /// Lost peers in the order of loss.
     lost: Vec<LostPeer>,
-    /// All seeds ever given to this node, to find the other members after starting alone.
+    /// The seeds that the application has given and not forgotten, including those that have answered.
     seeds: Vec<SocketAddr>,
 }
 
 impl Healer {
     /// Records that a peer was declared dead.
-    pub(super) fn add_lost(&mut self, addr: SocketAddr, now: Instant) {
-        self.lost.retain(|lost| lost.addr != addr);
+    pub(super) fn add_lost(&mut self, name: NodeName, addr: SocketAddr, now: Instant) {
+        self.forget_peer(&name);
         if self.lost.len() >= LOST_MAX {
             self.lost.remove(0);
         }
-        self.lost.push(LostPeer { addr, since: now });
+        self.lost.push(LostPeer { name, addr, since: now });
     }
 
     /// Stops searching for a peer.
-    pub(crate) fn forget(&mut self, addr: SocketAddr) {
+    pub(super) fn forget_peer(&mut self, name: &NodeName) {
+        self.lost.retain(|lost| lost.name != *name);
+    }
+
+    /// Stops contacting an address, both as a seed and as the address of a lost peer.
+    pub(super) fn forget_addr(&mut self, addr: SocketAddr) {
+        self.seeds.retain(|&seed| seed != addr);
         self.lost.retain(|lost| lost.addr != addr);
     }
 
@@ -65,34 +91,37 @@ impl Healer {
         *self = Self::default();
     }
 
-    /// Picks a lost peer or a seed that is not a live member, and forgets peers that were lost more than `keep` ago.
+    /// Picks seeds and lost peers that are not live members, and forgets peers that were lost more than `keep` ago.
     ///
-    /// Returns `None` if nobody is missing. In a large cluster it also returns `None` most of the time, at random, so
-    /// that only about [`SEARCHERS`] members make an attempt.
-    pub(crate) fn pick(
+    /// In a large cluster the search is empty most of the time, at random, so that only about [`SEARCHERS`] members make
+    /// an attempt.
+    pub(super) fn pick(
         &mut self,
         now: Instant,
         keep: Duration,
-        live_members: usize,
+        table: &Table,
         rng: &mut Rng,
-        is_live: impl Fn(SocketAddr) -> bool,
-    ) -> Option<SocketAddr> {
-        self.lost.retain(|lost| now.saturating_since(lost.since) <= keep && !is_live(lost.addr));
-        if rng.below(live_members) >= SEARCHERS {
-            return None;
+    ) -> Search {
+        let is_live = |found: Option<(_, &Record)>| found.is_some_and(|(_, it)| it.state.is_live());
+        self.lost.retain(|lost| {
+            now.saturating_since(lost.since) <= keep
+                && !is_live(table.find_record(lost.name.as_bytes()))
+                && !is_live(table.find_record_at(lost.addr))
+        });
+        if rng.below(table.live()) >= SEARCHERS {
+            return Search::default();
         }
-        let seeds = self.seeds.iter().copied().filter(|&seed| !is_live(seed));
-        let missing: Vec<_> = self.lost.iter().map(|lost| lost.addr).chain(seeds).collect();
-        missing.get(rng.below(missing.len())).copied()
-    }
-
-    /// Returns a few seeds for a node that has no live peers.
-    ///
-    /// Such a node cannot rely on the lost peers alone. They may have moved, or forged members may have displaced them.
-    pub(crate) fn some_seeds(&self, rng: &mut Rng) -> impl Iterator<Item = SocketAddr> + '_ {
-        let first = rng.below(self.seeds.len());
-        let some = SEARCHERS.min(self.seeds.len());
-        self.seeds.iter().copied().cycle().skip(first).take(some)
+        // A node that is alone cannot count on other searchers, so it tries several seeds. They may include its own
+        // address, in case another node has that address by now.
+        let is_alone = table.live() == 1;
+        let mut seeds = self.seeds.clone();
+        seeds.retain(|&seed| is_alone || !is_live(table.find_record_at(seed)));
+        rng.shuffle(&mut seeds);
+        seeds.truncate(if is_alone { SEARCHERS } else { 1 });
+        let (older, recent) = self.lost.split_at(self.lost.len().saturating_sub(RECENT_LOSSES));
+        let drawn = [recent, older].into_iter().filter_map(|lost| lost.get(rng.below(lost.len())));
+        let lost = drawn.filter(|lost| !seeds.contains(&lost.addr)).cloned().collect();
+        Search { seeds, lost }
     }
 }
 
@@ -116,35 +145,45 @@ mod tests {
         Rng::child([5; 32], RngStream::Healing)
     }
 
+    fn lose(healer: &mut Healer, port: u16, now: Instant) {
+        healer.add_lost(NodeName::new(alloc::format!("{port}")).unwrap(), addr(port), now);
+    }
+
+    fn ports(search: &Search) -> Vec<u16> {
+        let lost = search.lost.iter().map(|lost| &lost.addr);
+        search.seeds.iter().chain(lost).map(SocketAddr::port).collect()
+    }
+
     #[test]
     fn the_missing_are_picked_until_they_are_back_or_given_up() {
         let (mut healer, mut rng) = (Healer::default(), rng());
-        let mut pick = |healer: &mut Healer, now, live: u16| {
-            healer.pick(now, HOUR, 1, &mut rng, |missing| missing == addr(live))
+        let mut pick = |healer: &mut Healer, now, members| {
+            ports(&healer.pick(now, HOUR, &Table::sample(members).0, &mut rng))
         };
-        assert_eq!(pick(&mut healer, at(0), 0), None);
-        healer.add_lost(addr(1), at(0));
-        assert_eq!(pick(&mut healer, at(1), 0), Some(addr(1)));
-        assert_eq!(pick(&mut healer, at(2), 1), None, "it is back");
-        assert_eq!(pick(&mut healer, at(3), 0), None, "and forgotten");
-        healer.add_lost(addr(2), at(10));
-        assert_eq!(pick(&mut healer, at(3_610), 0), Some(addr(2)));
-        assert_eq!(pick(&mut healer, at(3_611), 0), None, "given up");
-        healer.remember_seed(addr(3));
-        assert_eq!(pick(&mut healer, at(9_999), 0), Some(addr(3)), "seeds are never given up");
-        assert_eq!(pick(&mut healer, at(9_999), 3), None);
-        assert_eq!(pick(&mut healer, at(9_999), 0), Some(addr(3)));
+        assert!(pick(&mut healer, at(0), 2).is_empty());
+        lose(&mut healer, 2, at(0));
+        assert_eq!(pick(&mut healer, at(1), 2), [2]);
+        assert!(pick(&mut healer, at(2), 3).is_empty(), "it is back");
+        assert!(pick(&mut healer, at(3), 2).is_empty(), "and forgotten");
+        healer.add_lost(NodeName::new("1").unwrap(), addr(9), at(3));
+        assert!(pick(&mut healer, at(4), 2).is_empty(), "it is back at another address");
+        lose(&mut healer, 2, at(10));
+        assert_eq!(pick(&mut healer, at(3_610), 2), [2]);
+        assert!(pick(&mut healer, at(3_611), 2).is_empty(), "given up");
+        healer.remember_seed(addr(2));
+        assert_eq!(pick(&mut healer, at(9_999), 2), [2], "seeds do not expire");
+        assert!(pick(&mut healer, at(9_999), 3).is_empty());
+        assert_eq!(pick(&mut healer, at(9_999), 2), [2]);
     }
 
     #[test]
     fn a_cluster_asks_as_often_whatever_its_size() {
         let (mut healer, mut rng) = (Healer::default(), rng());
-        healer.add_lost(addr(1), at(0));
+        lose(&mut healer, 999, at(0));
         for (members, least, most) in [(1, 3_000, 3_000), (3, 3_000, 3_000), (300, 15, 60)] {
-            let turns = 0..3_000;
-            let asked = turns
-                .filter(|_| healer.pick(at(0), HOUR, members, &mut rng, |_| false).is_some())
-                .count();
+            let (table, _) = Table::sample(members);
+            let asked: usize =
+                (0..3_000).map(|_| healer.pick(at(0), HOUR, &table, &mut rng).lost.len()).sum();
             assert!((least..=most).contains(&asked), "{asked} of 3000 with {members} members");
         }
     }
@@ -152,15 +191,15 @@ mod tests {
     #[test]
     fn the_lonely_ask_a_few_seeds_at_a_time_and_each_in_turn() {
         let (mut healer, mut rng) = (Healer::default(), rng());
-        assert_eq!(healer.some_seeds(&mut rng).count(), 0);
+        let (table, _) = Table::sample(1);
         healer.remember_seed(addr(0));
-        assert_eq!(healer.some_seeds(&mut rng).collect::<Vec<_>>(), [addr(0)], "once");
+        assert_eq!(healer.pick(at(0), HOUR, &table, &mut rng).seeds, [addr(0)], "once");
         for port in 0..10 {
             healer.remember_seed(addr(port));
         }
         let mut asked = [0; 10];
         for _ in 0..1_000 {
-            let some: Vec<_> = healer.some_seeds(&mut rng).collect();
+            let some = healer.pick(at(0), HOUR, &table, &mut rng).seeds;
             assert_eq!(some.len(), SEARCHERS);
             some.iter().for_each(|seed| asked[usize::from(seed.port())] += 1);
         }
@@ -171,13 +210,14 @@ mod tests {
     fn memory_is_bounded_and_the_latest_are_kept() {
         let (mut healer, mut rng) = (Healer::default(), rng());
         for port in 0..1_000 {
-            healer.add_lost(addr(port), at(u32::from(port)));
-            healer.remember_seed(addr(port));
+            lose(&mut healer, port, at(u32::from(port)));
+            healer.remember_seed(addr(1_000 + port));
         }
         assert_eq!((healer.lost.len(), healer.seeds.len()), (LOST_MAX, SEEDS_MAX));
-        for _ in 0..1_000 {
-            let picked = healer.pick(at(1_000), HOUR, 1, &mut rng, |_| false).unwrap();
-            assert!(picked.port() >= 1_000 - 128);
+        let (table, _) = Table::sample(2);
+        for _ in 0..100 {
+            let picked = ports(&healer.pick(at(1_000), HOUR, &table, &mut rng));
+            assert!(matches!(picked[..], [1_936..2_000, 996..1_000, 872..996]), "{picked:?}");
         }
     }
 }

@@ -485,8 +485,8 @@ impl Membership {
         if record.state != state {
             let addr = record.addr.socket_addr();
             match state {
-                MemberState::Left => self.healer.forget(addr),
-                _ => self.healer.add_lost(addr, cx.now),
+                MemberState::Left => self.healer.forget_peer(&record.name),
+                _ => self.healer.add_lost(record.name.clone(), addr, cx.now),
             }
             self.table.set_state(id, state, cx.now);
         }
@@ -534,11 +534,8 @@ impl Membership {
         let Some(id) = self.table.find(name.as_bytes()).filter(|&id| id != self.me.id) else {
             return false;
         };
-        let addr = self.table.get(id).map(|record| record.addr.socket_addr());
         let Some(name) = self.table.forget(id) else { return false };
-        if let Some(addr) = addr {
-            self.healer.forget(addr);
-        }
+        self.healer.forget_peer(&name);
         self.on_reaped(cx, id, name);
         true
     }

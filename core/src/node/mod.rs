@@ -227,6 +227,18 @@ impl Node {
     /// Stops retrying seeds that were passed to [`join`](Self::join) and have not answered.
     ///
     /// A running attempt is not cancelled, and the node may still contact these addresses later to heal a partition.
+    /// If the addresses are no longer seeds, call [`forget_seeds`](Self::forget_seeds) instead.
+    pub fn stop_joining(&mut self, seeds: &[SocketAddr]) {
+        for &seed in seeds {
+            self.membership.stop_joining(seed);
+        }
+    }
+
+    /// Forgets seeds that were passed to [`join`](Self::join), whether or not they have answered.
+    ///
+    /// The node no longer dials these addresses to join or to heal a partition. Call this when an address disappears
+    /// from your list of seeds, because a member of another cluster may get the address next. A running attempt is not
+    /// cancelled, and a live member at such an address stays a member.
     pub fn forget_seeds(&mut self, seeds: &[SocketAddr]) {
         for &seed in seeds {
             self.membership.forget_seed(seed);

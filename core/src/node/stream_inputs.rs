@@ -81,6 +81,12 @@ impl Node {
                 );
                 None
             }
+            Role::Search { seq } => {
+                let Self { cx, membership, streams, .. } = self;
+                streams.close(cx, id);
+                membership.on_search_answer(cx, streams, peer, seq, &message);
+                None
+            }
             Role::Message => {
                 self.streams.close(&mut self.cx, id);
                 None

@@ -58,6 +58,8 @@ pub(crate) enum Role {
     Check { seq: SeqNo },
     /// We ask a peer which node owns our name, to resolve a name conflict.
     NameQuery,
+    /// We ping a member that was declared dead, to find out whether it still has its address.
+    Search { seq: SeqNo },
     /// A peer opened the stream, and we answer its request.
     Serve,
 }

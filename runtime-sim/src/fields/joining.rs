@@ -78,7 +78,7 @@ fn join_one_by_one(world: &mut World<Recorder>, newcomer: ProcessId, seeds: &[Pr
             !waits || failed(world) > before
         });
         let addr = world.addr(seed);
-        world.act(newcomer, |ctl, _| ctl.act(|node, _| node.forget_seeds(&[addr])));
+        world.act(newcomer, |ctl, _| ctl.act(|node, _| node.stop_joining(&[addr])));
     }
     let members = world.ids().filter(|&id| world.node(id).is_some()).count();
     time_until(world, 10 * SECOND, |world| all_see(world, members));

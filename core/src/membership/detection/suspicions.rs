@@ -187,7 +187,7 @@ impl Membership {
         cx.stats.suspicions_expired += 1;
         cx.stats.suspicions_expired_lonely += u64::from(lacks_confirmations);
         self.suspicions.lasted.insert(id, cx.now.saturating_since(suspicion.started_at()));
-        self.healer.add_lost(addr, cx.now);
+        self.healer.add_lost(name.clone(), addr, cx.now);
         let me = self.me.name.clone();
         let update = if lacks_confirmations || self.prober.has_missed_answers() {
             debug!(member = %name, "death gossiped as a suspicion: this node may be at fault");

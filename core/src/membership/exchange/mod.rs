@@ -26,8 +26,11 @@ use super::detection::ring::{Sampling, sample};
 use super::member::{MemberId, MemberState};
 use crate::context::Context;
 use crate::event::{EventKind, StreamFailure};
-use crate::identity::{Channel, StreamId};
+use crate::identity::{Channel, SeqNo, StreamId};
 use crate::streams::{Ending, ExchangePurpose, FailedStream, Role, Streams, UserState};
+use crate::wire::encoded;
+use crate::wire::message::Ping;
+use crate::wire::stream::StreamMessage;
 
 /// Context of a state exchange, needed when the peer's half has arrived.
 #[derive(Clone, Copy, Debug)]
@@ -105,9 +108,15 @@ impl Membership {
         self.try_due_seeds(cx, streams);
     }
 
-    /// Stops trying to join through an address.
-    pub(crate) fn forget_seed(&mut self, seed: SocketAddr) {
+    /// Stops trying to join through an address. The healer still contacts the address.
+    pub(crate) fn stop_joining(&mut self, seed: SocketAddr) {
         self.seeds.remove(seed);
+    }
+
+    /// Stops contacting an address, both to join and to heal a partition.
+    pub(crate) fn forget_seed(&mut self, seed: SocketAddr) {
+        self.stop_joining(seed);
+        self.healer.forget_addr(seed);
     }
 
     /// Number of seeds that have not answered yet.
@@ -115,22 +124,40 @@ impl Membership {
         self.seeds.len()
     }
 
-    /// Tries to heal a partition by contacting a dead member or a missing seed. A node that is alone also contacts
-    /// several of its seeds.
+    /// Tries to heal a partition by contacting missing seeds and dead members.
     pub(crate) fn heal_partitions(&mut self, cx: &mut Context, streams: &mut Streams) {
-        let is_live = |addr| {
-            let member = self.table.find_addr(addr).and_then(|id| self.table.get(id));
-            member.is_some_and(|record| record.state.is_live())
-        };
-        let (keep, live) = (cx.params.heal_for, self.table.live());
-        let missing = self.healer.pick(cx.now, keep, live, &mut cx.rngs.healing, is_live);
-        let mut to_ask: Vec<_> = missing.into_iter().collect();
-        if live == 1 {
-            let seeds = self.healer.some_seeds(&mut cx.rngs.healing);
-            to_ask.extend(seeds.filter(|&seed| Some(seed) != missing));
+        if self.leaving.has_begun() {
+            return;
         }
-        if !self.leaving.has_begun() {
-            to_ask.into_iter().for_each(|addr| self.heal(cx, streams, addr));
+        let search =
+            self.healer.pick(cx.now, cx.params.heal_for, &self.table, &mut cx.rngs.healing);
+        cx.stats.heals_tried += (search.seeds.len() + search.lost.len()) as u64;
+        for seed in search.seeds {
+            self.heal(cx, streams, seed);
+        }
+        for lost in search.lost {
+            let seq = cx.pings.next();
+            let ping = Ping { seq, node: lost.name.as_bytes().into(), source: self.me.source() };
+            let request = cx.frame_request(encoded(|bytes| ping.encode(bytes)));
+            let role = Role::Search { seq };
+            if streams.check_buffers(cx, role, request.len()).is_ok() {
+                streams.dial(cx, lost.addr, role, request);
+            }
+        }
+    }
+
+    /// Starts the exchange with a lost peer, if the peer has acknowledged the ping for its name.
+    pub(crate) fn on_search_answer(
+        &self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        peer: SocketAddr,
+        seq: SeqNo,
+        answer: &StreamMessage<'_>,
+    ) {
+        if matches!(answer, StreamMessage::Ack(ack) if ack.seq == seq) && !self.leaving.has_begun()
+        {
+            self.heal(cx, streams, peer);
         }
     }
 
@@ -203,7 +230,6 @@ impl Membership {
 
     /// Starts a push/pull with the address of a lost peer or a seed.
     fn heal(&self, cx: &mut Context, streams: &mut Streams, addr: SocketAddr) {
-        cx.stats.heals_tried += 1;
         let sent = self.state_form_for(self.table.find_addr(addr));
         streams.dial(cx, addr, Role::PushPull { purpose: ExchangePurpose::Heal, sent }, Vec::new());
     }

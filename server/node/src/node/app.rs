@@ -289,11 +289,15 @@ impl KvApp {
         let contacted: Vec<_> = plan.join.iter().copied().filter(|&seed| seed != own).collect();
         self.startup.on_resolved(are_resolved, &contacted);
         contacted.iter().for_each(|&seed| self.silent_seeds.on_join(ctl.now(), seed));
+        // An address that is still listed needs no further attempt now, but may have to heal a partition later.
+        let (listed, unlisted): (Vec<_>, Vec<_>) =
+            plan.forget.iter().partition(|&&seed| self.is_seed(seed));
         ctl.act(self.key, |node, now| {
-            node.forget_seeds(&plan.forget);
+            node.stop_joining(&listed);
+            node.forget_seeds(&unlisted);
             node.join(now, &plan.join);
             node.join(now, &plan.try_once);
-            node.forget_seeds(&plan.try_once);
+            node.stop_joining(&plan.try_once);
         });
     }
 
@@ -318,8 +322,8 @@ impl KvApp {
             self.joins.record(seed, &JoinOutcome::Failed(super::setup::OUT_OF_REACH.to_owned()));
         }
         ctl.act(self.key, |node, now| {
-            // Forgetting the seeds resets their backoff, so that they are tried at once.
-            node.forget_seeds(&seeds);
+            // Stopping resets the backoff of the seeds, so that they are tried at once.
+            node.stop_joining(&seeds);
             node.join(now, &seeds);
         });
     }
@@ -420,7 +424,7 @@ impl KvApp {
         }
         self.on_conflict_answer(ctl, seed);
         let others = self.seed_names.on_answered(seed);
-        ctl.act(self.key, |node, _| node.forget_seeds(&others));
+        ctl.act(self.key, |node, _| node.stop_joining(&others));
     }
 
     /// Returns whether an address is a configured seed, which is retried indefinitely.
