@@ -410,11 +410,22 @@ pub struct ExtraConfig {
     /// quarters of [`relay_bytes_max`](Self::relay_bytes_max). Choose it if a loss is worse than a stall: a single live
     /// member that receives nothing then stops the writers. The setting applies only to the relay route.
     pub wait_for_all_members: bool,
+    /// Whether this node fetches the recent broadcasts that were started before it joined. Default: `true`.
+    ///
+    /// Turn this off if the application discards such [replays](crate::Node::is_replayed), so that a join does not move
+    /// up to 30 s of the cluster's traffic in vain. The application must still discard the few replays that arrive
+    /// nevertheless, for example from members of release 0.1.5. The setting applies only to the relay route.
+    pub fetch_replays: bool,
 }
 
 impl Default for ExtraConfig {
     fn default() -> Self {
-        Self { relay_bytes_max: 20 << 20, classic_immediate: false, wait_for_all_members: false }
+        Self {
+            relay_bytes_max: 20 << 20,
+            classic_immediate: false,
+            wait_for_all_members: false,
+            fetch_replays: true,
+        }
     }
 }
 

@@ -332,6 +332,7 @@ pub enum EventKind {
     },
     /// The node has finished leaving, and the process may exit. The leave message was sent often enough for the size of
     /// the cluster, or there was nobody to send it to, or the timeout expired.
+    /// [`Node::abandoned`](crate::Node::abandoned) tells whether the node had to give up broadcasts or messages.
     LeaveDone,
     /// Events were dropped because the application did not poll them in time. Read the member list again.
     Resync {
@@ -385,6 +386,16 @@ pub enum EventKind {
     Readmitted {
         /// Name of the member.
         name: NodeName,
+    },
+    /// Broadcasts of this node have expired before any member confirmed them, usually because this node was
+    /// [cut off](crate::Node::is_cut_off) for longer than [`payload_cache_for`](crate::Config::payload_cache_for).
+    ///
+    /// Only the relay route reports this. The broadcasts are also counted in
+    /// [`Stats::rumors_dropped`](crate::Stats::rumors_dropped).
+    #[non_exhaustive]
+    RumorsExpired {
+        /// Number of broadcasts since the last such event.
+        count: u64,
     },
 }
 

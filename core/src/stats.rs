@@ -150,8 +150,8 @@ pub struct Stats {
     pub links_changed: u64,
     /// Links that were switched to carrying only ids because the neighbour stopped answering.
     pub links_silenced: u64,
-    /// Rumours that were not forwarded. The queue was full, the rumour did not fit in a datagram, or no recipient could
-    /// understand it.
+    /// Rumours that were not forwarded. The queue was full, the rumour did not fit in a datagram, no recipient could
+    /// understand it, or it [expired](crate::EventKind::RumorsExpired) before any member could be reached.
     pub rumors_dropped: u64,
     /// Rumours removed from the queue early, because a newer rumour on the same topic replaced them or the application
     /// withdrew them.

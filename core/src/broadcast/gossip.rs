@@ -84,7 +84,11 @@ impl Broadcast {
         cx.stats.rumor_duplicates += 1;
         self.overlay.on_duplicate(cx, arrival.key.short(), path);
         if !cx.params.drops_duplicates() {
-            let cached = self.rumors.cached(arrival.key).map(Arc::clone);
+            // The echo of an own rumour is queued as a foreign one, so that a leave does not wait for endless echoes.
+            let cached = self.rumors.cached(arrival.key).map(|cached| match cached.is_own {
+                true => Arc::new(Rumor { is_own: false, ..Rumor::clone(cached) }),
+                false => Arc::clone(cached),
+            });
             if let Some(rumor) = cached.or_else(|| self.copy_rumor(cx, membership, arrival)) {
                 self.enqueue_rumor(cx, rumor, 0);
             }
@@ -198,9 +202,6 @@ impl Broadcast {
         payload: &[u8],
     ) -> Result<RumorId, BroadcastError> {
         let has_envelopes = cx.params.mode().has_envelopes;
-        if membership.leaving().has_begun() {
-            return Err(BroadcastError::Left);
-        }
         if !has_envelopes && channel != Channel::BARE {
             return Err(BroadcastError::ChannelInThesisMode);
         }
@@ -243,6 +244,7 @@ impl Broadcast {
             hop: 0,
             age_ms: 0,
             received_at: cx.now,
+            is_own: true,
             tree: self.overlay.trees.own().filter(|_| cx.params.finds_links()),
         });
         cx.stats.rumors_started += 1;
@@ -322,7 +324,7 @@ impl Broadcast {
     }
 
     /// Returns whether gossip ticks or probes currently have a recipient for queued rumours.
-    fn has_recipients(&self, cx: &Context, membership: &Membership) -> bool {
+    pub(super) fn has_recipients(&self, cx: &Context, membership: &Membership) -> bool {
         // With trees, neighbours get rumours at once. The queue then serves only the members that have no links.
         if membership.table().live() < 2
             || cx.params.has_trees() && self.overlay.unlinked.is_empty()

@@ -22,8 +22,10 @@
 //! | `strategy` | the recipients of a payload |
 //! | `piggyback` | queued rumours in the datagrams of ticks and probes |
 //! | `window` | backpressure on trees and for gossip |
+//! | `drain` | the broadcasts for which a leaving node waits |
 //! | `epidemic` | stopping rules of rumour mongering |
 
+mod drain;
 pub(crate) mod epidemic;
 mod gossip;
 pub(crate) mod links;
@@ -51,6 +53,7 @@ use crate::membership::Membership;
 use crate::membership::member::MemberId;
 use crate::streams::Streams;
 use crate::time::Instant;
+pub(crate) use drain::DrainStatus;
 pub(crate) use gossip::NewRumor;
 use overlay::Overlay;
 use relay::RelayRoute;
@@ -72,6 +75,8 @@ pub(crate) struct Broadcast {
     relay_seed: [u8; 32],
     /// Time until which this node adds its name to its datagrams, for peers that do not recognise its source address.
     named_until: Option<Instant>,
+    /// Whether this node is leaving, and still waits for its broadcasts to arrive.
+    is_draining: bool,
 }
 
 /// The next deadline of each broadcast timer. The node decides in which order expired timers are handled.
@@ -108,6 +113,7 @@ impl Broadcast {
             relay: params.relays().then(|| Box::new(RelayRoute::new(relay_seed, params))),
             relay_seed,
             named_until: None,
+            is_draining: false,
         }
     }
 
@@ -143,12 +149,16 @@ impl Broadcast {
         self.maintain_relays(cx, membership, streams);
         self.overlay.repair(cx, membership.table(), membership.me().id);
         self.advance_window(cx, membership);
+        self.request_confirmations(cx, membership);
     }
 
     /// Records that the application has started a join. Broadcasts that predate the first join are reported as
     /// replayed.
     pub(crate) fn on_join(&mut self, cx: &Context) {
         self.replays.on_join(cx.now);
+        if let Some(route) = &mut self.relay {
+            route.on_join(cx.now);
+        }
     }
 
     /// Treats the discovery of the first other member as a join, because a seed node never starts a join itself.
@@ -166,13 +176,8 @@ impl Broadcast {
         self.overlay.on_datagram(cx);
     }
 
-    /// Cleans up after this node has left the cluster. Drops the queued requests for payloads, and counts this node's
-    /// unsent broadcasts as dropped.
-    pub(crate) fn on_left(&mut self, cx: &mut Context) {
-        if let Some(route) = &mut self.relay {
-            cx.stats.rumors_dropped += route.waiting() as u64;
-            route.retain_waiting(|_| false);
-        }
+    /// Drops the queued requests for payloads, after this node has left the cluster.
+    pub(crate) fn on_left(&mut self) {
         self.overlay.requests.take();
         self.window = Window::default();
     }
@@ -221,9 +226,9 @@ impl Broadcast {
             .is_some_and(|route| route.is_backlogged() && !route.awaits_unreachable())
     }
 
-    /// Returns whether the cluster has yet to acknowledge a broadcast that this node has started on the relay route.
-    pub(crate) fn has_own_pending(&self) -> bool {
-        self.relay.as_ref().is_some_and(|route| route.has_own_pending())
+    /// Returns whether this node's relayed broadcasts reach none of the members that it lists.
+    pub(crate) fn is_cut_off(&self) -> bool {
+        self.relay.as_ref().is_some_and(|route| route.is_cut_off())
     }
 
     /// Returns whether writers wait for members that do not answer.

@@ -101,6 +101,7 @@ mod tests {
             hop: 0,
             age_ms: 0,
             received_at: Instant::ZERO,
+            is_own: false,
             tree: None,
         })
     }

@@ -90,6 +90,7 @@ impl Broadcast {
             let written = writer.part(|out| rumor.encode_copy(form, now, has_trees, out)).is_ok();
             if written {
                 datagram.add_copy(rumor.key);
+                self.rumors.own_copies_sent += u64::from(rumor.is_own);
             }
             offer(written, writer)
         });

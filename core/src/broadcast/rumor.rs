@@ -123,7 +123,7 @@ pub(crate) struct Topic {
 }
 
 /// A rumour that this node holds.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Rumor {
     pub(crate) topic: Option<Topic>,
     pub(crate) id: RumorId,
@@ -135,6 +135,8 @@ pub(crate) struct Rumor {
     /// Age of the rumour on arrival in milliseconds: the time that earlier members held it, without network delays.
     pub(crate) age_ms: u16,
     pub(crate) received_at: Instant,
+    /// Whether this node has started the rumour. The id cannot tell, because a bare rumour names no origin.
+    pub(crate) is_own: bool,
     /// The broadcast tree that the origin chose. If `None`, the tree is derived from the origin's name.
     pub(crate) tree: Option<u8>,
 }
@@ -290,6 +292,7 @@ impl<'a> Arrival<'a> {
             hop: self.hop,
             age_ms: self.age_ms,
             received_at: now,
+            is_own: false,
             tree: self.tree,
         })
     }
@@ -312,6 +315,7 @@ impl Rumor {
             hop: 254,
             age_ms: 100,
             received_at: Instant::ZERO,
+            is_own: false,
             tree: None,
         }
     }

@@ -48,6 +48,8 @@ pub(crate) struct Rumors {
     pub(crate) stranded_at: Option<Instant>,
     /// Whether the last datagram of a tick had no room for any waiting rumour.
     pub(crate) were_crowded_out: bool,
+    /// Number of copies of this node's own rumours that have left the queue. A drain measures its progress by them.
+    pub(super) own_copies_sent: u64,
 }
 
 impl Rumors {
@@ -62,6 +64,7 @@ impl Rumors {
             next_sequence: 0,
             stranded_at: None,
             were_crowded_out: false,
+            own_copies_sent: 0,
         }
     }
 
@@ -161,9 +164,9 @@ impl Rumors {
 
     /// Bytes of the rumours of one origin that wait for a tick and may still be sent. Scans the whole queue.
     pub(super) fn bytes_waiting_from(&self, cx: &Context, origin: &NodeName) -> usize {
-        let all = self.queue.iter().chain(self.delayed.iter().map(|delayed| &delayed.rumor));
-        all.filter(|it| it.id.origin() == Some(origin) && !is_stale(it, cx.now, &cx.params))
-            .map(|rumor| rumor.message_len())
+        self.iter_waiting()
+            .filter(|it| it.id.origin() == Some(origin) && !is_stale(it, cx.now, &cx.params))
+            .map(Rumor::message_len)
             .sum()
     }
 
@@ -248,8 +251,13 @@ impl Rumors {
 
     /// Returns whether a rumour waits to be sent again.
     pub(crate) fn is_waiting(&self, key: RumorKey) -> bool {
+        self.iter_waiting().any(|rumor| rumor.key == key)
+    }
+
+    /// The rumours that wait for a tick, delayed or not.
+    pub(super) fn iter_waiting(&self) -> impl Iterator<Item = &Rumor> {
         let delayed = self.delayed.iter().map(|delayed| &delayed.rumor);
-        self.queue.iter().chain(delayed).any(|rumor| rumor.key == key)
+        self.queue.iter().chain(delayed).map(Arc::as_ref)
     }
 
     /// Number of rumours that wait to be sent again.

@@ -270,9 +270,21 @@ impl Direct {
         self.recipients.has_messages() || self.sessions.owes_ack(streams)
     }
 
-    /// Fails all queued messages, because this node is shutting down.
-    pub(crate) fn give_up(&mut self, cx: &mut Context, streams: &mut Streams) {
+    /// The id that the next queued message will get.
+    pub(crate) const fn next_id(&self) -> MessageId {
+        self.recipients.next_id()
+    }
+
+    /// Returns the last time at which a message below the id `end` made progress, or `None` if no such message is queued.
+    pub(crate) fn progress_below(&self, end: MessageId) -> Option<Instant> {
+        self.recipients.progress_below(end)
+    }
+
+    /// Fails all queued messages, because this node is shutting down. Returns their number.
+    pub(crate) fn give_up(&mut self, cx: &mut Context, streams: &mut Streams) -> u64 {
+        let failed_before = cx.stats.messages_failed;
         self.recipients.remove_where(cx, streams, |_| Some(MessageFailure::Left));
+        cx.stats.messages_failed - failed_before
     }
 
     pub(crate) fn has_unreported_failures(&self) -> bool {

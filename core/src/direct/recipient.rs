@@ -106,7 +106,7 @@ pub(super) struct Recipient {
     session: SessionId,
     link: Option<Link>,
     /// The last time at which the oldest message came closer to its delivery, or at which a message was acknowledged.
-    progress_at: Instant,
+    pub(super) progress_at: Instant,
     /// Number of further repeated acknowledgements that count as progress. The limit keeps a recipient from holding a
     /// message forever.
     progress_reports_left: usize,

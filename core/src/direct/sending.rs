@@ -93,6 +93,15 @@ impl Recipients {
             || self.ledger.failures.contains_key(&id)
     }
 
+    pub(super) const fn next_id(&self) -> MessageId {
+        MessageId(self.next_id)
+    }
+
+    pub(super) fn progress_below(&self, end: MessageId) -> Option<Instant> {
+        let is_behind = |it: &&Recipient| it.queue.oldest().is_some_and(|oldest| oldest.id < end);
+        self.by_name.values().filter(is_behind).map(|recipient| recipient.progress_at).max()
+    }
+
     pub(super) const fn has_messages(&self) -> bool {
         self.ledger.bytes > 0
     }

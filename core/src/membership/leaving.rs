@@ -1,6 +1,4 @@
-//! Graceful leaving: the node gossips a leave message, and reports when that message has been sent often enough.
-
-use core::time::Duration;
+//! The last step of a graceful leave: the node gossips a leave message, and reports when it has been sent often enough.
 
 use super::Membership;
 use super::member::MemberState;
@@ -9,13 +7,10 @@ use crate::context::Context;
 use crate::event::EventKind;
 use crate::time::Instant;
 
-/// Maximum time to wait until the leave message has been sent.
-const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// Progress of leaving.
+/// Progress of the leave message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Leaving {
-    /// The node is not leaving.
+    /// The node is not leaving, or is still draining.
     #[default]
     No,
     /// The leave message is being sent, until this time at the latest.
@@ -42,11 +37,10 @@ impl Leaving {
 }
 
 impl Membership {
-    pub(crate) fn begin_leaving(&mut self, cx: &mut Context) {
-        if self.leaving.has_begun() {
-            return;
-        }
-        self.leaving = Leaving::Until(cx.now + LEAVE_TIMEOUT);
+    /// Begins to send the leave message, until the time `until` at the latest.
+    pub(crate) fn begin_leaving(&mut self, cx: &mut Context, until: Instant) {
+        debug_assert!(!self.leaving.has_begun(), "a node announces its leave once");
+        self.leaving = Leaving::Until(until);
         self.seeds.clear();
         self.healer.clear();
         self.table.set_state(self.me.id, MemberState::Left, cx.now);
@@ -62,13 +56,9 @@ impl Membership {
 
     /// Reports the end of leaving when the leave message has been sent often enough. Returns `true` if leaving
     /// has ended with this call.
-    pub(crate) fn finish_leaving(
-        &mut self,
-        cx: &mut Context,
-        has_pending_work: impl FnOnce() -> bool,
-    ) -> bool {
+    pub(crate) fn finish_leaving(&mut self, cx: &mut Context) -> bool {
         let Some(deadline) = self.leaving.deadline() else { return false };
-        let is_sent = !self.updates.has(self.me.id) && !has_pending_work();
+        let is_sent = !self.updates.has(self.me.id);
         let is_alone = self.table.live() == 0;
         let is_done = is_sent || is_alone || deadline <= cx.now;
         if is_done {

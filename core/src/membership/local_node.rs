@@ -70,9 +70,6 @@ impl LocalNode {
 impl Membership {
     /// Announces a new meta of this node.
     pub(crate) fn set_meta(&mut self, cx: &mut Context, meta: &[u8]) -> Result<(), MetaError> {
-        if self.leaving.has_begun() {
-            return Err(MetaError::Left);
-        }
         let (len, max) = (meta.len(), META_LEN_MAX);
         if len > max {
             return Err(MetaError::TooLong { len, max });

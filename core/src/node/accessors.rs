@@ -237,10 +237,20 @@ impl Node {
 
     /// Returns whether this node is [backlogged](Self::is_backlogged) because members do not answer.
     ///
-    /// Such a wait lasts until the members return, are left behind, or are declared dead.
+    /// Such a wait begins only when the node has no room for more broadcasts. It lasts until the members return or are
+    /// left behind, or until the oldest broadcasts [expire](crate::EventKind::RumorsExpired).
     #[must_use]
     pub fn awaits_unreachable_members(&self) -> bool {
         self.broadcast.awaits_unreachable()
+    }
+
+    /// Returns whether this node lists other members, but its broadcasts on the relay route reach none of them.
+    ///
+    /// The node still accepts broadcasts while it has room, and sends them as soon as a member answers. Writes that have a
+    /// repair of their own need not be broadcast meanwhile.
+    #[must_use]
+    pub fn is_cut_off(&self) -> bool {
+        self.broadcast.is_cut_off()
     }
 
     /// Returns the live members that lack broadcasts of this node, and are too slow for this node to wait for them.

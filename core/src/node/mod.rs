@@ -22,6 +22,7 @@
 //! | `direct_messages` | the calls and events of reliable direct messages |
 //! | `compose` | the bytes of datagrams, written when they are polled |
 //! | `timers` | periodic actions and deadlines |
+//! | `leaving` | the steps of a graceful leave |
 //! | `pause` | recovery from a pause of the process |
 //! | `roster` | nodes that know each other from the start |
 //! | `accessors`, `steady_view`, `metrics` | read access for programs |
@@ -32,6 +33,7 @@ mod compose;
 mod direct_messages;
 mod exchanges;
 mod invariants;
+mod leaving;
 mod metrics;
 mod packets;
 mod pause;
@@ -67,6 +69,8 @@ use crate::wire::keyring::Keyring;
 use crate::wire::packet::PacketError;
 use crate::wire::stream::StreamError;
 use crate::wire::tags::write_tags;
+use leaving::Leave;
+pub use leaving::{Abandoned, LEAVE_LIMIT, drain_limit};
 pub use roster::Roster;
 use timers::Ticks;
 
@@ -81,6 +85,7 @@ pub struct Node {
     broadcast: Broadcast,
     serf: Serf,
     direct: Direct,
+    leave: Option<Leave>,
     /// Drains since a debug build last checked the invariants.
     unchecked_drains: usize,
 }
@@ -152,6 +157,7 @@ impl Node {
             broadcast,
             serf: Serf::default(),
             direct: Direct::new(rng_seed),
+            leave: None,
             unchecked_drains: 0,
             cx: Context::new(now, params, rng_seed, rngs),
         }
@@ -254,24 +260,6 @@ impl Node {
         self.membership.forget_member(&mut self.cx, name)
     }
 
-    /// Starts to leave the cluster. This cannot be undone.
-    ///
-    /// Keep driving the node until it emits [`EventKind::LeaveDone`](crate::EventKind::LeaveDone). Meanwhile the node
-    /// still answers its peers, and waits up to 5 s for the following:
-    ///
-    /// - The leave message has been gossiped often enough.
-    /// - The cluster has acknowledged this node's relayed broadcasts. Broadcasts that remain unsent are counted in
-    ///   [`Stats::rumors_dropped`](crate::Stats::rumors_dropped).
-    /// - The queued reliable messages have been acknowledged. Any others are reported as failed before `LeaveDone`.
-    ///
-    /// With [`serf_intents`](crate::Config::serf_intents), the node first broadcasts Serf's leave intent. A node whose
-    /// name [is taken](crate::EventKind::NameTaken) sends no leave message, because the cluster would apply the message
-    /// to the name's owner.
-    pub fn leave(&mut self, now: Instant) {
-        self.enter(now);
-        self.start_leave();
-    }
-
     /// Replaces the metadata that other members see for this node, with up to 512 bytes in any format.
     ///
     /// If the metadata is empty or in Serf's tag format, the node adds a tag of its own, provided that there is room.
@@ -282,6 +270,9 @@ impl Node {
     /// Returns a [`MetaError`] if the metadata is too long or the node is leaving. The old metadata then stays.
     pub fn set_meta(&mut self, now: Instant, meta: &[u8]) -> Result<(), MetaError> {
         self.enter(now);
+        if self.is_leaving() {
+            return Err(MetaError::Left);
+        }
         self.membership.set_meta(&mut self.cx, meta)
     }
 
@@ -383,14 +374,7 @@ impl Node {
         payload: &[u8],
     ) -> Result<RumorId, BroadcastError> {
         self.enter(now);
-        self.broadcast.start_rumor(
-            &mut self.cx,
-            &self.membership,
-            &mut self.streams,
-            channel,
-            None,
-            payload,
-        )
+        self.start_broadcast(channel, None, payload)
     }
 
     /// Like [`broadcast`](Self::broadcast), but replaces any queued rumour of this node with the same channel and key.
@@ -412,14 +396,7 @@ impl Node {
         payload: &[u8],
     ) -> Result<RumorId, BroadcastError> {
         self.enter(now);
-        self.broadcast.start_rumor(
-            &mut self.cx,
-            &self.membership,
-            &mut self.streams,
-            channel,
-            Some(key),
-            payload,
-        )
+        self.start_broadcast(channel, Some(key), payload)
     }
 
     /// Removes a rumour from this node's send queues, whichever member started it.

@@ -25,5 +25,8 @@ impl Node {
         self.streams.postpone(lost);
         self.broadcast.postpone(lost);
         self.direct.postpone(lost);
+        if let Some(leave) = &mut self.leave {
+            leave.postpone(lost);
+        }
     }
 }

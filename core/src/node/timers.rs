@@ -131,7 +131,12 @@ impl Node {
             (Timer::Streams, self.streams.deadline()),
             (Timer::Direct, self.direct.deadline(&self.cx)),
             (Timer::Approvals, membership.approvals),
-            (Timer::Leave, membership.leave.or(self.serf.deadline())),
+            (
+                Timer::Leave,
+                self.leave.as_ref().and_then(|leave| {
+                    leave.deadline().or(self.serf.deadline()).or(membership.leave)
+                }),
+            ),
         ]
     }
 

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::Node;
 use crate::broadcast::NewRumor;
 use crate::broadcast::rumor::{Arrival, RumorId};
-use crate::errors::SendError;
+use crate::errors::{BroadcastError, SendError};
 use crate::event::{Delivery, EventKind, Sender};
 use crate::identity::{Channel, NodeName};
 use crate::membership::Membership;
@@ -65,6 +65,20 @@ impl Node {
             self.on_serf_message(&new.rumor.payload);
         }
         self.broadcast.deliver_and_forward(&mut self.cx, &self.membership, &mut self.streams, new);
+    }
+
+    /// Starts a broadcast of the application.
+    pub(super) fn start_broadcast(
+        &mut self,
+        channel: Channel,
+        key: Option<u64>,
+        payload: &[u8],
+    ) -> Result<RumorId, BroadcastError> {
+        if self.is_leaving() {
+            return Err(BroadcastError::Left);
+        }
+        let Self { cx, membership, streams, broadcast, .. } = self;
+        broadcast.start_rumor(cx, membership, streams, channel, key, payload)
     }
 
     pub(super) fn send_message(
@@ -129,7 +143,7 @@ impl Node {
         }
     }
 
-    fn broadcast_intent(&mut self, intent: &[u8]) -> Option<RumorId> {
+    pub(super) fn broadcast_intent(&mut self, intent: &[u8]) -> Option<RumorId> {
         self.broadcast
             .start_rumor(
                 &mut self.cx,
@@ -140,45 +154,6 @@ impl Node {
                 intent,
             )
             .ok()
-    }
-
-    /// Starts leaving, with Serf's leave intent first if intents are enabled.
-    pub(super) fn start_leave(&mut self) {
-        if self.membership.leaving().has_begun() || self.serf.is_leaving() {
-            return;
-        }
-        match self
-            .serf
-            .leave_intent(&self.cx, &self.membership)
-            .and_then(|intent| self.broadcast_intent(&intent))
-        {
-            Some(id) => self.serf.on_leave_intent_started(self.cx.now, id.key()),
-            None => self.membership.begin_leaving(&mut self.cx),
-        }
-    }
-
-    /// Takes the next step of leaving, if one is due.
-    ///
-    /// The node first broadcasts Serf's leave intent. It sends memberlist's leave message once the intent has been
-    /// transmitted often enough, or no other member is left. It finishes when its pending messages are done.
-    pub(super) fn continue_leaving(&mut self) {
-        let is_waiting = |key| self.broadcast.is_waiting(key) && self.membership.table().live() > 1;
-        if self.serf.end_leave_intent(self.cx.now, is_waiting) {
-            self.membership.begin_leaving(&mut self.cx);
-        }
-        let Some(deadline) = self.membership.leaving().deadline() else { return };
-        if deadline <= self.cx.now {
-            self.direct.give_up(&mut self.cx, &mut self.streams);
-        }
-        // `LeaveDone` is the last event that a runtime polls, so the outcome of each message must come before it.
-        if self.direct.has_unreported_failures()
-            || self.cx.now < deadline && self.direct.is_busy(&self.streams)
-        {
-            return;
-        }
-        if self.membership.finish_leaving(&mut self.cx, || self.broadcast.has_own_pending()) {
-            self.broadcast.on_left(&mut self.cx);
-        }
     }
 }
 

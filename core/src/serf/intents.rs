@@ -5,7 +5,6 @@
 //! agents would list a node that left gracefully as failed.
 
 use alloc::vec::Vec;
-use core::time::Duration;
 
 use super::Serf;
 use crate::broadcast::rumor::RumorKey;
@@ -14,9 +13,6 @@ use crate::membership::Membership;
 use crate::time::Instant;
 use crate::wire::encoded;
 use crate::wire::serf::{put_join_intent, put_leave_intent, read_times};
-
-/// Maximum time to wait until Serf's leave intent has been sent, before memberlist's leave message follows.
-const INTENT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Amount by which the Lamport time of a join intent exceeds the highest time that we know.
 ///
@@ -54,7 +50,7 @@ impl Serf {
     }
 
     /// Returns whether this node's leave intent is being sent.
-    pub(crate) const fn is_leaving(&self) -> bool {
+    const fn is_leaving(&self) -> bool {
         self.intents.leave.is_some()
     }
 
@@ -93,9 +89,9 @@ impl Serf {
         may_send.then(|| encoded(|bytes| put_leave_intent(bytes, time, name)))
     }
 
-    /// Records the rumour that carries the leave intent.
-    pub(crate) fn on_leave_intent_started(&mut self, now: Instant, key: RumorKey) {
-        self.intents.leave = Some(OwnIntent { key, until: now + INTENT_TIMEOUT });
+    /// Records the rumour that carries the leave intent, and the time until which the leave message waits for it.
+    pub(crate) fn on_leave_intent_started(&mut self, key: RumorKey, until: Instant) {
+        self.intents.leave = Some(OwnIntent { key, until });
     }
 
     /// Stops waiting for the leave intent once `is_waiting` returns false for its broadcast, or the timeout has passed.

@@ -23,7 +23,8 @@
 //! The lowest two bits of the flags select the scope: 0 is only the recipient, 1 is a span, 2 is a span that the sender
 //! cannot reach, and 3 is the whole cluster. Flag 8 marks a piece that answers a request.
 //!
-//! All other messages have kind 12 and channel 0. Their flags select the message:
+//! All other messages have kind 12. Their channel is 0, except that a heartbeat has a hash of its recipient's name there.
+//! Their flags select the message:
 //!
 //! | flags | message | body |
 //! |---|---|---|
@@ -34,9 +35,12 @@
 //! | 4 | progress | feed (8), first needed serial, first unsettled serial (4 each), flags (1), the sender's name |
 //! | 5 | offers | for each: feed (8), first serial (4), end serial (4), age of the newest in tenths of a second (1) |
 //! | 6 | request | a feed, and for each range: first serial, number of serials, first byte, end byte (4 each) |
+//! | 7, 8 | heartbeat, progress by way of a third member | the final recipient's key (4), and the body of flags 3 or 4 |
 //!
 //! Heartbeats and progress reports differ from pings and pongs by their length. Release 0.1.4 reads only their first four
 //! bytes, so it answers a heartbeat with a pong, by which the origin recognises it.
+
+use core::time::Duration;
 
 use super::control::{Entries, Entry};
 use super::envelope::{Data, Header, decode_data, encode_data};
@@ -273,6 +277,9 @@ impl Entry for AckEntry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Heartbeat<'a> {
     pub(crate) feed: u64,
+    /// The [hash](Self::recipient_of) of the recipient's name, or 0 from release 0.1.5. A member with another name may have
+    /// taken over the recipient's address, and must not take over its losses.
+    pub(crate) recipient: u16,
     /// The boot of the recipient that the origin lists. A later boot is owed other broadcasts, and ignores the heartbeat.
     pub(crate) boot: u32,
     /// The first serial that the origin has sent since it lists the recipient.
@@ -290,8 +297,14 @@ impl<'a> Heartbeat<'a> {
         (feed >> 32) as u32
     }
 
-    fn read(body: &mut Reader<'a>) -> Result<Self, DecodeError> {
+    /// Returns the value of [`recipient`](Self::recipient) for the member with this key. It is never 0.
+    pub(crate) const fn recipient_of(key: u32) -> u16 {
+        (key >> 16) as u16 | 1
+    }
+
+    fn read(Channel(recipient): Channel, body: &mut Reader<'a>) -> Result<Self, DecodeError> {
         let heartbeat = Self {
+            recipient,
             feed: body.u64(WHAT)?,
             boot: body.u32(WHAT)?,
             owed_from: body.u32(WHAT)?,
@@ -335,6 +348,44 @@ impl<'a> Progress<'a> {
             wants_heartbeat: flags & 2 != 0,
             sender: body.rest(),
         })
+    }
+}
+
+/// A message by which an origin and a member settle what that member is owed.
+///
+/// Both kinds name their sender, so they can also travel over a stream or by way of a third member.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FeedStatus<'a> {
+    /// Tells a member what it is owed.
+    Heartbeat(Heartbeat<'a>),
+    /// Tells an origin what the sender still needs.
+    Progress(Progress<'a>),
+}
+
+impl<'a> FeedStatus<'a> {
+    pub(crate) const fn sender(self) -> &'a [u8] {
+        match self {
+            Self::Heartbeat(Heartbeat { sender, .. }) | Self::Progress(Progress { sender, .. }) => {
+                sender
+            }
+        }
+    }
+
+    fn put<S: Sink + ?Sized>(self, sink: &mut S) -> Result<(), Full> {
+        match self {
+            Self::Heartbeat(Heartbeat { feed, boot, owed_from, kept_from, settled, .. }) => {
+                sink.put(&feed.to_be_bytes())?;
+                put_numbers(sink, [boot, owed_from, kept_from, settled])?;
+            }
+            Self::Progress(progress) => {
+                sink.put(&progress.feed.to_be_bytes())?;
+                put_numbers(sink, [progress.needed_from, progress.settled])?;
+                sink.put(&[
+                    u8::from(progress.has_heartbeat) | u8::from(progress.wants_heartbeat) << 1
+                ])?;
+            }
+        }
+        sink.put(self.sender())
     }
 }
 
@@ -382,6 +433,20 @@ pub(crate) struct MissingRange {
     pub(crate) end_byte: u32,
 }
 
+impl MissingRange {
+    /// Returns the entry that restricts the ranges after it to broadcasts of at most this age. The entry has no serials,
+    /// so release 0.1.5 ignores it.
+    pub(crate) fn age_limit(age: Duration) -> Self {
+        let millis = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
+        Self { serial: 0, count: 0, first_byte: 0, end_byte: millis }
+    }
+
+    /// Returns the age of an entry that [`age_limit`](Self::age_limit) has made.
+    pub(crate) fn as_age_limit(self) -> Option<Duration> {
+        (self.count == 0).then(|| Duration::from_millis(self.end_byte.into()))
+    }
+}
+
 impl Entry for MissingRange {
     const LEN: usize = 16;
 
@@ -406,10 +471,10 @@ pub(crate) enum RelayControl<'a> {
     Ping(u32),
     /// Answers a ping with its number.
     Pong(u32),
-    /// Tells a skipped member what it is owed.
-    Heartbeat(Heartbeat<'a>),
-    /// Tells an origin what the sender still needs.
-    Progress(Progress<'a>),
+    /// A heartbeat or a report of progress.
+    Status(FeedStatus<'a>),
+    /// A status for the member with the key `to`. A third member passes it on, because the direct path is broken.
+    Detour { to: u32, status: FeedStatus<'a> },
     /// Lists the cached broadcasts of each feed, so that the recipient can detect gaps.
     Offers(Entries<'a, Offer>),
     /// Asks for missing bytes of a feed.
@@ -422,24 +487,26 @@ impl<'a> RelayControl<'a> {
 
     /// Returns whether the message may cause a reply. A datagram gets only a few replies, to prevent amplification.
     pub(crate) const fn is_question(&self) -> bool {
-        matches!(
-            self,
-            Self::Ping(_) | Self::Heartbeat(_) | Self::Progress(_) | Self::Request { .. }
-        )
+        matches!(self, Self::Ping(_) | Self::Status(_) | Self::Detour { .. } | Self::Request { .. })
     }
 
     /// Decodes the bytes after the envelope's header.
     pub(super) fn read(header: Header<'a>) -> Result<Self, DecodeError> {
-        let Header { flags, mut body, .. } = header;
+        let Header { flags, channel, mut body, .. } = header;
+        let heartbeat =
+            |body: &mut Reader<'a>| Heartbeat::read(channel, body).map(FeedStatus::Heartbeat);
+        let progress = |body: &mut Reader<'a>| Progress::read(body).map(FeedStatus::Progress);
         Ok(match flags {
             0 | 1 => Self::Acks { is_busy: flags == 1, acks: Entries::decode(body.rest())? },
             2 => Self::Poll(Ticket::read(&mut body)?),
-            3 if body.rest().len() > 4 => Self::Heartbeat(Heartbeat::read(&mut body)?),
-            4 if body.rest().len() > 4 => Self::Progress(Progress::read(&mut body)?),
+            3 if body.rest().len() > 4 => Self::Status(heartbeat(&mut body)?),
+            4 if body.rest().len() > 4 => Self::Status(progress(&mut body)?),
             3 => Self::Ping(body.u32(WHAT)?),
             4 => Self::Pong(body.u32(WHAT)?),
             5 => Self::Offers(Entries::decode(body.rest())?),
             6 => Self::Request { feed: body.u64(WHAT)?, ranges: Entries::decode(body.rest())? },
+            7 => Self::Detour { to: body.u32(WHAT)?, status: heartbeat(&mut body)? },
+            8 => Self::Detour { to: body.u32(WHAT)?, status: progress(&mut body)? },
             _ => return Err(DecodeError::OutOfRange { what: WHAT }),
         })
     }
@@ -447,30 +514,27 @@ impl<'a> RelayControl<'a> {
     /// Writes the bytes of a user message up to its entries, without memberlist's type byte. The caller appends the
     /// entries with [`Entry::put`].
     pub(crate) fn encode_head<S: Sink + ?Sized>(self, sink: &mut S) -> Result<(), Full> {
-        let flags = match self {
-            Self::Acks { is_busy, .. } => u8::from(is_busy),
-            Self::Poll(_) => 2,
-            Self::Ping(_) | Self::Heartbeat(_) => 3,
-            Self::Pong(_) | Self::Progress(_) => 4,
-            Self::Offers(_) => 5,
-            Self::Request { .. } => 6,
+        let (flags, channel) = match self {
+            Self::Acks { is_busy, .. } => (u8::from(is_busy), 0),
+            Self::Poll(_) => (2, 0),
+            Self::Ping(_) => (3, 0),
+            Self::Status(FeedStatus::Heartbeat(heartbeat)) => (3, heartbeat.recipient),
+            Self::Pong(_) | Self::Status(FeedStatus::Progress(_)) => (4, 0),
+            Self::Offers(_) => (5, 0),
+            Self::Request { .. } => (6, 0),
+            Self::Detour { status: FeedStatus::Heartbeat(heartbeat), .. } => {
+                (7, heartbeat.recipient)
+            }
+            Self::Detour { status: FeedStatus::Progress(_), .. } => (8, 0),
         };
-        Header::put(sink, KIND_CONTROL, flags, Channel::BARE)?;
+        Header::put(sink, KIND_CONTROL, flags, Channel(channel))?;
         match self {
             Self::Poll(ticket) => ticket.put(sink),
             Self::Ping(number) | Self::Pong(number) => put_numbers(sink, [number]),
-            Self::Heartbeat(Heartbeat { feed, boot, owed_from, kept_from, settled, sender }) => {
-                sink.put(&feed.to_be_bytes())?;
-                put_numbers(sink, [boot, owed_from, kept_from, settled])?;
-                sink.put(sender)
-            }
-            Self::Progress(progress) => {
-                sink.put(&progress.feed.to_be_bytes())?;
-                put_numbers(sink, [progress.needed_from, progress.settled])?;
-                sink.put(&[
-                    u8::from(progress.has_heartbeat) | u8::from(progress.wants_heartbeat) << 1
-                ])?;
-                sink.put(progress.sender)
+            Self::Status(status) => status.put(sink),
+            Self::Detour { to, status } => {
+                put_numbers(sink, [to])?;
+                status.put(sink)
             }
             Self::Request { feed, .. } => sink.put(&feed.to_be_bytes()),
             Self::Acks { .. } | Self::Offers(_) => Ok(()),
@@ -531,8 +595,15 @@ mod tests {
     #[test]
     fn heartbeats_and_progress_reports_begin_like_pings_and_pongs() {
         let feed = 1 << 32 | 2;
-        let heartbeat =
-            Heartbeat { feed, boot: 9, owed_from: 3, kept_from: 4, settled: 5, sender: b"a" };
+        let heartbeat = Heartbeat {
+            feed,
+            recipient: 0,
+            boot: 9,
+            owed_from: 3,
+            kept_from: 4,
+            settled: 5,
+            sender: b"a",
+        };
         let progress = Progress {
             feed,
             needed_from: 3,
@@ -544,12 +615,12 @@ mod tests {
         let number = Heartbeat::ping_number(feed);
         for (message, older, rest) in [
             (
-                RelayControl::Heartbeat(heartbeat),
+                RelayControl::Status(FeedStatus::Heartbeat(heartbeat)),
                 RelayControl::Ping(number),
                 &b"\0\0\0\x02\0\0\0\x09\0\0\0\x03\0\0\0\x04\0\0\0\x05a"[..],
             ),
             (
-                RelayControl::Progress(progress),
+                RelayControl::Status(FeedStatus::Progress(progress)),
                 RelayControl::Pong(number),
                 b"\0\0\0\x02\0\0\0\x03\0\0\0\x04\x02a",
             ),
@@ -558,6 +629,26 @@ mod tests {
             assert_eq!(bytes, [&encoded(|bytes| older.encode_head(bytes))[..], rest].concat());
             assert_eq!(UserMessage::decode(&bytes), Ok(UserMessage::Relay(message)));
         }
+    }
+
+    #[test]
+    fn a_heartbeat_on_a_detour_has_these_bytes() {
+        let to = 0x0a0c_0d0e;
+        let recipient = Heartbeat::recipient_of(to);
+        let heartbeat = Heartbeat {
+            feed: 1,
+            recipient,
+            boot: 2,
+            owed_from: 3,
+            kept_from: 4,
+            settled: 5,
+            sender: b"a",
+        };
+        let message = RelayControl::Detour { to, status: FeedStatus::Heartbeat(heartbeat) };
+        let bytes = encoded(|bytes| message.encode_head(bytes));
+        let expected = b"RM\x1c\x07\x0a\x0d\x0a\x0c\x0d\x0e\0\0\0\0\0\0\0\x01\0\0\0\x02\0\0\0\x03\0\0\0\x04\0\0\0\x05a";
+        assert_eq!(bytes, expected);
+        assert_eq!(UserMessage::decode(&bytes), Ok(UserMessage::Relay(message)));
     }
 
     #[test]

@@ -127,7 +127,7 @@ impl ReplicaDriver {
             self.skip_broadcasts(replica);
         } else if self.rounds_spent_until > now + ROUND_BURST {
             self.round_at = Some(now + self.rounds_spent_until.saturating_since(now + ROUND_BURST));
-        } else if node.awaits_unreachable_members() {
+        } else if node.is_cut_off() || node.awaits_unreachable_members() {
             // The members fetch these writes when they return.
             self.skip_broadcasts(replica);
         } else if !node.is_congested() {

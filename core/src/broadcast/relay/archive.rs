@@ -149,6 +149,20 @@ impl Archive {
         found.map(|(position, archived)| (position.serial, &*archived.rumor, archived.started_at))
     }
 
+    /// Returns the serial from which the kept broadcasts of a feed were not started before `then`.
+    pub(super) fn first_since(&self, feed: u64, then: Instant) -> u32 {
+        // An origin starts its broadcasts in the order of their serials, which allows a binary search.
+        let mut candidates = 0..u32::MAX;
+        while !candidates.is_empty() {
+            let middle = candidates.start.midpoint(candidates.end);
+            match self.find(feed, middle..candidates.end).next() {
+                Some((serial, _, started_at)) if started_at < then => candidates.start = serial + 1,
+                _ => candidates.end = middle,
+            }
+        }
+        candidates.start
+    }
+
     pub(super) fn check(&self) {
         assert_eq!(self.rumors.len(), self.order.len(), "every archived broadcast has its turn");
     }
@@ -202,6 +216,14 @@ mod tests {
         assert_eq!(find(0, u32::MAX), [(0, "hi".into())]);
         assert_eq!(find(1, 2), [(1, "i".into())]);
         assert_eq!((find(2, 9), find(9, 1)), (Vec::new(), Vec::new()));
+    }
+
+    #[test]
+    fn the_first_broadcast_since_a_time_is_found_across_holes() {
+        let archive = archive(&[(1, 3), (2, 9), (1, 4), (1, 70)]);
+        let first_since =
+            |second: u64| archive.first_since(1, Instant::from_micros(second * 1_000_000));
+        assert_eq!([0, 1, 2, 3, 4].map(first_since), [0, 4, 4, 5, 71]);
     }
 
     #[test]

@@ -18,8 +18,9 @@ use core::time::Duration;
 
 use super::feeds::FORGOTTEN_AFTER;
 use super::history::History;
+use super::layout::is_peer;
 use crate::log::debug;
-use crate::membership::member::MemberId;
+use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::{Record, Table};
 use crate::time::Instant;
 
@@ -64,6 +65,8 @@ struct Laggard {
     since: Instant,
     reported_at: Option<Instant>,
     heartbeat_at: Instant,
+    /// Whether the member has yet to answer the last heartbeat.
+    owes_report: bool,
     streamed_at: Instant,
     trial: Option<Trial>,
     is_left_behind: bool,
@@ -117,6 +120,14 @@ impl Laggard {
     }
 }
 
+/// A laggard that is due for a heartbeat, and the paths that the heartbeat should take besides the direct one.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct DueHeartbeat {
+    pub(super) member: MemberId,
+    pub(super) needs_detour: bool,
+    pub(super) needs_stream: bool,
+}
+
 /// The listed members, and the laggards among them.
 #[derive(Debug, Default)]
 pub(super) struct Audience {
@@ -124,6 +135,8 @@ pub(super) struct Audience {
     /// The version of the member table that was read last, and its number of other live members that relay.
     version: Option<u64>,
     live: usize,
+    /// Whether a listed member has been declared dead. It may only be cut off, so it is still owed broadcasts.
+    has_dead: bool,
     laggards: BTreeMap<MemberId, Laggard>,
     /// The first serial that a laggard lacks for which this node waits.
     awaited_from: Option<u32>,
@@ -143,7 +156,7 @@ impl Audience {
         if self.version.replace(table.version()) == Some(table.version()) {
             return;
         }
-        let takes_part = |record: &Record| record.state.is_live() && record.relays();
+        let takes_part = |record: &Record| is_peer(table, me, record);
         self.listings.retain(|member, listing| {
             let record = table.get(*member);
             if !record.is_some_and(takes_part) {
@@ -154,9 +167,10 @@ impl Audience {
             // A member that has forgotten this node's feed must not be told that it is owed the whole feed.
             record.is_some() && listing.absence.is_none_or(|(at, _)| now < at + FORGOTTEN_AFTER / 2)
         });
+        let mut records = self.listings.keys().filter_map(|&member| table.get(member));
+        self.has_dead = records.any(|record| record.state == MemberState::Dead);
         self.live = 0;
-        for (member, record) in table.iter().filter(|&(id, record)| id != me && takes_part(record))
-        {
+        for (member, record) in table.iter().filter(|(_, record)| takes_part(record)) {
             self.live += 1;
             let boot = boot_of(record);
             let new = Listing { boot, owed_from: unsettled.end, absence: None };
@@ -173,6 +187,29 @@ impl Audience {
     /// Returns the listing of a live member.
     pub(super) fn listing(&self, member: MemberId) -> Option<Listing> {
         self.listings.get(&member).copied().filter(|listing| listing.absence.is_none())
+    }
+
+    /// Returns whether this node owes its broadcasts to nobody, because it has met no member or all members have left.
+    pub(super) const fn is_empty(&self) -> bool {
+        self.live == 0 && !self.has_dead
+    }
+
+    /// The live members that are owed a broadcast below `serial`.
+    pub(super) fn owed_below(&self, serial: u32) -> impl Iterator<Item = MemberId> {
+        let owed = self
+            .listings
+            .iter()
+            .filter(move |(_, it)| it.absence.is_none() && it.owed_from < serial);
+        owed.map(|(&member, _)| member)
+    }
+
+    pub(super) fn is_laggard(&self, member: MemberId) -> bool {
+        self.laggards.contains_key(&member)
+    }
+
+    /// The first serial that any laggard lacks, even one that is left behind.
+    pub(super) fn first_lacked(&self) -> Option<u32> {
+        self.laggards.values().map(|laggard| laggard.lacks.start).min()
     }
 
     pub(super) const fn awaited_from(&self) -> Option<u32> {
@@ -198,7 +235,10 @@ impl Audience {
 
     /// Records that a member lacks some of these serials.
     pub(super) fn on_skipped(&mut self, now: Instant, member: MemberId, serials: Range<u32>) {
-        if serials.is_empty() || self.listing(member).is_none() {
+        let Some(listing) = self.listing(member) else { return };
+        // Earlier broadcasts are replays, for which this node must not wait.
+        let serials = serials.start.max(listing.owed_from)..serials.end;
+        if serials.is_empty() {
             return;
         }
         let laggard = self.laggards.entry(member).or_insert_with(|| Laggard {
@@ -206,6 +246,7 @@ impl Audience {
             since: now,
             reported_at: None,
             heartbeat_at: now,
+            owes_report: false,
             streamed_at: now,
             trial: None,
             is_left_behind: false,
@@ -217,6 +258,14 @@ impl Audience {
         }
     }
 
+    /// Records that a member has not confirmed these serials in a roll call.
+    pub(super) fn on_unconfirmed(&mut self, now: Instant, member: MemberId, serials: Range<u32>) {
+        // A laggard that has reported has thereby confirmed everything before its first gap.
+        let reported = self.laggards.get(&member).filter(|laggard| laggard.reported_at.is_some());
+        let first = reported.map_or(serials.start, |laggard| laggard.lacks.start);
+        self.on_skipped(now, member, first..serials.end);
+    }
+
     /// Records that a member needs nothing below `serial`. Call [`summarize`](Self::summarize) afterwards.
     pub(super) fn on_progress(
         &mut self,
@@ -224,8 +273,12 @@ impl Audience {
         serial: u32,
         reported_at: Option<Instant>,
     ) {
-        let Some(laggard) = self.laggards.get_mut(&member) else { return };
-        laggard.lacks.start = serial;
+        let Some((listing, laggard)) = self.listing(member).zip(self.laggards.get_mut(&member))
+        else {
+            return;
+        };
+        laggard.lacks.start = serial.max(listing.owed_from);
+        laggard.owes_report = false;
         laggard.reported_at = reported_at.or(laggard.reported_at);
         if laggard.lacks.is_empty() {
             self.laggards.remove(&member);
@@ -291,8 +344,8 @@ impl Audience {
         });
     }
 
-    /// Returns up to `max` laggards that are due for a heartbeat, and whether each should also get it over a stream.
-    pub(super) fn poll_heartbeats(&mut self, now: Instant, max: usize) -> Vec<(MemberId, bool)> {
+    /// Returns up to `max` laggards that are due for a heartbeat.
+    pub(super) fn poll_heartbeats(&mut self, now: Instant, max: usize) -> Vec<DueHeartbeat> {
         let mut due: Vec<_> =
             self.laggards.iter_mut().filter(|(_, laggard)| laggard.heartbeat_at <= now).collect();
         due.sort_by_key(|(_, laggard)| laggard.heartbeat_at);
@@ -304,7 +357,8 @@ impl Audience {
             if needs_stream {
                 laggard.streamed_at = now;
             }
-            (member, needs_stream)
+            let needs_detour = core::mem::replace(&mut laggard.owes_report, true);
+            DueHeartbeat { member, needs_detour, needs_stream }
         };
         due.into_iter().take(max).map(schedule).collect()
     }

@@ -161,6 +161,19 @@ impl Backlog {
         before - self.queue.len()
     }
 
+    /// Drops the queued broadcasts that were accepted before `then`, and returns their number. Each consumes a serial
+    /// number, so that other members report the loss.
+    pub(super) fn expire(&mut self, then: Instant) -> u64 {
+        let mut count = 0;
+        while let Some(oldest) = self.queue.front().filter(|rumor| rumor.received_at < then) {
+            self.bytes -= rumor_cost(oldest);
+            self.queue.pop_front();
+            self.take_position();
+            count += 1;
+        }
+        count
+    }
+
     /// Returns whether a broadcast for which `is_sought` returns true has not been sent completely.
     pub(super) fn contains(&self, is_sought: impl Fn(&Rumor) -> bool) -> bool {
         let current = self.current.iter().map(|current| &current.rumor);

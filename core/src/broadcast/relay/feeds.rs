@@ -11,7 +11,7 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use super::origin_name;
+use super::{Via, origin_name};
 use crate::identity::{BootEpoch, NodeName};
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
@@ -64,8 +64,12 @@ pub(super) struct Feed {
     pub(super) settled: u32,
     /// The application has been given this serial out of order. Later broadcasts do not wait for those before it.
     pub(super) overtaking: u32,
-    /// Earlier broadcasts may predate this node's join. They are requested too, but their loss is not reported.
-    owed_from: u32,
+    /// The first serial that a relay has brought or the origin's heartbeat has promised, or `u32::MAX` before either.
+    /// Earlier broadcasts may predate this node's join, so their loss is not reported. Offers do not count, because an
+    /// offer may be out of date.
+    pub(super) owed_from: u32,
+    /// The missing broadcasts below this serial are replays, as far as they are not owed.
+    pub(super) replays_end: u32,
     pub(super) has_heartbeat: bool,
     /// Number of given-up broadcasts that are still to be reported, and of those below `owed_from`.
     lost: u64,
@@ -83,6 +87,8 @@ pub(super) struct Feed {
     /// Number of requests in a row that have brought nothing.
     pub(super) failures: u8,
     pub(super) next_request_at: Instant,
+    /// Replays have a pause of their own, so that a vain search for them does not delay what this node is owed.
+    pub(super) next_replay_at: Instant,
 }
 
 impl Feed {
@@ -197,8 +203,10 @@ impl Feeds {
         if self.feeds.len() >= FEEDS_MAX && !self.feeds.contains_key(&feed) {
             return None;
         }
-        let state =
-            self.feeds.entry(feed).or_insert_with(|| Feed { owed_from: end, ..Feed::default() });
+        let state = self
+            .feeds
+            .entry(feed)
+            .or_insert_with(|| Feed { owed_from: u32::MAX, ..Feed::default() });
         let serial = state.end;
         state.end = end.max(serial);
         state.alive_at = state.alive_at.max(since);
@@ -258,6 +266,7 @@ impl Feeds {
         now: Instant,
         origin: NodeName,
         heartbeat: &Heartbeat<'_>,
+        via: Via,
     ) {
         let Heartbeat { feed, owed_from, kept_from, settled, .. } = *heartbeat;
         if self
@@ -271,7 +280,11 @@ impl Feeds {
         state.origin = Some(origin);
         state.settled = state.settled.max(settled);
         state.heard_at = now;
-        state.promised_at = now;
+        // Requests take no detour. If only the origin has a broadcast, this node must give that broadcast up in the end,
+        // or the origin would wait for ever.
+        if !matches!(via, Via::Detour(_)) {
+            state.promised_at = now;
+        }
         if !core::mem::replace(&mut state.has_heartbeat, true) {
             // At most `owed_from` of the broadcasts that were given up without a report were really not owed.
             state.lost += u64::from(state.lost_unowed.saturating_sub(owed_from));
@@ -372,8 +385,16 @@ mod tests {
 
     /// Passes a heartbeat of feed 1, and returns the number of losses that are then reported.
     fn hear(feeds: &mut Feeds, owed_from: u32, kept_from: u32, settled: u32) -> u64 {
-        let heartbeat = Heartbeat { feed: 1, boot: 0, owed_from, kept_from, settled, sender: b"a" };
-        feeds.on_heartbeat(NOW, NodeName::new("a").unwrap(), &heartbeat);
+        let heartbeat = Heartbeat {
+            feed: 1,
+            recipient: 0,
+            boot: 0,
+            owed_from,
+            kept_from,
+            settled,
+            sender: b"a",
+        };
+        feeds.on_heartbeat(NOW, NodeName::new("a").unwrap(), &heartbeat, Via::Datagram);
         feeds.take_losses().iter().map(|loss| loss.count).sum()
     }
 

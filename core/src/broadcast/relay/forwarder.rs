@@ -101,6 +101,8 @@ pub(super) struct Forwarder {
     finished: Vec<(DutyId, Duty)>,
     /// Bytes of the pieces that have been planned in the present turn.
     turn_bytes: usize,
+    /// Number of acknowledged copies of this node's own broadcasts. A drain measures its progress by them.
+    pub(super) own_copies_done: u64,
 }
 
 impl Forwarder {
@@ -116,6 +118,7 @@ impl Forwarder {
             turn: first_turn.into(),
             finished: Vec::new(),
             turn_bytes: 0,
+            own_copies_done: 0,
         }
     }
 
@@ -440,6 +443,17 @@ impl Forwarder {
         self.choose_nearby(cx, table).or_else(|| self.layout.member_at(self.turn as usize))
     }
 
+    /// Chooses a member that may reach `unreachable` for this node. Successive calls try different members.
+    pub(super) fn choose_third(
+        &mut self,
+        cx: &Context,
+        table: &Table,
+        unreachable: MemberId,
+    ) -> Option<MemberId> {
+        self.turn = self.turn.wrapping_add(1);
+        self.choose_nearby_except(cx, table, Some(unreachable))
+    }
+
     /// Chooses a nearby member, round-robin, to deliver a piece to the whole cluster.
     ///
     /// That member must send a copy to every region. To keep up with one origin, the rotation therefore includes at
@@ -502,6 +516,7 @@ impl Forwarder {
         while let Some(outcome) = self.transport.pop_outcome() {
             match outcome {
                 Outcome::Done { task, is_congested, skipped } => {
+                    self.own_copies_done += u64::from(task.fragment.is_own);
                     if let Some(duty) = self.duties.get_open(task.duty) {
                         duty.has_ack = true;
                         duty.is_congested |= is_congested;

@@ -49,6 +49,8 @@ pub(super) struct Fragment {
     started_at: Instant,
     /// Whether the piece answers a repair request.
     pub(super) is_requested: bool,
+    /// Whether this node has started the broadcast.
+    pub(super) is_own: bool,
 }
 
 impl Fragment {
@@ -72,6 +74,7 @@ impl Fragment {
             total,
             bytes: Bytes::copy_from_slice(data.payload),
             hop: data.hop,
+            is_own: false,
             started_at: now.before(Duration::from_millis(data.age_ms.into())),
             is_requested: false,
         }
@@ -94,6 +97,7 @@ impl Fragment {
             total: u32::try_from(rumor.payload.len()).ok()?,
             bytes: rumor.payload.clone(),
             hop: rumor.hop,
+            is_own: rumor.is_own,
             started_at,
             is_requested: false,
         })

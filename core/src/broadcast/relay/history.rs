@@ -5,7 +5,7 @@
 //! time for which a broadcast is cached begins when it is first released. Under congestion a broadcast may be in flight
 //! for longer than that time, and a skipped member cannot request it before.
 
-use alloc::collections::VecDeque;
+use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use core::ops::Range;
 
@@ -34,6 +34,10 @@ pub(super) struct History {
     /// The serial from which broadcasts must be kept.
     pinned_from: u32,
     pinned_offset: u64,
+    /// The serials of the broadcasts that are owed to somebody, but that no member is known to have.
+    undelivered: BTreeSet<u32>,
+    /// Number of undelivered broadcasts that were forgotten, and have not been reported yet.
+    expired: u64,
 }
 
 impl History {
@@ -45,11 +49,21 @@ impl History {
         self.bytes_after(self.pinned_offset)
     }
 
+    /// Bytes of the kept broadcasts from `serial` on.
+    pub(super) fn bytes_from(&self, serial: u32) -> usize {
+        self.bytes_after(self.offset_of(serial))
+    }
+
+    /// Number of the kept broadcasts from `serial` on.
+    pub(super) fn count_from(&self, serial: u32) -> usize {
+        self.starting_at(serial).len()
+    }
+
     fn bytes_after(&self, offset: u64) -> usize {
         usize::try_from(self.end_offset - offset).unwrap_or(usize::MAX)
     }
 
-    fn starting_at(&self, serial: u32) -> impl Iterator<Item = &SentRumor> {
+    fn starting_at(&self, serial: u32) -> impl ExactSizeIterator<Item = &SentRumor> {
         self.rumors.range(self.rumors.partition_point(|sent| sent.serial < serial)..)
     }
 
@@ -96,12 +110,36 @@ impl History {
 
     /// Forgets broadcasts that are not pinned: those released before `then`, and the oldest beyond `bytes_max`.
     pub(super) fn trim(&mut self, then: Instant, bytes_max: usize) {
-        while self.rumors.front().is_some_and(|sent| {
+        while let Some(oldest) = self.rumors.front().filter(|sent| {
             let is_expired = sent.released_at.unwrap_or(sent.sent_at) < then;
             sent.serial < self.pinned_from && (is_expired || self.bytes() > bytes_max)
         }) {
+            self.expired += u64::from(self.undelivered.remove(&oldest.serial));
             self.rumors.pop_front();
         }
+    }
+
+    /// Records that a piece of a pinned broadcast has reached nobody.
+    pub(super) fn mark_undelivered(&mut self, serial: u32) {
+        self.undelivered.insert(serial);
+    }
+
+    /// Records that a member has the broadcasts among `serials`, or that nobody is owed them any more.
+    pub(super) fn mark_delivered(&mut self, serials: Range<u32>) {
+        while let Some(&serial) = self.undelivered.range(serials.start..).next()
+            && serial < serials.end
+        {
+            self.undelivered.remove(&serial);
+        }
+    }
+
+    pub(super) fn count_undelivered_below(&self, serial: u32) -> usize {
+        self.undelivered.range(..serial).count()
+    }
+
+    /// Returns the number of undelivered broadcasts that were forgotten since the last call.
+    pub(super) fn take_expired(&mut self) -> u64 {
+        core::mem::take(&mut self.expired)
     }
 }
 

@@ -13,7 +13,7 @@ use core::ops::Range;
 use smallvec::SmallVec;
 
 use crate::membership::member::MemberId;
-use crate::membership::table::Table;
+use crate::membership::table::{Record, Table};
 use crate::wire::relay::Span;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -21,6 +21,16 @@ struct Slot {
     region: u8,
     key: u32,
     member: MemberId,
+}
+
+/// Returns whether a record belongs to another live member on the relay route.
+///
+/// A member at this node's own address is a predecessor whose death is not known yet. Whatever this node sent to that
+/// member would come back to this node.
+pub(super) fn is_peer(table: &Table, me: MemberId, record: &Record) -> bool {
+    record.state.is_live()
+        && record.relays()
+        && table.get(me).is_some_and(|me| me.addr != record.addr)
 }
 
 /// The parts of a divided span.
@@ -38,8 +48,8 @@ pub(super) struct Layout {
 
 impl Layout {
     pub(super) fn new(table: &Table, me: MemberId) -> Self {
-        let others = table.iter().filter(|&(id, record)| id != me && record.state.is_live());
-        let slots = others.filter(|(_, record)| record.relays()).map(|(member, record)| Slot {
+        let others = table.iter().filter(|(_, record)| is_peer(table, me, record));
+        let slots = others.map(|(member, record)| Slot {
             region: record.place().region,
             key: record.name_key,
             member,

@@ -25,6 +25,8 @@
 //! | `origin` | this node's own broadcasts: backpressure, and heartbeats to skipped members |
 //! | `backlog`, `history` | the own broadcasts before and after they are sent |
 //! | `audience` | the members that are owed broadcasts, and those that are left behind |
+//! | `roll_call` | the check that no listed member was omitted |
+//! | `status` | the paths of heartbeats and of their answers |
 //! | `arrivals` | received pieces: storing, relaying and acknowledging them |
 //! | `layout` | the members, sorted by region and key |
 //! | `forwarder`, `duties` | the choice of relays, and the progress of each duty |
@@ -34,7 +36,7 @@
 //! | `fragment` | a piece in memory |
 //! | `controls`, `compose` | queued acks and requests, and the writing of datagrams |
 //! | `reassembly`, `sequencer` | incomplete payloads, and the order of delivery |
-//! | `feeds`, `repair` | the detection of missed broadcasts, and requests for them |
+//! | `feeds`, `repair`, `wants` | the detection of missed broadcasts, requests for them, and their priorities |
 //! | `archive`, `supply` | recent broadcasts, and answers to requests |
 //! | `regions`, `anchors` | the choice of this node's region |
 
@@ -59,10 +61,13 @@ mod peers;
 mod reassembly;
 mod regions;
 mod repair;
+mod roll_call;
 mod sequencer;
+mod status;
 mod supply;
 mod transport;
 mod uplink;
+mod wants;
 
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -76,12 +81,11 @@ use crate::config::Params;
 use crate::context::Context;
 use crate::identity::NodeName;
 use crate::membership::Membership;
-use crate::membership::member::{MemberId, MemberState};
+use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::rng::{Rng, RngStream};
 use crate::time::Instant;
 use crate::wire::control::Entries;
-use crate::wire::encoded;
 use crate::wire::relay::{AckEntry, Heartbeat, Piece, RelayControl, Ticket};
 use crate::wire::tags::Place;
 use archive::Archive;
@@ -96,7 +100,9 @@ use repair::Requests;
 
 use reassembly::Reassembly;
 use regions::Regions;
+use roll_call::RollCall;
 use sequencer::Sequencer;
+use status::Via;
 
 /// A single payload may take at most the route's memory limit divided by this.
 const PAYLOAD_SHARE: usize = 4;
@@ -107,7 +113,7 @@ const RUMOR_OVERHEAD: usize = 256;
 /// Maximum number of unfinished copies. At the limit this node accepts no new duty, so its parents choose other relays.
 const COPIES_MAX: usize = 32_768;
 
-/// Maximum number of silent peers that are pinged at one tick, and of streams that are opened to such peers.
+/// Maximum number of silent peers that are pinged at one tick.
 const PINGS_PER_TICK: usize = 8;
 
 /// Maximum plausible round-trip time. A pong that implies a longer time is ignored.
@@ -139,13 +145,6 @@ impl OtherMembers {
     }
 }
 
-/// The way in which a control message travels. Streams serve only members that no datagram reaches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Via {
-    Datagram,
-    Stream,
-}
-
 /// The state of this node on the relay route.
 #[derive(Debug)]
 pub(super) struct RelayRoute {
@@ -159,6 +158,9 @@ pub(super) struct RelayRoute {
     regions: Regions,
     history: History,
     audience: Audience,
+    roll_call: RollCall,
+    /// Whether this node has begun to leave.
+    is_draining: bool,
     requests: Requests,
     /// This node in the member table, once the table has been read.
     me: Option<MemberId>,
@@ -200,6 +202,8 @@ impl RelayRoute {
             regions: Regions::default(),
             history: History::default(),
             audience: Audience::default(),
+            roll_call: RollCall::default(),
+            is_draining: false,
             requests: Requests::default(),
             me: None,
             settled: 0,
@@ -259,11 +263,13 @@ impl RelayRoute {
             (_, None) => cx.stats.controls_refused += 1,
             (RelayControl::Ping(number), _) => self.controls.send(from, RelayControl::Pong(number)),
             (RelayControl::Pong(number), Some(member)) => self.on_pong(cx, table, member, number),
-            (RelayControl::Heartbeat(heartbeat), Some(member)) => {
-                self.on_heartbeat(cx, table, member, heartbeat, Via::Datagram);
+            (RelayControl::Status(status), _) => {
+                let handled = self.on_direct_status(cx, table, from, status);
+                cx.stats.controls_refused += u64::from(handled.is_none());
             }
-            (RelayControl::Progress(progress), Some(member)) => {
-                self.on_progress(cx, table, member, progress, Via::Datagram);
+            (RelayControl::Detour { to, status }, _) => {
+                let handled = self.on_detour(cx, table, from, to, status);
+                cx.stats.controls_refused += u64::from(handled.is_none());
             }
             (RelayControl::Offers(offers), Some(member)) => {
                 self.on_offers(cx, table, member, offers);
@@ -274,45 +280,11 @@ impl RelayRoute {
         }
     }
 
-    /// Handles a message that came over a stream, whose address does not identify the sender. Returns `None` if the
-    /// message is refused.
-    pub(super) fn on_stream_control(
-        &mut self,
-        cx: &mut Context,
-        table: &Table,
-        message: RelayControl<'_>,
-    ) -> Option<()> {
-        match message {
-            RelayControl::Heartbeat(heartbeat) => {
-                self.on_heartbeat(cx, table, table.find(heartbeat.sender)?, heartbeat, Via::Stream);
-            }
-            RelayControl::Progress(progress) => {
-                self.on_progress(cx, table, table.find(progress.sender)?, progress, Via::Stream);
-            }
-            _ => return None,
+    /// Queues a datagram with a message without entries, if its recipient is a live member.
+    fn send_control(&mut self, table: &Table, to: MemberId, message: RelayControl<'_>) {
+        if let Some(record) = table.get(to).filter(|record| record.state.is_live()) {
+            self.controls.send(record.addr.socket_addr(), message);
         }
-        Some(())
-    }
-
-    /// Queues a message without entries for a live member.
-    fn send_control(&mut self, table: &Table, to: MemberId, message: RelayControl<'_>, via: Via) {
-        let Some(record) = table.get(to).filter(|record| record.state.is_live()) else { return };
-        match via {
-            Via::Datagram => self.controls.send(record.addr.socket_addr(), message),
-            // A suspect is probably dead, and its stream would stay open until it times out.
-            Via::Stream
-                if record.state == MemberState::Alive
-                    && self.stream_messages.len() < PINGS_PER_TICK =>
-            {
-                self.stream_messages.push((to, encoded(|bytes| message.encode_head(bytes)).into()));
-            }
-            Via::Stream => {}
-        }
-    }
-
-    /// Removes and returns the messages that must be sent over streams.
-    pub(super) fn take_stream_messages(&mut self) -> Vec<(MemberId, Bytes)> {
-        core::mem::take(&mut self.stream_messages)
     }
 
     fn on_acks(
@@ -363,6 +335,7 @@ impl RelayRoute {
         }
         if has_own {
             self.update_pin(cx.now);
+            self.advance_roll_call(cx, table);
             // Pieces whose recipients are all skipped settle at once, so the origin cannot wait for a tick to pause.
             self.audience.summarize(cx.now, &self.history);
         }
@@ -376,7 +349,7 @@ impl RelayRoute {
     }
 
     fn ping(&mut self, now: Instant, table: &Table, member: MemberId) {
-        self.send_control(table, member, RelayControl::Ping(self.ping_number(now)), Via::Datagram);
+        self.send_control(table, member, RelayControl::Ping(self.ping_number(now)));
     }
 
     fn on_pong(&mut self, cx: &Context, table: &Table, member: MemberId, number: u32) {

@@ -9,18 +9,22 @@
 use alloc::sync::Arc;
 use core::time::Duration;
 
-use super::audience::Audience;
+use super::audience::{Audience, DueHeartbeat};
 use super::backlog::OwnPiece;
 use super::duties::{Duty, DutyId};
 use super::history::History;
+use super::peers::Fitness;
+use super::roll_call::RollCall;
 use super::{COPIES_MAX, PAYLOAD_SHARE, RUMOR_OVERHEAD, RelayRoute, Via};
+use crate::broadcast::DrainStatus;
 use crate::broadcast::rumor::{Rumor, RumorKey};
 use crate::context::Context;
+use crate::event::EventKind;
 use crate::log::debug;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
-use crate::wire::relay::{Heartbeat, Position, Progress, RelayControl};
+use crate::wire::relay::{FeedStatus, Heartbeat, Position, Progress};
 
 /// Maximum queueing delay at which this node still sends pieces of its own broadcasts.
 ///
@@ -44,7 +48,7 @@ impl RelayRoute {
         rumor: Arc<Rumor>,
     ) {
         self.reconcile_audience(cx, table);
-        let room = self.bytes_max.saturating_sub(self.history.pinned_bytes());
+        let room = self.bytes_max.saturating_sub(self.reserved_bytes());
         cx.stats.rumors_dropped += u64::from(!self.backlog.push(rumor, room));
         self.history.trim(Instant::ZERO, self.bytes_max.saturating_sub(self.backlog.bytes()));
         self.started_at = Some(cx.now);
@@ -54,6 +58,9 @@ impl RelayRoute {
     pub(super) fn reconcile_audience(&mut self, cx: &Context, table: &Table) {
         if let Some(me) = self.me {
             self.audience.reconcile(cx.now, table, me, self.settled..self.backlog.next_serial());
+        }
+        if self.audience.is_empty() {
+            self.history.mark_delivered(0..u32::MAX);
         }
     }
 
@@ -107,9 +114,12 @@ impl RelayRoute {
         for member in duty.skipped.iter().flat_map(|&key| self.forwarder.layout().with_key(key)) {
             self.audience.on_skipped(now, member, serial..serial + 1);
         }
+        if !duty.has_ack && !self.audience.is_empty() {
+            self.history.mark_undelivered(serial);
+        }
         if !duty.skipped.is_empty() && !duty.has_ack && self.forwarder.transport.peers.has_silent()
         {
-            debug!(serial, "no member has acknowledged a piece, so writers must wait");
+            debug!(serial, "no member has acknowledged a piece, so further pieces wait");
             self.unanswered_at = Some(now);
         }
     }
@@ -124,30 +134,31 @@ impl RelayRoute {
     // ── Backpressure ────────────────────────────────────────────────────────────────────────────
 
     /// Returns whether this node lists other members, but none of them has answered since a piece reached nobody.
-    fn is_cut_off(&self) -> bool {
+    pub(in crate::broadcast) fn is_cut_off(&self) -> bool {
         self.unanswered_at > self.forwarder.transport.peers.answered_at
             && self.forwarder.layout().len() > 0
     }
 
+    /// Bytes of the sent broadcasts that must not make room for new ones, because a member may still need them.
+    fn reserved_bytes(&self) -> usize {
+        self.history.pinned_bytes().max(self.history.bytes_from(self.roll_call.confirmed))
+    }
+
     /// Returns whether a payload of the maximum length might not fit beside the broadcasts that must be kept.
     fn is_full(&self) -> bool {
-        self.backlog.bytes() + self.history.pinned_bytes() + self.payload_max() + RUMOR_OVERHEAD
+        self.backlog.bytes() + self.reserved_bytes() + self.payload_max() + RUMOR_OVERHEAD
             > self.bytes_max
     }
 
     /// Returns whether writers should wait.
     pub(in crate::broadcast) fn is_backlogged(&self) -> bool {
-        self.backlog.is_long() || self.is_full() || self.is_cut_off()
+        // A short backlog keeps the latency low. While nothing can be sent, a wait would gain nothing.
+        self.backlog.is_long() && !self.is_cut_off() || self.is_full()
     }
 
     /// Returns whether writers wait for members that do not answer.
     pub(in crate::broadcast) fn awaits_unreachable(&self) -> bool {
-        self.is_cut_off() || self.is_full() && self.audience.awaits_unreachable()
-    }
-
-    /// Returns whether a member for which this node waits has yet to receive a broadcast of this node.
-    pub(in crate::broadcast) fn has_own_pending(&self) -> bool {
-        self.backlog.bytes() + self.history.pinned_bytes() > 0
+        (self.is_cut_off() || self.audience.awaits_unreachable()) && self.is_full()
     }
 
     /// The members that lack broadcasts of this node, and for which this node no longer waits.
@@ -169,10 +180,30 @@ impl RelayRoute {
         self.backlog.len()
     }
 
+    // ── Leaving ─────────────────────────────────────────────────────────────────────────────────
+
+    /// Has all members confirm the broadcasts that are unsettled or were sent since `then`.
+    pub(in crate::broadcast) fn begin_drain(&mut self, cx: &Context, table: &Table, then: Instant) {
+        self.is_draining = true;
+        let first_doubted = self.history.first_since(then).unwrap_or(u32::MAX).min(self.settled);
+        self.roll_call.confirmed = self.roll_call.confirmed.max(first_doubted);
+        self.advance_roll_call(cx, table);
+    }
+
+    pub(in crate::broadcast) fn drain_status(&self) -> DrainStatus {
+        // A leave also waits for members that are left behind, because no writer is held up any more.
+        let first = self.audience.first_lacked().unwrap_or(u32::MAX).min(self.roll_call.confirmed);
+        DrainStatus {
+            pending: (self.backlog.len() + self.history.count_from(first)) as u64,
+            undeliverable: self.history.count_undelivered_below(first) as u64,
+            progress: self.forwarder.own_copies_done,
+        }
+    }
+
     // ── Skipped members ─────────────────────────────────────────────────────────────────────────
 
     /// Judges the skipped members, and sends them heartbeats. Call this at each gossip tick.
-    pub(super) fn follow_up(&mut self, cx: &Context, table: &Table) {
+    pub(super) fn follow_up(&mut self, cx: &mut Context, table: &Table) {
         self.backlog.relax(cx.now);
         if self.is_cut_off() {
             let layout = self.forwarder.layout();
@@ -181,7 +212,12 @@ impl RelayRoute {
         } else {
             self.unanswered_at = None;
         }
-        if self.is_cut_off() || cx.params.extra().wait_for_all_members {
+        self.time_out_roll_call(cx, table);
+        // The members are not to blame for an outage of this node. But their broadcasts must expire during a long outage,
+        // or the writers would wait until every member has been declared dead.
+        let is_briefly_cut_off =
+            self.unanswered_at >= Some(cx.now.before(cx.params.payload_cache_for));
+        if is_briefly_cut_off || cx.params.extra().wait_for_all_members {
             self.audience.pardon();
         } else {
             let is_stalled = self.is_full() && !self.backlog.has_in_flight();
@@ -189,24 +225,51 @@ impl RelayRoute {
             self.audience.judge(cx.now, &self.history, self.settled, stalled);
         }
         self.audience.summarize(cx.now, &self.history);
-        self.update_pin(cx.now);
-        self.history.trim(cx.now.before(cx.params.payload_cache_for), usize::MAX);
-        // If most members lag, the cause is this node, and avoiding them would leave all work to the few others.
-        let is_common = self.audience.do_most_lag(cx.now);
-        for (member, needs_stream) in self.audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
-            if !is_common {
-                self.forwarder.transport.peers.mark_strained(cx.now, member);
-            }
-            self.send_heartbeat(cx, table, member, 0, Via::Datagram);
-            if needs_stream {
-                self.send_heartbeat(cx, table, member, 0, Via::Stream);
-            }
-        }
+        self.expire_own(cx);
+        self.send_due_heartbeats(cx, table);
         if self.history.pinned_bytes() == 0 && self.backlog.renew_exhausted_feed() {
             self.history = History::default();
             self.audience = Audience::default();
+            self.roll_call = RollCall::default();
             self.settled = 0;
             self.reconcile_audience(cx, table);
+        }
+    }
+
+    /// Forgets this node's old broadcasts, and reports those that have reached nobody.
+    fn expire_own(&mut self, cx: &mut Context) {
+        let then = cx.now.before(cx.params.payload_cache_for);
+        // A backlog that moves never expires, however slowly it moves.
+        let is_stuck = self.is_cut_off() && !cx.params.extra().wait_for_all_members;
+        let unsent = if is_stuck { self.backlog.expire(then) } else { 0 };
+        self.update_pin(cx.now);
+        self.history.trim(then, usize::MAX);
+        let count = unsent + self.history.take_expired();
+        if count > 0 {
+            cx.stats.rumors_dropped += count;
+            cx.emit(EventKind::RumorsExpired { count });
+        }
+    }
+
+    fn send_due_heartbeats(&mut self, cx: &Context, table: &Table) {
+        // If most members lag, the cause is this node, and avoiding them would leave all work to the few others.
+        let is_common = self.audience.do_most_lag(cx.now);
+        for due in self.audience.poll_heartbeats(cx.now, HEARTBEATS_PER_TICK) {
+            let DueHeartbeat { member, needs_detour, needs_stream } = due;
+            let peers = &mut self.forwarder.transport.peers;
+            if !is_common {
+                peers.mark_strained(cx.now, member);
+            }
+            let is_silent = peers.fitness(cx.now, table, member) == Fitness::Silent;
+            self.send_heartbeat(cx, table, member, 0, Via::Datagram);
+            if (needs_detour || is_silent)
+                && let Some(third) = self.forwarder.choose_third(cx, table, member)
+            {
+                self.send_heartbeat(cx, table, member, 0, Via::Detour(third));
+            }
+            if needs_stream {
+                self.send_heartbeat(cx, table, member, 0, Via::Stream);
+            }
         }
     }
 
@@ -219,7 +282,7 @@ impl RelayRoute {
     }
 
     /// Sends a heartbeat to a member that needs nothing below `needed_from`.
-    fn send_heartbeat(
+    pub(super) fn send_heartbeat(
         &mut self,
         cx: &Context,
         table: &Table,
@@ -228,17 +291,18 @@ impl RelayRoute {
         via: Via,
     ) {
         let Some(me) = self.me.and_then(|me| table.get(me)) else { return };
-        let Some(listing) = self.audience.listing(to) else { return };
+        let Some((listing, record)) = self.audience.listing(to).zip(table.get(to)) else { return };
         let needed_from = needed_from.max(self.first_available(cx, to));
         let heartbeat = Heartbeat {
             feed: self.backlog.feed(),
+            recipient: Heartbeat::recipient_of(record.name_key),
             boot: listing.boot,
             owed_from: listing.owed_from,
             kept_from: self.history.first_kept(needed_from).unwrap_or(u32::MAX).min(self.settled),
             settled: self.settled,
             sender: me.name.as_bytes(),
         };
-        self.send_control(table, to, RelayControl::Heartbeat(heartbeat), via);
+        self.send_status(table, to, FeedStatus::Heartbeat(heartbeat), via);
     }
 
     pub(super) fn on_progress(
@@ -255,8 +319,11 @@ impl RelayRoute {
         }
         self.audience.on_skipped(cx.now, from, needed_from..settled.min(self.settled));
         // Before its first heartbeat, a member may be owed earlier broadcasts than it knows.
-        if has_heartbeat {
-            self.audience.on_progress(from, needed_from, (via == Via::Datagram).then_some(cx.now));
+        if has_heartbeat && let Some(listing) = self.audience.listing(from) {
+            self.audience.on_progress(from, needed_from, (via != Via::Stream).then_some(cx.now));
+            self.history.mark_delivered(listing.owed_from..needed_from);
+            self.roll_call.on_report(from, settled);
+            self.advance_roll_call(cx, table);
         }
         self.audience.summarize(cx.now, &self.history);
         self.update_pin(cx.now);
@@ -264,7 +331,7 @@ impl RelayRoute {
             && needed_from < self.settled
             && self.history.first_kept(needed_from) != Some(needed_from);
         // A report over a stream gets no reply, so that two members cannot open streams in a loop.
-        if via == Via::Datagram && (is_gone || wants_heartbeat) {
+        if via != Via::Stream && (is_gone || wants_heartbeat) {
             self.send_heartbeat(cx, table, from, if is_gone { needed_from } else { 0 }, via);
         }
     }
@@ -273,6 +340,9 @@ impl RelayRoute {
     /// learns from offers what it lacks.
     pub(super) fn on_heartbeat_ignored(&mut self, cx: &Context, table: &Table, from: MemberId) {
         self.audience.on_progress(from, u32::MAX, None);
+        self.history.mark_delivered(0..self.settled);
+        self.roll_call.on_report(from, u32::MAX);
+        self.advance_roll_call(cx, table);
         if let Some(record) = table.get(from) {
             self.send_offers(cx, record.addr.socket_addr());
         }

@@ -244,6 +244,11 @@ impl Peers {
         base + base / 8 + excess.max(self.excess.bound()) + MARGIN * backoff
     }
 
+    /// Returns the time within which even the farthest peer should answer.
+    pub(super) fn longest_timeout(&self) -> Duration {
+        self.farthest.unwrap_or(RTT_UNKNOWN) + self.excess.bound() + MARGIN
+    }
+
     /// Returns whether many datagrams to all peers are lost, which suggests a fault of this node's own link.
     pub(super) const fn are_lossy(&self) -> bool {
         self.loss > HEAVY_LOSS

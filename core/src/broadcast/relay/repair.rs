@@ -14,21 +14,21 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
-use core::ops::Range;
 use core::time::Duration;
 
 use super::audience::boot_of;
 use super::feeds::{Loss, RepairSource};
-use super::fragment::message_room;
+use super::layout::is_peer;
 use super::supply::ENTRIES_MAX;
+use super::wants::RequestKind;
 use super::{RelayRoute, Via};
 use crate::context::Context;
 use crate::event::EventKind;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
-use crate::wire::control::{Entries, Entry};
-use crate::wire::relay::{Heartbeat, MissingRange, Offer, Piece, Progress, RelayControl};
+use crate::wire::control::Entries;
+use crate::wire::relay::{FeedStatus, Heartbeat, Offer, Piece, Progress, RelayControl};
 
 /// Minimum and maximum time for which a feed must be quiet before its unsettled broadcasts are requested.
 const LATE_MIN: Duration = Duration::from_secs(1);
@@ -52,6 +52,7 @@ const CATCHING_UP_AFTER: Duration = Duration::from_secs(2);
 #[derive(Clone, Copy, Debug)]
 struct OpenRequest {
     to: MemberId,
+    kind: RequestKind,
     /// The time of the request, or of the last piece with which its recipient has answered any request.
     active_at: Instant,
     has_helped: bool,
@@ -71,6 +72,8 @@ pub(super) struct Requests {
     requested_bytes: usize,
     pushed_bytes: usize,
     catching_up_until: Instant,
+    /// The time of this node's first join. Broadcasts that were started before it are replays.
+    joined_at: Option<Instant>,
 }
 
 impl Requests {
@@ -78,7 +81,12 @@ impl Requests {
         now < self.catching_up_until
     }
 
-    fn late_after(&self) -> Duration {
+    /// Returns the time since this node's first join.
+    pub(super) fn member_for(&self, now: Instant) -> Option<Duration> {
+        self.joined_at.map(|at| now.saturating_since(at))
+    }
+
+    pub(super) fn late_after(&self) -> Duration {
         (LATE_MIN + self.lateness * 4).min(LATE_MAX)
     }
 
@@ -91,6 +99,10 @@ impl Requests {
 }
 
 impl RelayRoute {
+    pub(in crate::broadcast) fn on_join(&mut self, now: Instant) {
+        self.requests.joined_at.get_or_insert(now);
+    }
+
     /// Records the arrival of a piece that this node needed and has stored.
     pub(super) fn on_useful_piece(&mut self, now: Instant, piece: &Piece<'_>) {
         let requests = &mut self.requests;
@@ -127,16 +139,28 @@ impl RelayRoute {
     ) {
         for offer in offers.iter().take(ENTRIES_MAX) {
             if offer == Offer::end_of_answer(offer.feed) {
-                if self.requests.open.get(&offer.feed).is_some_and(|request| request.to == from) {
+                // Addresses are compared, because `from` may be the predecessor of the member that has answered.
+                let addr_of = |member| table.get(member).map(|record| record.addr);
+                if self
+                    .requests
+                    .open
+                    .get(&offer.feed)
+                    .is_some_and(|it| addr_of(it.to) == addr_of(from))
+                {
                     self.end_request(cx, table, offer.feed);
                 }
             } else if offer.feed != self.backlog.feed() {
                 // Backdate the gap by the offer's age, so that an old broadcast is requested at once. The age is
                 // capped, so that the gap is not given up before it has been requested.
-                let age = (Duration::from_millis(100) * offer.age_tenths.into())
-                    .min(self.requests.late_after());
-                if let Some(feed) = self.feeds.note(offer.feed, offer.end, cx.now.before(age)) {
-                    feed.holder = Some(from);
+                let age = Duration::from_millis(100) * offer.age_tenths.into();
+                let since = cx.now.before(age.min(self.requests.late_after()));
+                let Some(feed) = self.feeds.note(offer.feed, offer.end, since) else { continue };
+                feed.holder = Some(from);
+                // An empty offer only names the origin's last serial, and has no real age.
+                if offer.first < offer.end
+                    && self.requests.member_for(cx.now).is_some_and(|time| time < age)
+                {
+                    feed.replays_end = feed.replays_end.max(offer.end);
                 }
             }
         }
@@ -155,13 +179,17 @@ impl RelayRoute {
         else {
             return;
         };
-        if self.me.and_then(|me| table.get(me)).map(boot_of) != Some(heartbeat.boot) {
+        let is_for_me = self.me.and_then(|me| table.get(me)).is_some_and(|me| {
+            boot_of(me) == heartbeat.boot
+                && [0, Heartbeat::recipient_of(me.name_key)].contains(&heartbeat.recipient)
+        });
+        if !is_for_me {
             return;
         }
         if cx.params.repair.is_none() {
             heartbeat.kept_from = heartbeat.settled;
         }
-        self.feeds.on_heartbeat(cx.now, origin, &heartbeat);
+        self.feeds.on_heartbeat(cx.now, origin, &heartbeat, via);
         // A heartbeat shows that the origin can be reached and keeps what is missing, so the pause between requests ends.
         if via == Via::Datagram
             && let Some(state) = self.feeds.get_mut(heartbeat.feed)
@@ -197,7 +225,7 @@ impl RelayRoute {
             wants_heartbeat: wants_heartbeat || !state.has_heartbeat,
             sender: me.name.as_bytes(),
         };
-        self.send_control(table, origin, RelayControl::Progress(progress), via);
+        self.send_status(table, origin, FeedStatus::Progress(progress), via);
     }
 
     /// Expires old state, reports losses, and sends the requests that are due. Call this at each gossip tick.
@@ -246,8 +274,20 @@ impl RelayRoute {
             state.source = state.source.next();
             self.requests.source.take_if(|source| *source == request.to);
         }
-        if state.failures >= SOURCE_KINDS {
-            state.next_request_at = cx.now + RETRY_AFTER;
+        let is_in_vain = state.failures >= SOURCE_KINDS;
+        match request.kind {
+            _ if !is_in_vain => {}
+            // No source has a broadcast within the age limit, so the search for the older ones begins.
+            RequestKind::Current { replays_end } if replays_end > state.replays_end => {
+                state.replays_end = replays_end;
+                state.failures = 0;
+                state.source = RepairSource::Nearby;
+            }
+            RequestKind::Current { .. } => state.next_request_at = cx.now + RETRY_AFTER,
+            RequestKind::Replays => {
+                state.next_replay_at = cx.now + RETRY_AFTER;
+                state.failures = 0;
+            }
         }
         self.requests.due.push_back(feed);
         self.report_progress(table, feed, !request.has_helped, Via::Datagram);
@@ -265,65 +305,28 @@ impl RelayRoute {
 
     /// Sends a request for the overdue gaps of a feed. Returns `None` if no request was sent.
     fn request(&mut self, cx: &mut Context, table: &Table, feed: u64) -> Option<()> {
-        let state = self.feeds.get(feed).filter(|state| cx.now >= state.next_request_at)?;
-        let max = ENTRIES_MAX.min(message_room(cx, RelayControl::OVERHEAD) / MissingRange::LEN);
-        let mut ranges = Vec::new();
-        for serials in self.feeds.overdue(feed, cx.now.before(self.requests.late_after())) {
-            if ranges.len() >= max {
-                break;
-            }
-            self.add_ranges(feed, serials, &mut ranges);
-        }
-        ranges.truncate(max);
-        ranges.first()?;
-
-        let is_usable = |&member: &MemberId| {
-            Some(member) != self.me
-                && table.get(member).is_some_and(|record| record.state.is_live() && record.relays())
-        };
+        let state = self.feeds.get(feed)?;
+        let me = self.me?;
+        let (kind, ranges) =
+            self.choose_ranges(cx, feed, self.forwarder.transport.peers.longest_timeout())?;
+        let is_usable =
+            |&member: &MemberId| table.get(member).is_some_and(|record| is_peer(table, me, record));
         if self.requests.source.filter(is_usable).is_none() {
             self.requests.source = self.forwarder.choose_source(cx, table);
         }
         let to = state.preferred_source(table).filter(is_usable).or(self.requests.source)?;
+        // Replays yield to all other requests. They also come from one source at a time, whose window protects our link.
+        if kind == RequestKind::Replays
+            && self.requests.open.values().any(|it| it.kind != kind || it.to != to)
+        {
+            return None;
+        }
         let head = RelayControl::Request { feed, ranges: Entries::none() };
         self.controls.send_with(table.get(to)?.addr.socket_addr(), head, &ranges);
-        self.requests.open.insert(feed, OpenRequest { to, active_at: cx.now, has_helped: false });
+        self.requests
+            .open
+            .insert(feed, OpenRequest { to, kind, active_at: cx.now, has_helped: false });
         cx.stats.pulls_sent += 1;
         Some(())
-    }
-
-    /// Appends the bytes that this node lacks of some missing broadcasts to `ranges`.
-    fn add_ranges(&self, feed: u64, serials: Range<u32>, ranges: &mut Vec<MissingRange>) {
-        // Without room for another payload, this node first completes those that it has begun.
-        let has_room = self.reassembly.has_room(self.payload_max(), self.bytes_max);
-        let add_whole =
-            |ranges: &mut Vec<MissingRange>, serial: u32, end: u32| match ranges.last_mut() {
-                _ if serial == end || !has_room => {}
-                Some(last) if last.end_byte == u32::MAX && last.serial + last.count == serial => {
-                    last.count = end - last.serial;
-                }
-                _ => ranges.push(MissingRange {
-                    serial,
-                    count: end - serial,
-                    first_byte: 0,
-                    end_byte: u32::MAX,
-                }),
-            };
-        let mut next = serials.start;
-        for (serial, holes) in self.reassembly.holes(feed, serials.clone()) {
-            add_whole(ranges, next, serial);
-            next = serial + 1;
-            let to_range = |hole: &Range<u32>| MissingRange {
-                serial,
-                count: 1,
-                first_byte: hole.start,
-                end_byte: hole.end,
-            };
-            ranges.extend(holes.iter().take(ENTRIES_MAX).map(to_range));
-            if ranges.len() >= ENTRIES_MAX {
-                return;
-            }
-        }
-        add_whole(ranges, next, serials.end);
     }
 }

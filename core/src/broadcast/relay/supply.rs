@@ -13,6 +13,7 @@ use super::{COPIES_MAX, RelayRoute};
 use crate::context::Context;
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
+use crate::time::Instant;
 use crate::wire::Sink;
 use crate::wire::control::{Entries, Entry};
 use crate::wire::message::MessageType;
@@ -95,13 +96,19 @@ impl RelayRoute {
         let memory = (self.bytes_max / 2).saturating_sub(self.forwarder.duties.bytes());
         let mut budget = transport.room_for_answers(from).min(memory);
         self.archive.expire(cx.now.before(cx.params.payload_cache_for));
+        let is_own = feed == self.backlog.feed();
         let first_own = self.first_available(cx, from);
+        let mut first_wanted = None;
         let found = ranges.iter().take(ENTRIES_MAX).flat_map(|range| {
+            // Only the first age limit counts, so that a request costs at most one search.
+            if let Some(age) = range.as_age_limit() {
+                first_wanted.get_or_insert_with(|| self.first_since(feed, cx.now.before(age)));
+            }
             let end = range.serial.saturating_add(range.count);
-            let is_own = feed == self.backlog.feed();
-            let own = is_own
-                .then(|| self.history.find(range.serial.max(first_own)..end.min(self.settled)));
-            let cached = (!is_own).then(|| self.archive.find(feed, range.serial..end));
+            let first = first_wanted.unwrap_or(0).clamp(range.serial, end);
+            let own =
+                is_own.then(|| self.history.find(first.max(first_own)..end.min(self.settled)));
+            let cached = (!is_own).then(|| self.archive.find(feed, first..end));
             own.into_iter().flatten().chain(cached.into_iter().flatten()).map(move |it| (it, range))
         });
         let mut fragments = Vec::new();
@@ -121,6 +128,14 @@ impl RelayRoute {
         cx.stats.pulls_unanswered += u64::from(fragments.is_empty());
         self.forwarder.supply(cx, id, from, fragments);
         self.settle(cx, table);
+    }
+
+    /// Returns the serial from which this node's copies of a feed were not started before `then`.
+    fn first_since(&self, feed: u64, then: Instant) -> u32 {
+        match feed == self.backlog.feed() {
+            true => self.history.first_since(then).unwrap_or(u32::MAX),
+            false => self.archive.first_since(feed, then),
+        }
     }
 
     /// Tells a member that the answer to its request is complete.

@@ -89,6 +89,10 @@ impl Repeats {
         self.retain(|repeat| repeat.rumor.topic != Some(topic))
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &Rumor> {
+        self.waiting.iter().map(|repeat| &*repeat.rumor)
+    }
+
     pub(crate) fn has(&self, key: RumorKey) -> bool {
         self.waiting.iter().any(|repeat| repeat.rumor.key == key)
     }
@@ -137,6 +141,7 @@ mod tests {
             hop: 0,
             age_ms: 0,
             received_at: Instant::ZERO,
+            is_own: false,
             tree: None,
         })
     }

@@ -1,0 +1,108 @@
+//! The end-to-end check that every listed member has the broadcasts of this node.
+//!
+//! Acks name the members that a relay has skipped, but a relay cannot name a member that it does not list. Such a member
+//! notices its gap within seconds, which suffices while the origin keeps its broadcasts for the usual time. Before an
+//! origin gives broadcasts up any earlier, to make room or to leave, it therefore holds a *roll call*. Suppose that B has
+//! just restarted, does not list C yet, and relays the broadcast 7 of A:
+//!
+//! 1. B acknowledges its whole scope, although C has received nothing.
+//! 2. A sends a heartbeat to every member, which says that the serials below 8 are settled.
+//! 3. B answers that it needs nothing. C answers that it needs 7, and so becomes a [laggard](super::audience), for which
+//!    A keeps the broadcast. A member that does not answer becomes a laggard too.
+
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+
+use super::{PAYLOAD_SHARE, RelayRoute, Via};
+use crate::context::Context;
+use crate::log::debug;
+use crate::membership::member::MemberId;
+use crate::membership::table::Table;
+use crate::time::Instant;
+
+/// Maximum number of unanswered heartbeats of a roll call. They are not paced, and take about 20 kB together.
+const UNANSWERED_MAX: usize = 256;
+
+/// The result of the last roll call, and the members for which the present one waits.
+#[derive(Debug, Default)]
+pub(super) struct RollCall {
+    /// Every listed member either has the broadcasts below this serial, or is known as a laggard.
+    pub(super) confirmed: u32,
+    /// The serial below which the present roll call has the broadcasts confirmed.
+    end: u32,
+    unasked: Vec<MemberId>,
+    /// The members that have been asked, each with the time at which its answer is overdue.
+    unanswered: BTreeMap<MemberId, Instant>,
+}
+
+impl RollCall {
+    fn is_open(&self) -> bool {
+        !self.unasked.is_empty() || !self.unanswered.is_empty()
+    }
+
+    /// Records that a member has reported on all serials below `settled`.
+    pub(super) fn on_report(&mut self, member: MemberId, settled: u32) {
+        if settled >= self.end {
+            self.unanswered.remove(&member);
+        }
+    }
+}
+
+impl RelayRoute {
+    /// Begins, continues or ends a roll call. Call this when broadcasts have settled, and when a member has reported.
+    pub(super) fn advance_roll_call(&mut self, cx: &Context, table: &Table) {
+        loop {
+            while self.roll_call.unanswered.len() < UNANSWERED_MAX
+                && let Some(member) = self.roll_call.unasked.pop()
+            {
+                if self.audience.is_laggard(member) {
+                    // A laggard gets heartbeats anyway, and a silent one would hold up every roll call.
+                    self.hand_over_to_audience(cx.now, member);
+                } else {
+                    let timeout = self.forwarder.transport.peers.timeout(table, member);
+                    self.roll_call.unanswered.insert(member, cx.now + timeout * 2);
+                    self.send_heartbeat(cx, table, member, 0, Via::Datagram);
+                }
+            }
+            if self.roll_call.is_open() {
+                return;
+            }
+            self.roll_call.confirmed = self.roll_call.confirmed.max(self.roll_call.end);
+            if !self.needs_roll_call() {
+                return;
+            }
+            debug!(self.settled, "a roll call begins");
+            self.roll_call.end = self.settled;
+            self.roll_call.unasked = self.audience.owed_below(self.settled).collect();
+        }
+    }
+
+    /// Makes laggards of the members whose answer is overdue. Call this at each gossip tick.
+    pub(super) fn time_out_roll_call(&mut self, cx: &Context, table: &Table) {
+        let overdue = self.roll_call.unanswered.iter().filter(|&(_, &at)| at <= cx.now);
+        for member in overdue.map(|(&member, _)| member).collect::<Vec<_>>() {
+            self.roll_call.unanswered.remove(&member);
+            self.hand_over_to_audience(cx.now, member);
+        }
+        self.advance_roll_call(cx, table);
+    }
+
+    fn hand_over_to_audience(&mut self, now: Instant, member: MemberId) {
+        if let Some(first) = self.history.first_kept(self.roll_call.confirmed) {
+            self.audience.on_unconfirmed(now, member, first..self.roll_call.end);
+            self.update_pin(now);
+        }
+    }
+
+    fn needs_roll_call(&self) -> bool {
+        let confirmed = self.history.offset_of(self.roll_call.confirmed);
+        let bytes = self.history.offset_of(self.settled).saturating_sub(confirmed);
+        if self.is_draining {
+            // A single roll call after the last broadcast covers all of them.
+            bytes > 0 && self.backlog.bytes() == 0 && !self.backlog.has_in_flight()
+        } else {
+            // Writers wait from three quarters of the memory, so they can go on while the members answer.
+            bytes >= (self.bytes_max / PAYLOAD_SHARE) as u64
+        }
+    }
+}

@@ -1,0 +1,128 @@
+//! Chooses the missing broadcasts that the next request for a feed asks for.
+//!
+//! A member that has just joined lacks the whole past of each feed, and that past must not delay the present. Suppose that
+//! B joins when A is at serial 900, that A lists B from serial 905 on, and that the relays skip B for serial 910:
+//!
+//! 1. B first asks for 910, which it is *owed*.
+//! 2. B cannot know that 900 to 904 were started after its join. So it asks for all serials below 905, but limits their
+//!    age to the time since its join.
+//! 3. When that brings nothing more, the rest are *replays*. B fetches them only while it needs nothing else.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use super::RelayRoute;
+use super::feeds::Feed;
+use super::fragment::message_room;
+use super::supply::ENTRIES_MAX;
+use crate::context::Context;
+use crate::wire::control::Entry;
+use crate::wire::relay::{MissingRange, RelayControl};
+
+/// The kind of broadcast that a request asks for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RequestKind {
+    /// Broadcasts since this node's join. If the request brings nothing, those below `replays_end` are older.
+    Current {
+        replays_end: u32,
+    },
+    Replays,
+}
+
+impl RelayRoute {
+    /// Returns the entries of the next request for a feed, or `None` if nothing is due. `delay` is the longest time that the
+    /// request is expected to travel.
+    pub(super) fn choose_ranges(
+        &self,
+        cx: &Context,
+        feed: u64,
+        delay: Duration,
+    ) -> Option<(RequestKind, Vec<MissingRange>)> {
+        let &Feed { owed_from, mut replays_end, next_request_at, next_replay_at, .. } =
+            self.feeds.get(feed)?;
+        let replays = 0..replays_end.min(owed_from);
+        let max = ENTRIES_MAX.min(message_room(cx, RelayControl::OVERHEAD) / MissingRange::LEN);
+
+        let mut ranges;
+        if let Some(member_for) =
+            self.requests.member_for(cx.now).filter(|&time| time < cx.params.payload_cache_for)
+        {
+            ranges = self.overdue_ranges(cx, feed, owed_from..u32::MAX, max);
+            let room = (max - ranges.len()).saturating_sub(1);
+            let undated = self.overdue_ranges(cx, feed, replays.end..owed_from, room);
+            if let Some(last) = undated.last() {
+                replays_end = last.serial + last.count;
+                ranges.push(MissingRange::age_limit(member_for + delay));
+                ranges.extend(undated);
+            }
+        } else {
+            // The caches no longer hold anything from before this node's join.
+            ranges = self.overdue_ranges(cx, feed, replays.end..u32::MAX, max);
+        }
+        if !ranges.is_empty() && cx.now >= next_request_at {
+            return Some((RequestKind::Current { replays_end }, ranges));
+        }
+        if !cx.params.extra().fetch_replays || cx.now < next_replay_at {
+            return None;
+        }
+        let ranges = self.overdue_ranges(cx, feed, replays, max);
+        (!ranges.is_empty()).then_some((RequestKind::Replays, ranges))
+    }
+
+    /// Returns up to `max` ranges with the bytes that this node lacks of the overdue broadcasts among `serials`.
+    fn overdue_ranges(
+        &self,
+        cx: &Context,
+        feed: u64,
+        serials: Range<u32>,
+        max: usize,
+    ) -> Vec<MissingRange> {
+        let gaps = self.feeds.overdue(feed, cx.now.before(self.requests.late_after()));
+        let parts = gaps.map(|gap| gap.start.max(serials.start)..gap.end.min(serials.end));
+        let mut ranges = Vec::new();
+        for part in parts.filter(|part| !part.is_empty()) {
+            if ranges.len() >= max {
+                break;
+            }
+            self.add_ranges(feed, part, &mut ranges);
+        }
+        ranges.truncate(max);
+        ranges
+    }
+
+    /// Appends the bytes that this node lacks of some missing broadcasts to `ranges`.
+    fn add_ranges(&self, feed: u64, serials: Range<u32>, ranges: &mut Vec<MissingRange>) {
+        // Without room for another payload, this node first completes those that it has begun.
+        let has_room = self.reassembly.has_room(self.payload_max(), self.bytes_max);
+        let add_whole =
+            |ranges: &mut Vec<MissingRange>, serial: u32, end: u32| match ranges.last_mut() {
+                _ if serial == end || !has_room => {}
+                Some(last) if last.end_byte == u32::MAX && last.serial + last.count == serial => {
+                    last.count = end - last.serial;
+                }
+                _ => ranges.push(MissingRange {
+                    serial,
+                    count: end - serial,
+                    first_byte: 0,
+                    end_byte: u32::MAX,
+                }),
+            };
+        let mut next = serials.start;
+        for (serial, holes) in self.reassembly.holes(feed, serials.clone()) {
+            add_whole(ranges, next, serial);
+            next = serial + 1;
+            let to_range = |hole: &Range<u32>| MissingRange {
+                serial,
+                count: 1,
+                first_byte: hole.start,
+                end_byte: hole.end,
+            };
+            ranges.extend(holes.iter().take(ENTRIES_MAX).map(to_range));
+            if ranges.len() >= ENTRIES_MAX {
+                return;
+            }
+        }
+        add_whole(ranges, next, serials.end);
+    }
+}
