@@ -6,6 +6,10 @@
 //!
 //! A *source* is a live member that has writes of the target which this store lacks. Loading continues while there is a
 //! source, however slow its link is. If the last source goes away, loading ends and the store is *incomplete*.
+//!
+//! Loading also ends if a member stays silent, for example because it has not accepted this node's address yet. That
+//! member may have any number of keys. So the store is incomplete until the member has reported and its writes have
+//! arrived, or until the member is gone and another member has reported.
 
 use std::collections::BTreeSet;
 
@@ -25,11 +29,15 @@ pub(super) struct InitialSync {
     expects_members: bool,
     /// Members that have reported their version vector.
     reported: BTreeSet<Box<[u8]>>,
+    /// Live members that had not reported when the synchronization ended, and have not reported since.
+    silent: BTreeSet<Box<[u8]>>,
+    /// Whether any member has ever reported.
+    has_report: bool,
     /// Union of the first version vector of each member. The store must reach this vector.
     target: VersionVector,
     /// A member whose ledger belongs to the target, and has not been fetched yet.
     awaited_ledger: Option<Box<[u8]>>,
-    /// Whether an earlier synchronization has ended with writes missing that are still missing now.
+    /// Whether an earlier synchronization has ended without writes or reports that are still missing now.
     has_given_up: bool,
     /// Members whose last report showed writes of the target that were missing here.
     sources: BTreeSet<Box<[u8]>>,
@@ -51,21 +59,39 @@ impl Replica {
     ///
     /// Without this call, the synchronization ends once the store has all writes that the members first reported.
     pub fn finish_initial_sync(&mut self) {
-        self.initial_sync.is_over = true;
-        self.initial_sync.has_given_up = self.initial_sync.lacks_writes;
-        // Free the memory of the fields that are no longer needed.
-        if !self.initial_sync.lacks_writes {
-            self.initial_sync.target = VersionVector::default();
+        let sync = &mut self.initial_sync;
+        if !core::mem::replace(&mut sync.is_over, true) {
+            let silent = self.peers.keys().filter(|name| !sync.reported.contains(*name));
+            sync.silent = silent.cloned().collect();
         }
-        self.initial_sync.sources.clear();
-        self.initial_sync.reported.clear();
+        sync.has_given_up = sync.lacks_writes || !sync.silent.is_empty();
+        // Free the memory of the fields that are no longer needed.
+        if !sync.lacks_writes {
+            sync.target = VersionVector::default();
+        }
+        sync.sources.clear();
+        sync.reported.clear();
+    }
+
+    /// Stops expecting the writes that a finished synchronization has given up.
+    #[doc(hidden)]
+    pub fn forget_missing_writes(&mut self) {
+        if self.initial_sync.is_over {
+            self.initial_sync = InitialSync {
+                is_over: true,
+                has_report: self.initial_sync.has_report,
+                ..InitialSync::default()
+            };
+        }
     }
 
     /// Starts the synchronization again for the members that are met from now on, with a new timeout.
     #[doc(hidden)]
     pub fn restart_initial_sync(&mut self) {
         if core::mem::take(&mut self.initial_sync.is_over) {
-            self.initial_sync.reported = self.peers.keys().cloned().collect();
+            let reported =
+                self.peers.keys().filter(|name| !self.initial_sync.silent.contains(*name));
+            self.initial_sync.reported = reported.cloned().collect();
         }
         self.initial_sync.deadline = None;
     }
@@ -83,10 +109,10 @@ impl Replica {
         !self.initial_sync.is_over && may_lack
     }
 
-    /// Returns whether loading has ended although writes that a member had reported are missing.
+    /// Returns whether loading has ended although writes may be missing.
     ///
-    /// That happens if all members with those writes have gone, or if the store is full. The result becomes `false` if
-    /// the writes arrive later.
+    /// That happens if a live member has not reported its writes, if all members with some reported writes have gone,
+    /// or if the store is full. The result becomes `false` if the reports and writes arrive later.
     #[must_use]
     pub const fn is_incomplete(&self) -> bool {
         self.initial_sync.has_given_up
@@ -94,7 +120,14 @@ impl Replica {
 
     /// Adds the first vector that a member reports to the target, and decides anew whether the member is a source.
     pub(super) fn note_whole_vector(&mut self, now: Now, from: &[u8], vector: &VersionVector) {
-        if !self.initial_sync.is_over && self.initial_sync.reported.insert(from.into()) {
+        let is_late = self.initial_sync.silent.remove(from);
+        let is_first_answer = !core::mem::replace(&mut self.initial_sync.has_report, true);
+        let is_awaited = if self.initial_sync.is_over {
+            self.initial_sync.has_given_up && (is_late || is_first_answer)
+        } else {
+            self.initial_sync.reported.insert(from.into())
+        };
+        if is_awaited {
             self.initial_sync.target.join(vector);
             if self.has_unknown_ledger(from) {
                 self.initial_sync.awaited_ledger = Some(from.into());
@@ -141,7 +174,9 @@ impl Replica {
         sync.awaited_ledger.take_if(|name| self.peers.get(name).is_some_and(is_included));
         sync.lacks_writes =
             sync.awaited_ledger.is_some() || !self.store.origins.has_all(&sync.target);
-        sync.has_given_up &= sync.lacks_writes;
+        sync.silent.retain(|name| self.peers.contains_key(name));
+        // If all members have gone without a report, it is probably this node that is cut off.
+        sync.has_given_up &= sync.lacks_writes || !sync.silent.is_empty() || !sync.has_report;
         if sync.is_over || self.peers.is_empty() && !sync.lacks_writes {
             return;
         }

@@ -68,6 +68,33 @@ fn others_who_say_nothing_are_given_up_after_ten_seconds() {
     assert!(world.nodes[0].replica.has_synced() && !world.nodes[0].replica.is_loading());
 }
 
+#[test]
+fn a_store_is_incomplete_until_a_silent_member_has_answered_and_its_keys_have_arrived() {
+    let mut world = World::new(7, 3);
+    world.set(1, "k", "v");
+    world.nodes[1].is_up = false;
+    world.run(15_000);
+    assert!(world.nodes[0].replica.has_synced() && world.nodes[0].replica.is_incomplete());
+    world.nodes[1].is_up = true;
+    while world.nodes[0].replica.is_incomplete() {
+        assert!(world.now_ms < 60_000);
+        world.run(1);
+    }
+    assert!(world.get(0, "k").is_some());
+}
+
+#[test]
+fn the_death_of_a_silent_member_completes_a_store_only_if_another_member_has_answered() {
+    for size in [2, 3] {
+        let mut world = World::new(7, size);
+        world.nodes[1].is_up = false;
+        world.run(15_000);
+        world.meet();
+        world.run(2_000);
+        assert_eq!(world.nodes[0].replica.is_incomplete(), size == 2);
+    }
+}
+
 /// What others wrote counts, too: they may have lost it since then.
 #[test]
 fn whoever_leaves_has_an_heir_when_somebody_has_all_that_it_has() {
