@@ -62,7 +62,7 @@ struct BroadcastCall<'a> {
 impl BroadcastCall<'_> {
     fn poll(&mut self, cx: &Context<'_>) -> Poll<Result<RumorId, BroadcastError>> {
         let mut state = self.shared.lock();
-        if state.listeners.has_ended() {
+        if state.is_leaving || state.listeners.has_ended() {
             return Poll::Ready(Err(BroadcastError::Left));
         }
         let has_turn = state.may_broadcast() && state.broadcasters.is_first(self.ticket);

@@ -148,7 +148,7 @@ impl Map {
         self.inner.is_overfull()
     }
 
-    /// Returns whether loading has ended with values missing; see [`rumormill_tokio::Map`](crate::Map::is_incomplete).
+    /// Returns whether this copy may not have loaded all values; see [`rumormill_tokio::Map`](crate::Map::is_incomplete).
     #[must_use]
     pub fn is_incomplete(&self) -> bool {
         self.inner.is_incomplete()
@@ -503,13 +503,21 @@ impl Cluster {
         self.runtime.block_on(self.inner.hand_off(timeout))
     }
 
-    /// Leaves the cluster gracefully; see [`rumormill_tokio::Cluster`](crate::Cluster::leave) for the steps and their
-    /// timeouts.
+    /// Leaves the cluster gracefully within 25 s; see [`rumormill_tokio::Cluster`](crate::Cluster::leave).
     ///
     /// Any thread can call this on any clone. When the call returns, the member has stopped, its port is free, and all
     /// subscriptions and watches have ended.
     pub fn leave(&self) {
         self.runtime.block_on(self.inner.leave());
+    }
+
+    /// Like [`leave`](Self::leave), with a time limit; see [`rumormill_tokio::Cluster`](crate::Cluster::leave_within).
+    ///
+    /// # Errors
+    ///
+    /// [`LeaveError`](crate::LeaveError), which lists what was given up. The member has stopped in any case.
+    pub fn leave_within(&self, limit: Duration) -> Result<(), crate::LeaveError> {
+        self.runtime.block_on(self.inner.leave_within(limit))
     }
 
     /// Runs a closure on the member's [`Node`], which gives access to the whole protocol; see

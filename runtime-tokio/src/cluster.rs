@@ -1,7 +1,7 @@
 //! `Cluster`, the handle through which an application starts and uses a member.
 //!
 //! A member consists of a `Node`, which is the protocol's state machine, and a background task that does the node's
-//! I/O. Other modules add methods to `Cluster` for joining, requests, elections, groups and key rotation.
+//! I/O. Other modules add methods to `Cluster` for joining, leaving, requests, elections, groups and key rotation.
 
 use std::io;
 use std::net::SocketAddr;
@@ -251,8 +251,7 @@ impl Cluster {
     /// The first call waits until the map has loaded the values of the live members. A later [`join`](Self::join) waits
     /// in the same way. The wait lasts as long as a live member has values that are missing here, so wrap the call in a
     /// timeout if you need a limit. If those members go away, the call returns 10 s later with a map that
-    /// [is incomplete](Map::is_incomplete). If a member does not answer within 10 s, the call logs a warning and
-    /// returns anyway.
+    /// [is incomplete](Map::is_incomplete). The same happens if a member that has maps does not answer within 10 s.
     ///
     /// A member that has never opened a map may be another program that never answers. The call waits at most one
     /// second for such a member, and later calls do not wait for it again.
@@ -408,8 +407,8 @@ impl Cluster {
     ///
     /// # Errors
     ///
-    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if the member leaves
-    /// or stops during the wait.
+    /// [`BroadcastError`]; the message was not sent. The error is [`Left`](BroadcastError::Left) if the member has
+    /// begun to leave or has stopped, also during the wait.
     pub async fn broadcast(
         &self,
         channel: Channel,
@@ -439,28 +438,6 @@ impl Cluster {
     /// the whole timeout, because a successor may still join.
     pub async fn hand_off(&self, timeout: Duration) -> Result<(), HandoffError> {
         self.maps.hand_off(timeout).await
-    }
-
-    /// Leaves the cluster gracefully, and stops the member.
-    ///
-    /// The call waits for three things in turn:
-    ///
-    /// 1. A member that stays has all values of this member's [maps](Self::map). This takes at most 20 s, or 5 s if no
-    ///    member answers. A failure is only logged, so call [`hand_off`](Self::hand_off) first if you need to know.
-    /// 2. This member's answers to [requests](Self::serve) have arrived, for at most 5 s.
-    /// 3. The leave message has been sent several times, for at most 5 s.
-    ///
-    /// Nobody acknowledges the leave message, so members behind a partition see a failure instead. Writes that have
-    /// reached no other member are lost. Broadcasts that are still queued travel with the leave message if they fit.
-    ///
-    /// Any task can call this on any clone, for example a task that waits for Ctrl-C. When the call returns, the port
-    /// is free, and all subscriptions and watches have ended. If you cancel the call, the member may keep running with
-    /// maps that reject writes. Call `leave` again in that case.
-    pub async fn leave(&self) {
-        self.maps.hand_off_before_leaving().await;
-        self.shared.flush_answers().await;
-        self.call(Node::leave);
-        self.ended().await;
     }
 
     /// Waits for the end of the member. Unlike a clone of the `Cluster`, the future does not keep the member running.

@@ -18,7 +18,7 @@ impl Cluster {
     ///
     /// Each queued message is acknowledged or fails, and the [`Receipt`] tells which. A failure is also an
     /// [`EventKind::MessageFailed`] with the payload, so a program may drop its receipts and watch its events instead.
-    /// [`leave`](Self::leave) waits up to 5 s for the queued messages.
+    /// [`leave`](Self::leave) waits for the queued messages, within its time limit.
     ///
     /// ```
     /// use rumormill_tokio::rumormill::{Channel, NodeName};

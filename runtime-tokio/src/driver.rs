@@ -55,6 +55,7 @@ impl Drop for EndGuard {
     fn drop(&mut self) {
         self.shared.lock().end();
         self.shared.changed.notify_waiters();
+        self.shared.polled.notify_waiters();
         self.shared.dequeued.notify_waiters();
     }
 }

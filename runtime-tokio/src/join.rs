@@ -93,7 +93,9 @@ impl Cluster {
     /// Joins the cluster through any of these seeds.
     ///
     /// Waits until a seed has answered, and until this member's [maps](Self::map) have loaded the values of the other
-    /// members. The member retries each seed in the background, even if this call fails or is cancelled.
+    /// members. If a member stays silent for 10 s, the call succeeds with maps that are
+    /// [incomplete](crate::Map::is_incomplete). The member retries each seed in the background, even if this call fails
+    /// or is cancelled.
     ///
     /// A member retries at most 64 seeds. Only the first 64 of the list are used, and they evict the oldest seeds of
     /// earlier calls if necessary.
@@ -110,12 +112,16 @@ impl Cluster {
     /// - [`JoinError::Left`] if this member has left or stopped.
     pub async fn join(&self, seeds: &[SocketAddr]) -> Result<(), JoinError> {
         let seeds = &seeds[..seeds.len().min(SEEDS_MAX)];
+        let live_before = self.shared().lock().node.live_members();
         self.reach_seed(seeds).await?;
         let (member, live) = self.call(|node, _| (node.local().name.clone(), node.live_members()));
         if live == 1 && seeds.is_empty() {
             tracing::info!(%member, "nobody else was there: no seed was given, so this member starts a cluster");
         } else if live == 1 {
             tracing::warn!(%member, ?seeds, "nobody else was there: the seeds lead only to this member itself");
+        }
+        if live > live_before {
+            self.maps().reload();
         }
         self.maps().wait_until_loaded().await;
         Ok(())

@@ -69,7 +69,7 @@
 //! | [`Cluster::join`], [`Cluster::join_hosts`] | The member may still join. You can repeat the call. |
 //! | [`Cluster::map`], [`Cluster::restore_map`] | The map stays open and keeps loading. Call `map` to get it. |
 //! | [`Keys::rotate`] | The rotation continues. |
-//! | [`Cluster::hand_off`], [`Cluster::leave`] | The member may keep running with maps that reject writes. Repeat the call. |
+//! | [`Cluster::hand_off`], [`Cluster::leave`], [`Cluster::leave_within`] | The member may keep running and reject new work. Repeat the call. |
 //!
 //! # Limits
 //!
@@ -97,6 +97,7 @@ mod events;
 mod figures;
 mod join;
 mod keys;
+mod leave;
 mod map;
 mod multicast;
 mod participation;
@@ -128,6 +129,7 @@ pub use election::{Election, ElectionMethod};
 pub use events::{EVENT_BYTES_MAX, EVENTS_MAX, Events};
 pub use join::JoinError;
 pub use keys::{Keys, RotateError};
+pub use leave::LeaveError;
 pub use map::{HandoffError, MAP_BYTES_MAX, Map, MapError, MapWatch};
 pub use multicast::{FlushError, Group, GroupEvent};
 pub use participation::ParticipationError;

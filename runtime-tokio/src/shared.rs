@@ -36,7 +36,7 @@ pub(crate) struct Shared {
     pub(crate) called: Notify,
     /// Notified when the member list has changed, or this member has ended.
     pub(crate) changed: Arc<Notify>,
-    /// Notified when the driver has executed all of the node's output.
+    /// Notified when the driver has executed all of the node's output, or this member has ended.
     pub(crate) polled: Notify,
     /// Notified when reliable messages have left the node's queues, or this member has ended.
     pub(crate) dequeued: Notify,
@@ -66,6 +66,8 @@ pub(crate) struct State {
     /// Task that looks up the host names of the seeds again.
     pub(crate) lookups: Option<AbortHandle>,
     pub(crate) seeds: Seeds,
+    /// Whether the application has begun to leave. The node learns of that only after the layers above it have drained.
+    pub(crate) is_leaving: bool,
 }
 
 /// Guard that records the current thread in `Shared::caller` for the duration of a call.
@@ -97,6 +99,7 @@ impl Shared {
             broadcasters: Waitlist::default(),
             lookups: None,
             seeds: Seeds::default(),
+            is_leaving: false,
         };
         let (state, called, changed) = (Mutex::new(state), Notify::new(), Arc::default());
         Arc::new(Self {

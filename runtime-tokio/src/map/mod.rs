@@ -7,11 +7,13 @@
 //! | `service` | the state of one map, which its handles share with the member's task |
 //! | `changes` | the queue of changed keys behind a watch |
 //! | `discovery` | the protocol that finds out which members have which maps |
+//! | `completeness` | the decision whether a copy has loaded all values |
 //! | `replication` | one copy of a map, and the messages that keep it in sync |
 //! | `owned` | the entries that this member owns |
 //! | `error` | limits and errors |
 
 mod changes;
+mod completeness;
 mod discovery;
 mod error;
 mod owned;
@@ -67,7 +69,7 @@ use service::{MapService, time};
 ///
 /// A write is lost if its writer crashes before another member has received it.
 /// [`Cluster::leave`](crate::Cluster::leave) waits for a member that stays to receive this member's writes, and
-/// [`Cluster::hand_off`](crate::Cluster::hand_off) tells you whether one has.
+/// [`Cluster::leave_within`](crate::Cluster::leave_within) tells you whether one has.
 #[derive(Clone)]
 pub struct Map {
     shared: Arc<Shared>,
@@ -206,14 +208,21 @@ impl Map {
         self.service.read().replication.is_overfull()
     }
 
-    /// Returns whether loading has ended with values missing, because all members that had them went away or this copy
-    /// is full. A warning is logged in that case.
+    /// Returns whether this copy may lack values that the cluster had before this member joined or opened the map.
     ///
-    /// Check this after [`Cluster::map`](crate::Cluster::map) or [`Cluster::join`](crate::Cluster::join) if your
-    /// service must not run with a part of the map. The result becomes `false` if the missing values arrive later.
+    /// A copy is incomplete in these cases, and becomes complete when the missing answers and values arrive:
+    ///
+    /// - It is still loading.
+    /// - A live member that has maps has not answered, for example because it has not accepted this member's new
+    ///   address yet. If that member fails or leaves, the answers of the others suffice, but there must be at least one.
+    /// - All members that had some of the values went away, or this copy is full.
+    ///
+    /// Check this after [`Cluster::map`](crate::Cluster::map) and [`Cluster::join`](crate::Cluster::join) have
+    /// succeeded, for example in a readiness probe. A complete copy stays complete while other members come and go. It
+    /// loads again only if `join` finds further members, or if it meets a copy that is older than all that it knew.
     #[must_use]
     pub fn is_incomplete(&self) -> bool {
-        self.service.lock().replication.is_incomplete()
+        !self.service.lock().completeness.is_complete()
     }
 
     /// Returns a stream of all existing entries, followed by each change that any member makes.

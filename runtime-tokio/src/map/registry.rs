@@ -9,26 +9,21 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
 
-use rumormill::{Event, Instant, MetaError, Node};
+use rumormill::{Event, EventKind, Instant, MetaError, Node};
 use tokio::sync::Notify;
-use tokio::time::timeout;
+use tokio::time::{Instant as Clock, timeout, timeout_at};
 
+use super::completeness::LoadProgress;
 use super::discovery::Discovery;
 use super::error::HandoffError;
 use super::replication::{Replication, addressed_map};
-use super::service::{MapService, time};
+use super::service::{MapService, MapState, time};
 use crate::environment::entropy;
 use crate::figures::Figures;
 use crate::shared::Shared;
 use crate::shared::machines::{MachineKind, MachineTask};
 use crate::shared::tags::MapTag;
 use crate::sync::lock;
-
-/// Maximum time for which `leave` waits until a member that stays has the maps. With the other steps of `leave`, this
-/// fits into the 30 s that Kubernetes grants a pod by default.
-const HANDOFF_TIMEOUT: Duration = Duration::from_secs(20);
-/// Replaces [`HANDOFF_TIMEOUT`] if no other member answers.
-const ISOLATION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Handle of all maps of a member.
 #[derive(Clone)]
@@ -50,14 +45,20 @@ struct Registry {
 struct RegistryState {
     discovery: Discovery,
     services: BTreeMap<String, Arc<MapService>>,
-    /// Start of the handoff.
-    leaving_since: Option<Instant>,
+    /// Whether the handoff has started.
+    is_leaving: bool,
     has_ended: bool,
 }
 
 impl MachineTask for Registry {
     fn on_event(&self, node: &mut Node, now: Instant, event: &Event) -> bool {
         let mut state = lock(&self.state);
+        if matches!(event.fact, EventKind::SeedReached { .. }) {
+            state
+                .services
+                .values()
+                .for_each(|service| service.lock().completeness.on_seed_reached());
+        }
         let Some(name) = addressed_map(event) else {
             return state.discovery.on_event(node, now, event);
         };
@@ -71,18 +72,23 @@ impl MachineTask for Registry {
         let RegistryState { discovery, services, .. } = &mut *lock(&self.state);
         discovery.turn(node, now);
         let (changed, time) = (discovery.take_changed(), time(now));
-        for (name, service) in services {
+        for (name, service) in &*services {
             if !changed.contains(name) && !service.lock().replication.is_due(now) {
                 continue;
             }
             service.update(|map| {
                 if changed.contains(name) {
-                    map.replication.set_holders(time, discovery.holders(name));
+                    let holders = discovery.holders(name);
+                    map.completeness.on_holders(&holders);
+                    map.replication.set_holders(time, holders);
                 }
                 map.replication.turn(node, time);
                 map.repeat_for_idle_watches();
             });
             service.watches.expire();
+        }
+        for (name, service) in services {
+            update_completeness(&mut service.lock(), name, discovery, node, now);
         }
         self.progress.notify_waiters();
     }
@@ -154,10 +160,7 @@ impl Maps {
             if let Some(service) = find(&state)? {
                 return Ok(service);
             }
-            if state.leaving_since.is_some()
-                || state.has_ended
-                || !member.node.local().state.is_live()
-            {
+            if state.is_leaving || state.has_ended || !member.node.local().state.is_live() {
                 return Err(io::Error::other(MetaError::Left));
             }
             state.discovery.add_map(now, name, replication.generation());
@@ -172,25 +175,29 @@ impl Maps {
     /// Waits until a map has the values of the other members, or has given up on those that do not answer.
     async fn load(&self, name: &str, service: &MapService) {
         let is_loaded = |state: &RegistryState, node: &Node| {
-            state.discovery.is_complete(node, self.shared.now(), name)
-                && service.lock().replication.is_loaded()
+            let now = self.shared.now();
+            let mut map = service.lock();
+            update_completeness(&mut map, name, &state.discovery, node, now);
+            state.discovery.is_complete(node, now, name) && map.replication.is_loaded()
         };
         self.wait_until(is_loaded).await;
         let unanswered = lock(&self.registry.state).discovery.count_silent(name);
         let mut map = service.lock();
         map.was_loaded = true;
-        if map.replication.is_incomplete() {
-            tracing::warn!(
-                map = name,
-                "loading has ended with values missing: the members that had them are gone, or the map is full"
-            );
+        if map.has_ended || map.completeness.is_complete() {
+            return;
         }
         let members = unanswered + map.replication.count_silent();
-        if members > 0 && !map.has_ended {
+        if members > 0 {
             tracing::warn!(
                 map = name,
                 members,
                 "some members have not answered: the map may lack their values until they do"
+            );
+        } else {
+            tracing::warn!(
+                map = name,
+                "loading has ended with values missing: the members that had them are gone, or the map is full"
             );
         }
     }
@@ -209,6 +216,12 @@ impl Maps {
         }
     }
 
+    /// Makes all maps incomplete until they have the values of the members that a join has found.
+    pub(crate) fn reload(&self) {
+        let state = lock(&self.registry.state);
+        state.services.values().for_each(|service| service.lock().completeness.reload());
+    }
+
     /// Waits until all maps have the values of the other members.
     pub(crate) async fn wait_until_loaded(&self) {
         let services = lock(&self.registry.state).services.clone();
@@ -217,18 +230,17 @@ impl Maps {
         }
     }
 
-    /// Rejects further writes, and starts the handoff unless it is under way. Returns the time of its start.
-    fn start_handoff(&self) -> Instant {
+    /// Rejects further writes, and starts the handoff unless it is under way.
+    fn start_handoff(&self) {
         self.shared.call(|_, now| {
-            let RegistryState { services, leaving_since, .. } = &mut *lock(&self.registry.state);
-            *leaving_since.get_or_insert_with(|| {
-                for mut map in services.values().map(|service| service.lock()) {
+            let mut state = lock(&self.registry.state);
+            if !std::mem::replace(&mut state.is_leaving, true) {
+                for mut map in state.services.values().map(|service| service.lock()) {
                     map.is_leaving = true;
                     map.replication.start_handoff(now);
                 }
-                now
-            })
-        })
+            }
+        });
     }
 
     /// Waits until a member that stays has all values of each map, or until the timeout.
@@ -239,25 +251,45 @@ impl Maps {
         lock(&self.registry.state).check_handoff()
     }
 
-    /// Like [`hand_off`](Self::hand_off), but waits only while an heir is in sight, and logs a failure.
-    pub(crate) async fn hand_off_before_leaving(&self) {
-        let since = self.start_handoff();
-        // We need no timer, because a handoff gives the maps ten turns a second.
-        self.wait_until(|state, _| {
-            let waited = self.shared.now().saturating_since(since);
+    /// Like [`hand_off`](Self::hand_off), but waits only while an heir is in sight. Returns the names of the maps that
+    /// were not handed off.
+    pub(crate) async fn drain(&self, deadline: Clock) -> Vec<String> {
+        self.start_handoff();
+        // A handoff gives the maps ten turns a second, so we also notice when a successor has stopped asking.
+        let drained = self.wait_until(|state, node| {
             state.services.iter().all(|(name, service)| {
                 let map = &service.lock().replication;
-                let is_last = map.is_last_holder() && state.discovery.count_silent(name) == 0;
-                let is_alone = map.is_isolated() || map.is_last_holder();
-                let limit = if is_alone { ISOLATION_TIMEOUT } else { HANDOFF_TIMEOUT };
-                map.is_handed_off() || is_last || waited >= limit
+                let has_successor =
+                    state.discovery.expects_successor(node, self.shared.now(), name);
+                map.is_handed_off() || map.is_last_holder() && !has_successor
             })
-        })
-        .await;
-        if let Err(error) = lock(&self.registry.state).check_handoff() {
-            tracing::warn!("{error}");
-        }
+        });
+        let _ = timeout_at(deadline, drained).await;
+        lock(&self.registry.state).check_handoff().err().map_or_else(Vec::new, |error| error.maps)
     }
+}
+
+fn update_completeness(
+    map: &mut MapState,
+    name: &str,
+    discovery: &Discovery,
+    node: &Node,
+    now: Instant,
+) {
+    let MapState { replication, completeness, .. } = map;
+    if completeness.is_complete() {
+        // The entries of a newcomer that has died must not count as missing after a later `join` either.
+        replication.forget_missing_writes();
+        return;
+    }
+    let silent_holders = replication.count_silent();
+    completeness.advance(LoadProgress {
+        has_answer: discovery.count_answers(name) > silent_holders,
+        has_silent_member: discovery.count_silent(name) + silent_holders > 0,
+        has_values: discovery.is_complete(node, now, name)
+            && replication.is_loaded()
+            && !replication.is_incomplete(),
+    });
 }
 
 impl RegistryState {

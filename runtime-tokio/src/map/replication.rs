@@ -297,6 +297,11 @@ impl Replication {
         self.replica.is_incomplete()
     }
 
+    /// Stops expecting the values that the last sync has given up.
+    pub(super) fn forget_missing_writes(&mut self) {
+        self.replica.forget_missing_writes();
+    }
+
     /// Number of holders that have not reported which writes they have.
     pub(super) fn count_silent(&self) -> usize {
         self.replica.silent_members()
@@ -315,11 +320,6 @@ impl Replication {
     /// Returns whether there is no other holder, or all of them are leaving too.
     pub(super) fn is_last_holder(&self) -> bool {
         self.holders.is_empty() || self.replica.is_cluster_leaving()
-    }
-
-    /// Returns whether no holder has answered since the handoff started.
-    pub(super) fn is_isolated(&self) -> bool {
-        self.replica.is_isolated()
     }
 
     pub(super) fn add_figures(&self, figures: &mut Figures) {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use rumormill::Instant;
 
 use super::changes::ChangedKeys;
+use super::completeness::Completeness;
 use super::replication::{Replication, Time};
 use crate::environment::wall_clock;
 use crate::subscription::Subscriptions;
@@ -25,6 +26,7 @@ pub(crate) struct MapService {
 
 pub(super) struct MapState {
     pub(super) replication: Replication,
+    pub(super) completeness: Completeness,
     watches: Vec<Weak<Mutex<ChangedKeys>>>,
     /// Whether the map has been loaded once. Opening it again never waits.
     pub(super) was_loaded: bool,
@@ -39,6 +41,7 @@ pub(super) fn time(now: Instant) -> Time {
 impl MapService {
     pub(super) fn new(replication: Replication) -> Arc<Self> {
         let state = MapState {
+            completeness: Completeness::new(replication.generation()),
             replication,
             watches: Vec::new(),
             was_loaded: false,

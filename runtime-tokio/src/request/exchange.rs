@@ -1,7 +1,7 @@
 //! Dispatches the node's events for the request protocol: incoming requests go to an inbox, and incoming answers wake
 //! their callers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use rumormill::{Channel, Event, EventKind, Instant, MessageFailure, Node, NodeName, Sender};
@@ -20,6 +20,10 @@ pub(crate) struct Exchange {
     /// The channels that the application serves.
     pub(super) inboxes: BTreeMap<Channel, Inbox>,
     pub(super) outbox: Outbox,
+    /// The requests that the application has read, and has neither answered nor dropped.
+    pub(super) in_progress: BTreeSet<ReturnAddress>,
+    /// Whether this member is leaving, and refuses new requests.
+    is_draining: bool,
 }
 
 impl Exchange {
@@ -30,6 +34,8 @@ impl Exchange {
             pending: PendingRequests::new(own.epoch),
             inboxes: BTreeMap::new(),
             outbox: Outbox::default(),
+            in_progress: BTreeSet::new(),
+            is_draining: false,
         }
     }
 
@@ -75,9 +81,16 @@ impl Exchange {
         bytes: &Bytes,
     ) -> bool {
         match Message::decode(bytes) {
+            Some(Message::Request { id, .. }) if self.is_draining && *from != self.own_name => {
+                // This refusal bypasses the outbox, or busy callers could keep the member from leaving. If it is lost,
+                // the leave message ends the caller's wait.
+                let refusal = Message::Refusal { id, reason: Refusal::NotServed }.encode();
+                let _ = node.send_reliable(now, from, CHANNEL, &refusal);
+            }
             Some(Message::Request { id, channel, timeout, payload }) => {
                 let address = ReturnAddress { member: from.clone(), id, deadline: now + timeout };
-                let Some(inbox) = self.inboxes.get_mut(&channel) else {
+                let Some(inbox) = self.inboxes.get_mut(&channel).filter(|_| !self.is_draining)
+                else {
                     self.refuse(node, now, address, Refusal::NotServed);
                     return true;
                 };
@@ -155,6 +168,23 @@ impl Exchange {
     /// Offers the waiting answers to the node again. Returns whether the node may have new output.
     pub(crate) fn retry_answers(&mut self, node: &mut Node, now: Instant) -> bool {
         self.outbox.retry(node, now)
+    }
+
+    /// Refuses the unread requests and all later ones. An application that shuts down may never read them.
+    pub(crate) fn start_draining(&mut self, node: &mut Node, now: Instant) {
+        self.is_draining = true;
+        while let Some((address, _)) = self.inboxes.values_mut().find_map(|inbox| inbox.pop(now)) {
+            self.refuse(node, now, address, Refusal::NotServed);
+        }
+    }
+
+    /// Number of answers that have not reached the node yet. Callers that are dead or have given up do not count.
+    pub(super) fn count_unsent(&self, node: &Node, now: Instant) -> usize {
+        let may_wait = |to: &&ReturnAddress| {
+            to.deadline >= now
+                && node.member(to.member.as_bytes()).is_none_or(|caller| caller.state.is_live())
+        };
+        self.in_progress.iter().chain(self.outbox.list_waiting()).filter(may_wait).count()
     }
 
     /// Wakes all tasks that wait for an answer or a request, because the member has ended.

@@ -14,7 +14,7 @@ const REQUESTS_MAX: usize = 4_096;
 const BYTES_MAX: usize = 64 << 20;
 
 /// Destination of an answer: the calling member and its request.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct ReturnAddress {
     pub(super) member: NodeName,
     pub(super) id: RequestId,

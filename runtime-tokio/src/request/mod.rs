@@ -32,15 +32,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use rumormill::{Channel, NodeName, SendError};
 use tokio::sync::oneshot;
+use tokio::time::{Instant as Clock, timeout_at};
 
 use crate::Cluster;
 use crate::shared::Shared;
 pub use error::{AlreadyServed, RequestError};
 use message::{CHANNEL, Message, REQUEST_OVERHEAD, RequestId};
 pub use serve::{Request, Requests};
-
-/// Maximum time for which a leaving member waits for the acknowledgements of its answers.
-const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Cluster {
     /// Sends a request to the member `to`, and returns its answer. That member must [serve](Self::serve) the channel.
@@ -99,24 +97,24 @@ impl Cluster {
 }
 
 impl Shared {
-    /// Waits until the callers have acknowledged all answers, for [`FLUSH_TIMEOUT`] at most. A member must do this
-    /// before it leaves, because a caller stops waiting when the leave message arrives, and that message may overtake
-    /// answers.
-    pub(crate) async fn flush_answers(&self) {
-        let flushed = async {
-            loop {
-                let dequeued = self.dequeued.notified();
-                {
-                    let state = self.lock();
-                    if state.listeners.has_ended() || !state.requests.outbox.is_busy(&state.node) {
-                        return;
-                    }
+    /// Waits until the application has replied to the requests that it has read, and the callers have acknowledged the
+    /// answers. Returns the number of answers that are still unsent at the deadline.
+    ///
+    /// A member must do this before it leaves, because a caller stops waiting when the leave message arrives.
+    pub(crate) async fn drain_requests(&self, deadline: Clock) -> u64 {
+        loop {
+            let polled = self.polled.notified();
+            {
+                let state = self.lock();
+                let now = self.now();
+                let unsent = state.requests.count_unsent(&state.node, now);
+                let is_drained = unsent == 0 && !state.requests.outbox.awaits_ack(&state.node, now);
+                if is_drained || state.listeners.has_ended() || Clock::now() >= deadline {
+                    return unsent as u64;
                 }
-                dequeued.await;
             }
-        };
-        // After the timeout, the callers learn that this member has left.
-        let _ = tokio::time::timeout(FLUSH_TIMEOUT, flushed).await;
+            let _ = timeout_at(deadline, polled).await;
+        }
     }
 
     async fn request(

@@ -91,10 +91,15 @@ impl Outbox {
         self.bytes != before
     }
 
-    /// Returns whether an answer waits here, or has not been acknowledged yet. Dead callers do not count.
-    pub(super) fn is_busy(&self, node: &Node) -> bool {
-        self.waiting.keys().any(|to| node.member(to.as_bytes()).is_none_or(|to| to.state.is_live()))
-            || self.last_sent.0.iter().any(|(to, id)| node.is_message_pending(to, *id))
+    /// Destinations of the answers that wait here.
+    pub(super) fn list_waiting(&self) -> impl Iterator<Item = &ReturnAddress> {
+        self.waiting.values().flatten().map(|(to, _)| to)
+    }
+
+    /// Returns whether a caller that may still be waiting has not acknowledged an answer yet.
+    pub(super) fn awaits_ack(&self, node: &Node, now: Instant) -> bool {
+        let may_wait = |to| self.resend_until.get(to).is_some_and(|until| *until >= now);
+        self.last_sent.0.iter().any(|(to, id)| may_wait(to) && node.is_message_pending(to, *id))
     }
 
     /// Forgets the last answer to a member that is gone.

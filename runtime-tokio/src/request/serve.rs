@@ -39,18 +39,12 @@ impl Cluster {
     /// # Ok(()) }
     /// ```
     ///
-    /// To drain a member before shutting it down:
+    /// [`leave`](Self::leave) drains the member. It refuses unread and new requests, whose callers learn that these have
+    /// not run and can try another member. It then waits for your replies to the requests that you have read, so reply
+    /// to a request or drop it before you call `leave` in the same task.
     ///
-    /// 1. If callers find this member by a tag, remove that tag with [`set_tags`](Self::set_tags), as
-    ///    `examples/cache.rs` does.
-    /// 2. Drop the [`Requests`]. The callers of unread requests learn that these have not run, and can try another
-    ///    member.
-    /// 3. Reply to the requests that you have already read.
-    /// 4. Call [`leave`](Self::leave), which waits up to 5 s for the answers to arrive.
-    ///
-    /// `leave` alone does not drain a member. The `Requests` keeps yielding requests until the member has stopped. But
-    /// their callers get [`MemberLost`](crate::RequestError::MemberLost) as soon as the leave message arrives, and
-    /// cannot tell whether their requests have run.
+    /// A request that crosses the leave message fails with [`MemberLost`](crate::RequestError::MemberLost). To avoid
+    /// that, let callers find this member by a tag, and remove the tag a moment earlier, as `examples/cache.rs` does.
     ///
     /// The channel numbers of requests are independent of those of broadcasts and messages. Requests do not appear
     /// among the [events](Self::events).
@@ -99,6 +93,7 @@ impl Stream for Requests {
             inbox.reader = Some(cx.waker().clone());
             return Poll::Pending;
         };
+        state.requests.in_progress.insert(address.clone());
         let from = address.member.clone();
         let responder = Responder { shared: Arc::clone(&self.shared), address: Some(address) };
         Poll::Ready(Some(Request { from, payload, responder }))
@@ -164,6 +159,7 @@ struct Responder {
 impl Responder {
     fn send(&self, to: ReturnAddress, message: Vec<u8>) {
         let (state, now) = (&mut *self.shared.lock(), self.shared.now());
+        state.requests.in_progress.remove(&to);
         state.requests.send_back(&mut state.node, now, to, message);
         self.shared.called.notify_one();
     }

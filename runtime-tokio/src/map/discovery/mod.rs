@@ -11,15 +11,18 @@
 //! We treat another member according to its tags:
 //!
 //! - A member with the tag `in:m` has maps and answers questions. We ask until it answers, and wait up to 10 s for
-//!   that.
+//!   that. A map that is still loading stays incomplete until the answer comes.
 //! - A member with tags `in:m/NAME` but without `in:m` runs release 0.1.3, which does not understand questions. We read
 //!   its maps from its tags, and it finds our maps only through our tags.
 //! - Any other member that understands Rumormill's messages is a *stranger*. It may have just opened its first map, or
 //!   it may never answer. We ask it for 10 s, but wait only during the first second after meeting it.
+//!
+//! We cannot answer a member that we do not list yet, for example because its name still belongs to its old address.
+//! But its questions show that a *successor* is on its way, for which the last holder of a map waits before it leaves.
 
 mod message;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use rumormill::{
@@ -44,6 +47,11 @@ const QUICK_ATTEMPTS: u32 = 8;
 const FIRST_STREAM_ATTEMPT: u32 = 4;
 /// Maximum number of questions in a millisecond, so that the answers of a large cluster fit the socket's buffer.
 const QUESTIONS_PER_MS: usize = 32;
+/// Time after its last question for which a member counts as a successor. It repeats an open question every 6.4 s, so
+/// one repetition may be lost.
+const ASKER_TIMEOUT: Duration = Duration::from_secs(14);
+/// Maximum number of recent askers that are remembered.
+const ASKERS_MAX: usize = 64;
 
 /// A member's support for maps, as its tags announce it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,6 +122,8 @@ pub(super) struct Discovery {
     /// Generation of this member's copy of each map.
     own: BTreeMap<String, u64>,
     members: BTreeMap<NodeName, MemberMaps>,
+    /// The latest senders of questions, oldest first, each with the time of its last question.
+    askers: VecDeque<(NodeName, Instant)>,
     /// Version of the node's member list that `members` reflects.
     members_version: Option<u64>,
     /// Maps whose holders have changed since the last call of [`take_changed`](Self::take_changed).
@@ -134,6 +144,9 @@ impl Discovery {
 
     /// Handles an event of the node. Returns `true` if the event was a discovery message.
     pub(super) fn on_event(&mut self, node: &mut Node, now: Instant, event: &Event) -> bool {
+        if let EventKind::Left { name, .. } = &event.fact {
+            self.askers.retain(|(asker, _)| asker != name);
+        }
         let EventKind::Message { channel: CHANNEL, payload, delivery, .. } = &event.fact else {
             return false;
         };
@@ -141,6 +154,7 @@ impl Discovery {
         self.read_members(node, now);
         self.on_message(now, &message);
         if message.is_question {
+            self.note_asker(now, &message.from);
             let maps = message.maps.iter().map(|&(map, _)| (map, self.own.get(map).copied()));
             let from = node.local().name.clone();
             let answer = DiscoveryMessage { is_question: false, from, maps: maps.collect() };
@@ -148,6 +162,14 @@ impl Discovery {
             let _ = node.send(now, &message.from, CHANNEL, &answer.encode(), *delivery);
         }
         true
+    }
+
+    fn note_asker(&mut self, now: Instant, name: &NodeName) {
+        self.askers.retain(|(asker, _)| asker != name);
+        if self.askers.len() == ASKERS_MAX {
+            self.askers.pop_front();
+        }
+        self.askers.push_back((name.clone(), now));
     }
 
     fn on_message(&mut self, now: Instant, message: &DiscoveryMessage<'_>) {
@@ -288,6 +310,22 @@ impl Discovery {
     pub(super) fn count_silent(&self, map: &str) -> usize {
         let silent = self.members.values().filter(|member| member.unanswered.contains_key(map));
         silent.filter(|member| !member.is_stranger()).count()
+    }
+
+    /// Number of members that are known to have this map, or known to lack it.
+    pub(super) fn count_answers(&self, map: &str) -> usize {
+        self.members.values().filter(|member| !member.unanswered.contains_key(map)).count()
+    }
+
+    /// Returns whether a further holder of a map may be about to appear: a member has not answered yet, or we have
+    /// recently been asked by a member that we do not list.
+    pub(super) fn expects_successor(&self, node: &Node, now: Instant, map: &str) -> bool {
+        let is_waiting = |(name, asked_at): &(NodeName, Instant)| {
+            now < *asked_at + ASKER_TIMEOUT && !self.members.contains_key(name)
+        };
+        !self.is_complete(node, now, map)
+            || self.count_silent(map) > 0
+            || self.askers.iter().any(is_waiting)
     }
 
     /// Returns the tags that announce this member's maps, most important first, or `None` if they are unchanged since

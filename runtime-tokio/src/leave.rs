@@ -1,0 +1,136 @@
+//! Leaving a cluster: the member drains what it has accepted, and announces its departure last.
+//!
+//! The order matters, because the other members stop listening to a member that has left. They no longer fetch its
+//! values, wait for its answers or ask it for lost broadcasts.
+//!
+//! All layers above the node drain at the same time and until the same deadline, so a layer that is stuck takes no time
+//! from the others. The node comes last, because it carries their messages.
+
+use std::fmt;
+use std::time::Duration;
+
+use rumormill::{LEAVE_LIMIT, drain_limit};
+use tokio::time::Instant as Clock;
+
+use crate::Cluster;
+
+/// Maximum limit of a leave: a year. A longer one could overflow the clocks.
+const LIMIT_MAX: Duration = Duration::from_secs(365 * 86_400);
+
+/// Error of [`Cluster::leave_within`]: the member has left, but has given up some of the work that it had accepted.
+///
+/// Nobody has confirmed that work, although a part of it may have arrived.
+#[derive(Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeaveError {
+    /// Names of the maps whose values no member that stays has confirmed. You can still take a
+    /// [snapshot](crate::Map::snapshot) of them.
+    pub maps: Vec<String>,
+    /// Names of the groups that could not finish draining.
+    pub groups: Vec<String>,
+    /// Number of requests whose callers were still waiting, and whose answers had not been sent.
+    pub requests: u64,
+    /// Number of this member's broadcasts that may not have reached every live member.
+    pub broadcasts: u64,
+    /// Number of reliable messages that were not acknowledged. Answers to requests are such messages too.
+    pub messages: u64,
+}
+
+impl LeaveError {
+    /// Describes each kind of work that was given up.
+    fn list_losses(&self) -> Vec<String> {
+        let named = [("maps", &self.maps), ("groups", &self.groups)].into_iter();
+        let named = named.filter(|(_, names)| !names.is_empty());
+        let counted = [
+            ("requests", self.requests),
+            ("broadcasts", self.broadcasts),
+            ("messages", self.messages),
+        ];
+        let counted = counted.into_iter().filter(|(_, count)| *count > 0);
+        named
+            .map(|(kind, names)| format!("the {kind} {names:?}"))
+            .chain(counted.map(|(kind, count)| format!("{count} of its {kind}")))
+            .collect()
+    }
+}
+
+impl fmt::Display for LeaveError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let losses = self.list_losses().join(", ");
+        write!(
+            f,
+            "this member has left, and has given up {losses}: keep another member reachable, or allow more time"
+        )
+    }
+}
+
+impl std::error::Error for LeaveError {}
+
+rumormill::debug_as_message!(LeaveError);
+
+impl Cluster {
+    /// Leaves the cluster gracefully within 25 s, and stops the member.
+    ///
+    /// This is [`leave_within`](Self::leave_within) with [`LEAVE_LIMIT`], which suits supervisors that kill a process
+    /// after 30 s. If the member has to give anything up, a warning is logged.
+    pub async fn leave(&self) {
+        if let Err(error) = self.leave_within(LEAVE_LIMIT).await {
+            tracing::warn!("{error}");
+        }
+    }
+
+    /// Leaves the cluster gracefully within a time limit, stops the member, and reports what it has given up.
+    ///
+    /// From this call on, the member rejects broadcasts and writes to maps. It refuses new and unread requests with
+    /// [`NotServed`](crate::RequestError::NotServed), so their callers can safely try another member. It then *drains*
+    /// the work that it has accepted:
+    ///
+    /// - A member that stays receives all values of the [maps](Self::map). The last member with a map waits only if it
+    ///   has heard from a successor. To wait for one that has yet to start, call [`hand_off`](Self::hand_off) first.
+    /// - The application replies to the [requests](Self::serve) that it has read, and the answers arrive.
+    /// - Queued [broadcasts](Self::broadcast) and [messages](Self::send) are delivered.
+    ///
+    /// The leave message is sent last, and [a part of the limit](drain_limit) is reserved for it. A member with nothing
+    /// to drain sends it at once. Nobody acknowledges it, so members behind a partition see a failure instead.
+    ///
+    /// ```no_run
+    /// # async fn stop(cluster: rumormill_tokio::Cluster, flags: rumormill_tokio::Map) -> std::io::Result<()> {
+    /// if let Err(error) = cluster.leave_within(std::time::Duration::from_secs(8)).await {
+    ///     eprintln!("{error}");
+    ///     std::fs::write("flags.snapshot", flags.snapshot())?;
+    /// }
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// Any task can call this on any clone, for example a task that waits for Ctrl-C. When the call returns, the port
+    /// is free, and all subscriptions and watches have ended. If you cancel the call, the member may keep running and
+    /// reject new work. Repeat the call in that case.
+    ///
+    /// # Errors
+    ///
+    /// [`LeaveError`] if the time ran out, or if no member could take the work. The member has stopped in any case.
+    pub async fn leave_within(&self, limit: Duration) -> Result<(), LeaveError> {
+        let limit = limit.min(LIMIT_MAX);
+        let start = Clock::now();
+        let deadline = start + drain_limit(limit);
+        let shared = self.shared();
+        shared.call(|state, now| {
+            state.is_leaving = true;
+            state.broadcasters.wake_all();
+            state.requests.start_draining(&mut state.node, now);
+        });
+        let (maps, requests) =
+            tokio::join!(self.maps().drain(deadline), shared.drain_requests(deadline));
+        self.call(|node, now| node.leave_within(now, limit.saturating_sub(start.elapsed())));
+        self.ended().await;
+        let abandoned = shared.lock().node.abandoned();
+        let error = LeaveError {
+            maps,
+            groups: Vec::new(),
+            requests,
+            broadcasts: abandoned.broadcasts,
+            messages: abandoned.messages,
+        };
+        if error.list_losses().is_empty() { Ok(()) } else { Err(error) }
+    }
+}

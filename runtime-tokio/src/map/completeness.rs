@@ -1,0 +1,86 @@
+//! Decides whether a copy of a map is *complete*, which means that it has loaded what the cluster had before it.
+//!
+//! A copy becomes complete when every live member with maps has answered, and the values of the holders have arrived.
+//! It then stays complete while other members come and go. If a newcomer dies before we have fetched its entries, that
+//! is an ordinary lost write, and no reason to take this member out of service.
+//!
+//! A copy loads again only if this member turns out to be the newcomer. For example, C and D start together, find only
+//! each other, and agree that the map is empty. Then they meet A, whose copy is older than both of theirs. They are
+//! incomplete until they have the values of A.
+
+use super::replication::Holders;
+
+/// State of a copy's loading at one moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LoadProgress {
+    /// Whether any live member has said which values it has, or that it lacks the map.
+    pub(super) has_answer: bool,
+    /// Whether a live member with maps has not said so yet.
+    pub(super) has_silent_member: bool,
+    /// Whether the wait for answers is over, and all reported values have arrived.
+    pub(super) has_values: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Loading,
+    /// Members were asked, and none has answered.
+    Unanswered,
+    Complete,
+}
+
+#[derive(Debug)]
+pub(super) struct Completeness {
+    stage: Stage,
+    /// Lowest generation of all copies that this one has met, itself included. A generation is a time of creation.
+    oldest_generation: u64,
+    has_met_holder: bool,
+}
+
+impl Completeness {
+    pub(super) const fn new(generation: u64) -> Self {
+        Self { stage: Stage::Loading, oldest_generation: generation, has_met_holder: false }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.stage == Stage::Complete
+    }
+
+    /// Makes the copy incomplete until it has the values of the members that are live now.
+    pub(super) fn reload(&mut self) {
+        if self.is_complete() {
+            self.stage = Stage::Loading;
+        }
+    }
+
+    /// Handles the answer of a seed, which may come long after `join` has failed.
+    pub(super) fn on_seed_reached(&mut self) {
+        // Established members reach seeds too, whenever a newcomer appears in DNS.
+        if !self.has_met_holder {
+            self.reload();
+        }
+    }
+
+    pub(super) fn on_holders(&mut self, holders: &Holders) {
+        self.has_met_holder |= !holders.is_empty();
+        if let Some(&oldest) = holders.values().flatten().min()
+            && oldest < self.oldest_generation
+        {
+            self.oldest_generation = oldest;
+            self.reload();
+        }
+    }
+
+    /// Advances a copy that is not complete yet.
+    pub(super) fn advance(&mut self, progress: LoadProgress) {
+        let has_asked = progress.has_silent_member || self.stage == Stage::Unanswered;
+        self.stage = if has_asked && !progress.has_answer {
+            // This outlasts the silent members. If all of them seem to die, it is probably we who are cut off.
+            Stage::Unanswered
+        } else if progress.has_values && !progress.has_silent_member {
+            Stage::Complete
+        } else {
+            Stage::Loading
+        };
+    }
+}

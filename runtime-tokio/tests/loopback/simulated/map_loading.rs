@@ -1,0 +1,98 @@
+//! When a map calls itself complete.
+
+use rumormill_tokio::simulation::simulate;
+use tokio::time::{Instant, sleep};
+
+use super::map_entries::start_with_maps;
+use super::*;
+
+#[test]
+fn a_joiner_that_is_cut_off_at_any_moment_has_the_values_or_is_incomplete() {
+    simulate(0..8, async |sim| {
+        let (_members, maps) = start_with_maps(&sim, ["ada", "bob"]).await;
+        maps[0].set("key", [1; 2_000])?;
+        let eve = sim.start("eve").await;
+        let map = eve.map("flags").await?;
+        sim.set_delay("eve", SECOND / 50);
+        let cut_off = async {
+            sim.wait_until(SECOND, || eve.members().len() > 1).await;
+            sleep(Duration::from_millis(20 * sim.seed())).await;
+            sim.partition(&["eve"]);
+        };
+        let start = Instant::now();
+        tokio::join!(eve.join_hosts(["ada:7946"]), cut_off).0?;
+        // This includes the time after eve has declared the others dead.
+        while start.elapsed() < MINUTE {
+            assert!(map.is_incomplete() || map.get("key").is_some());
+            sleep(SECOND).await;
+        }
+        sim.heal();
+        sim.wait_until(2 * MINUTE, || !map.is_incomplete()).await;
+        assert!(map.get("key").is_some());
+        Ok(())
+    });
+}
+
+#[test]
+fn one_silent_member_keeps_a_map_incomplete_until_it_answers_or_dies() {
+    simulate(0..2, async |sim| {
+        let [ada, _bob, eve] = start_joined(&sim, HOSTS).await;
+        ada.map("flags").await?.set("key", "value")?;
+        sleep(2 * SECOND).await;
+        // Indirect probes through bob keep ada alive.
+        sim.cut("ada", "eve");
+        let start = Instant::now();
+        let map = eve.map("flags").await?;
+        assert!(map.is_incomplete() && start.elapsed() < 11 * SECOND);
+        let answers = sim.seed() == 0;
+        if answers {
+            sim.heal()
+        } else {
+            sim.crash("ada").await
+        }
+        sim.wait_until(MINUTE, || !map.is_incomplete()).await;
+        assert_eq!(map.get("key").is_some(), answers);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_loaded_map_stays_complete_whenever_a_newcomer_dies() {
+    simulate(0..8, async |sim| {
+        let ([ada], [map]) = start_with_maps(&sim, ["ada"]).await;
+        sleep(SECOND).await;
+        let bob = sim.start("bob").await;
+        bob.map("flags").await?.set_owned("bob", [1; 2_000])?;
+        sim.set_delay("bob", SECOND / 50);
+        let joiner = bob.clone();
+        sim.spawn("bob", async move { joiner.join_hosts(["ada:7946"]).await });
+        sim.wait_until(SECOND, || ada.members().len() == 2).await;
+        sleep(Duration::from_millis(25 * sim.seed())).await;
+        sim.partition(&["bob"]);
+        sim.crash("bob").await;
+        for _ in 0..40 {
+            assert!(!map.is_incomplete());
+            sleep(SECOND).await;
+        }
+        let eve = sim.start("eve").await;
+        ada.join(&[eve.local_addr()]).await?;
+        assert!(!map.is_incomplete(), "a later join waits for the dead newcomer");
+        Ok(())
+    });
+}
+
+#[test]
+fn newcomers_that_have_found_only_each_other_load_again_when_the_cluster_finds_them() {
+    simulate(0..2, async |sim| {
+        let ([ada], [old]) = start_with_maps(&sim, ["ada"]).await;
+        old.set("key", vec![1; 50_000])?;
+        sleep(SECOND).await;
+        let (_members, maps) = start_with_maps(&sim, ["bob", "eve"]).await;
+        sim.set_bandwidth("ada", 256_000);
+        ada.join_hosts(["bob:7946"]).await?;
+        assert!(maps[0].is_incomplete());
+        sim.wait_until(MINUTE, || !maps[0].is_incomplete()).await;
+        assert!(maps[0].get("key").is_some());
+        Ok(())
+    });
+}
