@@ -190,8 +190,8 @@ pub struct Config {
     pub push_pull_interval: Option<Duration>,
     /// Interval between two attempts to heal a partition. `None` disables healing.
     ///
-    /// An attempt contacts a peer that was declared dead, or a seed that is not a member. In a large cluster, each node
-    /// skips most of its attempts. A node that is alone tries several seeds at every attempt.
+    /// An attempt contacts a seed that is not a member, a peer that died recently, and one that died earlier. In a large
+    /// cluster, each node skips most of its attempts. A node that is alone tries several seeds at every attempt.
     #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub heal_interval: Option<Duration>,
     /// Time for which the node keeps trying to reach a peer that was declared dead.
@@ -208,6 +208,8 @@ pub struct Config {
     /// - If the claim comes from the same host, the time that the member spent as a suspect counts towards the wait.
     /// - The name of a member that left is free after the minimum suspicion timeout. The leave message may be forged,
     ///   so the owner gets that long to refute it.
+    /// - After a leave, or with an enforced gossip key, a name moves within three probe intervals if it answers pings
+    ///   only at its new address. `None` turns that off for members that have not left.
     #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub reclaim_after: Option<Duration>,
     /// Whether the application must approve each new member, returning member and takeover of a name.

@@ -198,9 +198,8 @@ pub enum EventKind {
     /// During a join, this event precedes the [`SeedReached`](Self::SeedReached) of the same seed. The node delays
     /// `SeedReached` by up to three seconds to check the name first.
     ///
-    /// The rightful owner of the name never receives this event. Neither does a node that restarted at a new address
-    /// while its previous boot still counts as alive. The other members accept the new address soon after they declare
-    /// the previous boot dead.
+    /// The owner of a name receives this event only if the members gave the name away while the owner was unreachable. A
+    /// node that restarted at a new address does not receive it, even while its previous boot still counts as alive.
     NameTaken {
         /// The address of the other member.
         by: SocketAddr,
@@ -441,7 +440,7 @@ pub enum Sender {
     /// A member, by name. A reliable message contains its sender's name, which may not be in this node's member list.
     /// For a datagram, the node looks up the source address.
     Member(NodeName),
-    /// An address that belongs to no known member. Reliable messages from memberlist and release 0.1.3 have such a
+    /// An address that belongs to no live member. Reliable messages from memberlist and release 0.1.3 have such a
     /// sender, because they contain no name and come from an ephemeral port.
     Addr(SocketAddr),
 }

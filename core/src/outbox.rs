@@ -39,6 +39,10 @@ pub(crate) enum Intent {
     RelayedPing { target: MemberId, seq: SeqNo },
     /// Ping `target` to measure its packet loss.
     LossCheckPing { target: MemberId, seq: SeqNo },
+    /// Ping the name of `target` at its old or its new address, to check a move.
+    MovePing { target: MemberId, to: SocketAddr, seq: SeqNo },
+    /// Tell a member that this node's name has moved to this node's address.
+    AnnounceMove { to: MemberId },
     /// Ask `relay` to probe `target` for us.
     AskRelay { relay: MemberId, target: MemberId, seq: SeqNo },
     /// Notify a member that it is suspected, so that it can refute.

@@ -20,6 +20,7 @@ mod join;
 mod laws;
 mod leave;
 mod lifeguard;
+mod moves;
 mod names;
 mod ops;
 mod orders;

@@ -143,6 +143,10 @@ impl Recipients {
     ) {
         let me = &membership.me().name;
         self.update_at(id, &mut |recipient, ledger| {
+            // A message outside a session does not name its recipient, so whoever has the address would accept it.
+            if membership.table().is_displaced(recipient.member) {
+                return recipient.on_broken(cx, streams, ledger);
+            }
             recipient.on_connected(cx, streams, ledger, me);
         });
     }

@@ -49,8 +49,8 @@ const REFUSED_FOR: Duration = Duration::from_secs(60);
 /// Maximum number of remembered refusals; the oldest are forgotten first.
 const REFUSALS_MAX: usize = 4_096;
 
-/// Maximum number of delayed takeovers of names.
-const TAKEOVERS_MAX: usize = 64;
+/// Maximum number of delayed takeovers of names, and of moves that are being checked.
+pub(super) const TAKEOVERS_MAX: usize = 64;
 
 /// Answer of the application to a question of the node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -250,6 +250,11 @@ impl Approvals {
         {
             self.takeovers.insert(claim.name.clone(), DelayedTakeover { claim, until });
         }
+    }
+
+    /// Drops the delayed takeover of a name that has moved.
+    pub(super) fn cancel_takeover(&mut self, name: &[u8]) {
+        self.takeovers.remove(name);
     }
 
     /// Returns the requests that have timed out.

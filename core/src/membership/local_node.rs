@@ -88,6 +88,11 @@ impl Membership {
         if self.table.set_addr(self.me.id, addr).is_ok() {
             self.me.addr = addr;
             self.bump_incarnation(cx);
+            self.on_address_announced(cx, self.me.id);
+            // A node that is alone finds out from its seed whether the members have another address for it.
+            if self.table.live() > 1 {
+                self.announce_move(cx);
+            }
         }
     }
 

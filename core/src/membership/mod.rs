@@ -16,6 +16,7 @@
 //! | `steady`, `exclusion` | the steady view, which excludes members that flap or lose many packets; an exclusion as programs see it |
 //! | `local_node`, `leaving` | this node's own statements; its leave message |
 //! | `names`, `plausibility` | name conflicts; implausibly high incarnations |
+//! | `moves` | names that move to a new address |
 //! | `source_addresses`, `coordinates` | source addresses behind NAT; network coordinates |
 //! | `approvals` | joins and merges that await the application's verdict |
 //! | `gossip_targets` | the random members that get a gossip tick's datagrams |
@@ -37,6 +38,7 @@ mod invariants;
 pub(crate) mod leaving;
 pub(crate) mod local_node;
 pub(crate) mod member;
+mod moves;
 pub(crate) mod names;
 pub(crate) mod plausibility;
 pub(crate) mod precedence;
@@ -67,6 +69,7 @@ use healer::Healer;
 use leaving::Leaving;
 use local_node::LocalNode;
 use member::{Member, MemberId};
+use moves::Moves;
 use names::NameClaim;
 use plausibility::Plausibility;
 use push_pull::Seeds;
@@ -95,6 +98,7 @@ pub(crate) struct Membership {
     // Checks of statements.
     plausibility: Plausibility,
     name_claim: NameClaim,
+    moves: Moves,
     source_addresses: SourceAddresses,
     approvals: Approvals,
 
@@ -141,6 +145,7 @@ impl Membership {
             steady: SteadyView::default(),
             plausibility: Plausibility::new(now, first),
             name_claim: NameClaim::default(),
+            moves: Moves::default(),
             source_addresses: SourceAddresses::default(),
             approvals: Approvals::new(rng_seed),
             seeds: Seeds::default(),
@@ -206,7 +211,7 @@ impl Membership {
             suspicions: self.suspicions.deadline(),
             refutation: self.refutations.deadline(),
             seeds: self.seeds.deadline(),
-            approvals: self.approvals.deadline(),
+            approvals: Instant::first([self.approvals.deadline(), self.moves.deadline()]),
             leave: self.leaving.deadline(),
         }
     }
@@ -225,6 +230,7 @@ impl Membership {
         self.prober.postpone(lost);
         self.relays.postpone(lost);
         self.approvals.postpone(lost);
+        self.moves.postpone(lost);
         self.suspicions.postpone(&mut self.table, lost, earliest);
     }
 }

@@ -8,7 +8,13 @@
 //! 2. If nobody answers, B repeats its alive message. The members accept it once they find the old address dead.
 //! 3. If A answers, B asks up to three other members, the *arbiters*, which address they have for the name.
 //! 4. If most arbiters have A's address, B has lost the name. B reports that, and stops announcing itself.
+//!
+//! With an enforced gossip key, a name [moves](super::moves) after a short silence of its owner. If A was only cut off,
+//! some or all members now have B's address, and both nodes believe that the name is theirs. Each node then *contests*
+//! the name as soon as it learns of the other node. A contest is an inquiry in which both nodes ask the same
+//! arbiters. The loser stops answering pings, so that its members move the name to the winner.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -16,6 +22,7 @@ use core::time::Duration;
 use super::Membership;
 use super::claim::Claim;
 use super::member::MemberId;
+use super::moves::trusts_claims;
 use crate::context::Context;
 use crate::event::EventKind;
 use crate::identity::SeqNo;
@@ -30,7 +37,7 @@ const ARBITERS_MAX: usize = 3;
 /// Maximum duration of an inquiry. A join waits for the outcome, so a long probe interval must not prolong the inquiry.
 const INQUIRY_MAX: Duration = Duration::from_secs(3);
 
-/// Minimum interval between two reports of name conflicts.
+/// Minimum interval between two reports of name conflicts, and between two contests.
 const CONFLICT_PAUSE: Duration = Duration::from_secs(10);
 
 /// Strength of this node's claim to its name.
@@ -59,6 +66,8 @@ pub(crate) struct NameClaim {
     seeds: Vec<SocketAddr>,
     /// Time of the last reported name conflict.
     conflict_reported_at: Option<Instant>,
+    /// Start of the last contest.
+    contested_at: Option<Instant>,
 }
 
 /// A running inquiry into who owns this node's name. It pings the rival first, and then asks one arbiter at a time.
@@ -70,6 +79,8 @@ struct Inquiry {
     /// The tally of votes: +1 for each arbiter that has the rival's address for our name, and -1 for any other answer.
     balance: i32,
     until: Instant,
+    /// Whether some members knew this node by its name when the inquiry began.
+    is_contest: bool,
 }
 
 impl NameClaim {
@@ -108,14 +119,20 @@ impl Membership {
         list: &PushPull<'_>,
         is_join: bool,
     ) {
-        if self.leaving.has_begun() || self.name_claim.state == ClaimState::Known {
+        if self.leaving.has_begun() {
+            return;
+        }
+        if self.name_claim.is_known() {
+            if let Some(addr) = self.addr_of_own_name(cx, list) {
+                self.contest_name(cx, streams, addr);
+            }
             return;
         }
         let addr = self.addr_of_own_name(cx, list);
         if addr == Some(self.me.addr.socket_addr()) {
             // The peer must be in its own list. If it is not, we may have dialled another address of our own.
             if self.live_addrs(cx, list).any(|(_, addr)| addr == peer) {
-                self.confirm_name();
+                self.confirm_name(cx);
             }
         } else if let Some(rival) = addr {
             if is_join || self.name_claim.owner != addr {
@@ -128,7 +145,7 @@ impl Membership {
 
     /// Confirms this node's name if a partial member list (a difference) has the name at our address.
     ///
-    /// A rival in such a list is ignored, because an inquiry needs the whole list to choose its arbiters.
+    /// A rival in such a list can only start a contest. Any other inquiry needs the whole list to choose its arbiters.
     pub(super) fn check_own_name_in_difference(
         &mut self,
         cx: &mut Context,
@@ -136,8 +153,8 @@ impl Membership {
         peer: SocketAddr,
         list: &PushPull<'_>,
     ) {
-        if !self.name_claim.is_known()
-            && self.addr_of_own_name(cx, list) == Some(self.me.addr.socket_addr())
+        if self.name_claim.is_known()
+            || self.addr_of_own_name(cx, list) == Some(self.me.addr.socket_addr())
         {
             self.check_own_name_in_answer(cx, streams, peer, list, false);
         }
@@ -169,15 +186,17 @@ impl Membership {
         }
     }
 
-    /// Returns whether a record has the name of a live member at another address.
+    /// Returns whether a record has the name of a live member at another address, and cannot be a move.
     pub(super) fn is_conflicting(
         &self,
         cx: &Context,
         NodeState { alive, .. }: &NodeState<'_>,
     ) -> bool {
         let port = self.me.port_or_own(&cx.params, alive.port);
-        self.table.find_record(&alive.node).is_some_and(|(_, record)| {
-            record.state.is_live() && NodeAddr::from_wire(&alive.addr, port) != Some(record.addr)
+        self.table.find_record(&alive.node).is_some_and(|(id, record)| {
+            record.state.is_live()
+                && !self.may_move(cx, id, alive.incarnation)
+                && NodeAddr::from_wire(&alive.addr, port) != Some(record.addr)
         })
     }
 
@@ -196,8 +215,17 @@ impl Membership {
         cx.emit(fact);
     }
 
+    /// Returns whether this node has lost its name, and answers no pings so that the name can move to the winner.
+    pub(super) fn has_yielded_name(&self, cx: &Context) -> bool {
+        self.name_claim.is_lost() && trusts_claims(cx)
+    }
+
     /// Notes that other members know this node by its name.
-    pub(super) fn confirm_name(&mut self) {
+    pub(super) fn confirm_name(&mut self, cx: &Context) {
+        // The members that still list a loser must not talk it into claiming the name again.
+        if self.has_yielded_name(cx) {
+            return;
+        }
         if !self.leaving.has_begun() && self.name_claim.state != ClaimState::Known {
             self.name_claim.state = ClaimState::Known;
             self.name_claim.owner = None;
@@ -249,9 +277,49 @@ impl Membership {
             self.regain_name(cx);
             return;
         }
-        let (ping, balance) = (cx.pings.next(), i32::from(is_alone));
+        self.ping_rival(cx, streams, rival, arbiters);
+    }
+
+    /// Starts a contest with another address that uses our name, although members have known us by that name.
+    pub(super) fn contest_name(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        rival: SocketAddr,
+    ) {
+        let own = self.me.addr.socket_addr();
+        let claim = &mut self.name_claim;
+        let is_owner = claim.is_known() && !self.leaving.has_begun();
+        // Our ping makes the rival contest too. Without the pause, the two would keep provoking each other.
+        let is_due = claim.contested_at.is_none_or(|at| at + CONFLICT_PAUSE <= cx.now);
+        if rival == own || !trusts_claims(cx) || !is_owner || !is_due || claim.inquiry.is_some() {
+            return;
+        }
+        claim.contested_at = Some(cx.now);
+        // Both parties choose the lowest addresses, and an odd number of them, so that exactly one party loses.
+        let live = self.table.iter().filter(|(_, record)| record.state.is_live());
+        let addrs = live.map(|(_, record)| record.addr.socket_addr());
+        let addrs: BTreeSet<_> = addrs.filter(|addr| ![own, rival].contains(addr)).collect();
+        let count = if addrs.len() < ARBITERS_MAX { 1 } else { ARBITERS_MAX };
+        if !addrs.is_empty() {
+            self.ping_rival(cx, streams, rival, addrs.into_iter().take(count).collect());
+        }
+    }
+
+    /// Takes the first step of an inquiry. Without arbiters, a rival that answers wins.
+    fn ping_rival(
+        &mut self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        rival: SocketAddr,
+        arbiters: Vec<SocketAddr>,
+    ) {
+        let ping = cx.pings.next();
+        let balance = i32::from(arbiters.is_empty());
         let until = cx.now + (2 * cx.params.usual_probe_interval()).min(INQUIRY_MAX);
-        self.name_claim.inquiry = Some(Inquiry { rival, ping, arbiters, balance, until });
+        let is_contest = self.name_claim.is_known();
+        self.name_claim.inquiry =
+            Some(Inquiry { rival, ping, arbiters, balance, until, is_contest });
         if !self.query_name_owner(cx, streams, rival, Some(ping), until) {
             self.on_inquiry_answer(cx, streams, rival, None);
         }
@@ -270,11 +338,14 @@ impl Membership {
         if let Some(StreamMessage::PushPull(list)) = answer {
             inquiry.balance += if self.addr_of_own_name(cx, list) == Some(rival) { 1 } else { -1 };
         }
-        if self.name_claim.state == ClaimState::Known {
+        if self.name_claim.is_known() && !inquiry.is_contest {
             // The claim was confirmed meanwhile.
         } else if peer == rival && !matches!(answer, Some(StreamMessage::Ack(_))) {
             self.regain_name(cx);
-            self.insist_on_name(cx);
+            // Only the first confirmation of the name ends the repetitions, and a contest comes after that.
+            if !inquiry.is_contest {
+                self.insist_on_name(cx);
+            }
         } else {
             while let Some(arbiter) = inquiry.arbiters.pop() {
                 if self.query_name_owner(cx, streams, arbiter, None, inquiry.until) {
@@ -302,6 +373,7 @@ impl Membership {
     fn lose_name(&mut self, cx: &mut Context, by: SocketAddr) {
         // Stop gossiping our alive message, because every receiver would report another conflict.
         self.updates.remove(self.me.id);
+        self.name_claim.weaken();
         self.name_claim.owner = Some(by);
         cx.emit(EventKind::NameTaken { by });
     }

@@ -79,6 +79,26 @@ impl Membership {
         self.source_addresses.resolve(&self.table, from)
     }
 
+    /// Keeps a member that has just announced its address from being taken for an earlier user of that address.
+    pub(super) fn on_address_announced(&mut self, cx: &mut Context, id: MemberId) {
+        let Some(addr) = self.table.get(id).map(|record| record.addr.socket_addr()) else { return };
+        let within = 2 * cx.params.probe_timeout;
+        if self.source_addresses.at.contains_key(&addr) {
+            // Another member has sent from this address. An ack from the address ends that attribution.
+            self.relays.ping(cx, id, None, within);
+        }
+        let Some(previous) = self.table.assume_occupant(id) else { return };
+        if addr == self.me.addr.socket_addr() {
+            return self.table.confirm_occupant(self.me.id);
+        }
+        // The announcement may be old gossip about the predecessor, so ping both names.
+        for member in [id, previous] {
+            if !self.relays.is_verifying_source(member) {
+                self.relays.ping(cx, member, None, within);
+            }
+        }
+    }
+
     /// Asks the sender of a broadcast message for its name, if the source address belongs to no known member.
     pub(crate) fn query_unknown_source(&self, cx: &mut Context, from: SocketAddr) {
         let is_known = self.table.find_member_at(self.resolve_source(from)).is_some();

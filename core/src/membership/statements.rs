@@ -99,7 +99,7 @@ impl Membership {
             // that, because we may have fetched the list from ourselves at another address.
             if from.is_some() && claim.addr == self.me.addr && claim.name == self.me.name.as_bytes()
             {
-                self.confirm_name();
+                self.confirm_name(cx);
             }
             self.apply_claim(cx, streams, &claim, Approval::Needed);
         }
@@ -162,10 +162,16 @@ impl Membership {
             cx.stats.outsiders_refused += 1;
             return;
         }
-        let newcomer = record.is_none_or(|record| !record.state.is_live());
+        let has_moved = known.zip(record).is_some_and(|(id, record)| {
+            self.moves.is_proven(id, record, claim.addr) && self.may_move(cx, id, claim.incarnation)
+        });
+        let newcomer = has_moved || record.is_none_or(|record| !record.state.is_live());
         let must_ask = newcomer && cx.params.ask_joins && approval == Approval::Needed;
-        let reclaim = self.reclaim(cx, known, claim);
-        match (judge_alive(record, subject, claim, reclaim, cx.now), known) {
+        let verdict = match has_moved {
+            true => AliveVerdict::Update,
+            false => judge_alive(record, subject, claim, self.reclaim(cx, known, claim), cx.now),
+        };
+        match (verdict, known) {
             (AliveVerdict::Insert | AliveVerdict::Update, _) if must_ask => {
                 self.approvals.ask_join(cx, claim);
             }
@@ -175,10 +181,20 @@ impl Membership {
                 self.check_epoch_of_earlier_boot(cx, claim.incarnation, claim.meta);
                 self.refute(cx, claim.incarnation, None);
             }
-            (AliveVerdict::Delayed { until }, _) => {
+            (AliveVerdict::Delayed { until }, Some(id)) => {
                 self.approvals.hold_takeover(cx, claim, until);
+                self.check_move(cx, id, claim);
             }
-            (AliveVerdict::Conflict, Some(id)) => self.report_conflict(cx, id, claim),
+            (AliveVerdict::Conflict, Some(id)) => {
+                // A claim that is being checked counts as a conflict only if the check fails.
+                let is_checked = self.check_move(cx, id, claim);
+                if !is_checked {
+                    self.report_conflict(cx, id, claim);
+                }
+                if subject == Subject::Me {
+                    self.contest_name(cx, streams, claim.addr.socket_addr());
+                }
+            }
             (_, _) => {}
         }
     }
@@ -246,6 +262,9 @@ impl Membership {
         else {
             return;
         };
+        if id == self.me.id && reporter == self.me.name {
+            self.on_predecessor_left(cx, dead.incarnation);
+        }
         if id == self.me.id && dead.incarnation < self.my_record().incarnation {
             if is_answer {
                 self.repeat_refutation(cx);
@@ -373,6 +392,7 @@ impl Membership {
             return;
         };
         self.queue_update(cx, Update::Alive(id));
+        self.on_address_announced(cx, id);
         let fact = self.joined_fact(id);
         cx.emit(fact);
     }
@@ -386,6 +406,9 @@ impl Membership {
     ) {
         let moved = self.table.get(id).is_some_and(|record| record.addr != claim.addr);
         if moved {
+            self.moves.forget(id);
+            self.approvals.cancel_takeover(claim.name);
+            self.vacate_old_address(cx, id);
             self.evict_tombstone(cx, claim.addr, false);
         }
         if self.table.set_addr(id, claim.addr).is_err() {
@@ -422,6 +445,7 @@ impl Membership {
             self.table.set_state(id, MemberState::Alive, cx.now);
         }
         self.queue_update(cx, Update::Alive(id));
+        self.on_address_announced(cx, id);
         if !old_state.is_live() {
             let fact = self.joined_fact(id);
             cx.emit(fact);
@@ -542,6 +566,7 @@ impl Membership {
 
     fn on_reaped(&mut self, cx: &mut Context, id: MemberId, name: NodeName) {
         self.updates.remove(id);
+        self.moves.forget(id);
         self.steady.forget(id);
         self.suspicions.forget(id);
         self.source_addresses.forget(id);

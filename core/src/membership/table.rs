@@ -7,6 +7,7 @@
 //! To save memory in simulations, tables can share their records copy-on-write. A shared record is *hidden* from a
 //! table until its node learns of that member.
 
+mod occupants;
 mod record;
 mod round_trips;
 mod slots;
@@ -30,6 +31,7 @@ use crate::identity::{Incarnation, NodeName};
 use crate::rng::Rng;
 use crate::time::Instant;
 use crate::wire::message::NodeAddr;
+use occupants::Occupant;
 pub(crate) use record::Record;
 use round_trips::RoundTrips;
 pub(crate) use round_trips::Rtt;
@@ -48,6 +50,8 @@ pub(crate) struct Table {
     tombstones: VecDeque<u32>,
     by_name: Arc<HashTable<u32>>,
     by_addr: Arc<HashTable<u32>>,
+    /// The occupant of each address that several live members have shared. A member occupies at most one address.
+    occupants: BTreeMap<SocketAddr, Occupant>,
     round_trips: RoundTrips,
     /// The running suspicions, by slot. A member has an entry if and only if it is a suspect.
     suspicions: BTreeMap<u32, Suspicion>,
@@ -98,6 +102,7 @@ impl Table {
             tombstones: VecDeque::new(),
             by_name: Arc::default(),
             by_addr: Arc::default(),
+            occupants: BTreeMap::new(),
             round_trips: RoundTrips::default(),
             suspicions: BTreeMap::new(),
             name_hash: Keyed::new(rng_seed, 0),
@@ -211,7 +216,7 @@ impl Table {
         self.by_name.find(self.name_hash.bytes(name), is_named).copied()
     }
 
-    /// Returns the member at an address. If there are several, live members win, and then the lowest slot.
+    /// Returns the member at an address. If there are several, live members win, then the occupant, then the lowest slot.
     pub(crate) fn find_addr(&self, addr: SocketAddr) -> Option<MemberId> {
         self.find_record_at(addr).map(|(id, _)| id)
     }
@@ -223,7 +228,10 @@ impl Table {
             let record = self.record(index);
             if record.addr.is_at(addr) && !self.slots.is_hidden(index) {
                 let is_gone = !record.state.is_live();
-                if found.is_none_or(|(other_is, other, _)| (is_gone, index) < (other_is, other)) {
+                let rank = |is_gone, index| (is_gone, !self.is_occupant(addr, index), index);
+                if found
+                    .is_none_or(|(other_is, other, _)| rank(is_gone, index) < rank(other_is, other))
+                {
                     found = Some((is_gone, index, record));
                 }
             }
@@ -436,6 +444,9 @@ impl Table {
     }
 
     fn unindex_addr(&mut self, index: u32, addr: NodeAddr) {
+        if self.is_occupant(addr.socket_addr(), index) {
+            self.occupants.remove(&addr.socket_addr());
+        }
         let hash = self.addr_hash.hash(addr.socket_addr());
         let by_addr = Arc::make_mut(&mut self.by_addr);
         if let Ok(entry) = by_addr.find_entry(hash, |&other| other == index) {

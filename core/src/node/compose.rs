@@ -47,6 +47,12 @@ impl Node {
                 })
             }
             Intent::LossCheckPing { target, seq } => self.compose_loss_check(target, seq, buf),
+            Intent::MovePing { target, to, seq } => {
+                self.membership.compose_move_ping(&mut self.cx, target, to, seq, buf)
+            }
+            Intent::AnnounceMove { to } => {
+                self.membership.compose_move_announcement(&mut self.cx, to, buf)
+            }
             Intent::AskRelay { relay, target, seq } => {
                 self.compose_request(relay, target, seq, buf)
             }
@@ -66,23 +72,14 @@ impl Node {
             }
             Intent::RelayedAck { to, seq } => {
                 self.cx.datagram.begin(Cause::Ack);
-                self.compose_answer(
-                    to,
-                    self.membership.table().find_addr(to),
-                    false,
-                    buf,
-                    |_, _, out| Ack { seq, ..Ack::default() }.encode(out),
-                )
+                let asker = self.membership.table().find_addr(to);
+                let ack = Ack { seq, ..Ack::default() };
+                self.compose_answer(to, asker, false, buf, |_, _, out| ack.encode(out))
             }
             Intent::Nack { to, seq } => {
                 self.cx.datagram.begin(Cause::Nack);
-                self.compose_answer(
-                    to,
-                    self.membership.table().find_addr(to),
-                    false,
-                    buf,
-                    |_, _, out| Nack { seq }.encode(out),
-                )
+                let asker = self.membership.table().find_addr(to);
+                self.compose_answer(to, asker, false, buf, |_, _, out| Nack { seq }.encode(out))
             }
             Intent::Gossip { to, load } => self.compose_gossip(to, load, buf),
             Intent::Forward { .. }

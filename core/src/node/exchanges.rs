@@ -197,12 +197,13 @@ impl Node {
         }
     }
 
-    /// Refuses the joins and merges that the application has not approved in time, and applies due name takeovers.
+    /// Refuses the joins and merges that the application has not approved in time, and continues takeovers of names.
     pub(super) fn run_approvals(&mut self) {
         for id in self.membership.overdue_asks(&self.cx) {
             self.cx.stats.asks_expired += 1;
             self.on_verdict(id, Verdict::Refuse);
         }
+        self.membership.run_moves(&mut self.cx, &mut self.streams);
         self.membership.run_takeovers(&mut self.cx, &mut self.streams);
     }
 }

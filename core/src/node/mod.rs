@@ -277,7 +277,8 @@ impl Node {
     }
 
     /// Changes the advertised address of this node, and announces the change. Members that know the node as alive
-    /// accept the new address only after finding the old one dead.
+    /// accept the new address only after finding the old one dead, which a gossip key
+    /// [speeds up](crate::Config::reclaim_after).
     ///
     /// A runtime may notice the change from the local address of a new stream. In that case, call this method before
     /// you pass [`StreamInput::Connected`] to the node, so that the request on that stream has the new address.

@@ -101,7 +101,10 @@ impl Node {
             true => encoded(|bytes| Envelope::Direct { channel, payload }.encode(bytes)).into(),
             false => Bytes::copy_from_slice(payload),
         };
-        self.cx.intend(Intent::Direct { to: id, message });
+        // A datagram does not name its recipient, so the member that has taken over the address would accept it.
+        if !self.membership.table().is_displaced(id) {
+            self.cx.intend(Intent::Direct { to: id, message });
+        }
         Ok(())
     }
 
@@ -114,11 +117,10 @@ impl Node {
         delivery: Delivery,
     ) {
         let payload = Bytes::copy_from_slice(payload);
-        let sender = self
-            .membership
-            .table()
-            .find_addr(from)
-            .and_then(|id| self.membership.table().name_of(id));
+        // The address of a dead or departed member may belong to a newcomer of which we have not heard yet.
+        let table = self.membership.table();
+        let record = table.find_addr(from).and_then(|id| table.get(id));
+        let sender = record.filter(|it| it.state.is_live()).map(|it| it.name.clone());
         let from = sender.map_or(Sender::Addr(from), Sender::Member);
         self.cx.emit(EventKind::Message { from, channel, payload, delivery });
     }

@@ -48,6 +48,9 @@ impl Owners {
     }
 
     /// Returns whether a name moved to an address that its owner never had, while the name was still reserved.
+    ///
+    /// A reservation ends early for an address that answers a ping for the name. Only an owner answers such a ping here,
+    /// so the whole reservation applies to every other address, even with a gossip key.
     pub(super) fn is_hijacked(
         &self,
         at: Instant,

@@ -51,7 +51,7 @@ impl Membership {
         ping: &Ping<'_>,
         answers: &mut Answers,
     ) {
-        if !self.me.is_pinged_by(ping) {
+        if !self.me.is_pinged_by(ping) || self.has_yielded_name(cx) {
             cx.stats.pings_for_others += 1;
             return;
         }
@@ -201,9 +201,10 @@ impl Membership {
             return;
         }
         let Some(relay) = self.relays.take(ack.seq) else {
-            cx.stats.acks_unmatched += 1;
+            cx.stats.acks_unmatched += u64::from(!self.moves.on_ack(ack.seq));
             return;
         };
+        self.table.confirm_occupant(relay.target);
         self.source_addresses.record_source(&self.table, relay.target, from);
         if let Some(Requester { addr, seq, .. }) = relay.requester {
             cx.intend(Intent::RelayedAck { to: addr, seq });

@@ -295,6 +295,7 @@ impl Membership {
     ) {
         let Some(probe) = self.end_probe(cx, streams, ack.seq) else { return };
         self.prober.on_answered();
+        self.table.confirm_occupant(probe.target);
         self.note_witness(from);
         if !probe.is_direct() {
             self.begin_loss_check(cx, probe.target);

@@ -15,7 +15,7 @@ use crate::wire::{STREAM_PING_SINCE, encoded};
 
 impl Membership {
     /// Pings a member over a stream, if its protocol version supports that. `until` is the deadline of the probe.
-    pub(super) fn ping_by_stream(
+    pub(in crate::membership) fn ping_by_stream(
         &self,
         cx: &mut Context,
         streams: &mut Streams,
@@ -68,6 +68,7 @@ impl Membership {
                 if let Some(probe) = self.prober.find(seq) {
                     probe.on_stream_ack();
                 }
+                self.moves.on_ack(seq);
                 Ok(())
             }
             StreamMessage::Refusal(_) => {

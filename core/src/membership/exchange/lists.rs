@@ -311,6 +311,9 @@ impl Membership {
                 continue;
             }
             let provenance = self.provenance(cx, exchange, &node);
+            if provenance == Provenance::FirstHand {
+                self.check_for_own_move(cx, &node);
+            }
             if gives_notice && node.state == WireState::DEAD {
                 self.merge_verdict(cx, streams, &node, provenance, is_difference, &mut accusations);
             } else {

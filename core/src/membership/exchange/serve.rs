@@ -21,7 +21,7 @@ impl Membership {
         id: StreamId,
         ping: &Ping<'_>,
     ) -> Result<(), StreamError> {
-        if !self.me.is_pinged_by(ping) {
+        if !self.me.is_pinged_by(ping) || self.has_yielded_name(cx) {
             cx.stats.pings_for_others += 1;
             streams.close(cx, id);
             return Ok(());
@@ -33,9 +33,14 @@ impl Membership {
         }
         if self.name_claim.is_inquiry_ping(ping.seq) {
             // This is our own ping, sent to find a node with our name. The address in question is therefore ours.
-            self.confirm_name();
+            self.confirm_name(cx);
             streams.close(cx, id);
             return Ok(());
+        }
+        if *ping.source.node == *self.me.name.as_bytes()
+            && let Some(rival) = ping.source.node_addr()
+        {
+            self.contest_name(cx, streams, rival.socket_addr());
         }
         let ack = Ack { seq: ping.seq, ..Ack::default() };
         streams.write_answer(cx, id, encoded(|bytes| ack.encode(bytes)))
