@@ -404,6 +404,38 @@ impl<K: Clone + Ord> Votes<K> {
         }
     }
 
+    /// Gives up the leadership and its lease. This voter stands again only if the others fail to elect a leader.
+    pub(crate) fn resign(&mut self, now: Instant) {
+        self.follow(now + PROMISE + ATTEMPT_TIMEOUT, None);
+    }
+
+    /// Keeps this voter from becoming a candidate for about a round trip.
+    pub(crate) fn postpone_candidacy(&mut self, now: Instant) {
+        self.reset_election_timeout(now + ATTEMPT_TIMEOUT);
+    }
+
+    /// Ends the promise to a leader that has resigned. Returns `false` if this voter does not follow that leader.
+    pub(crate) fn on_resignation(&mut self, now: Instant, from: &K, epoch: u64) -> bool {
+        let follows = self.leader(now) == Some((from, epoch));
+        if follows {
+            self.promised_until = now;
+        }
+        follows
+    }
+
+    /// Sends a heartbeat at once, and gives the voters as much time to answer as after an election.
+    pub(crate) fn restart_heartbeats(&mut self, now: Instant) {
+        if let Role::Leader { since, beat_at, .. } = &mut self.role {
+            *since = now;
+            *beat_at = now;
+        }
+    }
+
+    /// Number of votes that form a majority.
+    pub(crate) const fn needed(&self) -> usize {
+        self.needed
+    }
+
     fn start_election(&mut self, now: Instant, is_trial: bool) {
         if !is_trial {
             self.ballot = Ballot { epoch: self.ballot.epoch + 1, vote: Some(self.own.clone()) };

@@ -18,8 +18,10 @@
 //! | `sender_log` | the parcels of one sender |
 //! | `repair` | acknowledgements and retransmission |
 //! | `transfer` | state transfer to a member that is too far behind |
+//! | `leaving` | draining before a graceful leave |
 //! | [`total`] | one order for all members |
 
+mod leaving;
 mod message;
 #[doc(hidden)]
 pub mod parcel;
@@ -34,9 +36,11 @@ use core::ops::Bound::{Excluded, Unbounded};
 use core::time::Duration;
 
 use bytes::Bytes;
-use rumormill::Instant;
+use rumormill::{Instant, NodeName};
 use thiserror::Error;
 
+use self::leaving::Leave;
+pub use self::leaving::LeaveStatus;
 pub use self::message::STATE_LEN_MAX;
 use self::message::{Message, SENDERS_MAX, id, order_of};
 pub use self::parcel::MESSAGE_LEN_MAX;
@@ -145,6 +149,8 @@ pub enum Refused {
     #[error("a message has {MESSAGE_LEN_MAX} bytes at most, and this one {0}")]
     TooLong(usize),
     /// The send window is full, because other members have not acknowledged earlier messages. Try again later.
+    ///
+    /// After [`Multicast::leave`], the window stays closed.
     #[error("other members have not yet taken what was sent before")]
     Full,
 }
@@ -158,9 +164,12 @@ pub struct Multicast {
     members: BTreeSet<Peer>,
     /// Members that have recently left or died, and may come back.
     gone: BTreeMap<Peer, Instant>,
+    /// Members that gossip has declared dead. They may be alive behind a partition.
+    dead: BTreeSet<NodeName>,
     logs: BTreeMap<Peer, SenderLog>,
     total: Option<Total>,
     serves: bool,
+    leave: Option<Leave>,
 
     /// Our messages that wait for the next parcel. `open_len` is their encoded length.
     open: Vec<Bytes>,
@@ -207,9 +216,11 @@ impl Multicast {
             order,
             now,
             gone: BTreeMap::new(),
+            dead: BTreeSet::new(),
             logs: BTreeMap::new(),
             total,
             serves: false,
+            leave: None,
             open: Vec::new(),
             open_len: 0,
             sent_at: None,
@@ -254,6 +265,9 @@ impl Multicast {
     /// Number of bytes of messages that may be sent now.
     #[must_use]
     pub fn room(&self) -> usize {
+        if self.leave.is_some() {
+            return 0;
+        }
         let waits = self.logs.get(&self.own).map_or(0, |log| log.bytes);
         WINDOW.saturating_sub(waits + self.open_len)
     }
@@ -274,7 +288,7 @@ impl Multicast {
     /// Returns the number of messages that this member has sent, but has not delivered to its own application yet.
     ///
     /// With a total order, these messages have no position yet. They are lost if the group does not regain a majority,
-    /// even if [`is_settled`](Self::is_settled) returns true. So check both before this member stops.
+    /// even if [`is_settled`](Self::is_settled) returns true. [`leave`](Self::leave) waits for both.
     #[must_use]
     pub fn count_undelivered(&self) -> usize {
         let log = self.logs.get(&self.own).into_iter();
@@ -398,9 +412,9 @@ impl Multicast {
         Some(parcel)
     }
 
-    /// The next parcel in the total order.
-    fn next_total(&mut self) -> Option<Parcel> {
-        let total = self.total.as_mut()?;
+    /// Passes the ids of new parcels to the total order, if there is one.
+    fn release_to_total(&mut self) {
+        let Some(total) = &mut self.total else { return };
         for from in core::mem::take(&mut self.waiting) {
             let Some(log) = self.logs.get_mut(&from) else { continue };
             while log.released < log.received {
@@ -408,6 +422,11 @@ impl Multicast {
                 total.on_parcel(self.now, &id(&from, log.released));
             }
         }
+    }
+
+    /// The next parcel in the total order.
+    fn next_total(&mut self) -> Option<Parcel> {
+        self.release_to_total();
         loop {
             let next = self.total.as_ref()?.peek()?.clone();
             let now = self.now;
@@ -468,11 +487,18 @@ fn set_earlier(at: &mut Option<Instant>, wanted: Instant) {
 impl Machine for Multicast {
     type Event = Event;
 
+    fn handle_dead(&mut self, now: Instant, dead: &BTreeSet<NodeName>) {
+        self.enter(now);
+        self.dead.clone_from(dead);
+        self.note_absent_members();
+    }
+
     fn handle_members(&mut self, now: Instant, live: &BTreeSet<Peer>) {
         self.enter(now);
         let before = core::mem::replace(&mut self.members, live.clone());
         self.members.insert(self.own.clone());
         self.change_keepers(before);
+        self.note_absent_members();
         if let Some(total) = &mut self.total {
             total.on_members(self.now, &self.members);
         }
@@ -568,7 +594,9 @@ impl Machine for Multicast {
             }
             let total = self.total.as_ref().and_then(|total| total.wake_at(self.now));
             let asked = self.state_request.as_ref().map(|asked| asked.again_at);
-            let times = [self.next_parcel_at(), self.ack_at, self.resend_at, total, asked];
+            self.update_leave();
+            let leave = self.leave.as_ref().and_then(Leave::wake_at);
+            let times = [self.next_parcel_at(), self.ack_at, self.resend_at, total, asked, leave];
             return Output::Timer(times.into_iter().flatten().min());
         }
     }

@@ -161,6 +161,12 @@ impl Multicast {
         let (sender, upto) = (ack.upto.from.clone(), ack.upto.number);
         let is_own = sender == self.own;
         let keeps = keeps && self.members.contains(from);
+        if let Some(log) =
+            self.logs.get_mut(&sender).filter(|log| keeps && log.receivers.is_empty())
+        {
+            // Without the other receivers, the first acknowledgement would count as that of all members.
+            log.set_receivers(now, &sender, &self.own, &self.members, &self.gone);
+        }
         let Some(log) = self.log(&sender) else { return };
         let top = ack.top();
         if !is_own {

@@ -99,7 +99,10 @@ impl Multicast {
 
     pub(super) fn on_state_request(&mut self, from: &Peer) {
         let is_behind = self.total.as_ref().is_some_and(super::total::Total::is_behind);
-        if self.state_requesters.len() < REQUESTERS_MAX && !is_behind {
+        // An order ends when its last voter has left. A member that loaded it afterwards could never found a new one.
+        let has_ended =
+            self.total.as_ref().is_some_and(|total| total.has_left() && total.is_only_voter());
+        if self.state_requesters.len() < REQUESTERS_MAX && !is_behind && !has_ended {
             self.state_requesters.insert(from.clone());
         }
     }
@@ -123,11 +126,13 @@ impl Multicast {
             None => None,
         };
         self.state_request = None;
-        if self.total.as_ref().is_some_and(super::total::Total::is_behind) {
+        if let Some(total) = self.total.as_ref().filter(|total| total.is_behind()) {
             let after = before.as_ref().unwrap_or(&self.own);
             let others = || self.members.iter().filter(|member| **member != self.own);
             let next = others().find(|member| *member > after).or_else(|| others().next());
-            if let Some(peer) = next.cloned() {
+            // Ask the leader first, because the other members may have just joined too.
+            let leader = total.leader().filter(|_| before.is_none());
+            if let Some(peer) = leader.or(next).cloned() {
                 self.request_state(&peer);
             }
         } else if before.is_some() {

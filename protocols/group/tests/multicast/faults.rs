@@ -23,18 +23,38 @@ impl FaultSchedule {
 
     pub(crate) fn run(mut self) {
         for _ in 0..400 {
-            self.step();
+            self.step(true);
         }
         self.end();
     }
 
-    fn step(&mut self) {
+    /// Also lets members leave. Each of them keeps running until its leave is complete.
+    pub(crate) fn run_with_leaves(mut self) {
+        let is_nobody_leaving =
+            |world: &World| (0..world.size()).all(|one| world.leave_status(one).is_none());
+        for _ in 0..400 {
+            let Self(world) = &mut self;
+            let one = world.below(world.size() as u64) as usize;
+            if world.below(25) == 0 && world.is_up(one) && world.has_successor(one) {
+                world.leave(one);
+            }
+            // While the number of seats changes, we cannot tell which crash the group would survive.
+            let may_crash = is_nobody_leaving(world) && world.has_seats(world.size());
+            self.step(may_crash);
+        }
+        self.0.heal();
+        self.0.run_until(Duration::from_secs(140), is_nobody_leaving);
+        assert!(is_nobody_leaving(&self.0), "a leave does not end");
+        self.end();
+    }
+
+    fn step(&mut self, may_crash: bool) {
         let Self(world) = self;
         let size = world.size() as u64;
         let one = world.below(size) as usize;
         match world.below(100) {
             0..80 => _ = world.send(one),
-            80..82 if world.is_up(one) && world.can_spare(one) => world.crash(one),
+            80..82 if may_crash && world.is_up(one) && world.can_spare(one) => world.crash(one),
             82..86 if !world.is_up(one) => world.restart(one),
             86..87 => {
                 let sides = world.below(1 << size);

@@ -2,6 +2,7 @@
 
 mod application;
 mod faults;
+mod scaling;
 mod world;
 
 use core::time::Duration;
@@ -24,6 +25,16 @@ fn what_one_living_member_delivers_all_do_in_order() {
         for order in orders() {
             println!("GROUP_SEED={seed} {order:?}");
             FaultSchedule::drawn(seed, order).run();
+        }
+    }
+}
+
+#[test]
+fn members_leave_during_partitions_and_between_crashes() {
+    for seed in seeds(6) {
+        for order in orders() {
+            println!("GROUP_SEED={seed} {order:?}");
+            FaultSchedule::drawn(seed, order).run_with_leaves();
         }
     }
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use chacha20::ChaCha8Rng;
 use chacha20::rand_core::{Rng as _, SeedableRng as _};
 use rumormill::{BootEpoch, Instant, NodeName};
-use rumormill_group::codec::Malformed;
-use rumormill_group::multicast::{Event, Multicast, Order, Settings};
+use rumormill_group::codec::{Malformed, Reader};
+use rumormill_group::multicast::{Event, LeaveStatus, Multicast, Order, Settings};
 use rumormill_group::{Machine as _, Output, Peer};
 
 use super::application::{Application, Id, Message};
@@ -19,6 +19,8 @@ const NOTICED_AFTER: u64 = 3_000;
 struct Member {
     machine: Multicast,
     application: Application,
+    /// The running members that gossip has declared dead, because they are behind a partition.
+    dead: BTreeSet<NodeName>,
     wake_at: Option<Instant>,
 }
 
@@ -54,6 +56,7 @@ pub(crate) struct Weather {
 pub(crate) struct World {
     order: Order,
     seed: u64,
+    expect: usize,
     now: Instant,
     processes: Vec<Process>,
     planned: BTreeMap<(Instant, u64), WorldEvent>,
@@ -65,6 +68,18 @@ pub(crate) struct World {
     agreed: Vec<Id>,
     pub(crate) rng: ChaCha8Rng,
     pub(crate) weather: Weather,
+    /// Processes that discard the messages which release 0.1.5 does not know.
+    pub(crate) old_release: BTreeSet<usize>,
+}
+
+/// Returns whether these bytes are a message of the total order whose kind was added after release 0.1.5.
+fn is_unknown_to_old_release(bytes: &[u8]) -> bool {
+    let [_, 6, rest @ ..] = bytes else { return false };
+    let mut reader = Reader::new(rest);
+    for _ in 0..reader.u64("peers").unwrap() {
+        Peer::read(&mut reader).unwrap();
+    }
+    reader.u8("kind").unwrap() > 3
 }
 
 impl World {
@@ -74,6 +89,8 @@ impl World {
         let mut world = Self {
             order,
             seed,
+            expect: size,
+            old_release: BTreeSet::new(),
             now: Instant::ZERO,
             processes: Vec::new(),
             planned: BTreeMap::new(),
@@ -146,16 +163,34 @@ impl World {
         let mut seed = [process as u8; 32];
         seed[..8].copy_from_slice(&self.seed.to_be_bytes());
         seed[8] = self.processes[process].boot as u8;
-        let settings = Settings { order: self.order, expect: self.size(), seed };
+        let settings = Settings { order: self.order, expect: self.expect, seed };
         let machine = Multicast::new(self.now, self.peer(process), &settings);
         let application = Application::default();
-        self.processes[process].running = Some(Member { machine, application, wake_at: None });
+        self.processes[process].running =
+            Some(Member { machine, application, dead: BTreeSet::new(), wake_at: None });
         self.look_around();
     }
 
     pub(crate) fn crash(&mut self, process: usize) {
         self.processes[process].running = None;
         self.look_around();
+    }
+
+    /// Starts a process beyond the expected number.
+    pub(crate) fn add_process(&mut self) {
+        self.processes.push(Process { boot: 0, running: None, side: false, sent: 0 });
+        self.restart(self.size() - 1);
+    }
+
+    /// Begins a graceful leave. The process stops as soon as the leave is complete.
+    pub(crate) fn leave(&mut self, process: usize) {
+        self.processes[process].running.as_mut().unwrap().machine.leave(self.now);
+        self.drain(process);
+    }
+
+    /// Lets a new order begin, after all members have stopped.
+    pub(crate) fn forget_order(&mut self) {
+        self.agreed.clear();
     }
 
     pub(crate) fn part(&mut self, sides: impl IntoIterator<Item = bool>) {
@@ -233,6 +268,7 @@ impl World {
             WorldEvent::Message { from, to, bytes } => {
                 let (sender, process) = (Self::process(&from), Self::process(&to));
                 if self.peer(process) != to
+                    || (self.old_release.contains(&process) && is_unknown_to_old_release(&bytes))
                     || self.processes[sender].side != self.processes[process].side
                 {
                     return;
@@ -248,8 +284,15 @@ impl World {
                 let near = (0..self.size())
                     .filter(|&other| self.is_up(other) && self.processes[other].side == side);
                 let live: BTreeSet<Peer> = near.map(|other| self.peer(other)).collect();
+                let far =
+                    self.running().into_iter().filter(|&other| self.processes[other].side != side);
+                let dead: BTreeSet<NodeName> = far.map(|other| self.peer(other).name).collect();
                 let Some(member) = &mut self.processes[process].running else { return };
+                // As in the driver, a member enters its new set before it leaves the old one.
+                member.machine.handle_dead(now, &(&member.dead | &dead));
                 member.machine.handle_members(now, &live);
+                member.machine.handle_dead(now, &dead);
+                member.dead = dead;
                 self.drain(process);
             }
         }
@@ -300,6 +343,9 @@ impl World {
                 Output::Event(Event::OtherOrder(peer)) => panic!("{peer} has another order"),
                 Output::Timer(at) => {
                     member.wake_at = at;
+                    if member.machine.leave_status() == Some(LeaveStatus::Done) {
+                        self.crash(process);
+                    }
                     return;
                 }
             }
@@ -326,6 +372,36 @@ impl World {
     }
 
     // ── To look at ──────────────────────────────────────────────────────────────────────────────
+
+    pub(crate) fn running(&self) -> Vec<usize> {
+        (0..self.size()).filter(|&process| self.is_up(process)).collect()
+    }
+
+    pub(crate) fn leave_status(&self, process: usize) -> Option<LeaveStatus> {
+        self.processes[process].running.as_ref()?.machine.leave_status()
+    }
+
+    /// Whether the seats that each running member knows pass a check. True without a total order.
+    fn check_seats(&self, check: impl Fn(Option<&BTreeSet<Peer>>) -> bool) -> bool {
+        let running = self.processes.iter().filter_map(|process| process.running.as_ref());
+        running.filter_map(|member| member.machine.total()).all(|total| check(total.seats()))
+    }
+
+    /// Whether every running member knows of `count` seats, all of which are held by running members.
+    pub(crate) fn has_seats(&self, count: usize) -> bool {
+        let running = self.running().into_iter().map(|process| self.peer(process)).collect();
+        self.check_seats(|seats| {
+            seats.is_some_and(|seats| seats.len() == count && seats.is_subset(&running))
+        })
+    }
+
+    /// Whether a voter other than `leaver` stays.
+    pub(crate) fn has_successor(&self, leaver: usize) -> bool {
+        let stays = |one: &usize| *one != leaver && self.leave_status(*one).is_none();
+        self.running().into_iter().filter(stays).any(|one| {
+            self.check_seats(|seats| seats.is_some_and(|seats| seats.contains(&self.peer(one))))
+        })
+    }
 
     /// All that a member's application knows.
     pub(crate) fn all_known(&self, process: usize) -> &BTreeSet<Id> {

@@ -55,6 +55,36 @@ fn times_give_one_order() {
     check(Way::Stamps, 30);
 }
 
+/// Members leave, crash and are partitioned at any step of a change of the seats. The group may lose its majority and
+/// stop, but the world checks at every delivery that there is only one order.
+#[test]
+fn changes_of_the_seats_never_give_two_orders() {
+    for (seed, way) in seeds(12).flat_map(|seed| [(seed, Way::Sequencer), (seed, Way::Stamps)]) {
+        println!("GROUP_SEED={seed} {way:?}");
+        let members = 2 + seed % 4;
+        let mut world = World::new(way, members as usize, members as usize, seed);
+        world.rate = 5;
+        world.settle(10_000);
+        world.loss = world.below(100);
+        for _ in 0..60 {
+            let longest = if world.flip_coin() { 60 } else { 800 };
+            let pause = world.below(longest);
+            world.run(pause);
+            let (name, step) = (world.below(members) as usize, world.below(16));
+            match (step, &mut world.processes[name]) {
+                (0..2, _) => world.side = (0..members).map(|_| world.flip_coin()).collect(),
+                (2..5, _) => world.side.fill(false),
+                // One member never restarts, because a new order may begin once all members have restarted.
+                _ if name == 0 => {}
+                (_, None) => world.start(name),
+                (_, Some(process)) if step == 5 || process.total.has_left() => world.crash(name),
+                (5..11, Some(process)) => process.leave(world.now),
+                _ => {}
+            }
+        }
+    }
+}
+
 /// A group that has begun, and has come to rest.
 fn quiet(way: Way, expect: usize, members: usize) -> World {
     let mut world = World::new(way, expect, members, 1);

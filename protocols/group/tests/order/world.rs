@@ -38,9 +38,15 @@ pub(crate) struct Process {
     state: State,
     /// Something has come that the order may have to be told.
     has_news: bool,
+    is_leaving: bool,
 }
 
 impl Process {
+    pub(crate) fn leave(&mut self, now: u64) {
+        self.is_leaving = true;
+        self.total.leave(self.clock(now));
+    }
+
     pub(crate) fn clock(&self, now: u64) -> Instant {
         Instant::from_micros(now * self.pace + self.offset)
     }
@@ -136,8 +142,16 @@ impl World {
         let now = Instant::from_micros(self.now * pace + offset);
         let total = Total::new(now, peer.clone(), self.way, self.expect, seed);
         let live = BTreeSet::from([peer.clone()]);
-        let mut process =
-            Process { peer, total, pace, offset, live, state: State::default(), has_news: false };
+        let mut process = Process {
+            peer,
+            total,
+            pace,
+            offset,
+            live,
+            state: State::default(),
+            has_news: false,
+            is_leaving: false,
+        };
         process.total.on_members(now, &process.live);
         self.processes[name] = Some(process);
     }
@@ -265,7 +279,7 @@ impl World {
     fn send(&mut self, name: usize) -> Option<ParcelId> {
         let process = self.processes[name].as_mut()?;
         let now = process.clock(self.now);
-        if !process.total.serves(now) {
+        if !process.total.serves(now) || process.is_leaving {
             return None;
         }
         let after = process.state.seen.clone();

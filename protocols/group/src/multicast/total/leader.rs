@@ -22,6 +22,9 @@ const PACE: Duration = Duration::from_millis(1);
 const RETRY: Duration = Duration::from_millis(50);
 /// Time for which a lost voter keeps its seat. After that, another member may get the seat.
 const SEAT_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time without an answer after which a change of the seats no longer relies on a follower. Gossip may need much longer
+/// to declare the follower dead than a leaving member can wait.
+const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 struct Follower {
@@ -33,6 +36,8 @@ struct Follower {
     sent: u64,
     /// Time of the next message to the follower.
     due: Instant,
+    /// Time of the last answer, or the time at which the member became our follower.
+    answered_at: Instant,
 }
 
 /// State of the leader.
@@ -60,7 +65,14 @@ impl Leader {
         self.followers.retain(|peer, _| peers.contains(peer));
         let received = log.committed();
         for peer in peers {
-            let new = Follower { agreed: 0, received, taken: 0, sent: received, due: now };
+            let new = Follower {
+                agreed: 0,
+                received,
+                taken: 0,
+                sent: received,
+                due: now,
+                answered_at: now,
+            };
             self.followers.entry(peer.clone()).or_insert(new);
         }
     }
@@ -79,6 +91,7 @@ impl Leader {
         follower.agreed = answer.agreed.min(answer.received);
         follower.received = answer.received;
         follower.taken = answer.taken;
+        follower.answered_at = now;
         let wants_more = follower.received >= follower.sent && follower.sent < self.sent_index;
         if follower.received + 1 < log.first() {
             // We have compacted the entries that the follower needs, so it must load a snapshot first.
@@ -127,6 +140,23 @@ impl Leader {
             let is_given_up = lost.name == successor.name || now >= since + SEAT_TIMEOUT;
             is_given_up && taken(successor) >= Some(needed)
         })
+    }
+
+    pub(super) fn is_silent(&self, now: Instant, peer: &Peer) -> bool {
+        self.followers.get(peer).is_none_or(|follower| now >= follower.answered_at + SILENT_AFTER)
+    }
+
+    /// Returns whether a follower has delivered everything up to the last view, and needs no snapshot for the rest.
+    pub(super) fn has_delivered_view(&self, log: &Log, peer: &Peer) -> bool {
+        self.followers.get(peer).zip(log.last_view()).is_some_and(|(follower, (_, view))| {
+            follower.taken.min(follower.agreed) >= view && follower.received + 1 >= log.first()
+        })
+    }
+
+    /// Returns whether a follower knows the current seats and has the whole log, so that it would win an election.
+    pub(super) fn can_succeed(&self, log: &Log, peer: &Peer) -> bool {
+        self.has_delivered_view(log, peer)
+            && self.followers.get(peer).is_some_and(|follower| follower.agreed == log.last())
     }
 
     // ── Sending ─────────────────────────────────────────────────────────────────────────────────

@@ -166,6 +166,11 @@ impl Log {
         self.seats.get(committed_changes.checked_sub(1)?).map(|(_, seats)| seats)
     }
 
+    /// Returns the voters according to the last view, which may not be committed yet.
+    pub(super) fn last_seats(&self) -> Option<&BTreeSet<Peer>> {
+        self.seats.back().map(|(_, seats)| seats)
+    }
+
     /// Returns the initial voters while the group is being founded, and `None` afterwards.
     pub(super) fn seats_founding(&self) -> Option<&BTreeSet<Peer>> {
         self.seats.back().filter(|_| !self.is_founded()).map(|(_, seats)| seats)
@@ -187,6 +192,8 @@ impl Log {
     /// Suppose that the seats change from A, B, C to A, B, D. We normally require both A and B, who are a majority of
     /// either set. If A or B is not `live`, we require three of A, B, C and D instead. Any two such quorums overlap,
     /// even across the next change.
+    ///
+    /// If a single seat is added or removed, every majority of the new seats overlaps every majority of the old ones.
     pub(super) fn quorum(&self, live: &BTreeSet<Peer>) -> Quorum {
         let Some((_, next)) = self.seats.back() else { return (BTreeSet::new(), usize::MAX) };
         let now = self.seats().unwrap_or(next);
@@ -194,6 +201,8 @@ impl Log {
         let others: BTreeSet<Peer> = now.intersection(next).cloned().collect();
         if now == next || others.intersection(live).count() >= needed {
             (others, needed)
+        } else if now.len() != next.len() {
+            (next.clone(), needed)
         } else {
             (now.union(next).cloned().collect(), needed + 1)
         }
@@ -285,6 +294,31 @@ mod tests {
         let within = |all: &BTreeSet<Peer>, needed: usize| needed.saturating_sub(all.len() - both);
         let can_decide = a.len() >= *a_needed && b.len() >= *b_needed;
         !can_decide || within(a, *a_needed) + within(b, *b_needed) > both
+    }
+
+    #[test]
+    fn majorities_meet_across_any_two_changes() {
+        // The seats are a range of names. Moving its ends removes, adds or replaces a voter.
+        let changes = [(1, 0), (0, 1), (1, 1)];
+        let pairs = changes.into_iter().flat_map(|first| changes.map(|second| [first, second]));
+        for (count, pair) in pairs.flat_map(|pair| (1..8).map(move |count| (count, pair))) {
+            let (mut log, mut names, mut earlier) = (Log::default(), 0..count, Vec::new());
+            for (removed, added) in [(0, 0)].into_iter().chain(pair) {
+                names = names.start + removed..names.end + added;
+                if names.is_empty() {
+                    break;
+                }
+                let view = View { seats: seats(names.clone()), ..View::default() };
+                log.push(Entry { epoch: 1, kind: EntryKind::View(view) });
+                let during = [0, 20].map(|live| log.quorum(&seats(live..20)));
+                log.commit(log.last());
+                let current = [&during[..], &[log.quorum(&seats(0..20))]].concat();
+                for other in earlier.iter().chain(&current) {
+                    assert!(during.iter().all(|one| always_meet(one, other)), "{count}, {pair:?}");
+                }
+                earlier = current;
+            }
+        }
     }
 
     /// The quorum of a member that missed the outcome of a change overlaps the quorums after that change and during the

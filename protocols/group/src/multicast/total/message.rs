@@ -12,6 +12,7 @@ use super::log::{Entry, EntryKind, LOG_MAX, PARCELS_MAX, SETTLED_MAX, View, View
 use super::merge::{STREAM_MAX, Stamp, put_stamps, read_stamps};
 use super::wire::{PeerReader, PeerWriter, SEATS_MAX};
 use crate::codec::{Malformed, Reader};
+use crate::machine::Peer;
 use crate::votes::VoteMessage;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +22,39 @@ pub(super) enum OrderMessage {
     Append(Append),
     AppendResponse(AppendResponse),
     StampReport(StampReport),
+    /// Releases up to 0.1.5 discard this message and the next one as malformed.
+    MemberReport(MemberReport),
+    /// The leader of `epoch` has resigned. The voters are free to vote, and `successor` should stand at once.
+    HandOver {
+        epoch: u64,
+        successor: Peer,
+    },
+}
+
+/// How far a member has come in leaving the order.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stage {
+    #[default]
+    Staying = 0,
+    /// The member wants no seat, but keeps running until it is released and its parcels are delivered.
+    Leaving = 1,
+    /// The member may stop at any moment.
+    Done = 2,
+}
+
+/// The status that members exchange while one of them leaves, or is about to found a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct MemberReport {
+    /// The stage of the sender.
+    pub(super) stage: Stage,
+    pub(super) wants_answer: bool,
+    /// Whether the sender belongs to a group that is founded.
+    pub(super) is_founded: bool,
+    /// Whether the sender leads, and no change of the seats is in progress.
+    pub(super) leads: bool,
+    /// Index of the sender's last view, if the sender has delivered that view, and knows that the recipient is leaving
+    /// and has no seat in it. Otherwise 0.
+    pub(super) released_in: u64,
 }
 
 /// New entries from the leader, also a heartbeat.
@@ -117,6 +151,15 @@ impl OrderMessage {
                 out.u8(3);
                 report.put(&mut out);
             }
+            Self::MemberReport(report) => {
+                out.u8(4);
+                report.put(&mut out);
+            }
+            Self::HandOver { epoch, successor } => {
+                out.u8(5);
+                out.u64(*epoch);
+                out.peer(successor);
+            }
         }
         let mut bytes = Vec::new();
         out.finish(&mut bytes);
@@ -131,6 +174,8 @@ impl OrderMessage {
             1 => Self::Append(Append::read(&mut reader)?),
             2 => Self::AppendResponse(AppendResponse::read(&mut reader)?),
             3 => Self::StampReport(StampReport::read(&mut reader)?),
+            4 => Self::MemberReport(MemberReport::read(&mut reader)?),
+            5 => Self::HandOver { epoch: reader.number("epoch")?, successor: reader.peer()? },
             _ => return Err(Malformed("message")),
         };
         reader.body.end("message")?;
@@ -237,6 +282,32 @@ impl AppendResponse {
     }
 }
 
+impl MemberReport {
+    fn put(&self, out: &mut PeerWriter) {
+        out.u8(self.stage as u8);
+        out.bool(self.wants_answer);
+        out.bool(self.is_founded);
+        out.bool(self.leads);
+        out.u64(self.released_in);
+    }
+
+    fn read(reader: &mut PeerReader<'_, '_>) -> Result<Self, Malformed> {
+        let stage = match reader.body.u8("stage")? {
+            0 => Stage::Staying,
+            1 => Stage::Leaving,
+            2 => Stage::Done,
+            _ => return Err(Malformed("stage")),
+        };
+        Ok(Self {
+            stage,
+            wants_answer: reader.bool("answer")?,
+            is_founded: reader.bool("founded")?,
+            leads: reader.bool("lease")?,
+            released_in: reader.number("view")?,
+        })
+    }
+}
+
 impl StampReport {
     fn put(&self, out: &mut PeerWriter) {
         out.u64(self.view.0);
@@ -292,10 +363,9 @@ mod tests {
     use rumormill::{BootEpoch, NodeName};
 
     use super::*;
-    use crate::machine::Peer;
     use crate::multicast::parcel::ParcelId;
 
-    fn messages(numbers: [u64; 4], parcels: Vec<(u8, u64)>) -> [OrderMessage; 5] {
+    fn messages(numbers: [u64; 4], parcels: Vec<(u8, u64)>) -> [OrderMessage; 7] {
         let peer = |index: u8| Peer {
             name: NodeName::new([b'a' + index % 7]).unwrap(),
             epoch: BootEpoch(index.into()),
@@ -340,6 +410,14 @@ mod tests {
             OrderMessage::AppendResponse(answer),
             report(ReportKind::News),
             report(ReportKind::End(d)),
+            OrderMessage::MemberReport(MemberReport {
+                stage: Stage::Leaving,
+                wants_answer: true,
+                is_founded: true,
+                leads: false,
+                released_in: b,
+            }),
+            OrderMessage::HandOver { epoch, successor: peer(2) },
         ]
     }
 

@@ -9,7 +9,8 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `consensus` | leader election and replication of the log |
+//! | `consensus` | leader election, replication of the log, and changes of the number of seats |
+//! | `departures` | the members that are leaving |
 //! | `log` | the entries of the log |
 //! | `leader` | the leader's side of replication |
 //! | `roster` | assignment of seats |
@@ -20,6 +21,7 @@
 //! | `message`, `wire` | the messages and their encoding |
 
 mod consensus;
+mod departures;
 mod leader;
 mod log;
 mod merge;
@@ -41,7 +43,7 @@ use rumormill::Instant;
 
 use self::consensus::Consensus;
 use self::log::{EntryKind, Log, View};
-use self::message::{OrderMessage, ReportKind};
+use self::message::{OrderMessage, ReportKind, Stage};
 use self::parcel_index::ParcelIndex;
 use self::sequencer::Sequencer;
 use self::stamps::Stamps;
@@ -79,7 +81,8 @@ impl Total {
     /// Creates the ordering state of one member in a group of `expect` members.
     ///
     /// Ordering begins once `expect` members are present. Until then, there must be at most 1.5 times `expect` members,
-    /// or two groups could form. Additional members receive all parcels, but vote only when they replace a lost voter.
+    /// or two groups could form. Additional members receive all parcels, but vote only when they replace a voter that
+    /// was lost or has left.
     pub fn new(now: Instant, own: Peer, way: Way, expect: usize, seed: [u8; 32]) -> Self {
         Self {
             consensus: Consensus::new(now, own.clone(), expect, seed),
@@ -132,6 +135,12 @@ impl Total {
                 );
             }
             OrderMessage::AppendResponse(answer) => self.consensus.on_answer(now, from, &answer),
+            OrderMessage::MemberReport(report) => {
+                self.consensus.on_member_report(now, from, report, self.delivered_index());
+            }
+            OrderMessage::HandOver { epoch, successor } => {
+                self.consensus.on_hand_over(now, from, epoch, &successor);
+            }
             OrderMessage::StampReport(report) => {
                 let is_over = matches!(report.kind, ReportKind::End(epoch) if !self.consensus.observe_epoch(now, epoch));
                 if let Some(stamps) = self.stamps.as_mut().filter(|_| !is_over) {
@@ -198,9 +207,43 @@ impl Total {
         self.consensus.is_behind() || self.stamps.as_ref().is_some_and(Stamps::is_behind)
     }
 
+    /// Begins to give up this member's seat. The member must send no further parcels, and should keep running until
+    /// [`has_left`](Self::has_left) returns true.
+    pub fn leave(&mut self, now: Instant) {
+        if self.consensus.stage() == Stage::Staying {
+            self.consensus.leave();
+            self.make_progress(now);
+        }
+    }
+
+    /// Returns whether the leave is complete: this member's parcels are delivered, and no other member needs its vote.
+    pub fn has_left(&self) -> bool {
+        self.consensus.stage() == Stage::Done
+    }
+
+    pub(super) const fn set_has_absent_member(&mut self, has_absent_member: bool) {
+        self.consensus.set_has_absent_member(has_absent_member);
+    }
+
+    pub(super) fn is_only_voter(&self) -> bool {
+        self.consensus.is_only_voter()
+    }
+
+    /// Returns the live leader that this member follows.
+    pub(super) fn leader(&self) -> Option<&Peer> {
+        self.consensus.leader()
+    }
+
+    /// Returns the epoch of the last entry, and the index of the last view.
+    pub(super) fn epoch_and_view(&self) -> (u64, u64) {
+        let log = self.consensus.log();
+        (log.position().0, log.last_view().map_or(0, |(_, view)| view))
+    }
+
     /// Advances every part of the protocol after an input, and queues the resulting messages.
     fn make_progress(&mut self, now: Instant) {
         self.consensus.update_commit(now);
+        self.consensus.hand_over(now);
         if self.stamps.is_some() {
             self.renew_view(now);
         } else {
@@ -212,6 +255,11 @@ impl Total {
             stamps.send_due(now, &self.parcel_index);
         }
         self.consensus.replicate(now);
+        let taken = self.delivered_index();
+        self.consensus.finish_leave(now, taken, |own| {
+            self.parcel_index.waiting().chain(&self.ready).all(|parcel| parcel.from != *own)
+        });
+        self.consensus.poll_reports(now, taken);
     }
 
     /// Numbers the received parcels, if this member is the sequencer.

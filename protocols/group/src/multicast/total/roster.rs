@@ -1,4 +1,4 @@
-//! Chooses the voters of a total order. Each voter holds one of a fixed number of *seats*.
+//! Chooses the first voters of a total order, and the successors of lost voters. Each voter holds a *seat*.
 
 use alloc::collections::BTreeSet;
 

@@ -10,14 +10,17 @@
 //! accept the first entry, which lists their names. From then on, a majority of the seats is enough. Split brain is
 //! impossible as long as there are at most 1.5 times `expect` members during the founding.
 
+mod resizing;
+
 use alloc::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use rumormill::Instant;
 
+use super::departures::Departures;
 use super::leader::Leader;
 use super::log::{Entry, EntryKind, LOG_MAX, Log, View};
-use super::message::{Append, AppendResponse, OrderMessage};
+use super::message::{Append, AppendResponse, OrderMessage, Stage};
 use super::parcel_index::ParcelIndex;
 use super::roster::{self, Quorum};
 use crate::machine::Peer;
@@ -57,6 +60,9 @@ pub(super) struct Consensus {
     following: FollowerState,
     /// True if we lack entries that the leader has already compacted, so that we need a snapshot.
     is_behind: bool,
+    departures: Departures,
+    /// True while this leader appends no parcels, so that a successor can catch up with its log.
+    is_handing_over: bool,
     messages: VecDeque<(Peer, Bytes)>,
 }
 
@@ -74,6 +80,8 @@ impl Consensus {
             leading: None,
             following: FollowerState::default(),
             is_behind: false,
+            departures: Departures::default(),
+            is_handing_over: false,
             messages: VecDeque::new(),
         }
     }
@@ -84,6 +92,11 @@ impl Consensus {
 
     pub(super) const fn is_behind(&self) -> bool {
         self.is_behind
+    }
+
+    /// Returns the live member from which this member last received entries.
+    pub(super) fn leader(&self) -> Option<&Peer> {
+        self.following.leader.as_ref().filter(|leader| self.live.contains(*leader))
     }
 
     /// Returns the epoch in which this member leads, provided that the group's first entry is committed.
@@ -106,14 +119,28 @@ impl Consensus {
     fn quorum(&self) -> Quorum {
         if self.log.is_founded() {
             self.log.quorum(&self.live)
+        } else if self.departures.stage == Stage::Done || self.is_joining() {
+            // A member that is about to stop must not found a group. Nor must joiners, which may outnumber the voters.
+            (BTreeSet::new(), usize::MAX)
         } else {
             (roster::founders(&self.live, self.expect), self.expect)
         }
     }
 
+    /// Returns whether this member waits for a snapshot of a group that is already founded.
+    fn is_joining(&self) -> bool {
+        let is_led = self.following.committed > 0 && self.leader().is_some();
+        // Every founder has the first entry, so an empty log shows that the group was founded without this member.
+        self.log.last() == 0 && (is_led || self.departures.has_founded_member())
+    }
+
     /// Passes the voters and the log's progress to the election, and starts or ends leadership accordingly.
     fn update_role(&mut self, now: Instant) {
         let (quorum, needed) = self.quorum();
+        if needed > self.votes.needed() {
+            // A new voter has not been sent a heartbeat yet, so its silence must not make the leader step down.
+            self.votes.restart_heartbeats(now);
+        }
         self.votes.set_voters(quorum, needed);
         self.votes.set_position(self.log.position());
         let elected = self.votes.elected();
@@ -146,7 +173,8 @@ impl Consensus {
 
     /// Returns the earliest time at which the leader may append again. Parcels that arrive until then share one entry.
     pub(super) fn free_at(&self) -> Option<Instant> {
-        self.leading.as_ref().filter(|_| !self.log.is_full()).map(Leader::free_at)
+        let may_append = !self.log.is_full() && !self.is_handing_over;
+        self.leading.as_ref().filter(|_| may_append).map(Leader::free_at)
     }
 
     /// Writes the next entry, as the leader.
@@ -160,19 +188,23 @@ impl Consensus {
     ///
     /// The fields that conclude the previous view, `before` and `settled`, are left for the caller to fill in.
     pub(super) fn next_view(&mut self, now: Instant) -> Option<View> {
-        let has_lease = self.has_lease(now);
         let leader = self.leading.as_mut()?;
         let reseated = leader.replace_lost_voter(now, &self.log, &self.live);
-        // As in Raft, first commit an entry of our own epoch. Until then, an earlier leader's change could still take
-        // effect.
-        let has_begun = self.log.epoch_at(self.log.committed()) == Some(leader.epoch);
-        if !has_lease || !has_begun || self.log.is_changing_voters() {
+        if !self.may_change_view(now) {
             return None;
         }
-        let seats = reseated.or_else(|| self.log.seats().cloned())?;
+        let seats = reseated.or_else(|| self.resize_seats(now))?;
         let proposers: BTreeSet<Peer> = seats.intersection(&self.live).cloned().collect();
         let is_majority = proposers.len() > seats.len() / 2;
         is_majority.then(|| View { seats, proposers, ..View::default() })
+    }
+
+    fn may_change_view(&self, now: Instant) -> bool {
+        let Some(leader) = &self.leading else { return false };
+        // As in Raft, first commit an entry of our own epoch. Until then, an earlier leader's change could still take
+        // effect.
+        let has_begun = self.log.epoch_at(self.log.committed()) == Some(leader.epoch);
+        self.has_lease(now) && has_begun && !self.log.is_changing_voters()
     }
 
     /// Updates the leadership and the commit index.
@@ -203,7 +235,17 @@ impl Consensus {
     // ── Inputs ──────────────────────────────────────────────────────────────────────────────────
 
     pub(super) fn on_members(&mut self, now: Instant, live: &BTreeSet<Peer>) {
+        if self.departures.stage == Stage::Done && self.is_only_voter() {
+            // The order has ended. A member that joined it now would wait for its voter for ever.
+            return;
+        }
+        let was_asking = self.may_found_second_group();
         self.live.clone_from(live);
+        self.departures.on_members(live);
+        if !was_asking && self.may_found_second_group() {
+            // Give the other members time to report that they already have a group.
+            self.votes.postpone_candidacy(now);
+        }
         if let Some(leader) = &self.leading
             && !self.log.is_founded()
             && self.log.seats_founding() != Some(&roster::founders(live, self.expect))
@@ -225,7 +267,7 @@ impl Consensus {
 
     pub(super) fn wake_at(&self, now: Instant) -> Instant {
         let leader = self.leading.as_ref().and_then(|leader| leader.wake_at(&self.log, &self.live));
-        leader.map_or(self.votes.wake_at(now), |at| at.min(self.votes.wake_at(now)))
+        leader.into_iter().chain(self.departures.wake_at()).fold(self.votes.wake_at(now), Ord::min)
     }
 
     pub(super) fn next_message(&mut self) -> Option<(Peer, Bytes)> {
@@ -264,6 +306,10 @@ impl Consensus {
         parcel_index: &ParcelIndex,
         taken: u64,
     ) {
+        if self.departures.stage == Stage::Done && !self.log.is_founded() {
+            // By accepting the first entry, this member would take a seat just before it stops.
+            return;
+        }
         if self.votes.elected() == Some(append.epoch) || !self.observe_epoch(now, append.epoch) {
             let vote = VoteMessage::Newer { epoch: self.votes.ballot().epoch };
             self.messages.push_back((from.clone(), OrderMessage::Vote(vote).bytes()));
@@ -349,7 +395,8 @@ impl Consensus {
             received: following.received(),
             is_gap,
             committed: self.log.committed(),
-            taken,
+            // Leaders of every release give a seat only to a member that has caught up, so 0 declines all seats.
+            taken: if self.departures.stage == Stage::Staying { taken } else { 0 },
         };
         self.messages.push_back((leader.clone(), OrderMessage::AppendResponse(answer).bytes()));
     }

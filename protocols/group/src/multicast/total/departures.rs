@@ -1,0 +1,90 @@
+//! Tracks which members are leaving a total order, and decides when this member may stop.
+//!
+//! Suppose that A, B and C hold the *seats*, which makes them the voters. A leads, and C leaves:
+//!
+//! 1. C polls the voters with a [`MemberReport`], which tells them that C is leaving.
+//! 2. A polls the voters too. B's answer shows that B is running, and that B's release can refill a seat later.
+//!    Members of release 0.1.5 never answer, so a group with such a voter keeps its number of seats.
+//! 3. A writes a view with the seats A and B into the log.
+//! 4. Once A and B have delivered everything up to that view, they need nothing from C, and their answers *release* C.
+//!
+//! The reports only decide when a change is attempted. The log alone keeps the order safe.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use core::time::Duration;
+
+use rumormill::Instant;
+
+use super::message::{MemberReport, Stage};
+use crate::machine::Peer;
+
+/// Interval at which reports are requested.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// Time for which a report counts as evidence that its sender is running.
+const FRESH_FOR: Duration = Duration::from_millis(500);
+
+#[derive(Debug, Default)]
+pub(super) struct Departures {
+    /// The stage of this member.
+    pub(super) stage: Stage,
+    /// Whether this member holds a seat or may be about to get one, so that it must not stop before its release.
+    pub(super) needs_release: bool,
+    /// Whether a member may be running although it is not listed as live.
+    pub(super) has_absent_member: bool,
+    /// The latest report of each live member, with the time of its arrival.
+    reports: BTreeMap<Peer, (MemberReport, Instant)>,
+    poll_at: Option<Instant>,
+}
+
+impl Departures {
+    pub(super) fn on_members(&mut self, live: &BTreeSet<Peer>) {
+        self.reports.retain(|peer, _| live.contains(peer));
+    }
+
+    pub(super) fn on_report(&mut self, now: Instant, from: &Peer, report: MemberReport) {
+        // A leave cannot be undone, so a report with an earlier stage was overtaken on its way.
+        if report.stage >= self.stage_of(from) {
+            self.reports.insert(from.clone(), (report, now));
+        }
+    }
+
+    /// Returns the stage that another member has reported.
+    pub(super) fn stage_of(&self, peer: &Peer) -> Stage {
+        self.reports.get(peer).map_or(Stage::Staying, |(report, _)| report.stage)
+    }
+
+    pub(super) fn is_leaving(&self, peer: &Peer) -> bool {
+        self.stage_of(peer) != Stage::Staying
+    }
+
+    /// Returns whether a live member has reported that the group is founded.
+    pub(super) fn has_founded_member(&self) -> bool {
+        self.reports.values().any(|(report, _)| report.is_founded)
+    }
+
+    pub(super) fn has_fresh_report(&self, now: Instant, peer: &Peer) -> bool {
+        self.reports.get(peer).is_some_and(|(_, at)| now < *at + FRESH_FOR)
+    }
+
+    /// Returns whether a majority of a view's seats has released this member.
+    ///
+    /// The leader must be part of that majority, because only the leader knows that no later view is on its way.
+    pub(super) fn is_released(&self, view: u64, seats: &BTreeSet<Peer>) -> bool {
+        let reports = seats.iter().filter_map(|peer| self.reports.get(peer));
+        let mut releases = reports.filter(|(report, _)| report.released_in == view);
+        releases.clone().count() > seats.len() / 2 && releases.any(|(report, _)| report.leads)
+    }
+
+    /// Starts or stops polling, and returns whether a poll is due now.
+    pub(super) fn take_poll(&mut self, now: Instant, is_polling: bool) -> bool {
+        let is_due = is_polling && self.poll_at.is_none_or(|at| at <= now);
+        if is_due || !is_polling {
+            self.poll_at = is_due.then(|| now + POLL_INTERVAL);
+        }
+        is_due
+    }
+
+    pub(super) const fn wake_at(&self) -> Option<Instant> {
+        self.poll_at
+    }
+}
