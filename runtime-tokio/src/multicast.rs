@@ -72,7 +72,8 @@ rumormill::debug_as_message!(FlushError);
 
 /// Handle to a multicast group; see [`Cluster::group`]. Dropping the handle removes this member from the group.
 ///
-/// A warning is logged if messages of this member are still undelivered then. Call [`flush`](Self::flush) first.
+/// The member first drains its messages and gives up its vote in the background, as it does in [`Cluster::leave`]. A
+/// warning is logged if that fails.
 pub struct Group(MachineHandle<Multicast, GroupEvent>);
 
 impl Cluster {
@@ -83,7 +84,8 @@ impl Cluster {
     /// internal tag.
     ///
     /// With a total order, delivery starts when `members` participants are present, and continues while a majority is
-    /// alive. `Way::Sequencer` is the right total order for nearly all uses. The other orders ignore `members`.
+    /// alive. A member that [leaves](Self::leave) no longer counts, so the group can shrink to one member and grow
+    /// again. `Way::Sequencer` is the right total order for nearly all uses. The other orders ignore `members`.
     ///
     /// ```no_run
     /// use rumormill_tokio::GroupEvent;
@@ -125,12 +127,14 @@ impl Cluster {
                 }
             }
         };
-        Ok(Group(MachineHandle::begin(
+        let handle = MachineHandle::begin(
             Arc::clone(self.shared()),
             (MachineKind::Group, name),
             |now, own| Multicast::new(now, own, &settings),
             handle_event(push_event),
-        )?))
+        )?;
+        handle.drain_on_leave(name);
+        Ok(Group(handle))
     }
 }
 
@@ -159,23 +163,28 @@ impl Group {
     ///
     /// Waits while too many earlier messages are undelivered, or while the node's broadcasts are backlogged. `Ok` means
     /// only that the message is queued. The message may still be lost if this member is partitioned for a long time, or
-    /// if it crashes or leaves before [`flush`](Self::flush) has succeeded.
+    /// if it crashes before [`flush`](Self::flush) has succeeded. [`Cluster::leave`] drains the queued messages.
     ///
     /// # Errors
     ///
-    /// If the message is longer than 1 MiB, or the member has left or stopped.
+    /// If the message is longer than 1 MiB, or the member has begun to leave or has stopped.
     pub async fn send(&self, message: impl Into<Bytes>) -> io::Result<()> {
         let message = message.into();
         let sent = self.0.retry_with_node(|multicast, node, now| {
+            if multicast.leave_status().is_some() {
+                return Some(Err(ParticipationError::Left.into()));
+            }
             // A message that waits in the node's backlog would time out, and be retransmitted to every member.
             if node.is_backlogged() {
                 return None;
             }
-            let sent = multicast.multicast(now, message.clone());
-            (sent != Err(Refused::Full)).then_some(sent)
+            match multicast.multicast(now, message.clone()) {
+                Ok(()) => Some(Ok(())),
+                Err(Refused::Full) => None,
+                Err(refused) => Some(Err(io::Error::new(io::ErrorKind::InvalidInput, refused))),
+            }
         });
-        let sent = sent.await.ok_or(ParticipationError::Left)?;
-        sent.map_err(|refused| io::Error::new(io::ErrorKind::InvalidInput, refused))
+        sent.await.ok_or(ParticipationError::Left)?
     }
 
     /// Waits for the next event of the group; `None` if the member has left or stopped. Cancel safe, as in `select!`.
@@ -192,7 +201,7 @@ impl Group {
         self.0.retry(|multicast, _| multicast.is_settled().then_some(())).await;
     }
 
-    /// Waits until this member's messages are delivered here, and all live members have them. Call it before leaving.
+    /// Waits until this member's messages are delivered here, and all live members have them.
     ///
     /// With a total order, `Ok` means that a majority has agreed on the position of every message. The other orders
     /// need no majority, so the call also succeeds at a member that has declared all others dead. Cancel safe.
@@ -224,18 +233,6 @@ fn check_flushed(multicast: &Multicast) -> Result<(), FlushError> {
         0 if multicast.is_settled() => Ok(()),
         0 => Err(FlushError::Unacknowledged),
         count => Err(FlushError::Undelivered { count }),
-    }
-}
-
-impl Drop for Group {
-    fn drop(&mut self) {
-        let count = self.0.inspect(Multicast::count_undelivered);
-        if count > 0 {
-            tracing::warn!(
-                count,
-                "this member has left a group before its last messages were delivered, so they may be lost"
-            );
-        }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill::Instant;
+use rumormill::{Instant, NodeName};
 use rumormill_group::codec::Malformed;
 use rumormill_group::multicast::{Multicast, Refused};
 use rumormill_group::{Machine, Output, Peer};
@@ -86,6 +86,10 @@ impl FaultyMulticast {
 
 impl Machine for FaultyMulticast {
     type Event = <Multicast as Machine>::Event;
+
+    fn handle_dead(&mut self, now: Instant, dead: &BTreeSet<NodeName>) {
+        self.member.handle_dead(now, dead);
+    }
 
     fn handle_members(&mut self, now: Instant, live: &BTreeSet<Peer>) {
         self.now = now;

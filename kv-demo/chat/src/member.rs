@@ -7,8 +7,8 @@ use std::time::Duration;
 use kv_config::greeting::SilentSeeds;
 use kv_config::port_diagnosis::why_not_joined;
 use kv_config::terminal::escape;
-use rumormill::{Event, Fact, Instant, MemberState, Node};
-use rumormill_group::multicast;
+use rumormill::{Event, Fact, Instant, LEAVE_LIMIT, MemberState, Node, drain_limit};
+use rumormill_group::multicast::{self, LeaveStatus};
 use rumormill_group::{MachineDriver, Peer};
 use rumormill_mio::{App, Ctl, NodeKey};
 
@@ -28,7 +28,7 @@ pub(crate) enum Command {
     CheckIo,
     /// The node is about to contact this seed.
     Joining(SocketAddr),
-    /// Send a leave message and stop. A second command stops at once.
+    /// Drain the lines that were sent, leave and stop. A second command stops at once.
     Leave,
 }
 
@@ -43,6 +43,18 @@ pub(crate) struct MemberOptions {
     pub(crate) waits_forever: bool,
     /// Timeout without any progress, unless `waits_forever`.
     pub(crate) timeout: Duration,
+}
+
+/// The steps by which a member leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Running,
+    /// The member reads no more input, and hands its last lines and its vote over to the group.
+    Draining {
+        since: Instant,
+    },
+    /// The node sends its leave message.
+    Announcing,
 }
 
 /// A chat member with its history.
@@ -69,7 +81,7 @@ pub(crate) struct ChatMember {
     silent_seeds: SilentSeeds,
     /// Progress last announced in this member's tags.
     word: Option<Progress>,
-    is_leaving: bool,
+    stage: Stage,
     outcome: Result<(), ChatError>,
 }
 
@@ -90,7 +102,7 @@ impl App for Chat {
 
     fn on_command(&mut self, ctl: &mut Ctl<'_>, command: Command) {
         match (command, &mut self.0) {
-            (Command::Leave, Some(room)) if !room.is_leaving => room.leave(ctl),
+            (Command::Leave, Some(room)) if room.stage == Stage::Running => room.drain(ctl),
             (Command::Leave, _) => ctl.stop(),
             (Command::Joining(seed), Some(room)) => room.silent_seeds.on_join(ctl.now(), seed),
             // `on_turn` checks input and output anyway.
@@ -106,8 +118,12 @@ impl App for Chat {
 
     fn wake_at(&self) -> Option<Instant> {
         let room = self.0.as_ref()?;
-        let times =
-            [room.seat.wake_at(), room.stall_timer.expires_at(), room.quorum_loss.report_at()];
+        let times = [
+            room.seat.wake_at(),
+            room.stall_timer.expires_at(),
+            room.quorum_loss.report_at(),
+            room.drain_deadline(),
+        ];
         times.into_iter().flatten().chain(room.silent_seeds.wake_at()).min()
     }
 }
@@ -142,7 +158,7 @@ impl ChatMember {
             quorum_loss: QuorumLoss::default(),
             silent_seeds: SilentSeeds::default(),
             word: None,
-            is_leaving: false,
+            stage: Stage::Running,
             outcome: Ok(()),
         }
     }
@@ -154,12 +170,10 @@ impl ChatMember {
     }
 
     fn turn(&mut self, ctl: &mut Ctl<'_>) {
-        if !self.is_leaving {
+        if self.stage == Stage::Running {
             self.send_lines(ctl.now());
         }
-        while let Some(event) = ctl.act(self.node, |node, now| self.seat.poll(node, now)) {
-            self.on_group(ctl, event);
-        }
+        self.poll_group(ctl);
         self.report_members(ctl.node(self.node));
         let is_alone = ctl.node(self.node).live_members() == 1;
         self.silent_seeds.take_warnings(ctl.now(), is_alone).iter().for_each(print_notice);
@@ -168,20 +182,50 @@ impl ChatMember {
                 "no majority of the members is reachable: lines wait in a queue until it is",
             );
         }
-        if self.is_leaving {
-            return;
-        }
-        if let Some(error) = self.input.take_failure() {
+        if self.stage != Stage::Running {
+            self.announce_if_drained(ctl);
+        } else if let Some(error) = self.input.take_failure() {
             self.outcome = Err(ChatError::Input(error));
-            self.leave(ctl);
+            self.drain(ctl);
         } else if !self.printer.is_writable() || self.is_over(ctl) {
-            self.leave(ctl);
+            self.drain(ctl);
         }
     }
 
-    fn leave(&mut self, ctl: &mut Ctl<'_>) {
-        self.is_leaving = true;
+    fn poll_group(&mut self, ctl: &mut Ctl<'_>) {
+        while let Some(event) = ctl.act(self.node, |node, now| self.seat.poll(node, now)) {
+            self.on_group(ctl, event);
+        }
+    }
+
+    fn drain(&mut self, ctl: &mut Ctl<'_>) {
+        self.stage = Stage::Draining { since: ctl.now() };
         self.stall_timer.reset();
+        self.seat.machine.member.leave(ctl.now());
+        self.poll_group(ctl);
+        self.announce_if_drained(ctl);
+    }
+
+    fn drain_deadline(&self) -> Option<Instant> {
+        let Stage::Draining { since } = self.stage else { return None };
+        // After `--timeout`, the user has waited long enough. A working group takes over the vote within a second.
+        let has_timed_out = matches!(self.outcome, Err(ChatError::Undelivered { .. }));
+        Some(since + if has_timed_out { Duration::from_secs(1) } else { drain_limit(LEAVE_LIMIT) })
+    }
+
+    fn announce_if_drained(&mut self, ctl: &mut Ctl<'_>) {
+        let Stage::Draining { since } = self.stage else { return };
+        match self.seat.machine.member.leave_status() {
+            Some(LeaveStatus::Done) => {}
+            Some(LeaveStatus::Draining) if Some(ctl.now()) < self.drain_deadline() => return,
+            _ => print_notice(
+                "leaving although the group has not taken over this member's last lines or its vote",
+            ),
+        }
+        self.stage = Stage::Announcing;
+        ctl.act(self.node, |node, now| {
+            node.leave_within(now, LEAVE_LIMIT.saturating_sub(now.saturating_since(since)));
+        });
         ctl.leave_and_stop();
     }
 

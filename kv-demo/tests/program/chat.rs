@@ -197,6 +197,20 @@ fn a_pipe_fails_if_a_member_is_lost_before_its_input_has_ended() {
 }
 
 #[test]
+fn a_total_order_goes_on_after_most_members_have_left() {
+    let dir = Dir::new("chat-shrinks");
+    let [mut ann, bob, eve] = three(&dir, &["--order", "total"]);
+    ann.say("before");
+    for mut member in [bob, eve] {
+        member.wait_line("ann: before");
+        member.hush();
+        assert!(member.wait_end().success());
+    }
+    ann.say("alone");
+    ann.wait_line("ann: alone");
+}
+
+#[test]
 fn who_comes_late_gets_the_last_lines_once() {
     let dir = Dir::new("chat-late");
     let mut ann = Member::start(&dir, "ann", &[]);

@@ -17,11 +17,13 @@ use std::{fmt, io};
 use rumormill::wire::tags::Advert;
 use rumormill::{Channel, Event, Instant, Member, MetaError, Node, Tags};
 use rumormill_group::driver::GROUP_LEN_MAX;
+use rumormill_group::multicast::{LeaveStatus, Multicast};
 use rumormill_group::{Machine, MachineDriver, Peer};
 
 use super::Shared;
 use super::tags::{MapTag, compose_meta};
 use crate::figures::Figures;
+use crate::multicast::GroupEvent;
 use crate::participation::ParticipationError;
 use crate::sync::lock;
 
@@ -174,10 +176,41 @@ impl<M: Machine + Send + 'static, T: Send + 'static> MachineTask for Mutex<Runni
     }
 }
 
+/// A multicast group. It outlives the application's handle until this member has drained and given up its seat.
+struct JoinedGroup {
+    name: String,
+    running: Arc<Mutex<RunningMachine<Multicast, GroupEvent>>>,
+}
+
+impl Drop for JoinedGroup {
+    fn drop(&mut self) {
+        let count = lock(&self.running).driver.machine.count_undelivered();
+        if count > 0 {
+            tracing::warn!(
+                count,
+                "this member has left a group before its last messages were delivered, so they may be lost"
+            );
+        }
+    }
+}
+
+impl JoinedGroup {
+    fn is_dropped(&self) -> bool {
+        Arc::strong_count(&self.running) == 1
+    }
+
+    fn leave_status(&self) -> Option<LeaveStatus> {
+        lock(&self.running).driver.machine.leave_status()
+    }
+}
+
 /// All machines of a member.
 #[derive(Default)]
 pub(crate) struct Machines {
     all: Vec<(String, Weak<dyn MachineTask>)>,
+    groups: Vec<JoinedGroup>,
+    /// Whether the member has begun to leave the cluster, and therefore all of its groups.
+    is_leaving: bool,
     /// The machine that runs all maps of this member.
     maps: Option<Arc<dyn MachineTask>>,
     map_tags: Vec<MapTag>,
@@ -247,6 +280,7 @@ impl Machines {
 
     /// Gives all machines a turn. Returns `false` if there was nothing to do, in which case the node has no new output.
     pub(crate) fn turn(&mut self, node: &mut Node, now: Instant, shared: &Arc<Shared>) -> bool {
+        self.leave_groups(now);
         let is_due = self.wake_at().is_some_and(|at| at <= now);
         let is_dropped = self.all.iter().any(|(_, work)| work.strong_count() == 0);
         let was_backlogged = core::mem::replace(&mut self.was_backlogged, node.is_backlogged());
@@ -256,10 +290,36 @@ impl Machines {
         }
         self.refresh_tags(node, now);
         self.each().for_each(|work| work.turn(node, now, shared));
+        self.remove_dropped_groups();
         self.read_map_tags();
         self.refresh_tags(node, now);
         self.was_backlogged = node.is_backlogged();
         true
+    }
+
+    /// Begins to leave the groups whose handles were dropped, or all groups if the member is leaving.
+    fn leave_groups(&mut self, now: Instant) {
+        for group in &self.groups {
+            if (self.is_leaving || group.is_dropped()) && group.leave_status().is_none() {
+                lock(&group.running).driver.machine.leave(now);
+                self.has_input = true;
+            }
+        }
+    }
+
+    fn remove_dropped_groups(&mut self) {
+        self.groups.retain(|group| match group.is_dropped().then(|| group.leave_status()).flatten() {
+            Some(LeaveStatus::Done) => false,
+            // A member that is leaving keeps the group, so that the leave reports it.
+            Some(LeaveStatus::Stalled) if !self.is_leaving => {
+                tracing::warn!(
+                    group = group.name,
+                    "this member has left a group before it could hand over its last messages or its vote"
+                );
+                false
+            }
+            _ => true,
+        });
     }
 
     fn refresh_tags(&mut self, node: &mut Node, now: Instant) {
@@ -336,7 +396,9 @@ impl Machines {
         (kind, tag): (MachineKind, String),
         work: Weak<dyn MachineTask>,
     ) -> io::Result<()> {
-        if self.all.iter().any(|(other, work)| *other == tag && work.strong_count() > 0) {
+        // A group whose handle was dropped may still be draining. Our own reference to it is no handle.
+        let own_count = usize::from(kind == MachineKind::Group);
+        if self.all.iter().any(|(other, work)| *other == tag && work.strong_count() > own_count) {
             return Err(ParticipationError::AlreadyTakesPart.into());
         }
         if self.left.contains(&tag) {
@@ -364,10 +426,47 @@ impl Machines {
     }
 }
 
+impl Shared {
+    /// Leaves all multicast groups, and waits until each has drained or stalled, but not beyond `deadline`.
+    ///
+    /// Returns the names of the groups in which this member could not hand over its messages or its seat.
+    pub(crate) async fn drain_groups(&self, deadline: tokio::time::Instant) -> Vec<String> {
+        self.call(|state, now| {
+            state.machines.is_leaving = true;
+            state.machines.leave_groups(now);
+        });
+        let drained = poll_fn(|cx| {
+            for group in &self.lock().machines.groups {
+                let mut running = lock(&group.running);
+                let status = running.driver.machine.leave_status();
+                if !running.has_ended && matches!(status, None | Some(LeaveStatus::Draining)) {
+                    running.wait(cx);
+                    return Poll::Pending;
+                }
+            }
+            Poll::Ready(())
+        });
+        // After a timeout, the statuses below show which groups are unfinished.
+        let _ = tokio::time::timeout_at(deadline, drained).await;
+        let state = self.lock();
+        let groups = state.machines.groups.iter();
+        let unfinished = groups.filter(|group| group.leave_status() != Some(LeaveStatus::Done));
+        unfinished.map(|group| group.name.clone()).collect()
+    }
+}
+
 /// The application's handle of a machine. Dropping it ends the participation.
 pub(crate) struct MachineHandle<M: Machine, T> {
     shared: Arc<Shared>,
     running: Arc<Mutex<RunningMachine<M, T>>>,
+}
+
+impl MachineHandle<Multicast, GroupEvent> {
+    /// Makes the group drain when this handle is dropped or the member leaves.
+    pub(crate) fn drain_on_leave(&self, name: &str) {
+        let group = JoinedGroup { name: name.to_owned(), running: Arc::clone(&self.running) };
+        self.shared.call(|state, _| state.machines.groups.push(group));
+    }
 }
 
 impl<M: Machine + Send + 'static, T: Send + 'static> MachineHandle<M, T> {

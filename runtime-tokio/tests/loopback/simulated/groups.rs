@@ -198,3 +198,67 @@ fn a_flush_reports_the_messages_that_a_total_order_could_not_deliver() {
         });
     }
 }
+
+#[test]
+fn a_leave_drains_the_accepted_messages_and_refuses_new_ones() {
+    for order in Order::ALL {
+        simulate(choose_seeds(1, 4), async |sim| {
+            let members = start_joined(&sim, HOSTS).await;
+            let [ada, bob, eve] = join_group(&members, order).await;
+            sim.set_loss("ada", 10);
+            send_all(&ada, 0..50).await;
+            // This message is too short to fill a parcel, so it has not reached the node when the leave begins.
+            ada.send(50_u32.to_be_bytes().to_vec()).await?;
+            let ((), late) = tokio::join!(biased; members[0].leave(), ada.send("late"));
+            assert_eq!(late.unwrap_err().kind(), std::io::ErrorKind::NotConnected);
+            for group in [&bob, &eve] {
+                let mut numbers = read(group).await.numbers;
+                numbers.sort_unstable();
+                assert_eq!(numbers, Vec::from_iter(0..=50), "{order:?}");
+            }
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_total_order_shrinks_to_one_member_and_then_survives_the_crash_of_that_member() {
+    for order in [TOTAL, Order::Total(Way::Stamps)] {
+        simulate(choose_seeds(2, 8), async |sim| {
+            let members = start_joined(&sim, HOSTS).await;
+            let [ada, _bob, eve] = join_group(&members, order).await;
+            // A dropped handle gives up the seat too.
+            drop(eve);
+            tokio::join!(biased; members[1].leave(), members[2].leave());
+            send_all(&ada, 0..1).await;
+            ada.flush(5 * SECOND).await?;
+            let mut joiners = Vec::new();
+            for host in ["kim", "lea"] {
+                let member = sim.start(host).await;
+                let group = member.group("log", order, 3)?;
+                member.join_hosts(["ada:7946"]).await?;
+                joiners.push((member, group));
+            }
+            sleep(5 * SECOND).await;
+            sim.crash("ada").await;
+            send_all(&joiners[0].1, 1..2).await;
+            Ok(joiners[0].1.flush(MINUTE).await?)
+        });
+    }
+}
+
+#[test]
+fn dropped_handles_drain_and_give_up_their_seats_while_the_members_stay() {
+    simulate(choose_seeds(2, 8), async |sim| {
+        let members = start_joined(&sim, HOSTS).await;
+        let [ada, bob, eve] = join_group(&members, TOTAL).await;
+        send_all(&bob, 0..1).await;
+        drop((bob, eve));
+        sleep(5 * SECOND).await;
+        send_all(&ada, 1..2).await;
+        ada.flush(SECOND).await?;
+        assert_eq!(read(&ada).await.numbers, [0, 1]);
+        assert!(members[1].call(|node, _| node.local().tag("in:g/log").is_none()));
+        Ok(())
+    });
+}
