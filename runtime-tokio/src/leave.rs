@@ -87,6 +87,7 @@ impl Cluster {
     ///
     /// - A member that stays receives all values of the [maps](Self::map). The last member with a map waits only if it
     ///   has heard from a successor. To wait for one that has yet to start, call [`hand_off`](Self::hand_off) first.
+    /// - The [groups](Self::group) deliver this member's messages, and the member gives up its vote in a total order.
     /// - The application replies to the [requests](Self::serve) that it has read, and the answers arrive.
     /// - Queued [broadcasts](Self::broadcast) and [messages](Self::send) are delivered.
     ///
@@ -119,14 +120,17 @@ impl Cluster {
             state.broadcasters.wake_all();
             state.requests.start_draining(&mut state.node, now);
         });
-        let (maps, requests) =
-            tokio::join!(self.maps().drain(deadline), shared.drain_requests(deadline));
+        let (maps, groups, requests) = tokio::join!(
+            self.maps().drain(deadline),
+            shared.drain_groups(deadline),
+            shared.drain_requests(deadline)
+        );
         self.call(|node, now| node.leave_within(now, limit.saturating_sub(start.elapsed())));
         self.ended().await;
         let abandoned = shared.lock().node.abandoned();
         let error = LeaveError {
             maps,
-            groups: Vec::new(),
+            groups,
             requests,
             broadcasts: abandoned.broadcasts,
             messages: abandoned.messages,
