@@ -72,7 +72,7 @@ fn list_commands(all: &Command, width: usize) -> String {
 /// Puts the program's name into all texts of a command and its subcommands.
 fn renamed(command: Command) -> Command {
     let rename = |text: Option<&StyledStr>| {
-        let text = text.map(|text| program::rename(&text.to_string()).into_owned().into());
+        let text = text.map(|text| program::rename(&without_styles(text)).into_owned().into());
         clap::builder::Resettable::<StyledStr>::from(text)
     };
     let texts = [command.get_about(), command.get_long_about(), command.get_after_help()];
@@ -84,6 +84,12 @@ fn renamed(command: Command) -> Command {
     });
     let command = command.about(about).long_about(long_about);
     command.after_help(after).after_long_help(after_long).mut_subcommands(renamed)
+}
+
+fn without_styles(text: &StyledStr) -> String {
+    let raw = text.ansi().to_string();
+    // Letting clap strip every text would take three quarters of the time in which a debug build starts.
+    if raw.contains('\x1b') { text.to_string() } else { raw }
 }
 
 /// `kv-demo kv`.
