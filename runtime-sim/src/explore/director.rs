@@ -172,6 +172,8 @@ impl Watch for Director {
     }
 
     fn turned(&mut self, at: Instant, id: ProcessId, node: &Node, streams: usize) {
+        // By itself a node checks a large state only now and then, and a release build never does.
+        node.check_invariants();
         self.checker.turned(at, id, node, streams);
     }
 }
