@@ -454,11 +454,17 @@ mod tests {
     }
 
     #[test]
-    fn a_store_of_0_1_4_opens_with_all_types() {
+    fn the_store_of_each_release_opens_with_all_types() {
+        let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores");
+        let paths = fs::read_dir(recorded).unwrap().map(|entry| entry.unwrap().path());
+        paths.filter(|path| path.is_dir()).for_each(|path| check_released_store(&path));
+    }
+
+    fn check_released_store(released: &Path) {
         use kv_store::CollectionKind::{Hash, Set, Sorted};
 
-        let folder = Folder::new("0.1.4");
-        let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores/0.1.4");
+        println!("opening {}", released.display());
+        let folder = Folder::new("released");
         for file in [FILE, WATERMARK_FILE] {
             fs::copy(released.join(file), folder.0.join(file)).unwrap();
         }
@@ -468,6 +474,11 @@ mod tests {
         assert_eq!(values, [Some("v1".into()), None, Some("7".into())]);
         for (kind, key) in [(Hash, "hash"), (Set, "set"), (Sorted, "sorted")] {
             assert_eq!(store.count_elements(kind, key.as_bytes()), 1, "{key}");
+        }
+        // Later releases have retired the writers that incremented this counter.
+        if !released.ends_with("0.1.4") {
+            assert!(store.retired_writers() >= 32, "the ledger is restored");
+            assert_eq!(store.get(b"visits"), Some("40".into()));
         }
     }
 

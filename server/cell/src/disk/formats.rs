@@ -81,11 +81,18 @@ fn open(folder: &Path, is_copy: bool) -> State {
     state
 }
 
-/// The server was killed, so its last writes are only in the journal, which is stored here without its trailing zeros.
 #[test]
-fn a_folder_of_0_1_4_opens_with_its_journal() {
-    let folder = new_folder("0.1.4");
-    let released = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/directories/0.1.4");
+fn the_folder_of_each_release_opens_with_its_journal() {
+    let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/directories");
+    for release in fs::read_dir(recorded).unwrap() {
+        check_released_folder(&release.unwrap().path());
+    }
+}
+
+/// The server was killed, so its last writes are only in the journal, which is stored here without its trailing zeros.
+fn check_released_folder(released: &Path) {
+    println!("opening {}", released.display());
+    let folder = new_folder("released");
     for file in [FILE, journal::FILE, WATERMARK_FILE] {
         fs::copy(released.join(file), folder.join(file)).unwrap();
     }

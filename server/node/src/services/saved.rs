@@ -424,12 +424,16 @@ mod tests {
     }
 
     #[test]
-    fn the_file_of_0_1_4_can_be_read() {
-        let folder = Folder::new("saved-0.1.4");
-        folder.write(include_str!("../../tests/stores/0.1.4/services.json"));
-        let web = Registration::from_saved(load(&folder.0).unwrap().remove(0)).unwrap();
-        let service = web.definition().unwrap().service();
-        assert_eq!((&*service.id, service.port), ("web", 8080));
+    fn the_file_of_each_release_can_be_read() {
+        let recorded = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/stores");
+        let paths = fs::read_dir(recorded).unwrap().map(|entry| entry.unwrap().path());
+        for released in paths.filter(|path| path.is_dir()) {
+            let folder = Folder::new("saved-released");
+            folder.write(fs::read_to_string(released.join("services.json")).unwrap());
+            let web = Registration::from_saved(load(&folder.0).unwrap().remove(0)).unwrap();
+            let service = web.definition().unwrap().service();
+            assert_eq!((&*service.id, service.port), ("web", 8080), "{released:?}");
+        }
     }
 
     #[test]

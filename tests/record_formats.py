@@ -1,0 +1,87 @@
+#!/usr/bin/env python3
+"""Lets a released program write the files for the tests of old formats, and copies them into the repository.
+
+Run this once after each release, with `.ci/run record-formats`. The tests that read the files are in
+server/node/src/disk.rs, server/node/src/services/saved.rs and server/cell/src/disk/formats.rs.
+"""
+
+import json
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+from harness import Context, expect, main, wait_until
+
+ROOT = Path(__file__).resolve().parents[1]
+# A node retires at least 32 writers at a time.
+VISITS = 40
+# Once a minute, a node retires the writers that have been quiet for a minute.
+RETIRED_WITHIN_S = 140
+
+
+def folder_of_release(context: Context, parent: str) -> Path:
+    version = subprocess.check_output([context.program, "--version"], text=True).split()[1]
+    folder = ROOT / parent / version
+    expect(not folder.exists(), "this release is already recorded in", folder)
+    return folder
+
+
+def node_store(context: Context) -> None:
+    """A store with each type of value, a ledger of retired writers, and a service."""
+    target, data = folder_of_release(context, "server/node/tests/stores"), context.folder / "data"
+    node = context.node("alpha", data_dir=data)
+    node.wait_ready()
+    client = node.redis()
+    for command in [
+        "SET k1 v1",
+        "SET k2 v2",
+        "DEL k2",
+        "INCRBY counter 7",
+        "HSET hash f v",
+        "SADD set m",
+        "ZADD sorted 1 m",
+    ]:
+        client.call(*command.split())
+    response = node.put("/v1/agent/service/register", json.dumps({"Name": "web", "Port": 8080, "Tags": ["v2"]}))
+    expect(response.ok, "the service is refused:", response)
+
+    # Without a data directory, each start is a new writer.
+    visitor = context.node("visitor", join=[node])
+    for visit in range(1, VISITS + 1):
+        visitor.restart()
+        visitor.wait_ready()
+        visitor.redis().call("INCR", "visits")
+        wait_until(lambda count=visit: client.call("GET", "visits") == b"%d" % count, "the write arrives")
+    visitor.stop()
+    # A node does not report a retirement. The test that reads this store fails if there was none.
+    time.sleep(RETIRED_WITHIN_S)
+    expect(node.stop() == 0, "the node did not stop cleanly")
+
+    target.mkdir()
+    for name in ["store.redb", "store.watermark", "services.json"]:
+        shutil.copyfile(data / name, target / name)
+
+
+def cell_directory(context: Context) -> None:
+    """The directory of a killed server, whose last writes are only in its journal."""
+    target = folder_of_release(context, "server/cell/tests/directories")
+    cell = context.cell(["a"]).start()
+    server = cell["a"]
+    for number in (1, 2, 3):
+        cell.put(f"k{number}", f"v{number}")
+    expect(server.request("DELETE", "/v1/kv/k2").ok, "the key is not deleted")
+    cell.put(f"lock?acquire={cell.create_session('a')}", "held")
+    server.redis().call("SET", "text", "v")
+    server.redis().call("RPUSH", "list", "a", "b")
+    server.kill()
+
+    target.mkdir()
+    for name in ["cell.redb", "cell.watermark"]:
+        shutil.copyfile(server.data_dir / name, target / name)
+    # Most of the journal is reserved space, which the test appends again.
+    (target / "cell.journal").write_bytes((server.data_dir / "cell.journal").read_bytes().rstrip(b"\0"))
+
+
+if __name__ == "__main__":
+    main(cell_directory, node_store)
