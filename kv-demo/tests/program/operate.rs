@@ -95,6 +95,9 @@ fn a_node_that_joins_itself_by_another_name_is_told_so() {
     let (dir, port) = (Dir::new("join-itself"), free_ports(1));
     let bind = format!("0.0.0.0:{port}");
     let node_args = ["node", "--http", "127.0.0.1:0", "--name", "a", "--bind", &bind];
+    // A machine without a network has no address that the node could guess. This one differs from the names below.
+    let advertise = format!("127.0.0.3:{port}");
+    let node_args = [&node_args[..], &["--advertise", &advertise]].concat();
     let a = Node::start_with(&dir, "a", &node_args);
     for name in
         [format!("127.0.0.1:{port}"), format!("127.0.0.2:{port}"), format!("localhost:{port}")]
