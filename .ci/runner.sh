@@ -9,6 +9,8 @@ export CARGO_TERM_COLOR=never
 export CARGO_INCREMENTAL=${CARGO_INCREMENTAL:-0}
 # All workspaces share one target directory, because their dependencies are mostly the same.
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
+# Tests and examples compile without optimisation. An empty RUSTC_WRAPPER turns that off.
+export RUSTC_WRAPPER=${RUSTC_WRAPPER-$PWD/.ci/rustc-wrapper}
 export PATH=$PATH:/usr/sbin:/sbin
 for need in HOSTS CLIENTS PEERS BROWSER IMAGE; do
     variable=RUMORMILL_REQUIRE_$need

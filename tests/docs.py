@@ -40,7 +40,7 @@ SMALL_SECTIONS = "matching-loses|deaths|mass-start|mass-death|elections|multicas
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
-    ("README.md", r"^cargo (test --workspace|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
+    ("README.md", r"^cargo (test --workspace|quick|run --locked -p kv-lab -- experiment|install cargo-fuzz)|^mkdir -p fuzz/", ".ci/run"),
     ("README.md#link-the-core-into-a-runtime", r"^cargo |^cp ", "tests/rust_tutorial.py"),
     ("docs/tutorials/rust.md", r"", "tests/rust_tutorial.py"),
     ("docs/README.md", r"^mdbook build", "tests/book.py"),
@@ -49,7 +49,7 @@ ELSEWHERE = [
     ("docs/how-to/experiment.md", r"^kv-demo experiment --hosts", "tests/hosts_ssh.sh"),
     ("docs/how-to/experiment.md#run-a-topology-by-hand", r"^kv-demo topology|kv-demo node --config cube|^curl", "tests/two_hosts.sh"),
     ("docs/validation.md", r"-- fields", "runtime-sim/tests/fields.rs"),
-    ("docs/hacking.md", r"^cargo (test|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
+    ("docs/hacking.md", r"^cargo (test|quick|build)|^runtime-mio/tests/|^tests/crash.py|sim (mutants|explore)", ".ci/run"),
     ("docs/hacking.md", r"^mdbook build", "tests/book.py"),
     ("docs/hacking.md", r"^cd fuzz|^mkdir -p found|fuzz run", ".ci/run"),
     ("docs/how-to/nodes.md#two-machines", r"^kv-demo node|^curl", "tests/two_hosts.sh"),

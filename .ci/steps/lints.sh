@@ -43,6 +43,18 @@ step_scripts() {
     check shellcheck --external-sources --check-sourced "${shell[@]}"
 }
 
+# The GitHub workflow passes actionlint.
+step_workflow() {
+    local version=1.7.12 prefix
+    prefix=$CACHE/actionlint-$version
+    if [ ! -x "$prefix/bin/actionlint" ] && command -v micromamba >/dev/null; then
+        micromamba create -y -q -p "$prefix" -c conda-forge "actionlint=$version" >/dev/null
+    elif [ ! -x "$prefix/bin/actionlint" ]; then
+        GOBIN=$prefix/bin go install "github.com/rhysd/actionlint/cmd/actionlint@v$version"
+    fi
+    "$prefix/bin/actionlint" .github/workflows/*.yml
+}
+
 # The core and the groups use no clock, socket, thread, file or ambient randomness.
 step_sans_io() {
     local groups

@@ -1,6 +1,20 @@
 # shellcheck shell=bash
 # The long parts, which run by name and with `all`
 
+# The Rust tests pass with all their cases.
+step_whole_test() {
+    if is_whole; then
+        needs test
+    else
+        RUMORMILL_WHOLE=1 cargo test --workspace ${KEEP_GOING:+--no-fail-fast}
+    fi
+}
+
+# The quick tests pass without the features that the rest of the workspace turns on.
+step_quick() {
+    CARGO_TARGET_DIR=$CARGO_TARGET_DIR/quick env -u RUMORMILL_WHOLE -u STORE_SEEDS -u RUSTC_WRAPPER cargo quick
+}
+
 # Programs with caches, locks, limits and jobs go on while a node or a cell's leader is killed.
 step_redis_programs() {
     needs_program
@@ -198,5 +212,7 @@ step_network_peers() {
 step_bugs() {
     local crate
     needs release
+    # These tests run many cases under a time limit, so they must be optimised.
+    unset RUSTC_WRAPPER
     for crate in core group coord store; do check "$RELEASE_DIR/sim" mutants --crate $crate; done
 }

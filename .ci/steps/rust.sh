@@ -26,6 +26,7 @@ step_foreign_test() {
     mapfile -t names < <(git grep --untracked -h -A 3 '^ *#\[ignore = "needs ' -- '*.rs' \
         | awk '/#\[ignore/ { is_ignored = 1 } is_ignored && sub(/^ *(async )?fn /, "") { sub(/\(.*/, ""); print; is_ignored = 0 }')
     [ "${#names[@]}" != 0 ] || fail "no test is ignored with a reason that begins with 'needs'"
+    export INTEROP_PEER=$DEBUG_DIR/examples/peer
     cargo test --workspace --tests --no-fail-fast -- --ignored "${names[@]}" | tee "$OUT/foreign-test.log"
     for name in "${names[@]}"; do
         grep -qE "test (.*::)?$name \.\.\." "$OUT/foreign-test.log" || fail "the test $name did not run"

@@ -74,12 +74,20 @@ step_released_program() {
     needs history
     mkdir -p "$sources" "$CACHE"
     git archive "${RELEASES[0]}" | tar -x -C "$sources"
+    # Optimising our crates would take most of the build's time, and the upgrade tests put little load on them.
+    sed -i '/^\[profile\.dev\.package\]/,/^\[/{/^rumormill/d}' "$sources/Cargo.toml"
     # With its own target directory, the build neither waits for other builds nor replaces the program under test.
     CARGO_PROFILE_DEV_DEBUG=0 cargo build --locked --manifest-path "$sources/Cargo.toml" --target-dir "$sources/target" \
         --package kv-demo --bin kv-demo --no-default-features
     cp "$sources/target/debug/kv-demo" "$RELEASED_KV.new"
     mv "$RELEASED_KV.new" "$RELEASED_KV"
     rm -r "$sources"
+}
+
+# Adds files of the latest release to the tests of old formats. It runs only by name, once after each release.
+step_record_formats() {
+    needs released-program
+    tests/record_formats.py "$RELEASED_KV"
 }
 
 # Sets KV to the debug build of the program, or with `release` to the optimised build.

@@ -80,6 +80,10 @@ fn build_go(go: &Path, version: Option<&str>) -> Outcome<PathBuf> {
 
 /// The example is no part of what `cargo test --test main` builds.
 fn build_ours() -> PathBuf {
+    // CI has built the example with the workspace. Building it alone selects other features, and compiles the core again.
+    if let Some(built) = std::env::var_os("INTEROP_PEER") {
+        return built.into();
+    }
     let folder = profile_folder();
     let profile = match folder.file_name().and_then(|name| name.to_str()).unwrap() {
         "debug" => "dev",
