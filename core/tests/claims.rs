@@ -185,7 +185,8 @@ fn hear(node: &mut Node, bytes: &[u8], buf: &mut [u8]) {
 
 /// The most that the heap holds while a node hears these, beyond what it held before.
 fn peak(node: &mut Node, heard: &[Vec<u8>], buf: &mut [u8]) -> usize {
-    let _profiler = dhat::Profiler::builder().testing().build();
+    // The profiler records a backtrace for each allocation, and short ones cost less.
+    let _profiler = dhat::Profiler::builder().testing().trim_backtraces(Some(4)).build();
     for bytes in heard {
         hear(node, bytes, buf);
     }

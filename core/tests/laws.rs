@@ -314,7 +314,7 @@ fn seen_after(repetition: &Repetition, is_longer: bool) -> (Vec<String>, Stats) 
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_048, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 2_048 } else { 512 }))]
 
     #[test]
     fn repetitions_are_judged_early_as_they_are_the_long_way(repetition in repetitions()) {

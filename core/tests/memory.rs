@@ -24,7 +24,8 @@ fn bytes_per_member(size: usize, meta: &[u8]) -> f64 {
 
 #[test]
 fn a_member_takes_at_most_128_bytes_beside_name_and_meta() {
-    let _profiler = dhat::Profiler::builder().testing().build();
+    // The profiler records a backtrace for each allocation, and short ones cost less.
+    let _profiler = dhat::Profiler::builder().testing().trim_backtraces(Some(4)).build();
     for meta in [&b""[..], &[7; 40]] {
         let bytes = bytes_per_member(10_000, meta);
         println!(

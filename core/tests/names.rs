@@ -94,7 +94,8 @@ fn the_owner_is_never_told_that_it_lost_and_the_newcomer_always() {
         rng ^= rng << 17;
         (rng >> 33) % below
     };
-    for world in 0..300 {
+    let worlds = if crate::is_whole() { 300 } else { 30 };
+    for world in 0..worlds {
         let mut cluster = trio(4, &Config::lan());
         cluster.lose_one_in = [0, 3, 10][draw(3) as usize];
         cluster.latency = (1 + draw(80) as u32) * MILLI;

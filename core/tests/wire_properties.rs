@@ -139,7 +139,7 @@ fn plausible() -> impl Strategy<Value = Vec<u8>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 512 } else { 128 }))]
 
     #[test]
     fn every_message_comes_back(message in message()) {

@@ -120,3 +120,9 @@ pub use world::{Bandwidth, Distortion, Link, Unwatched, Watch, World, WorldStats
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+#[cfg(test)]
+fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

@@ -90,7 +90,8 @@ fn classic_forwards_at_once_on_request_in_both_runtimes() {
 
 #[test]
 fn a_settled_cluster_sends_one_copy_into_each_region_also_with_the_preset_of_the_thesis() {
-    for preset in ["thesis", "lan"] {
+    let presets: &[&str] = if crate::is_whole() { &["thesis", "lan"] } else { &["thesis"] };
+    for preset in presets {
         let flags = "--runtime sim --topology auto --nodes 90 --delay regions --modes matching \
                      --start known --warm-up 60s --messages 10 --window 1s";
         let results = run_experiment(&Dir::new("regions"), &format!("{flags} --preset {preset}"));

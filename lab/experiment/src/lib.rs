@@ -49,3 +49,9 @@ pub mod topology;
 pub mod trace;
 pub mod trace_file;
 mod world;
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+#[cfg(test)]
+fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

@@ -53,7 +53,8 @@ fn written(nodes: usize, form: &str) -> String {
 
 /// The most bytes that the heap held while a text was read, beside what it held before.
 fn peak(text: &str) -> usize {
-    let _profiler = dhat::Profiler::builder().testing().build();
+    // The profiler records a backtrace for each allocation, and short ones cost less.
+    let _profiler = dhat::Profiler::builder().testing().trim_backtraces(Some(4)).build();
     let read = ParsedNetwork::from_text(Path::new("network"), text, Fit::default());
     assert!(read.is_ok() || text.len() < 100, "{}", read.unwrap_err());
     dhat::HeapStats::get().max_bytes

@@ -40,3 +40,10 @@ pub use rumormill::codec::Malformed;
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+#[cfg(test)]
+fn is_whole() -> bool {
+    // This crate has no access to the environment, so Cargo rebuilds its unit tests when the variable changes.
+    option_env!("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

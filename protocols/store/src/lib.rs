@@ -104,3 +104,9 @@ pub use self::{
     OutgoingMessage as Letter, SetOptions as How, VersionVector as Vector, WriteError as Refused,
     WriteReceipt as Written,
 };
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+#[cfg(test)]
+fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

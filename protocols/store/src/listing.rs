@@ -196,6 +196,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 256 } else { 32 }))]
+
         #[test]
         fn pages_are_right_wherever_the_window_is(
             keys in proptest::collection::btree_set("[abc]{1,6}", 0..400),

@@ -174,6 +174,8 @@ mod tests {
     use super::*;
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 256 } else { 32 }))]
+
         #[test]
         fn entries_come_in_the_order_of_their_numbers_however_they_were_put_in(
             start in 0..6_000_u64,

@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(64))]
+        #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 64 } else { 16 }))]
 
         #[test]
         fn entries_are_found_by_their_order_and_by_their_rank(

@@ -387,7 +387,9 @@ mod tests {
 
     #[test]
     fn lists_are_right_within_45_s_after_most_members_die() {
-        for (seed, share, loss) in [(1, 90, 0), (2, 90, 0), (3, 90, 5), (4, 70, 0), (5, 95, 0)] {
+        let cases = [(3, 90, 5), (5, 95, 0), (1, 90, 0), (2, 90, 0), (4, 70, 0)];
+        let count = if crate::is_whole() { cases.len() } else { 2 };
+        for &(seed, share, loss) in &cases[..count] {
             let (share, loss) = (Some(Ratio::percent(share)), Ratio::percent(loss));
             let outcome = run_to_end(&ChurnPlan { seed, share, loss, ..PLAN });
             let right_after = outcome.right_after.expect("lists become right");

@@ -57,3 +57,9 @@ pub use rumormill::codec;
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]
 struct Readme;
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+#[cfg(test)]
+fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

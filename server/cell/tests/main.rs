@@ -15,3 +15,8 @@ mod redis_waiting;
 mod serve;
 mod sim;
 mod state;
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

@@ -535,3 +535,9 @@ impl<'a, K, V> Iterator for Iter<'a, K, V> {
 
 #[cfg(test)]
 mod tests;
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+#[cfg(test)]
+fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

@@ -16,7 +16,7 @@ fn tens(ten: u16) -> impl Fn(&u16) -> Ordering + Copy {
 
 proptest! {
     // Each has thousands of steps, so that the tree is three levels high.
-    #![proptest_config(ProptestConfig::with_cases(32))]
+    #![proptest_config(ProptestConfig::with_cases(if is_whole() { 32 } else { 6 }))]
 
     #[test]
     fn it_behaves_as_a_map_and_copies_do_not_change(

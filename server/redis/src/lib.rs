@@ -34,3 +34,9 @@ pub mod words;
 /// Former name of [`expiry`].
 #[doc(hidden)]
 pub use expiry as ends;
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+#[cfg(test)]
+fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

@@ -387,6 +387,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 256 } else { 32 }))]
+
         #[test]
         fn any_root_is_that_of_the_processor(bits in any::<u64>()) {
             let square = f64::from_bits(bits).abs();

@@ -112,7 +112,9 @@ mod tests {
     fn broken_bytes_are_read_as_weezl_reads_them() {
         let mut rng = Rng::child([8; 32], RngStream::Gossip);
         let mut seen = [0; 4];
-        for n in 0..3_000 {
+        // The step shares no factor with the moduli below, so every kind of damage still occurs.
+        let step = if crate::is_whole() { 1 } else { 7 };
+        for n in (0..3_000).step_by(step) {
             let letters = [2, 17, 256][n % 3];
             let bytes: Vec<u8> = (0..n * 2).map(|_| rng.below(letters).to_le_bytes()[0]).collect();
             let mut packed = Vec::new();

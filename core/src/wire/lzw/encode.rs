@@ -167,7 +167,8 @@ mod tests {
     #[test]
     fn the_bytes_are_those_of_weezl() {
         let mut rng = Rng::child([7; 32], RngStream::Gossip);
-        for (len, letters) in (0..200).flat_map(|n| [(n * 7, 2), (n * 50, 17), (n * 90, 256)]) {
+        let sizes = (0..200).step_by(if crate::is_whole() { 1 } else { 9 });
+        for (len, letters) in sizes.flat_map(|n| [(n * 7, 2), (n * 50, 17), (n * 90, 256)]) {
             let bytes: Vec<u8> = (0..len).map(|_| rng.below(letters).to_le_bytes()[0]).collect();
             let (mut ours, mut theirs) = (Vec::new(), Vec::new());
             compress(&bytes, &mut ours);

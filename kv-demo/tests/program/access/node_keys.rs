@@ -117,8 +117,9 @@ fn no_spelling_of_a_key_leads_outside_the_prefix() {
     // Half of the keys begin inside the prefix, in either spelling.
     let first = prop_oneof![select(&PIECES[4..6]), select(&PIECES[..])];
     let keys = (first, vec(select(&PIECES[..]), 0..4));
+    let cases = if crate::is_whole() { 200 } else { 25 };
     let mut runner =
-        TestRunner::new(Config { cases: 200, failure_persistence: None, ..Config::default() });
+        TestRunner::new(Config { cases, failure_persistence: None, ..Config::default() });
     let result = runner.run(&keys, |(first, rest)| {
         let (sent, key): (String, Vec<&[u8]>) = [first].into_iter().chain(rest).unzip();
         check_key(&node, &sent, &key.concat());

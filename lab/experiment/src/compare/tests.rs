@@ -88,7 +88,8 @@ fn crossings_on_a_hypercube_follow_the_closed_forms() {
 
 #[test]
 fn on_a_complete_network_with_equal_delays_matching_gains_nothing() {
-    for nodes in [4, 16, 32] {
+    let sizes: &[usize] = if crate::is_whole() { &[4, 16, 32] } else { &[4, 16] };
+    for &nodes in sizes {
         let comparison = run(plan(Topology::Full, nodes));
         let matching = comparison.gains.iter().filter(|gain| gain.effect == Effect::Matching);
         assert_eq!(matching.clone().count(), 4);

@@ -210,7 +210,8 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_outcome() {
-        assert_eq!(outcome(7), outcome(7));
-        assert_ne!(outcome(7).rows, outcome(8).rows);
+        let first = outcome(7);
+        assert_eq!(first, outcome(7));
+        assert_ne!(first.rows, outcome(8).rows);
     }
 }

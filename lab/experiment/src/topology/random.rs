@@ -181,6 +181,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 256 } else { 32 }))]
+
         #[test]
         fn random_regular_graphs_are_regular_simple_and_connected(
             nodes in 4_usize..100,

@@ -147,7 +147,7 @@ pub(crate) fn is_whole() -> bool {
 
 /// The seeds of the worlds that are tried.
 pub(crate) fn seeds() -> Range<u64> {
-    let usual = if is_whole() { 40 } else { 12 };
+    let usual = if is_whole() { 40 } else { 8 };
     let seeds = std::env::var("STORE_SEEDS").map_or(usual, |seeds| seeds.parse().unwrap());
     let start = std::env::var("STORE_START").map_or(0, |start| start.parse().unwrap());
     start..start + seeds

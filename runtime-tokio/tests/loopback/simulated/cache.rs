@@ -6,7 +6,7 @@ use tokio::{sync::oneshot, time::Duration, time::sleep};
 
 #[test]
 fn a_healed_cache_keeps_its_latest_writes_through_a_drain() {
-    rumormill_tokio::simulation::simulate(super::choose_seeds(16, 200), async |sim| {
+    rumormill_tokio::simulation::simulate(super::choose_seeds(4, 200), async |sim| {
         let start = async |host| {
             let (cluster, (stop, stopped)) = (sim.start(host).await, oneshot::channel::<()>());
             let member = cluster.clone();

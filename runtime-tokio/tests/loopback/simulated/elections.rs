@@ -42,7 +42,7 @@ async fn check_for(duration: Duration, elections: &[Election], last: &mut (u64, 
 
 #[test]
 fn a_majority_never_has_two_leaders_and_its_epochs_grow() {
-    simulate(0..3, async |sim| {
+    simulate(choose_seeds(1, 3), async |sim| {
         let mut members = start_joined(&sim, HOSTS).await;
         let (mut elections, mut last) = (members.each_ref().map(elect), (0, 0));
         for _ in 0..12 {

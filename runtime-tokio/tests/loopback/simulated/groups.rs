@@ -50,7 +50,7 @@ async fn read(group: &Group) -> Unread {
 #[test]
 fn bursts_of_all_members_arrive_once_and_in_order_although_packets_are_lost() {
     for order in Order::ALL {
-        simulate(0..2, async |sim| {
+        simulate(choose_seeds(1, 2), async |sim| {
             let members = start_joined(&sim, HOSTS).await;
             let groups = join_group(&members, order).await;
             sim.set_loss("eve", 10);
@@ -80,7 +80,7 @@ fn bursts_of_all_members_arrive_once_and_in_order_although_packets_are_lost() {
 #[test]
 fn each_side_of_a_partition_gets_all_messages_or_learns_that_it_has_missed_some() {
     for (order, seconds) in [(Order::Fifo, 3), (Order::Fifo, 65), (TOTAL, 3), (TOTAL, 65)] {
-        simulate(0..2, async |sim| {
+        simulate(choose_seeds(1, 2), async |sim| {
             let members = start_joined(&sim, HOSTS).await;
             let [ada, bob, eve] = join_group(&members, order).await;
             sim.partition(&["eve"]);
@@ -113,7 +113,7 @@ fn each_side_of_a_partition_gets_all_messages_or_learns_that_it_has_missed_some(
 #[test]
 fn a_restarted_member_gets_no_message_again_that_all_had_received() {
     for order in Order::ALL {
-        simulate(0..2, async |sim| {
+        simulate(choose_seeds(1, 2), async |sim| {
             let members = start_joined(&sim, HOSTS).await;
             let [ada, bob, eve] = join_group(&members, order).await;
             send_all(&ada, 0..10).await;
@@ -174,7 +174,7 @@ fn messages_settle_without_members_that_count_as_dead() {
 #[test]
 fn a_flush_reports_the_messages_that_a_total_order_could_not_deliver() {
     for order in [TOTAL, Order::Total(Way::Stamps)] {
-        simulate(0..2, async |sim| {
+        simulate(choose_seeds(1, 2), async |sim| {
             let members = start_joined(&sim, HOSTS).await;
             let [ada, bob, eve] = join_group(&members, order).await;
             send_all(&ada, 0..10).await;

@@ -104,7 +104,7 @@ fn a_burst_of_entries_expires_at_once() {
 
 #[test]
 fn owned_entries_are_hidden_during_a_partition_and_return_without_a_write() {
-    simulate(0..3, async |sim| {
+    simulate(super::choose_seeds(1, 3), async |sim| {
         let (members, maps) = start_with_maps(&sim, HOSTS).await;
         maps.iter().zip(HOSTS).try_for_each(|(map, host)| map.set_owned(host, "load"))?;
         sim.wait_until(SECOND, || maps.iter().all(|map| keys(map) == HOSTS)).await;
@@ -299,7 +299,8 @@ fn a_snapshot_is_refused_if_damaged_of_another_map_or_too_late() {
 
 #[test]
 fn copies_that_cannot_converge_say_so_until_keys_are_removed() {
-    simulate(0..2, async |sim| {
+    // Seed 1 is the harder case, so the short form runs that one.
+    simulate(super::choose_seeds(1, 2).map(|index| 1 - index), async |sim| {
         let log = Log::default();
         let writer = log.clone();
         let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();

@@ -32,7 +32,7 @@ fn mirror(sim: &Simulation, host: &str, map: &Map) -> Arc<Mutex<Entries>> {
 
 #[test]
 fn the_last_write_wins_and_slow_watches_miss_no_key_under_bursts_restarts_and_partitions() {
-    simulate(0..4, async |sim| {
+    simulate(super::choose_seeds(1, 4), async |sim| {
         let (mut members, mut maps) = start_with_maps(&sim, HOSTS).await;
         let mut mirrors = [0, 1, 2].map(|index| mirror(&sim, HOSTS[index], &maps[index]));
         let mut expected = Entries::new();
@@ -147,7 +147,7 @@ fn ownership_ends_even_if_the_owner_never_sees_the_replacement() {
 
 #[test]
 fn a_backlog_of_messages_from_one_member_does_not_hold_up_the_values_of_another() {
-    simulate(0..6, async |sim| {
+    simulate(super::choose_seeds(1, 6), async |sim| {
         let ([ada, bob, _eve], maps) = start_with_maps(&sim, HOSTS).await;
         let mut events = bob.events();
         sim.spawn("bob", async move {

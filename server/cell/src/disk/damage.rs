@@ -113,7 +113,9 @@ fn number(name: &str) -> Option<u64> {
 
 #[test]
 fn any_damage_to_a_file_is_repaired_or_detected() {
-    let (times, seed) = (number("COORD_DAMAGES").unwrap_or(200), number("COORD_SEED").unwrap_or(1));
+    let usual = if crate::is_whole() { 200 } else { DAMAGES_PER_FOLDER };
+    let (times, seed) =
+        (number("COORD_DAMAGES").unwrap_or(usual), number("COORD_SEED").unwrap_or(1));
     let mut outcomes = std::collections::BTreeMap::new();
     for round in 0..times.div_ceil(DAMAGES_PER_FOLDER) {
         let mut rng = Random(ChaCha8Rng::seed_from_u64(seed + round));

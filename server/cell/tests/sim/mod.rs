@@ -194,12 +194,11 @@ fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().unwrap())
 }
 
-/// The seeds from `COORD_SEED` on: so many for each of `COORD_SEEDS`, which are 100 with `RUMORMILL_WHOLE=1` and 10
+/// The seeds from `COORD_SEED` on: so many for each of `COORD_SEEDS`, which are 100 with `RUMORMILL_WHOLE=1` and 2
 /// otherwise. One alone is told in full.
 fn seeds(for_each: u64) -> (RangeInclusive<u64>, bool) {
     let (first, count) = (number("COORD_SEED"), number("COORD_SEEDS"));
-    let is_whole = std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0");
-    let default = if is_whole { 100 } else { 10 };
+    let default = if crate::is_whole() { 100 } else { 2 };
     let is_traced = first.is_some() && count.is_none();
     let first = first.unwrap_or(1);
     let count = if is_traced { 1 } else { for_each * count.unwrap_or(default) };

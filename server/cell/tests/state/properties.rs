@@ -86,7 +86,7 @@ fn check_sessions(state: &State, model: &Model) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 512 } else { 64 }))]
 
     #[test]
     fn the_state_does_what_a_simple_model_does(acts in acts()) {

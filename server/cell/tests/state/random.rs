@@ -91,7 +91,7 @@ fn a_time_has_less_than_a_billion_nanoseconds() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 4_096, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 4_096 } else { 256 }))]
 
     #[test]
     fn a_snapshot_that_is_read_is_a_sound_state(

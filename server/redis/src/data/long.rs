@@ -94,6 +94,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 256 } else { 64 }))]
+
         #[test]
         fn long_strings_are_changed_piece_by_piece(
             start in prop::sample::select(vec![0, 10, PIECE_LEN, 3 * PIECE_LEN, 20_000]),

@@ -477,7 +477,8 @@ mod tests {
         for has_several_commands in [false, true] {
             let (mut plain, mut kept, mut random_state) =
                 (Dataset::upgraded(), TestStore(Dataset::upgraded()), 7);
-            for step in 0..20_000 {
+            let steps = if crate::is_whole() { 20_000 } else { 2_000 };
+            for step in 0..steps {
                 let context = |chance| Context { now_ms: 1_000, chance, ..Context::default() };
                 let mut ctx = context(0);
                 let (texts, all) = {

@@ -268,7 +268,8 @@ fn patterns_and_sorting_work_as_in_lua() {
     let mut draw = |from: &[u8], most: usize| -> Vec<u8> {
         (0..random.below(most)).map(|_| *random.pick(from)).collect()
     };
-    for _ in 0..5_000 {
+    let cases = if crate::is_whole() { 5_000 } else { 400 };
+    for _ in 0..cases {
         let text = draw(b"aaabbc1 .(\0", 9);
         let pattern = draw(b"aabb%%%^$()()..**+-??[[]]wdfWsz0121\0", 9);
         let with = draw(b"xy%%0123", 5);

@@ -19,3 +19,8 @@ mod server;
 mod session;
 mod times;
 mod writes;
+
+/// Whether `RUMORMILL_WHOLE=1` asks the tests to run all their cases.
+fn is_whole() -> bool {
+    std::env::var_os("RUMORMILL_WHOLE").is_some_and(|value| value != "0")
+}

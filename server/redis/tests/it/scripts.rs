@@ -164,7 +164,9 @@ fn many_scripts_from_eval_evict_only_each_other() {
         (Interpreter::default(), digest("return 0"), digest("return 1"));
     server.run(&["EVAL", "return 'loaded later'", "0"]);
     let loaded = [server.load("return 'loaded'"), server.load("return 'loaded later'")];
-    for number in 0..80_000 {
+    // Both numbers exceed the capacity of the cache. The larger one also reveals a small leak per script.
+    let scripts = if crate::is_whole() { 80_000 } else { 11_000 };
+    for number in 0..scripts {
         assert_eq!(server.run(&["EVAL", &format!("return {number}"), "0"]), Reply::Number(number));
         if number % 1_000 == 1 {
             assert!(!server.is_evicted(&busy), "a script that is in use stays");
@@ -179,7 +181,8 @@ fn many_scripts_from_eval_evict_only_each_other() {
 #[test]
 fn many_loaded_scripts_evict_the_oldest_and_leave_room_for_long_commands() {
     let mut server = Interpreter::default();
-    let digests: Vec<_> = (0..80_000).map(|it| server.load(&format!("return {it}"))).collect();
+    let scripts = if crate::is_whole() { 80_000 } else { 10_000 };
+    let digests: Vec<_> = (0..scripts).map(|it| server.load(&format!("return {it}"))).collect();
     let (old, recent) = digests.split_at(digests.len() - 8_192);
     assert!(server.is_evicted(old.last().unwrap()));
     assert!(recent.iter().all(|digest| !server.is_evicted(digest)));

@@ -222,6 +222,8 @@ const LINES: &[&str] = &[
 ];
 
 proptest! {
+    #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 256 } else { 64 }))]
+
     /// The output does not depend on how the network splits the input, or on how slowly the client reads.
     #[test]
     fn split_input_has_the_same_output(

@@ -24,7 +24,8 @@ fn apply_encoded(copy: &mut Dataset, writes: &[Write]) {
 
 #[test]
 fn equal_writes_make_equal_datasets() {
-    for seed in 0..20 {
+    let seeds = if crate::is_whole() { 20 } else { 4 };
+    for seed in 0..seeds {
         let mut draw = Draw::new(seed);
         let (mut dataset, mut copy) = (Dataset::default(), Dataset::default());
         let mut connection = Connection::default();

@@ -172,7 +172,8 @@ fn no_spelling_of_a_key_reaches_beyond_the_granted_prefixes() {
     // Half of the keys begin with a granted prefix, because random pieces would rarely do so.
     let key = (any::<Option<usize>>(), vec(select(PIECES.to_vec()), 0..3));
     let cases = (select(GRANTS.to_vec()), select(actions.to_vec()), key, any::<Option<u32>>());
-    let config = Config { cases: 300, failure_persistence: None, ..Config::default() };
+    let count = if crate::is_whole() { 300 } else { 60 };
+    let config = Config { cases: count, failure_persistence: None, ..Config::default() };
     let result = TestRunner::new(config).run(&cases, |(grant, action, (start, pieces), mask)| {
         let prefixes = [grant.1, grant.2].concat();
         let start = start.map_or("", |index| prefixes[index % prefixes.len()]);

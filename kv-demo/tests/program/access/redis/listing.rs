@@ -35,8 +35,10 @@ fn check_listing(server: &Server) {
     let keys = strings(&[b"a/", b"a/", b"a", b"b/", b"/", b"..", b"%2f", b"*", b"\0", b"\xff"], 3);
     let pattern = strings(&[b"*", b"*", b"?", b"a/", b"b", b"[ab]", b"[^a]", b"\\", b"\xff"], 3);
     let connections = RefCell::new(["admin", "reader"].map(|token| server.connect(token)));
-    let mut runner =
-        TestRunner::new(Config { failure_persistence: None, ..Config::with_cases(32) });
+    let mut runner = TestRunner::new(Config {
+        failure_persistence: None,
+        ..Config::with_cases(if crate::is_whole() { 32 } else { 8 })
+    });
     let outcome = runner.run(&(btree_set(keys, 0..16), pattern), |(keys, pattern)| {
         let [admin, reader] = &mut *connections.borrow_mut();
         admin.expect("flushall", "+OK");

@@ -422,6 +422,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 256 } else { 8 }))]
+
         #[test]
         fn what_is_written_is_read(
             numbers in proptest::array::uniform4(1_u64..1 << 60),

@@ -51,7 +51,7 @@ impl Item for (u64, u32) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 64 } else { 8 }))]
 
     #[test]
     fn sorted_items_are_changed_by_key(

@@ -125,7 +125,7 @@ fn assert_reads_back(text: &str, network: &Network) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
+    #![proptest_config(ProptestConfig::with_cases(if crate::is_whole() { 100 } else { 20 }))]
 
     #[test]
     fn as_a_list_or_a_table(network in network()) {
