@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kv_store::saved::writer;
-use kv_store::{Changes, Limits, SetOptions, Store};
+use kv_store::{Changes, Limits, Origin, SetOptions, Store, snapshot};
 
 use crate::world::{World, name};
 
@@ -88,4 +88,16 @@ fn a_key_that_was_forgotten_leaves_the_disk() {
     world.run(120_000);
     disk.write(world.nodes[0].replica.store_mut().take_changes().unwrap());
     assert!(disk.records.is_empty());
+}
+
+/// Release 0.1.5 wrote this snapshot after it had retired forty writers. Each had set one key, and `k0` was then deleted.
+#[test]
+fn a_released_snapshot_with_a_ledger_is_restored() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/snapshots/0.1.5");
+    let saved = std::fs::read(path).unwrap();
+    let own = Origin { name: (*b"reader").into(), generation: 1 };
+    let store = snapshot::decode(&saved, "flags", own, Limits::default(), [1; 16]).unwrap();
+    assert_eq!((store.retired_writers(), store.len()), (40, 40));
+    let values = ["k0", "k39", "sum"].map(|key| store.get(key.as_bytes()));
+    assert_eq!(values, [None, Some("v".into()), Some("7".into())]);
 }
