@@ -33,23 +33,12 @@ fn crash(percent: usize) {
 }
 
 #[test]
-fn a_crash_of_1_percent() {
-    crash(1);
-}
-
-#[test]
-fn a_crash_of_5_percent() {
-    crash(5);
-}
-
-#[test]
-fn a_crash_of_20_percent() {
-    crash(20);
-}
-
-#[test]
-fn a_crash_of_50_percent() {
-    crash(50);
+fn messages_arrive_whatever_share_of_the_members_crashes() {
+    let shares: &[usize] = if crate::is_whole() { &[1, 5, 20, 50] } else { &[5, 50] };
+    for &percent in shares {
+        println!("{percent} %");
+        crash(percent);
+    }
 }
 
 /// Two racks of six.

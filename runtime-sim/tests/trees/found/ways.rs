@@ -24,18 +24,12 @@ fn loss(percent: u32) {
 }
 
 #[test]
-fn a_loss_of_1_percent() {
-    loss(1);
-}
-
-#[test]
-fn a_loss_of_5_percent() {
-    loss(5);
-}
-
-#[test]
-fn a_loss_of_20_percent() {
-    loss(20);
+fn messages_arrive_whatever_share_of_the_datagrams_is_lost() {
+    let shares: &[u32] = if crate::is_whole() { &[1, 5, 20] } else { &[20] };
+    for &percent in shares {
+        println!("{percent} %");
+        loss(percent);
+    }
 }
 
 /// What is added to the delays between all pairs.
