@@ -13,6 +13,7 @@ use tokio::time::sleep;
 
 use crate::Cluster;
 use crate::environment::{resolve, spawn_blocking};
+use crate::seeds::{HostAddresses, addresses_of};
 use crate::shared::{Shared, State};
 
 /// Reason why [`Cluster::join`] or [`Cluster::join_hosts`] reached no seed.
@@ -134,7 +135,8 @@ impl Cluster {
     /// The member keeps resolving the names of the most recent call, and joins any new address. So a name may appear
     /// late or change its addresses, as in Kubernetes. The interval between lookups grows from
     /// [`join_retry`](rumormill::Config::join_retry) to [`join_retry_max`](rumormill::Config::join_retry_max). The
-    /// result of this call reflects only the first lookup.
+    /// result of this call reflects only the first lookup. An address that disappears from its name is
+    /// [forgotten](rumormill::Node::forget_seeds), but a name that fails to resolve keeps its addresses.
     ///
     /// ```no_run
     /// # async fn join(cluster: rumormill_tokio::Cluster) -> Result<(), rumormill_tokio::JoinError> {
@@ -159,8 +161,10 @@ impl Cluster {
     }
 
     async fn join_resolved(&self, hosts: Hosts) -> Result<(), JoinError> {
-        let (seeds, unknown) = hosts.look_up().await?;
-        let lookups = follow_hosts(Arc::clone(self.shared()), hosts, seeds.clone());
+        let (found, unknown) = hosts.look_up().await?;
+        let seeds = addresses_of(&found);
+        self.shared().call(|state, _| state.seeds.on_lookup(&mut state.node, found));
+        let lookups = follow_hosts(Arc::clone(self.shared()), hosts);
         let ended = self.ended();
         let task = tokio::spawn(async move {
             crate::environment::select! {
@@ -239,13 +243,14 @@ struct Hosts {
 
 impl Hosts {
     /// Resolves all hosts. Returns their addresses, and the error of the last host that could not be resolved.
-    async fn look_up(&self) -> Result<(BTreeSet<SocketAddr>, Option<JoinError>), JoinError> {
-        let (mut found, mut unknown) = (BTreeSet::new(), None);
+    async fn look_up(&self) -> Result<(HostAddresses, Option<JoinError>), JoinError> {
+        let (mut found, mut unknown) = (HostAddresses::new(), None);
         for host in &self.hosts {
+            let entry = found.entry(host.clone()).or_default();
             let (host, resolve) = (host.clone(), Arc::clone(&self.resolve));
             // The task fails only while the runtime shuts down.
             match spawn_blocking(move || resolve(&host)).await.map_err(|_| JoinError::Left)? {
-                Ok(addresses) => found.extend(addresses),
+                Ok(addresses) => *entry = Some(addresses),
                 Err(StartError::BadAddress { address }) => {
                     return Err(JoinError::BadAddress { address });
                 }
@@ -256,8 +261,8 @@ impl Hosts {
     }
 }
 
-/// Resolves the hosts periodically. Joins new addresses, and stops retrying addresses that have disappeared from DNS.
-async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts, mut known: BTreeSet<SocketAddr>) {
+/// Resolves the hosts periodically. Joins new addresses, and forgets addresses that have disappeared from DNS.
+async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts) {
     if hosts.hosts.iter().all(|host| host.parse::<SocketAddr>().is_ok()) {
         return;
     }
@@ -266,26 +271,15 @@ async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts, mut known: BTreeSet<Soc
     loop {
         sleep(pause).await;
         pause = pause_max.min(pause * 2);
-        let Ok((mut found, unknown)) = hosts.look_up().await else { continue };
-        if unknown.is_some() {
-            // After a failed lookup we cannot tell which addresses are gone, so we keep the known ones.
-            found.extend(known.iter().take(SEEDS_MAX));
-        }
+        let Ok((found, _)) = hosts.look_up().await else { continue };
         shared.call(|state, now| {
             let State { node, seeds, .. } = state;
             let members = node.members().live().map(|member| member.addr).collect();
-            let new = &(&found - &known) - &members;
-            for lost in &known - &found {
-                if !seeds.forget(node, lost) {
-                    // A `join` call still waits for this seed. Keep it, and try to forget it after the next lookup.
-                    found.insert(lost);
-                }
-            }
+            let new = &seeds.on_lookup(node, found) - &members;
             for seed in new.into_iter().take(SEEDS_MAX) {
                 seeds.add(node, now, seed);
             }
         });
-        known = found;
     }
 }
 

@@ -3,7 +3,11 @@
 //! A node retries at most [`SEEDS_MAX`] seeds. It reports no event for a seed that it has rejected or forgotten, so a
 //! `join` call that waited for such a seed would hang. This module prevents that in two ways. It evicts the oldest seed
 //! to make room for a new one, and it never evicts a seed for which a call is still waiting.
+//!
+//! The module also remembers which addresses came from which host name. An address that disappears from its name must be
+//! forgotten, because a member of another cluster may get it next.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -12,9 +16,24 @@ use rumormill::{Instant, Node, SEEDS_MAX};
 /// Reference-counted address of a seed. A waiting `join` call holds a clone, which protects the seed from eviction.
 pub(crate) type SeedLease = Arc<SocketAddr>;
 
-/// The latest seeds, oldest first. Some may have answered since.
+/// The addresses of each host name. `None` means that the lookup of the name failed.
+pub(crate) type HostAddresses = BTreeMap<String, Option<Vec<SocketAddr>>>;
+
+/// Returns the addresses of all hosts.
+pub(crate) fn addresses_of(hosts: &HostAddresses) -> BTreeSet<SocketAddr> {
+    hosts.values().flatten().flatten().copied().collect()
+}
+
+/// The seeds of one member.
 #[derive(Debug, Default)]
-pub(crate) struct Seeds(Vec<SeedLease>);
+pub(crate) struct Seeds {
+    /// The latest seeds, oldest first. Some may have answered since.
+    leases: Vec<SeedLease>,
+    /// The last known addresses of the host names that the member follows.
+    hosts: HostAddresses,
+    /// Addresses that have disappeared from their name, but for which a call was still waiting at the last lookup.
+    unlisted: BTreeSet<SocketAddr>,
+}
 
 impl Seeds {
     /// Makes the node join through a seed. Returns `None` if the node has no room for the seed.
@@ -24,26 +43,49 @@ impl Seeds {
         now: Instant,
         seed: SocketAddr,
     ) -> Option<SeedLease> {
-        let known = self.0.iter().position(|lease| **lease == seed);
-        let lease = known.map_or_else(|| Arc::new(seed), |index| self.0.remove(index));
-        if self.0.len() >= SEEDS_MAX {
-            let oldest = self.0.iter().position(|lease| Arc::strong_count(lease) == 1);
-            node.stop_joining(oldest.map(|index| *self.0.remove(index)).as_slice());
+        let known = self.leases.iter().position(|lease| **lease == seed);
+        let lease = known.map_or_else(|| Arc::new(seed), |index| self.leases.remove(index));
+        if self.leases.len() >= SEEDS_MAX {
+            let oldest = self.leases.iter().position(|lease| Arc::strong_count(lease) == 1);
+            node.stop_joining(oldest.map(|index| *self.leases.remove(index)).as_slice());
         }
         let refused_before = node.stats().seeds_refused;
         node.join(now, &[seed]);
         (node.stats().seeds_refused == refused_before).then(|| {
-            self.0.push(Arc::clone(&lease));
+            self.leases.push(Arc::clone(&lease));
             lease
         })
     }
 
+    /// Records a lookup, and forgets the addresses that have disappeared. Returns the addresses that are new.
+    pub(crate) fn on_lookup(
+        &mut self,
+        node: &mut Node,
+        mut hosts: HostAddresses,
+    ) -> BTreeSet<SocketAddr> {
+        let known = addresses_of(&self.hosts);
+        let mut unlisted = std::mem::take(&mut self.unlisted);
+        for (host, addresses) in &mut hosts {
+            let before = self.hosts.remove(host).flatten();
+            match addresses {
+                Some(_) => unlisted.extend(before.into_iter().flatten()),
+                // A failed lookup does not tell which addresses are gone, so the name keeps the known ones.
+                None => *addresses = before,
+            }
+        }
+        let listed = addresses_of(&hosts);
+        unlisted.retain(|&seed| !listed.contains(&seed) && !self.forget(node, seed));
+        self.unlisted = unlisted;
+        self.hosts = hosts;
+        &listed - &known
+    }
+
     /// Makes the node give up on a seed. Returns `false`, and does nothing, while a call waits for the seed.
-    pub(crate) fn forget(&mut self, node: &mut Node, seed: SocketAddr) -> bool {
-        if self.0.iter().any(|lease| **lease == seed && Arc::strong_count(lease) > 1) {
+    fn forget(&mut self, node: &mut Node, seed: SocketAddr) -> bool {
+        if self.leases.iter().any(|lease| **lease == seed && Arc::strong_count(lease) > 1) {
             return false;
         }
-        self.0.retain(|lease| **lease != seed);
+        self.leases.retain(|lease| **lease != seed);
         node.forget_seeds(&[seed]);
         true
     }

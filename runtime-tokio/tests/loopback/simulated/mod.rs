@@ -6,6 +6,7 @@ mod determinism;
 mod direct;
 mod elections;
 mod faults;
+mod former_seeds;
 mod futures;
 mod groups;
 mod harness;
