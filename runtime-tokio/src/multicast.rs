@@ -3,16 +3,18 @@
 //! The protocols are in the crate `rumormill-group`. This module runs them beside the node, and queues the delivered
 //! messages for the application.
 
+pub(crate) mod event;
+
 use std::fmt;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use rumormill_group::Peer;
 use rumormill_group::multicast::{Event, Multicast, Order, Refused, Settings};
 use thiserror::Error;
 
+pub use self::event::GroupEvent;
 use crate::Cluster;
 use crate::environment::entropy;
 use crate::participation::ParticipationError;
@@ -22,34 +24,6 @@ use crate::shared::machines::{EventHandler, MachineHandle, MachineKind, NextStep
 const UNREAD_MAX: usize = 64 << 20;
 /// Interval, in received bytes, at which the queue is checked against `UNREAD_MAX`.
 const CHECK_EVERY: usize = UNREAD_MAX / 8;
-
-/// Event of a group.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub enum GroupEvent {
-    /// Message of a member, possibly of this member itself.
-    Message {
-        /// The sender.
-        from: Peer,
-        /// Content of the message.
-        message: Bytes,
-    },
-    /// This member has missed some messages.
-    ///
-    /// That happens if it joined late, left 64 MiB unread, or was partitioned from the sender. A sender keeps messages
-    /// for only 30 s after declaring a recipient dead, so both sides of a longer partition may get this event.
-    Missed,
-    /// Whether this member can reach a majority. Without one, totally ordered messages are not delivered.
-    Serves(bool),
-}
-
-impl GroupEvent {
-    fn len(&self) -> usize {
-        // The 128 bytes approximate the memory that an event needs besides its content.
-        let text = if let Self::Message { message, .. } = self { message.len() } else { 0 };
-        text + 128
-    }
-}
 
 /// Error of [`Group::flush`]: messages of this member may be lost if it stops now.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]

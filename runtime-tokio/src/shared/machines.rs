@@ -23,7 +23,7 @@ use rumormill_group::{Machine, MachineDriver, Peer};
 use super::Shared;
 use super::tags::{MapTag, compose_meta};
 use crate::figures::Figures;
-use crate::multicast::GroupEvent;
+use crate::multicast::event::GroupEvent;
 use crate::participation::ParticipationError;
 use crate::sync::lock;
 
