@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use mio::event::Source;
 use mio::{Interest, Token};
-use rumormill::{Datagram, Event, Instant, Node};
+use rumormill::{Datagram, Event, Instant, LEAVE_LIMIT, Node};
 
 use crate::common::RuntimeStats;
 use crate::nodes::Nodes;
@@ -201,10 +201,19 @@ impl Ctl<'_> {
         self.0.common.poller.remove(source, token)
     }
 
-    /// Makes all nodes leave their clusters, and then stops the loop. This takes a few seconds at most. Other members
-    /// see a graceful leave instead of a failure.
+    /// Makes all nodes leave their clusters within [`LEAVE_LIMIT`], and then stops the loop.
+    ///
+    /// Each node first delivers what it has accepted. Other members then see a graceful leave instead of a failure.
     pub fn leave_and_stop(&mut self) {
-        self.0.leave_and_stop();
+        self.leave_and_stop_within(LEAVE_LIMIT);
+    }
+
+    /// Like [`leave_and_stop`](Self::leave_and_stop), with another time limit.
+    ///
+    /// Once a node has emitted `LeaveDone`, [`Node::abandoned`] returns what that node gave up. A node that is already
+    /// leaving keeps its earlier limit.
+    pub fn leave_and_stop_within(&mut self, limit: Duration) {
+        self.0.leave_and_stop(limit);
     }
 
     /// Ends the loop after this turn.

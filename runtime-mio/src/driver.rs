@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mio::Events;
-use rumormill::{Datagram, EventKind, Instant, Node, Output};
+use rumormill::{Abandoned, Datagram, EventKind, Instant, LEAVE_LIMIT, Node, Output};
 
 use crate::app::{App, Ctl};
 use crate::common::{Common, RuntimeStats};
@@ -117,15 +117,30 @@ impl<A: App> Runtime<A> {
         Ok(())
     }
 
-    /// Makes all nodes leave their clusters, and runs the loop until they have left. This takes a few seconds at most.
-    /// Other members see a graceful leave instead of a failure.
+    /// Makes all nodes leave their clusters within [`LEAVE_LIMIT`], and runs the loop until they have left.
+    ///
+    /// Each node first delivers what it has accepted. Other members then see a graceful leave instead of a failure.
     ///
     /// # Errors
     ///
     /// The error of the system if polling fails.
     pub fn leave_and_stop(&mut self) -> io::Result<()> {
-        self.nodes.leave_and_stop();
-        self.run()
+        self.leave_and_stop_within(LEAVE_LIMIT).map(drop)
+    }
+
+    /// Like [`leave_and_stop`](Self::leave_and_stop), with another time limit. Returns the work that all nodes together
+    /// have given up.
+    ///
+    /// A node that is already leaving keeps its earlier limit. The report is incomplete if the application cuts the
+    /// leave short with [`Ctl::stop`].
+    ///
+    /// # Errors
+    ///
+    /// The error of the system if polling fails.
+    pub fn leave_and_stop_within(&mut self, limit: Duration) -> io::Result<Abandoned> {
+        self.nodes.leave_and_stop(limit);
+        self.run()?;
+        Ok(self.nodes.abandoned())
     }
 
     /// Runs one iteration of the loop: waits for I/O, timers or commands, and then handles a bounded amount of work.

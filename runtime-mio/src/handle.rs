@@ -10,7 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use mio::Waker;
-use rumormill::{Instant, Node};
+use rumormill::{Abandoned, Instant, LEAVE_LIMIT, Node};
 use thiserror::Error;
 
 use crate::loop_status::LoopStatus;
@@ -184,22 +184,41 @@ impl<C> Handle<C> {
         }
     }
 
-    /// Makes all nodes leave their clusters, and blocks until the loop has stopped. This takes a few seconds at most.
+    /// Makes all nodes leave their clusters within [`LEAVE_LIMIT`], and blocks until the loop has stopped.
     ///
-    /// Other members see a graceful leave instead of a failure. The call gives up if the loop does not run for ten
-    /// seconds.
+    /// Each node first delivers what it has accepted. Other members then see a graceful leave instead of a failure. The
+    /// call gives up if the loop does not run for ten seconds.
     ///
     /// # Panics
     ///
     /// Panics on the loop's own thread. Use [`Ctl::leave_and_stop`](crate::Ctl::leave_and_stop) there.
     pub fn leave_and_stop(&self) {
+        // A loop that has already stopped has nothing left to do.
+        let _ = self.leave_and_stop_within(LEAVE_LIMIT);
+    }
+
+    /// Like [`leave_and_stop`](Self::leave_and_stop), with another time limit. Returns the work that all nodes together
+    /// have given up. A node that is already leaving keeps its earlier limit.
+    ///
+    /// # Errors
+    ///
+    /// [`Stopped`] if the loop has ended before all nodes have left, or does not run for ten seconds.
+    ///
+    /// # Panics
+    ///
+    /// Panics on the loop's own thread. Use [`Ctl::leave_and_stop_within`](crate::Ctl::leave_and_stop_within) there.
+    pub fn leave_and_stop_within(&self, limit: Duration) -> Result<Abandoned, Stopped> {
         self.assert_other_thread("Ctl::leave_and_stop");
-        if self.enqueue(Box::new(Nodes::leave_and_stop)).is_ok() {
-            let mut stalls = StallCounter::default();
-            while self.may_still_answer(&mut stalls) {
-                thread::sleep(CHECK_INTERVAL);
-            }
+        let (reply, report) = mpsc::channel();
+        self.enqueue(Box::new(move |nodes| {
+            nodes.leave_replies.push(reply);
+            nodes.leave_and_stop(limit);
+        }))?;
+        let mut stalls = StallCounter::default();
+        while self.may_still_answer(&mut stalls) {
+            thread::sleep(CHECK_INTERVAL);
         }
+        report.try_recv().map_err(|_| Stopped)
     }
 
     /// Adds a call to the queue; blocks while it is full.
@@ -257,7 +276,7 @@ mod tests {
     use std::sync::OnceLock;
     use std::time::Duration;
 
-    use rumormill::{Config, Event, EventKind, MemberState, NodeName, Params};
+    use rumormill::{Channel, Config, Delivery, Event, EventKind, MemberState, NodeName, Params};
 
     use super::*;
     use crate::{App, Ctl, NodeOptions, Runtime};
@@ -353,6 +372,27 @@ mod tests {
         b_handle.leave_and_stop();
         let b = b.join().unwrap();
         assert_eq!(b.app().0, [NodeName::new("a").unwrap()]);
+    }
+
+    #[test]
+    fn a_leave_reports_the_message_that_a_stalled_member_has_not_taken() {
+        let (mut a, handle, a_node) = world("a");
+        let (mut b, _b_handle, b_node) = world("b");
+        let seed = b.local_addr(b_node);
+        a.call(a_node, |node, now| node.join(now, &[seed]));
+        while a.node(a_node).live_members() < 2 {
+            a.turn(Some(Duration::from_millis(1))).unwrap();
+            b.turn(Some(Duration::from_millis(1))).unwrap();
+        }
+        // From here on, the loop of b does not run.
+        let to = NodeName::new("b").unwrap();
+        a.call(a_node, |node, now| node.send(now, &to, Channel(1), b"last", Delivery::Reliable))
+            .unwrap();
+        let a = thread::spawn(move || a.run());
+        let abandoned = handle.leave_and_stop_within(Duration::from_millis(100)).unwrap();
+        assert_eq!((abandoned.broadcasts, abandoned.messages), (0, 1));
+        a.join().unwrap().unwrap();
+        assert_eq!(handle.leave_and_stop_within(LEAVE_LIMIT), Err(Stopped));
     }
 
     #[test]

@@ -3,9 +3,10 @@
 //! This state is separate from `Runtime`, so that the loop can lend it to the application through `Ctl`.
 
 use std::net::SocketAddr;
+use std::sync::mpsc::Sender;
 use std::time::Duration;
 
-use rumormill::{Instant, Node};
+use rumormill::{Abandoned, Instant, Node};
 
 use crate::bound::Bound;
 use crate::common::Common;
@@ -20,6 +21,8 @@ pub(crate) struct Nodes {
     pub(crate) is_stopped: bool,
     /// Whether the loop ends once all nodes have left.
     is_leaving: bool,
+    /// Other threads that wait for the report of the leave.
+    pub(crate) leave_replies: Vec<Sender<Abandoned>>,
     /// Whether the last turn left work, so that the next one must not wait.
     pub(crate) has_leftover_work: bool,
 }
@@ -31,6 +34,7 @@ impl Nodes {
             common,
             is_stopped: false,
             is_leaving: false,
+            leave_replies: Vec::new(),
             has_leftover_work: false,
         }
     }
@@ -49,11 +53,11 @@ impl Nodes {
         key.0 < self.all.len()
     }
 
-    pub(crate) fn leave_and_stop(&mut self) {
+    pub(crate) fn leave_and_stop(&mut self, limit: Duration) {
         self.is_leaving = true;
         for key in self.keys() {
             if !self.all[key.0].has_left {
-                self.call(key, Node::leave);
+                self.call(key, |node, now| node.leave_within(now, limit));
             }
         }
         // Make the next poll return at once. A loop without nodes would otherwise never wake up to stop.
@@ -61,7 +65,23 @@ impl Nodes {
     }
 
     pub(crate) fn stop_if_left(&mut self) {
-        self.is_stopped |= self.is_leaving && self.all.iter().all(NodeIo::is_finished);
+        if self.is_leaving && self.all.iter().all(NodeIo::is_finished) {
+            self.is_stopped = true;
+            for reply in std::mem::take(&mut self.leave_replies) {
+                // The caller may have given up.
+                let _ = reply.send(self.abandoned());
+            }
+        }
+    }
+
+    /// Adds up the work that the nodes have given up by leaving.
+    pub(crate) fn abandoned(&self) -> Abandoned {
+        let mut sum = Abandoned::default();
+        for abandoned in self.all.iter().map(|node_io| node_io.node().abandoned()) {
+            sum.broadcasts += abandoned.broadcasts;
+            sum.messages += abandoned.messages;
+        }
+        sum
     }
 
     pub(crate) fn node(&self, key: NodeKey) -> &Node {
