@@ -3,6 +3,7 @@
 mod encryption_keys;
 mod membership;
 mod redis_port;
+mod seeds;
 
 use std::io;
 use std::net::SocketAddr;
@@ -33,14 +34,12 @@ use rumormill_tokio::{Cluster, NodeOptions};
 use thiserror::Error;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 
 use self::encryption_keys::EncryptionKeys;
 use self::membership::Membership;
 use self::redis_port::BoundRedisPort;
+use self::seeds::{SeedTracker, initial_seeds};
 
-/// Interval between DNS lookups of seeds, until they have led to other members.
-const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
 /// Interval at which changes are logged.
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
 /// Number of intervals after which the log reports that the server waits for its founder or for a leader.
@@ -291,14 +290,9 @@ async fn serve(
     let (gossip, peers, clients) =
         (server.cluster().local_addr(), server.peer_addr(), http_port.addr());
     tracing::info!(%gossip, %peers, %clients, "the server runs; it serves when the cell has a leader");
-    let cluster = server.cluster().clone();
     let is_found = |cluster: &Cluster| cluster.act(|node, _| node.live_members()) > 1;
-    tokio::spawn(resolve_until_found(
-        cluster,
-        setup.resolver.clone(),
-        setup.seeds.clone(),
-        is_found,
-    ));
+    let seeds = SeedTracker::new(server.cluster(), &setup.resolver, &setup.seeds);
+    tokio::spawn(seeds.with_remembered(&server).run(is_found));
     let (signal, mut signals) = mpsc::unbounded_channel();
     let system = |source| CellError::System { what: "handle signals", source };
     // An error means that the server has already stopped.
@@ -343,7 +337,7 @@ async fn start_server(
         name: setup.name.as_deref().map(NodeName::new).transpose()?,
         bind: setup.bind,
         advertise: setup.advertise,
-        params: setup.settings.params_with(settings.server.tune(config))?,
+        params: setup.settings.server_params(settings.server.tune(config))?,
         incarnation: None,
     };
     let tags = setup.settings.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone()));
@@ -398,48 +392,9 @@ async fn join_wan(setup: &CellSetup, wan: &WanSetup, server: &Server) -> Result<
     let peers = wan_server.peer_addr();
     tracing::info!(%datacenter, %gossip, %peers, "the server has opened its ports for the WAN pool");
     let is_found = move |_: &Cluster| pool.has_others();
-    let cluster = wan_server.pool().cluster().clone();
-    tokio::spawn(resolve_until_found(cluster, setup.resolver.clone(), wan.seeds.clone(), is_found));
+    let seeds = SeedTracker::new(wan_server.pool().cluster(), &setup.resolver, &wan.seeds);
+    tokio::spawn(seeds.run(is_found));
     Ok(wan_server)
-}
-
-/// Resolves the seeds that are known at the start. A server that bootstraps a cell alone first looks for an
-/// existing one, so it also needs the seeds given by name. Otherwise names are resolved while the server
-/// runs.
-async fn initial_seeds(setup: &CellSetup) -> Vec<SocketAddr> {
-    let mut known: Vec<_> = setup.seeds.iter().filter_map(Seed::socket_addr).collect();
-    if setup.expect == 1 {
-        let resolver = setup.resolver.clone().of_node(setup.bind);
-        for seed in setup.seeds.iter().filter(|seed| seed.socket_addr().is_none()) {
-            if let Ok(Ok(found)) = timeout(RESOLVE_INTERVAL, resolver.resolve(seed)).await {
-                known.extend(found.first.into_iter().chain(found.otherwise));
-            }
-        }
-    }
-    known
-}
-
-/// Resolves seeds periodically until other members have been found.
-async fn resolve_until_found(
-    cluster: Cluster,
-    resolver: Resolver,
-    seeds: Vec<Seed>,
-    is_found: impl Fn(&Cluster) -> bool,
-) {
-    let named: Vec<_> = seeds.into_iter().filter(|seed| seed.socket_addr().is_none()).collect();
-    let resolver = resolver.of_node(cluster.local_addr());
-    while !named.is_empty() && !is_found(&cluster) {
-        for seed in &named {
-            match resolver.resolve(seed).await {
-                Ok(found) => {
-                    let all: Vec<_> = found.first.into_iter().chain(found.otherwise).collect();
-                    cluster.act(|node, now| node.join(now, &all));
-                }
-                Err(error) => tracing::warn!(%seed, %error, "cannot resolve a seed"),
-            }
-        }
-        tokio::time::sleep(RESOLVE_INTERVAL).await;
-    }
 }
 
 /// State of a cell as shown in the log.

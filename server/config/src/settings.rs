@@ -73,6 +73,21 @@ impl Settings {
         Params::try_from(config)?.with(extra)
     }
 
+    /// Like [`params_with`](Self::params_with), for a node or a cell's server, which do not fetch replays.
+    ///
+    /// A new node gets keys, services and subscriber counts directly from the other nodes, and must not pass messages
+    /// from before its start to its subscribers.
+    ///
+    /// # Errors
+    ///
+    /// [`ConfigError`], which names the invalid setting.
+    pub fn server_params(&self, config: Config) -> Result<Params, ConfigError> {
+        let params = self.params_with(config)?;
+        let mut extra = params.extra().clone();
+        extra.fetch_replays = false;
+        params.with(extra)
+    }
+
     /// Sets the node's tags, which are then announced to other members.
     ///
     /// # Errors
