@@ -4,7 +4,7 @@ x-node: &node
   # deploy/image.sh makes it. Somebody else's may have the same name elsewhere.
   pull_policy: never
   restart: on-failure
-  # A node hands over what it wrote before it goes, for 10 s at most.
+  # A node hands over its keys and messages before it exits, which takes 25 s at most.
   stop_grace_period: 30s
   environment:
     KV_DEMO_JOIN: node1,node2,node3

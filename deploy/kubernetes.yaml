@@ -50,6 +50,8 @@ spec:
     metadata:
       labels: {app: kv-demo}
     spec:
+      # A node hands over its keys and messages before it exits. Keep this above its --leave-timeout of 25 s.
+      terminationGracePeriodSeconds: 30
       automountServiceAccountToken: false
       # They would be variables that begin with KV_DEMO_, as those of the node do.
       enableServiceLinks: false

@@ -108,7 +108,7 @@ impl Node {
             ("rumor_duplicates", "Broadcasts received more than once.", stats.rumor_duplicates),
             (
                 "rumors_dropped",
-                "Broadcasts dropped because the send queue was full.",
+                "Broadcasts dropped because the send queue was full, or because they expired undelivered.",
                 stats.rumors_dropped,
             ),
             (

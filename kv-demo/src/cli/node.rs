@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::time::Duration;
 
 use clap::Args;
 use kv_config::resolve::Resolver;
@@ -59,6 +60,10 @@ pub(crate) struct NodeArgs {
     /// Address of the HTTP API [default: 127.0.0.1:30500]
     #[arg(long, value_name = "IP:PORT", value_parser = values::http_bind)]
     http: Option<SocketAddr>,
+    /// Maximum time for a graceful leave, in which the node hands over its keys and published messages. Keep it some
+    /// seconds below the time after which your supervisor kills the node [default: 25s]
+    #[arg(long, value_name = "TIME", value_parser = values::millis)]
+    leave_timeout: Option<u32>,
     /// Set of defaults for the timing and the limits of gossip [default: lan]
     #[arg(long, visible_alias = "preset")]
     profile: Option<Preset>,
@@ -307,6 +312,7 @@ impl NodeArgs {
         extra.server = self.server.options.clone();
         extra.dns_sorts_by_distance = self.dns.dns_near;
         extra.lists_excluded = self.offer.list_excluded;
+        extra.leave_timeout = self.leave_timeout.map(|ms| Duration::from_millis(ms.into()));
         extra.cell_requires_tls = self.offer.is_cell_https();
         extra
     }

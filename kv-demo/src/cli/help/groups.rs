@@ -7,7 +7,7 @@ use crate::cli::node::EXPERIMENT;
 /// Headings in their order, each with its flags. A name also stands for all flags that continue it after a hyphen,
 /// unless another group lists such a flag in full.
 pub(in crate::cli) const FLAG_GROUPS: [(&str, &str); 14] = [
-    ("General", "config name check log"),
+    ("General", "config name check log leave-timeout"),
     (
         "Gossip",
         "bind advertise join dns-server tag datacenter zone profile label compression forward-foreign",

@@ -25,6 +25,7 @@ use super::election::Elector;
 use super::http::{HttpState, change_keys};
 use super::joins::Joins;
 use super::leader;
+use super::leave::Leave;
 use super::name_conflicts::{self, NameConflicts};
 use super::seeds::{self, SeedNames};
 use super::snapshot::NodeSnapshot;
@@ -68,11 +69,7 @@ pub(crate) struct KvApp {
     startup: Startup,
     name_conflicts: NameConflicts,
     change_watchers: Vec<(u64, oneshot::Sender<Vec<Change>>)>,
-    is_leaving: bool,
-    /// Requests waiting until the leave message has been sent.
-    leave_replies: Vec<oneshot::Sender<String>>,
-    /// Summary of the handoff, for the replies to those requests.
-    handoff_summary: String,
+    leave: Leave,
 }
 
 impl KvApp {
@@ -81,7 +78,9 @@ impl KvApp {
         store_service: StoreService,
         directory: Directory,
         http_state: HttpState,
+        seed_names: SeedNames,
         startup: Startup,
+        leave: Leave,
     ) -> Self {
         Self {
             key,
@@ -98,16 +97,14 @@ impl KvApp {
             loss_warnings: Throttle::default(),
             watchers: Watchers::default(),
             changes: ChangeLog::default(),
-            seed_names: SeedNames::default(),
+            seed_names,
             seeds: Vec::new(),
             silent_seeds: SilentSeeds::default(),
             joins: Joins::default(),
             startup,
             name_conflicts: NameConflicts::default(),
             change_watchers: Vec::new(),
-            is_leaving: false,
-            leave_replies: Vec::new(),
-            handoff_summary: String::new(),
+            leave,
         }
     }
 
@@ -122,7 +119,7 @@ impl KvApp {
             clients: self.clients.as_ref(),
             startup: &self.startup,
             name_conflicts: &self.name_conflicts,
-            is_leaving: self.is_leaving,
+            is_leaving: self.leave.has_begun(),
             cells: &self.directory.cells,
         }
     }
@@ -140,7 +137,7 @@ impl KvApp {
 
     fn apply_write(&mut self, ctl: &mut Ctl<'_>, write: WriteRequest) {
         let (key, value) = (&write.key, write.value.as_deref());
-        let written = if self.is_leaving {
+        let written = if self.leave.has_begun() {
             Err(WriteRejection::Leaving)
         } else {
             ctl.act(self.key, |node, now| self.store_service.write(node, now, key, value))
@@ -172,7 +169,7 @@ impl KvApp {
             clients.serve(
                 ctl,
                 self.key,
-                self.store_service.store_access(ctl.now(), self.is_leaving),
+                self.store_service.store_access(ctl.now(), self.leave.has_begun()),
             );
         }
     }
@@ -198,13 +195,6 @@ impl KvApp {
             // Use the current time, not the turn's start: clients that subscribed earlier in this turn must get the
             // messages.
             clients.forward_messages(ctl, self.key, wall().ms(), was_congested);
-        }
-        // A node that has left broadcasts nothing, so acknowledged messages go first.
-        let has_unsent = self.clients.as_ref().is_some_and(Clients::has_unsent_messages);
-        if !has_unsent && let Some(handoff_summary) = self.store_service.poll_drain(ctl.now()) {
-            tracing::info!("{handoff_summary}");
-            self.handoff_summary = handoff_summary.to_string();
-            ctl.act(self.key, Node::leave);
         }
     }
 
@@ -308,7 +298,7 @@ impl KvApp {
         within: Duration,
         reply: oneshot::Sender<Option<Vec<(SocketAddr, JoinOutcome)>>>,
     ) {
-        if self.is_leaving {
+        if self.leave.has_begun() {
             return;
         }
         let own = ctl.node(self.key).local().addr;
@@ -340,7 +330,7 @@ impl KvApp {
     /// Checks whether nodes with a duplicate name are still running, by joining them.
     fn check_name_conflicts(&mut self, ctl: &mut Ctl<'_>) {
         let due = self.name_conflicts.take_due(ctl.now());
-        if due.is_empty() || self.is_leaving {
+        if due.is_empty() || self.leave.has_begun() {
             return;
         }
         let once: Vec<_> = due.iter().copied().filter(|&seed| !self.is_seed(seed)).collect();
@@ -378,21 +368,32 @@ impl KvApp {
     }
 
     fn leave(&mut self, ctl: &mut Ctl<'_>) {
-        if self.is_leaving {
+        if self.leave.has_begun() {
             ctl.stop();
             return;
         }
-        self.is_leaving = true;
+        self.leave.begin(ctl.now());
         tracing::info!("leaving the cluster; interrupt again to end at once");
-        self.store_service.start_drain(ctl.now());
+        self.store_service.start_handoff(ctl.now());
         self.directory.leave();
+    }
+
+    fn continue_drain(&mut self, ctl: &mut Ctl<'_>) {
+        if self.leave.drain_deadline().is_none() {
+            return;
+        }
+        self.seek_handoff_target(ctl);
+        let Self { leave, store_service, clients, .. } = self;
+        ctl.act(self.key, |node, now| {
+            leave.continue_drain(node, now, store_service, clients.as_mut());
+        });
     }
 
     /// While leaving with no live member to take over the store, tries to rejoin dead and departed members: they may be
     /// back.
     fn seek_handoff_target(&self, ctl: &mut Ctl<'_>) {
         let node = ctl.node(self.key);
-        if !self.is_leaving || node.live_members() > 1 || !self.store_service.needs_handoff() {
+        if node.live_members() > 1 || !self.store_service.needs_handoff(ctl.now()) {
             return;
         }
         let gone = node.members().filter(|member| !member.state.is_live());
@@ -401,22 +402,27 @@ impl KvApp {
     }
 
     fn leave_and_reply(&mut self, ctl: &mut Ctl<'_>, reply: oneshot::Sender<String>) {
-        self.leave_replies.push(reply);
-        if !self.is_leaving {
+        self.leave.add_reply(reply);
+        if !self.leave.has_begun() {
             self.leave(ctl);
         }
     }
 
     fn on_left(&mut self, ctl: &mut Ctl<'_>) {
-        for reply in self.leave_replies.drain(..) {
-            let _ = reply.send(self.handoff_summary.clone());
-        }
+        self.leave.finish(ctl.node(self.key));
         ctl.stop();
+    }
+
+    fn on_attempt_finished(&mut self, ctl: &mut Ctl<'_>, seed: SocketAddr) {
+        // A member remembered from the last run is tried only once, because its address may go to another cluster later.
+        if self.startup.on_attempt_finished(seed) && !self.is_seed(seed) {
+            ctl.act(self.key, |node, _| node.forget_seeds(&[seed]));
+        }
     }
 
     fn on_seed_reached(&mut self, ctl: &mut Ctl<'_>, seed: SocketAddr) {
         self.joins.record(seed, &JoinOutcome::Joined);
-        self.startup.on_attempt_finished(seed);
+        self.on_attempt_finished(ctl, seed);
         // Through a server, this node also learns of the other nodes that the server knows.
         let node = ctl.node(self.key);
         if is_cell_at(node, seed) && node.members().live().filter(is_node).count() <= 1 {
@@ -478,14 +484,16 @@ impl KvApp {
                     "the store is too large for a state exchange: new members do not get it"
                 );
             }
-            Fact::RumorsMissed { .. } | Fact::Resync { .. } => self.warn_of_loss(&event.fact),
+            Fact::RumorsMissed { .. } | Fact::RumorsExpired { .. } | Fact::Resync { .. } => {
+                self.warn_of_loss(&event.fact);
+            }
             Fact::SeedReached { seed } => self.on_seed_reached(ctl, seed),
             Fact::SeedFailed { seed, reason, .. } => {
                 self.joins.record(seed, &JoinOutcome::Failed(why_not_joined(&reason)));
-                // Members remembered from the last run are tried only once.
-                if self.startup.on_attempt_finished(seed) && !self.is_seed(seed) {
-                    ctl.act(self.key, |node, _| node.forget_seeds(&[seed]));
-                }
+                self.on_attempt_finished(ctl, seed);
+            }
+            Fact::Left { name, .. } | Fact::Failed { name, .. } => {
+                self.seed_names.on_departure(ctl.node(self.key), &name);
             }
             Fact::NameTaken { by } => self.name_conflicts.on_taken(ctl.now(), by),
             Fact::Conflict { name, other, .. } => {
@@ -507,13 +515,15 @@ impl KvApp {
         }
     }
 
-    /// Logs that messages of other nodes are lost. Anti-entropy repairs the store and the services, but not Pub/Sub.
+    /// Logs that broadcasts are lost. Anti-entropy repairs the store and the services, but not Pub/Sub.
     fn warn_of_loss(&mut self, fact: &Fact) {
         let Some(suppressed) = self.loss_warnings.pass(tokio::time::Instant::now()) else { return };
         let effect = "keys and services are repaired, but subscribers may lack messages";
         if let Fact::RumorsMissed { origin, count, .. } = fact {
             let origin = escape(&names::text(origin)).to_string();
             tracing::warn!(%origin, count, suppressed, "missed broadcasts: {effect}");
+        } else if let Fact::RumorsExpired { count, .. } = fact {
+            tracing::warn!(count, suppressed, "broadcasts of this node reached nobody: {effect}");
         } else if let Fact::Resync { dropped } = fact {
             tracing::warn!(dropped, suppressed, "too many events at once: {effect}");
         }
@@ -565,7 +575,6 @@ impl KvApp {
     pub(super) fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
         self.settle_joins(ctl);
         self.check_name_conflicts(ctl);
-        self.seek_handoff_target(ctl);
         self.resume_writes(ctl);
         self.serve_clients(ctl);
         self.replicate(ctl);
@@ -574,6 +583,8 @@ impl KvApp {
         self.directory.on_turn(ctl, self.key, self.store_service.replica().is_loading());
         self.warn_of_silent_seeds(ctl.now(), ctl.node(self.key));
         self.drive_election(ctl);
+        // This follows all parts that broadcast, because the gossip layer refuses broadcasts once it leaves.
+        self.continue_drain(ctl);
         self.watchers
             .settle(ctl.now(), self.store_service.digest(), |key| self.store_service.get(key));
     }
@@ -583,7 +594,7 @@ impl KvApp {
         let elector = self.elector.as_ref().and_then(Elector::wake_at);
         let store = self.store_service.wake_at().into_iter().chain(clients).chain(elector);
         let waits = self.joins.deadline().into_iter().chain(self.watchers.wake_at());
-        let waits = waits.chain(self.silent_seeds.wake_at());
+        let waits = waits.chain(self.silent_seeds.wake_at()).chain(self.leave.drain_deadline());
         let resumable = self.has_resumable_writes.then_some(Instant::ZERO);
         let writes = resumable.or(self.throttled_writes.deadline());
         store.chain(waits).chain(writes).chain(self.directory.wake_at()).min()

@@ -12,6 +12,7 @@ mod http;
 mod joins;
 mod large_rumors;
 mod leader;
+mod leave;
 mod metrics;
 mod name_conflicts;
 mod persistence;
@@ -48,6 +49,7 @@ pub(crate) use command::Command;
 use directory::Directory;
 use election::Elector;
 use http::{EventLoop, HttpServer, HttpState, NodeTls};
+use leave::Leave;
 use persistence::Persistence;
 use startup::Startup;
 use store_service::StoreService;
@@ -170,8 +172,9 @@ pub fn run_with_extra(
     let mut startup = Startup::new(now, contacted, !names.is_empty());
     // A request may arrive before the first turn.
     startup.on_turn(now, runtime.node(key), store_service.replica_mut());
-    seeds::spawn_resolver(names, state.resolver.clone(), state.handle.clone());
-    let mut app = KvApp::new(key, store_service, directory, state, startup);
+    let seed_names = seeds::spawn_resolver(names, state.resolver.clone(), state.handle.clone());
+    let leave = Leave::new(extra.leave_timeout);
+    let mut app = KvApp::new(key, store_service, directory, state, seed_names, startup, leave);
     (app.elector, app.clients, app.observer, app.seeds) = (elector, clients, observer, seeds);
     runtime.app_mut().0 = Some(Box::new(app));
     let ended = runtime.run();
@@ -180,9 +183,7 @@ pub fn run_with_extra(
     }
     // Closes the reply channels of pending requests.
     drop(runtime);
-    if let Some(server) = http_server {
-        server.close();
-    }
+    http_server.into_iter().for_each(HttpServer::close);
     ended.map_err(|source| NodeError::System { what: "wait for events", source })
 }
 

@@ -1,10 +1,13 @@
 //! Seeds given as host or service names, which a separate thread resolves periodically.
 
 use std::net::{SocketAddr, UdpSocket};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kv_config::resolve::{Addresses, Found, Lan, Resolver};
 use kv_config::{Seed, SeedPlace};
+use rumormill::{Node, NodeName};
 use rumormill_mio::Handle;
 
 use super::command::Command;
@@ -12,6 +15,10 @@ use super::setup::{NodeError, NodeSetup, OUT_OF_REACH};
 
 /// Initial and maximum interval between DNS lookups.
 const RESOLVE_INTERVAL: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+/// Interval between lookups after a seed has departed. Until a lookup omits the address, the node keeps dialling it.
+const URGENT_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of such lookups. They span a minute, because DNS servers commonly cache the old answer for 30 s.
+const URGENT_LOOKUPS: u32 = 30;
 
 /// Splits seeds into addresses and names.
 pub(crate) fn split(seeds: &[Seed]) -> (Vec<SocketAddr>, Vec<Seed>) {
@@ -77,7 +84,11 @@ pub(super) fn remove_unreachable(own: SocketAddr, names: &mut [Addresses]) {
 
 /// Current addresses of the seeds that were given as names.
 #[derive(Debug, Default)]
-pub(crate) struct SeedNames(Vec<SeedName>);
+pub(crate) struct SeedNames {
+    names: Vec<SeedName>,
+    /// Number of lookups that the resolver's thread has yet to make at the [`URGENT_INTERVAL`].
+    urgent_lookups: Arc<AtomicU32>,
+}
 
 #[derive(Debug, Default)]
 struct SeedName {
@@ -105,9 +116,9 @@ impl SeedNames {
         is_known: impl Fn(SocketAddr) -> bool,
         is_alone: bool,
     ) -> JoinPlan {
-        self.0.resize_with(names.len(), SeedName::default);
+        self.names.resize_with(names.len(), SeedName::default);
         let mut plan = JoinPlan::default();
-        for (name, addresses) in self.0.iter_mut().zip(names) {
+        for (name, addresses) in self.names.iter_mut().zip(names) {
             let mut new = addresses.first.clone();
             new.retain(|&addr| !name.addresses.include(addr) && !is_known(addr));
             let was_tried = !name.addresses.first.is_empty();
@@ -133,15 +144,23 @@ impl SeedNames {
         plan
     }
 
+    /// Speeds up the lookups if a member that has left or died was a seed. Its address is probably about to leave the
+    /// name, and a node of another cluster may get that address next.
+    pub(crate) fn on_departure(&self, node: &Node, member: &NodeName) {
+        if node.member(member.as_bytes()).is_some_and(|member| self.contains(member.addr)) {
+            self.urgent_lookups.store(URGENT_LOOKUPS, Ordering::Relaxed);
+        }
+    }
+
     /// Returns whether any name resolves to `addr`.
     pub(crate) fn contains(&self, addr: SocketAddr) -> bool {
-        self.0.iter().any(|name| name.addresses.include(addr))
+        self.names.iter().any(|name| name.addresses.include(addr))
     }
 
     /// Records that a seed has answered. Returns the other addresses of its name, which need no further attempts.
     pub(crate) fn on_answered(&mut self, seed: SocketAddr) -> Vec<SocketAddr> {
         let mut others = Vec::new();
-        for name in self.0.iter_mut().filter(|name| name.addresses.include(seed)) {
+        for name in self.names.iter_mut().filter(|name| name.addresses.include(seed)) {
             name.answered = Some(seed);
             others.extend(name.addresses.all().filter(|&addr| addr != seed));
         }
@@ -150,27 +169,48 @@ impl SeedNames {
 }
 
 /// Resolves names on a dedicated thread and sends the addresses to the event loop. Repeats indefinitely, because
-/// addresses may change.
-pub(crate) fn spawn_resolver(names: Vec<Seed>, resolver: Resolver, handle: Handle<Command>) {
+/// addresses may change. The event loop must pass the addresses to the returned list.
+pub(crate) fn spawn_resolver(
+    names: Vec<Seed>,
+    resolver: Resolver,
+    handle: Handle<Command>,
+) -> SeedNames {
+    let seed_names = SeedNames::default();
     if names.is_empty() {
-        return;
+        return seed_names;
     }
+    let urgent = Arc::clone(&seed_names.urgent_lookups);
     let resolve = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         match runtime {
-            Ok(runtime) => runtime.block_on(keep_resolving(&names, &resolver, &handle)),
+            Ok(runtime) => runtime.block_on(keep_resolving(&names, &resolver, &handle, &urgent)),
             Err(error) => tracing::error!(%error, "names among the seeds cannot be resolved"),
         }
     };
     if let Err(error) = std::thread::Builder::new().name("resolver".to_owned()).spawn(resolve) {
         tracing::error!(%error, "names among the seeds cannot be resolved");
     }
+    seed_names
 }
 
-async fn keep_resolving(names: &[Seed], resolver: &Resolver, handle: &Handle<Command>) {
+async fn keep_resolving(
+    names: &[Seed],
+    resolver: &Resolver,
+    handle: &Handle<Command>,
+    urgent_lookups: &AtomicU32,
+) {
     let (mut pause, longest) = RESOLVE_INTERVAL;
     while send_addresses(handle, addresses_of(names, resolver).await) {
-        tokio::time::sleep(pause).await;
+        let mut remaining = pause;
+        while !remaining.is_zero() {
+            tokio::time::sleep(remaining.min(URGENT_INTERVAL)).await;
+            remaining = remaining.saturating_sub(URGENT_INTERVAL);
+            // Only this thread lowers the count, so the count cannot underflow.
+            if urgent_lookups.load(Ordering::Relaxed) > 0 {
+                urgent_lookups.fetch_sub(1, Ordering::Relaxed);
+                break;
+            }
+        }
         pause = (2 * pause).min(longest);
     }
 }

@@ -60,7 +60,7 @@ impl NodeSetup {
         let config = server.tune(self.settings.guest_config(server.forwards_foreign()));
         let heal_interval = config.heal_interval.map(|interval| interval.min(HEAL_INTERVAL_MAX));
         let delegate_version = versions(config.delegate_version);
-        self.settings.params_with(Config { heal_interval, delegate_version, ..config })
+        self.settings.server_params(Config { heal_interval, delegate_version, ..config })
     }
 
     /// Sets the node's tags, including the election tag.
@@ -157,6 +157,8 @@ pub struct ExtraSettings {
     pub dns_sorts_by_distance: bool,
     /// Whether service discovery also lists the members that the steady view excludes.
     pub lists_excluded: bool,
+    /// Time limit of the whole graceful leave. `None` stands for [`rumormill::LEAVE_LIMIT`].
+    pub leave_timeout: Option<Duration>,
     /// Named tokens and the audit log.
     #[doc(hidden)]
     pub access: Access,

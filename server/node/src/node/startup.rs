@@ -1,5 +1,7 @@
-//! Readiness at startup. A node is ready when it has joined and finished its initial sync, or when it is certain to be
-//! the first node.
+//! Readiness at startup. A node is ready when the other nodes have accepted it and it has loaded their keys, or when it
+//! is certain to be the first node.
+//!
+//! A node sends the status of its store only to the members that it lists. So that status is also the proof of acceptance.
 
 use std::collections::HashSet;
 use std::net::SocketAddr;
@@ -16,6 +18,9 @@ const SEED_TIMEOUT: Duration = Duration::from_secs(10);
 const ALONE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Replaces [`ALONE_TIMEOUT`] while a seed's name does not resolve: DNS servers cache negative answers for 30 s.
 const UNRESOLVED_TIMEOUT: Duration = Duration::from_secs(30);
+
+const FETCHING: &str = "the node is still fetching what others have written";
+const UNANSWERED: &str = "not all other nodes have accepted this node and answered it yet";
 
 /// Progress of resolving the seeds that were given as names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -36,6 +41,10 @@ pub(super) struct Startup {
     pending_seeds: HashSet<SocketAddr>,
     resolution: Resolution,
     unready: Option<&'static str>,
+    /// Whether the node has joined through its seeds, but none of the nodes that it listed last has answered.
+    is_unanswered: bool,
+    /// Whether the store has stopped loading while a live node had not answered.
+    has_late_members: bool,
     is_over: bool,
 }
 
@@ -53,6 +62,8 @@ impl Startup {
             pending_seeds: pending_seeds.into_iter().collect(),
             resolution,
             unready,
+            is_unanswered: false,
+            has_late_members: false,
             is_over: false,
         }
     }
@@ -85,16 +96,20 @@ impl Startup {
         if self.is_over {
             return;
         }
-        if node.live_members() > 1 {
-            if replica.members() == 0 {
-                replica.expect_members(false);
-            }
-            if replica.members() == 0 && !replica.is_loading() {
+        if replica.members() > 0 {
+            self.await_members(replica);
+        } else if self.is_unanswered {
+            // All other nodes have gone without an answer, so it is probably this node that is cut off. As with a seed
+            // that does not answer, the node serves what it has, but is not ready.
+            replica.expect_members(false);
+        } else if node.live_members() > 1 {
+            replica.expect_members(false);
+            if !replica.is_loading() {
                 // No member has a store with sequence numbers, so any data came with the push/pull.
                 replica.finish_initial_sync();
             }
             self.is_over = replica.has_synced();
-            self.unready = Some("the node is still fetching what others have written");
+            self.unready = Some(FETCHING);
         } else {
             let waited = now.saturating_since(self.began);
             let is_joining =
@@ -121,6 +136,30 @@ impl Startup {
             );
         }
         self.unready.take_if(|_| self.is_over);
+    }
+
+    /// Ends the startup once every live node has answered, and the store has loaded what they reported.
+    fn await_members(&mut self, replica: &mut Replica) {
+        let silent = replica.silent_members();
+        // A first node is not loading, and must still become ready if its first visitor dies without a word.
+        self.is_unanswered = silent == replica.members() && replica.is_loading();
+        if self.is_unanswered {
+            // Without any answer the store has no idea which keys exist, so its timeout must not start yet.
+            replica.restart_initial_sync();
+        } else if silent > 0 && replica.has_synced() {
+            // The node serves reads from here on, so that one broken path does not make the node useless.
+            if !core::mem::replace(&mut self.has_late_members, true) {
+                tracing::warn!(
+                    silent,
+                    "this node is not ready, because live nodes have not answered it: see `kv-demo doctor`"
+                );
+            }
+        } else if core::mem::take(&mut self.has_late_members) && replica.is_incomplete() {
+            // A late answer has shown further keys, which must be loaded like the first ones.
+            replica.restart_initial_sync();
+        }
+        self.is_over = silent == 0 && replica.has_synced();
+        self.unready = Some(if silent > 0 { UNANSWERED } else { FETCHING });
     }
 }
 

@@ -4,9 +4,9 @@
 //! the gap through anti-entropy and fetch the writes.
 
 mod bulk_writes;
+mod handoff;
 
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kv_config::answers::HostFault;
@@ -20,6 +20,8 @@ use rumormill_host::throttle::Throttle;
 use rumormill_mio::{Ctl, NodeKey};
 
 use bulk_writes::BulkWriteTracker;
+pub(super) use handoff::HandoffOutcome;
+use handoff::Successor;
 
 use super::large_rumors::LargeRumorLimiter;
 use super::persistence::Persistence;
@@ -32,12 +34,6 @@ use crate::resp::StoreAccess;
 
 /// Maximum number of changes in a batch for the disk: encoding a larger batch would stall the event loop.
 const UNQUEUED_CHANGES_MAX: usize = 5_000;
-/// Maximum time that a leaving node waits for one member to acknowledge all its writes.
-const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
-/// Maximum time that a leaving node waits for all members to do so.
-const DRAIN_ALL_TIMEOUT: Duration = Duration::from_secs(1);
-/// Time without any answer after which a leaving node considers itself isolated.
-const ISOLATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the node's delegate versions. The raised maximum tells other nodes, from the join on, that this node has a
 /// store with sequence numbers. The current version is unchanged, or older nodes would refuse the node.
@@ -65,42 +61,9 @@ pub(crate) struct StoreService {
     large_rumors: LargeRumorLimiter,
     is_membership_new: bool,
     warning_throttle: Throttle,
-    /// Start of the handoff before the node leaves.
-    draining_since: Option<Instant>,
-    /// Time since which the handoff has had members to ask.
-    asking_since: Option<Instant>,
+    successor: Option<Successor>,
     disk: Option<Persistence>,
     bulk_writes: BulkWriteTracker,
-}
-
-/// Outcome of the handoff: how many members have all writes of the leaving node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct HandoffOutcome {
-    written: u64,
-    acked_by: usize,
-    members: usize,
-    is_on_disk: bool,
-    /// True if the node has no disk, and no member that stays has confirmed all of the node's keys.
-    may_lose_keys: bool,
-}
-
-impl core::fmt::Display for HandoffOutcome {
-    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        let Self { written, acked_by, members, is_on_disk, may_lose_keys } = self;
-        match (written, acked_by, members) {
-            (0, ..) | (_, 1.., _) if *may_lose_keys => f.write_str(
-                "no member that stays has confirmed all of its keys, so some may be lost",
-            ),
-            (0, ..) => f.write_str("it has written nothing that must be handed over"),
-            (_, _, 0) if *is_on_disk => f.write_str("its disk has what it wrote"),
-            (_, _, 0) => f.write_str("nobody is left who has what it wrote"),
-            (_, 0, _) => f.write_str("no other member has all that it wrote"),
-            (_, acked_by, members) if acked_by == members => {
-                f.write_str("all others have what it wrote")
-            }
-            _ => write!(f, "{acked_by} of {members} others have all that it wrote"),
-        }
-    }
 }
 
 impl StoreService {
@@ -133,8 +96,7 @@ impl StoreService {
             large_rumors: LargeRumorLimiter::default(),
             is_membership_new: true,
             warning_throttle: Throttle::default(),
-            draining_since: None,
-            asking_since: None,
+            successor: None,
             disk,
             bulk_writes: BulkWriteTracker::default(),
         })
@@ -292,6 +254,7 @@ impl StoreService {
     // ── Events ──────────────────────────────────────────────────────────────────────────────────
 
     pub(crate) fn on_event(&mut self, now: Instant, event: &Event) {
+        self.note_successor(now, &event.fact);
         match &event.fact {
             Fact::Rumor { channel: Channel::BARE, payload, .. }
             | Fact::Message { channel: Channel::BARE, payload, .. } => {
@@ -343,6 +306,7 @@ impl StoreService {
             });
             let (others, addrs): (Vec<NodeName>, Vec<SocketAddr>) =
                 others.map(|member| (member.name.clone(), member.addr)).unzip();
+            self.successor.take_if(|successor| addrs.contains(&successor.addr));
             self.disk.iter().for_each(|disk| disk.save_members(&addrs));
             self.replica.set_members(store_time(now), others.iter().map(NodeName::as_bytes));
         }
@@ -355,6 +319,7 @@ impl StoreService {
         }
         let has_bulk_progress = self.tick(now);
         self.write_latency.on_turn(now, store_time(now), &mut self.replica);
+        self.driver.poll_handoff(&mut self.replica, now, store_time(now));
         while let Some(message) = self.replica.poll() {
             ctl.act(key, |node, now| self.driver.send(node, now, &message));
         }
@@ -413,45 +378,6 @@ impl StoreService {
         let disk = self.disk.as_ref().and_then(Persistence::wake_at);
         let all = self.thesis_sync.as_ref().and_then(|it| it.wake_at(self.replica.store()));
         all.into_iter().chain(disk).chain(self.write_latency.wake_at()).chain([exchange]).min()
-    }
-
-    // ── Leaving ─────────────────────────────────────────────────────────────────────────────────
-
-    /// Starts the handoff; [`poll_drain`](Self::poll_drain) reports its end.
-    pub(crate) fn start_drain(&mut self, now: Instant) {
-        self.draining_since.get_or_insert(now);
-        self.driver.start_handoff(&mut self.replica, now);
-    }
-
-    /// Returns whether data would be lost if the node stopped now.
-    pub(crate) fn needs_handoff(&self) -> bool {
-        self.disk.is_none() && !self.replica.is_handed_off() && !self.replica.is_cluster_leaving()
-    }
-
-    /// Returns the outcome once the handoff is complete or has timed out.
-    pub(crate) fn poll_drain(&mut self, now: Instant) -> Option<HandoffOutcome> {
-        let needs_handoff = self.needs_handoff();
-        let since = self.draining_since?;
-        let written = self.replica.store().last_write();
-        let (acked_by, members) = (self.replica.count_acks(written), self.replica.members());
-        let waited = now.saturating_since(since);
-        let is_replicated =
-            written == 0 || acked_by == members || acked_by > 0 && waited >= DRAIN_ALL_TIMEOUT;
-        // An isolated node must not wait too long: the leave message should go out before members declare the node
-        // dead. A member that has only just returned gets the full time to answer.
-        self.asking_since = (members > 0).then(|| self.asking_since.unwrap_or(now));
-        let is_isolated = self.asking_since.is_some_and(|since| now >= since + ISOLATION_TIMEOUT)
-            && self.replica.is_isolated();
-        let is_over = is_replicated && (!needs_handoff || is_isolated) || waited >= DRAIN_TIMEOUT;
-        if is_over {
-            self.draining_since = None;
-            self.driver.stop_handoff();
-            let is_on_disk = self.disk.is_some() && self.disk_fault().is_none();
-            let may_lose_keys = !is_on_disk && self.replica.lacks_heir();
-            return Some(HandoffOutcome { written, acked_by, members, is_on_disk, may_lose_keys });
-        }
-        self.driver.poll_handoff(&mut self.replica, now, store_time(now));
-        None
     }
 }
 

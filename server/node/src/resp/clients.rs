@@ -454,7 +454,7 @@ impl Clients {
         self.remote_payloads.push(payload.clone());
     }
 
-    /// Delivers messages published on other nodes. Gossip replays recent messages to a node that has just started, so a
+    /// Delivers messages published on other nodes. A message can arrive late, or from before this node's start, so a
     /// message goes only to clients that were subscribed when it was published.
     fn deliver_remote_messages(&mut self, ctl: &mut Ctl<'_>, replica: &Replica, now: Now) {
         for payload in core::mem::take(&mut self.remote_payloads) {

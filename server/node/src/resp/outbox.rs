@@ -54,6 +54,11 @@ impl Outbox {
         self.queue.is_empty()
     }
 
+    /// Removes and returns all waiting payloads.
+    pub(super) fn take_all(&mut self) -> impl Iterator<Item = Bytes> {
+        self.queue.drain(..).map(|outgoing| outgoing.payload)
+    }
+
     /// Returns when [`flush`](Self::flush) must be called next.
     pub(super) fn wake_at(&self) -> Option<Instant> {
         (!self.is_empty()).then_some(self.retry_at)
@@ -86,13 +91,15 @@ impl Outbox {
         // Without the relay route, a node detects no congestion, and drops rumours when their queue is full.
         let is_queue_long = node.rumor_bytes_waiting() > node.params().rumor_queue_bytes_max / 2;
         let must_wait = if node.is_congested() { !has_turn } else { is_queue_long };
-        // Unlike the store, messages have no repair of their own, so they also wait for members that do not answer.
+        // Unlike the store, messages have no repair of their own, so they also wait when the node has no more room to
+        // keep broadcasts for members that do not answer.
         if must_wait || node.awaits_unreachable_members() {
             return false;
         }
         match node.broadcast(now, PUBLISHED, payload) {
-            // Members that do not understand the channel are no nodes, and have no subscribers.
-            Ok(_) | Err(BroadcastError::NotUnderstood) => {}
+            // Members that do not understand the channel are no nodes, and have no subscribers. Once the gossip
+            // layer leaves, only subscriber counts can still be due, and the other nodes are about to drop those.
+            Ok(_) | Err(BroadcastError::NotUnderstood | BroadcastError::Left) => {}
             Err(error) => self.warn(&error),
         }
         true

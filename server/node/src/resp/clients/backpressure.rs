@@ -61,6 +61,12 @@ impl Clients {
         !self.shared.outbox.is_empty() || !self.shared.topics.news.is_empty()
     }
 
+    /// Gives up the messages that [`forward_messages`](Self::forward_messages) has left waiting. Returns their number.
+    pub(crate) fn drop_unsent_messages(&mut self) -> u64 {
+        let payloads = self.shared.outbox.take_all();
+        payloads.map(|payload| fanout::unpack(payload).messages.len() as u64).sum()
+    }
+
     /// Resumes the clients whose commands may run now. They come first in the queue, in the order in which they began to
     /// wait, so that a fast writer cannot starve them.
     pub(super) fn resume_throttled(&mut self, node: &Node) {

@@ -1,0 +1,130 @@
+//! The graceful leave of a node, which drains first and announces last, all within one time limit.
+//!
+//! 1. The node rejects new writes and messages, and withdraws its services.
+//! 2. The node hands over its store, and passes the messages that it has acknowledged to the gossip layer.
+//! 3. The gossip layer gets the remaining time to deliver its broadcasts, and then announces the leave.
+
+use std::fmt;
+use std::time::Duration;
+
+use rumormill::{Abandoned, Instant, LEAVE_LIMIT, Node, drain_limit};
+use tokio::sync::oneshot;
+
+use super::store_service::{HandoffOutcome, StoreService};
+use crate::resp::Clients;
+
+/// The limit and the progress of a node's leave.
+#[derive(Debug)]
+pub(super) struct Leave {
+    limit: Duration,
+    step: Step,
+    /// Requests that wait for the report.
+    replies: Vec<oneshot::Sender<String>>,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    Staying,
+    Draining {
+        since: Instant,
+    },
+    /// The gossip layer is leaving. The report still lacks that layer's part.
+    Announcing(LeaveReport),
+}
+
+impl Leave {
+    pub(super) fn new(limit: Option<Duration>) -> Self {
+        Self { limit: limit.unwrap_or(LEAVE_LIMIT), step: Step::Staying, replies: Vec::new() }
+    }
+
+    pub(super) const fn has_begun(&self) -> bool {
+        !matches!(self.step, Step::Staying)
+    }
+
+    pub(super) const fn begin(&mut self, now: Instant) {
+        self.step = Step::Draining { since: now };
+    }
+
+    /// Registers a request that gets the report when the node has left.
+    pub(super) fn add_reply(&mut self, reply: oneshot::Sender<String>) {
+        self.replies.push(reply);
+    }
+
+    /// Returns the time at which the node stops draining, or `None` if the node is not draining.
+    pub(super) fn drain_deadline(&self) -> Option<Instant> {
+        let Step::Draining { since } = self.step else { return None };
+        Some(since + drain_limit(self.limit))
+    }
+
+    /// Makes the gossip layer leave once the node has drained, or has run out of time.
+    pub(super) fn continue_drain(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        store: &mut StoreService,
+        clients: Option<&mut Clients>,
+    ) {
+        let Step::Draining { since } = self.step else { return };
+        let waited = now.saturating_since(since);
+        // The handoff goes on for as long as messages wait, because its heir may leave in that time.
+        let is_drained = store.is_drained(now, waited)
+            && !clients.as_deref().is_some_and(Clients::has_unsent_messages);
+        if !is_drained && waited < drain_limit(self.limit) {
+            return;
+        }
+        self.step = Step::Announcing(LeaveReport {
+            handoff: store.finish_handoff(),
+            unsent: clients.map_or(0, Clients::drop_unsent_messages),
+            gossip: Abandoned::default(),
+        });
+        node.leave_within(now, self.limit.saturating_sub(waited));
+    }
+
+    /// Logs what the leave has achieved and given up, and answers the waiting requests. Call this on `LeaveDone`.
+    pub(super) fn finish(&mut self, node: &Node) {
+        let Step::Announcing(report) = self.step else {
+            debug_assert!(false, "the gossip layer leaves only after the drain");
+            return;
+        };
+        let report = LeaveReport { gossip: node.abandoned(), ..report };
+        if report.has_losses() {
+            tracing::warn!("the node has left the cluster: {report}");
+        } else {
+            tracing::info!("the node has left the cluster: {report}");
+        }
+        for reply in self.replies.drain(..) {
+            // The receiver is gone if the client has given up.
+            let _ = reply.send(report.to_string());
+        }
+    }
+}
+
+/// The outcome of a leave, for the log and for `kv-demo leave`.
+#[derive(Clone, Copy, Debug)]
+struct LeaveReport {
+    handoff: HandoffOutcome,
+    /// Number of acknowledged Pub/Sub messages that the gossip layer has not taken for all nodes.
+    unsent: u64,
+    gossip: Abandoned,
+}
+
+impl LeaveReport {
+    const fn has_losses(&self) -> bool {
+        self.handoff.may_lose_keys || self.unsent > 0 || !self.gossip.is_empty()
+    }
+}
+
+impl fmt::Display for LeaveReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.handoff.fmt(f)?;
+        let losses = [
+            (self.unsent, "published message(s) that it had not sent yet"),
+            (self.gossip.broadcasts, "broadcast(s) that a member may lack"),
+            (self.gossip.messages, "message(s) to single members"),
+        ];
+        for (count, what) in losses.into_iter().filter(|&(count, _)| count > 0) {
+            write!(f, "; it gave up {count} {what}")?;
+        }
+        Ok(())
+    }
+}
