@@ -76,7 +76,7 @@ def wait_for_cluster(nodes: Sequence[Node]) -> None:
     )
 
 
-def start_narrow_cluster(context: Context, size: int) -> list[NarrowNode]:
+def start_narrow_cluster(context: Context, size: int, *flags: str) -> list[NarrowNode]:
     require_programs("nsenter", "tc")
     enter_namespaces(network=True)
     run("ip", "link", "add", "name", "switch", "type", "bridge")
@@ -84,7 +84,7 @@ def start_narrow_cluster(context: Context, size: int) -> list[NarrowNode]:
     nodes: list[NarrowNode] = []
     for number in range(1, size + 1):
         nodes.append(NarrowNode(context, number, nodes[:1]))
-        nodes[-1].start()
+        nodes[-1].start(*flags)
     wait_for_cluster(nodes)
     return nodes
 
@@ -173,6 +173,22 @@ def overload(context: Context) -> None:
         expect(node.metrics().value("rumormill_rumors_dropped_total") == 0, f"{node.name} dropped broadcasts")
 
 
+def cut_off(context: Context) -> None:
+    """A node that reaches nobody keeps accepting messages, and delivers them when its link returns."""
+    nodes = start_narrow_cluster(context, 3, "--suspicion-mult", "64")
+    publisher = connect(nodes[0])
+    subscribers = subscribe(publisher, nodes[1:])
+    # Nobody is declared dead, so a publisher that waited for the other nodes would time out.
+    run("ip", "link", "set", "g1", "nomaster")
+    count = 50
+    for _ in range(count):
+        expect(publisher.call("PUBLISH", "c", "!") == 2, "a message was not accepted")
+        time.sleep(0.1)
+    expect(all(it.counts[b"!"] == 0 for it in subscribers), "the node was not cut off")
+    run("ip", "link", "set", "g1", "master", "switch")
+    wait_until(lambda: all(it.counts[b"!"] == count for it in subscribers), "all have all messages")
+
+
 def shared_link(context: Context) -> None:
     """A TCP download keeps at least a third of an uplink, although the node behind it is asked to send more than fits."""
     nodes = start_narrow_cluster(context, 3)
@@ -204,4 +220,4 @@ def shared_link(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(publish_burst, half_load, overload, shared_link)
+    main(publish_burst, half_load, overload, cut_off, shared_link)

@@ -74,10 +74,16 @@ step_linearizable() {
     check "$OUT/linear" --seconds 10 "$KV"
 }
 
-# A rolling restart as in docs/how-to/upgrading.md loses nothing under load.
+# A rolling restart as in docs/how-to/upgrading.md loses nothing under load, and neither do deploys and scaling.
 step_rolling() {
     needs_program
     check tests/rolling.py "$KV" --times "$(rolling_runs)"
+    check tests/deploys.py "$KV" --nodes "$(deployed_nodes)" --untimed
+    check tests/lifecycle.py "$KV"
+}
+
+deployed_nodes() {
+    if is_whole; then echo 12; else echo 4; fi
 }
 
 rolling_runs() {
@@ -170,4 +176,5 @@ step_upgrade() {
     check tests/upgrade.py "$RELEASED_KV" "$KV" --untimed
     check tests/encrypted_upgrade.py "$KV" one-cell --from "$RELEASED_KV"
     check tests/rolling.py "$KV" --times "$(rolling_runs)" --from "$RELEASED_KV"
+    check tests/deploys.py "$KV" replace --nodes "$(deployed_nodes)" --untimed --from "$RELEASED_KV"
 }

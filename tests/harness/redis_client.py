@@ -39,13 +39,14 @@ class Redis:
     def pipeline(self, commands: Sequence[Sequence[Argument]]) -> list[Any]:
         """Sends all commands at once and returns their replies, in which an error is a `RedisError` value."""
         self._socket.sendall(b"".join(map(_encode, commands)))
-        return [self._read_reply() for _ in commands]
+        return [self.read_reply() for _ in commands]
 
     def close(self) -> None:
         self._replies.close()
         self._socket.close()
 
-    def _read_reply(self) -> Any:
+    def read_reply(self) -> Any:
+        """Waits for the next reply, or for the next message of a subscription."""
         line = self._replies.readline()
         if not line.endswith(b"\r\n"):
             raise ConnectionResetError("the server closed the connection")
@@ -65,7 +66,7 @@ class Redis:
                     raise ConnectionResetError("the server closed the connection within a reply")
                 return data[:-2]
             case b"*":
-                return [self._read_reply() for _ in range(int(rest))]
+                return [self.read_reply() for _ in range(int(rest))]
         raise ValueError(f"not a reply of version 2 of the protocol: {line!r}")
 
 

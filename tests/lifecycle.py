@@ -1,0 +1,111 @@
+#!/usr/bin/env python3
+"""A node takes no silence for an answer when it starts or leaves, and members forget their former seeds."""
+
+import signal
+import socket
+import time
+
+from harness import Context, Node, enter_namespaces, expect, main, run, wait_until
+
+# With this flag, a stopped process stays a live member for the whole scenario.
+NO_DEATHS = ("--suspicion-mult", "64")
+
+
+def start_pair(context: Context, *flags: str) -> tuple[Node, Node]:
+    a = context.node("a", *flags)
+    b = context.node("b", *flags, join=[a])
+    a.wait_ready()
+    b.wait_ready()
+    return a, b
+
+
+def silent_node_at_start(context: Context) -> None:
+    """A new node serves the keys that it has loaded, but is not ready until every live node has answered."""
+    a, b = start_pair(context, *NO_DEATHS)
+    expect(a.put("/kv/colour", "red").ok, "the write is refused")
+    c = Node(context.program, context.folder, "c", *NO_DEATHS, join=[a])
+    b.send_signal(signal.SIGSTOP)
+    c.start()
+    wait_until(lambda: c.get("/kv/colour").body == b"red", "c serves reads")
+    expect("answered" in c.get("/readyz").text, "c does not wait for b:", c.get("/readyz"))
+    b.send_signal(signal.SIGCONT)
+    c.wait_ready()
+
+
+def silent_heir(context: Context) -> None:
+    """A leaving node waits for a live node that is stalled, even if it has not written any key itself."""
+    a, b = start_pair(context, *NO_DEATHS)
+    expect(b.put("/kv/colour", "red").ok, "the write is refused")
+    wait_until(lambda: a.get("/kv/colour").ok, "a has the key")
+    b.send_signal(signal.SIGSTOP)
+    a.send_signal(signal.SIGTERM)
+    time.sleep(3)
+    b.send_signal(signal.SIGCONT)
+    expect(a.wait() == 0 and "nothing that must be handed over" in a.log(), "a has not waited for b")
+
+
+def late_successor(context: Context) -> None:
+    """The last holder of a key hands it to a node whose name is still reserved for the address of a killed process."""
+    a, b = start_pair(context)
+    expect(b.put("/kv/colour", "red").ok, "the write is refused")
+    wait_until(lambda: a.get("/kv/colour").ok, "a has the key")
+    b.kill()
+    successor = context.node("b", join=[a], host="127.0.0.2")
+    wait_until(lambda: successor.get("/members").json()["live"] == 2, "the successor has reached a")
+    a.send_signal(signal.SIGTERM)
+    wait_until(lambda: successor.get("/kv/colour").status != 503, "the successor serves reads")
+    expect(successor.get("/kv/colour").body == b"red", "the key is lost")
+    expect(a.wait() == 0, "a does not stop cleanly")
+    successor.wait_ready()
+
+
+def time_limit(context: Context) -> None:
+    """A leave ends at its limit although keys and messages still wait, and reports what it gave up."""
+    a, b = start_pair(context, "--leave-timeout", "1s", *NO_DEATHS)
+    b.send_signal(signal.SIGSTOP)
+    with a.redis() as client:
+        client.call("SET", "colour", "red")
+        # These are too long for broadcasts. The first fills the queue for b, so the second waits in the node.
+        for _ in range(2):
+            client.call("PUBLISH", "news", bytes(19_000_000))
+    left = a.cli("leave", "--timeout", "15s")
+    expect(left.ok and a.wait() == 0, "a has not left in time:", left.text)
+    for loss in "no other member has all that it wrote", "gave up 1 published message", "to single members":
+        expect(loss in left.text and loss in a.log(), f"the report lacks {loss!r}:", left.text)
+
+
+def former_seed(context: Context) -> None:
+    """A node and a server forget an address that has left the name in --join."""
+    enter_namespaces(network=True, mount=True)
+    hosts = context.folder / "hosts"
+    hosts.write_text("127.0.0.2 seeds\n")
+    run("mount", "--bind", hosts, "/etc/hosts")
+    seed = context.node("seed", host="127.0.0.2")
+    name = f"seeds:{seed.gossip_port}"
+    node = context.node("node", join=[name])
+    node.wait_ready()
+    cell = context.cell(["server"])
+    server = cell["server"]
+    server.join = [name]
+    server.flags += ["--log", "debug"]
+    cell.start()
+    seed.stop()
+    hosts.write_text("127.0.0.3 seeds\n")
+    # A server heals too rarely for its silence to prove anything here.
+    wait_until(lambda: f"former=[{seed.gossip_address}]" in server.log(), "the server forgets the address")
+    with socket.create_server((seed.host, seed.gossip_port)) as stranger:
+        # A node dials a missing seed every three seconds, and has two missing seeds at most.
+        stranger.settimeout(10)
+
+        def is_left_alone() -> bool:
+            try:
+                stranger.accept()[0].close()
+            except TimeoutError:
+                return True
+            return False
+
+        wait_until(is_left_alone, "the node stops dialling the address", timeout=15)
+
+
+if __name__ == "__main__":
+    main(silent_node_at_start, silent_heir, late_successor, time_limit, former_seed)
