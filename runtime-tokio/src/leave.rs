@@ -120,6 +120,11 @@ impl Cluster {
             state.broadcasters.wake_all();
             state.requests.start_draining(&mut state.node, now);
         });
+        if shared.lock().node.live_members() == 1 {
+            // The groups of a lone member would end at once. But its maps may have heard from a successor that is not
+            // listed yet, and that should inherit the groups too.
+            self.maps().drain(deadline).await;
+        }
         let (maps, groups, requests) = tokio::join!(
             self.maps().drain(deadline),
             shared.drain_groups(deadline),
