@@ -20,6 +20,7 @@ mod map_promises;
 mod membership;
 mod requests;
 mod rotation;
+mod service;
 
 use std::ops::Range;
 use std::time::Duration;

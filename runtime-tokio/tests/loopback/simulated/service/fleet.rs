@@ -1,0 +1,178 @@
+//! The supervisor of the service. It gives each process a name and an address, and lists the ready ones in DNS.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use rumormill::{Config, Mode, Params};
+use rumormill_tokio::NodeOptions;
+use rumormill_tokio::simulation::Simulation;
+
+use super::checks::{expect_within, require, watch_leaders};
+use super::history::{OperationKind, SharedHistory};
+use super::process::Process;
+use super::{MINUTE, draw};
+
+/// Maximum number of processes at a time.
+pub(super) const MEMBERS_MAX: usize = 5;
+/// Number of processes that the election needs, and with which the group starts.
+pub(super) const QUORUM: usize = 3;
+
+/// Source of a new process's name or address.
+#[derive(Clone, Copy, Debug)]
+enum Reuse {
+    /// It is that of the process that has stopped last.
+    Kept,
+    /// Nobody has had it before.
+    New,
+    /// It is that of any stopped process, or a new one.
+    Reused,
+}
+
+impl Reuse {
+    fn take<T>(self, sim: &Simulation, free: &mut Vec<T>) -> Option<T> {
+        match self {
+            Self::Kept => free.pop(),
+            Self::New => None,
+            Self::Reused => {
+                let index = sim.random(free.len() + 1);
+                (index < free.len()).then(|| free.remove(index))
+            }
+        }
+    }
+}
+
+pub(super) struct Fleet {
+    pub(super) sim: Simulation,
+    pub(super) history: SharedHistory,
+    /// The processes that have not been told to stop, oldest first.
+    pub(super) running: VecDeque<Arc<Process>>,
+    /// All processes that have not exited, including those that are leaving.
+    alive: Arc<Mutex<Vec<Arc<Process>>>>,
+    params: Params,
+    names: Reuse,
+    addresses: Reuse,
+    free_names: Vec<String>,
+    free_addresses: Vec<SocketAddr>,
+}
+
+impl Fleet {
+    pub(super) fn new(sim: &Simulation) -> Self {
+        let (timings, config) = match sim.random(2) {
+            0 => ("quick", Config::quick()),
+            _ => ("wan", Config { rumor_mode: Mode::Matching, ..Config::wan() }),
+        };
+        let [names, addresses] =
+            [(); 2].map(|()| draw(sim, &[Reuse::Kept, Reuse::New, Reuse::Reused]));
+        println!("seed {}: {timings}, names {names:?}, addresses {addresses:?}", sim.seed());
+        let alive = Arc::default();
+        tokio::spawn(watch_leaders(Arc::clone(&alive)));
+        Self {
+            sim: sim.clone(),
+            history: SharedHistory::new(),
+            running: VecDeque::new(),
+            alive,
+            params: Params::try_from(config).unwrap(),
+            names,
+            addresses,
+            free_names: Vec::new(),
+            free_addresses: Vec::new(),
+        }
+    }
+
+    /// Starts a process, without waiting until it is ready.
+    pub(super) async fn start(&mut self) -> Arc<Process> {
+        let number = u8::try_from(self.history.lock().processes.len()).unwrap();
+        let name = self
+            .names
+            .take(&self.sim, &mut self.free_names)
+            .unwrap_or_else(|| format!("m{number}"));
+        let addr = self
+            .addresses
+            .take(&self.sim, &mut self.free_addresses)
+            .unwrap_or_else(|| ([10, 9, number, 1], 7946).into());
+        let mut options = NodeOptions::quick(name.as_str(), addr.to_string().as_str()).unwrap();
+        options.params = self.params.clone();
+        if number == 0 {
+            // The founder must find itself, as nobody is ready yet.
+            self.sim.set_dns("seeds", &[&name]);
+        }
+        let process = Process::start(&self.sim, &self.history, options).await;
+        self.running.push_back(Arc::clone(&process));
+        self.alive.lock().unwrap().push(Arc::clone(&process));
+        process
+    }
+
+    /// Lets the oldest `count` processes leave at the same time.
+    pub(super) async fn stop(&mut self, count: usize) {
+        let leaving: Vec<_> = self.running.drain(..count).collect();
+        let tasks: Vec<_> = leaving.iter().map(|it| tokio::spawn(Arc::clone(it).leave())).collect();
+        for (process, task) in leaving.iter().zip(tasks) {
+            task.await.unwrap();
+            self.release(process);
+        }
+    }
+
+    pub(super) async fn kill(&mut self, process: &Process) {
+        self.running.retain(|other| other.id != process.id);
+        process.kill().await;
+        self.release(process);
+    }
+
+    fn release(&mut self, process: &Process) {
+        self.alive.lock().unwrap().retain(|other| other.id != process.id);
+        self.free_names.push(process.name.clone());
+        self.free_addresses.push(process.cluster.local_addr());
+        self.update_dns();
+    }
+
+    fn update_dns(&self) {
+        let ready = self.running.iter().filter(|process| process.is_ready());
+        self.sim.set_dns("seeds", &ready.map(|process| &*process.name).collect::<Vec<_>>());
+    }
+
+    /// Starts or stops processes all at once, and waits until those that run are ready.
+    pub(super) async fn scale_to(&mut self, size: usize) {
+        self.stop(self.running.len().saturating_sub(size)).await;
+        while self.running.len() < size {
+            self.start().await;
+        }
+        self.expect_of_all("is not ready", Process::is_ready).await;
+        self.update_dns();
+    }
+
+    /// Scales up if the election lacks a quorum, and waits until the service is healthy.
+    pub(super) async fn restore_quorum(&mut self) {
+        self.scale_to(self.running.len().max(QUORUM)).await;
+        self.wait_until_healthy().await;
+    }
+
+    /// Waits until all processes list exactly each other, follow a leader, and receive a new message of the group.
+    pub(super) async fn wait_until_healthy(&self) {
+        self.expect_of_all("lists the wrong members", |process| {
+            let members = process.cluster.members();
+            let is_listed = |other: &Arc<Process>| {
+                members.iter().any(|it| {
+                    it.name == other.cluster.name() && it.addr == other.cluster.local_addr()
+                })
+            };
+            members.len() == self.running.len() && self.running.iter().all(is_listed)
+        })
+        .await;
+        self.expect_of_all("has no leader", |process| process.election.leader().is_some()).await;
+        let first = self.running[0].operate(OperationKind::GroupMessage, 8).await;
+        self.expect_of_all("receives nothing from the group", |process| {
+            self.history.lock().processes[process.id].log.last().is_some_and(|&id| id >= first)
+        })
+        .await;
+        self.history.print("the service is healthy");
+    }
+
+    async fn expect_of_all(&self, problem: &str, holds: impl Fn(&Process) -> bool) {
+        let check = |process: &Arc<Process>| {
+            require(holds(process), || format!("process {} {problem}", process.id))
+        };
+        // With the timings of `wan`, a suspicion that nobody confirms lasts for three minutes.
+        expect_within(4 * MINUTE, || self.running.iter().try_for_each(check)).await;
+    }
+}

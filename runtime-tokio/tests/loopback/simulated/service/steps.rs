@@ -1,0 +1,141 @@
+//! The things that happen to a service: orderly changes, and faults.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use rumormill_tokio::simulation::Simulation;
+use tokio::time::sleep;
+
+use super::fleet::{Fleet, MEMBERS_MAX};
+use super::process::Process;
+use super::{MINUTE, SECOND, draw};
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Step {
+    /// All processes are replaced in turn. With a surge, each successor is ready before its predecessor leaves.
+    Deploy {
+        has_surge: bool,
+    },
+    Scale {
+        size: usize,
+    },
+    /// The oldest process is replaced, and must drain over a link of 1 Mbit/s.
+    SlowDrain,
+    /// The service shrinks to one process, which is told to leave as soon as its successor has found it.
+    HastyHandover,
+    Fault(Fault),
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Fault {
+    /// A process is killed, and is replaced after a pause.
+    Kill { pause: Duration },
+    /// The oldest processes are cut off from the others.
+    Partition { size: usize, lasts: Duration },
+    /// A new process loses its power while the others fetch its entry.
+    NewcomerDies { after: Duration },
+    /// A new process is cut off as soon as a seed has answered.
+    NewcomerCutOff,
+}
+
+impl Step {
+    pub(super) fn draw_orderly(sim: &Simulation) -> Self {
+        match sim.random(6) {
+            0 | 1 => Self::Deploy { has_surge: sim.random(3) == 0 },
+            2 | 3 => Self::Scale { size: 1 + sim.random(MEMBERS_MAX) },
+            4 => Self::SlowDrain,
+            _ => Self::HastyHandover,
+        }
+    }
+
+    pub(super) async fn run(self, fleet: &mut Fleet) {
+        fleet.history.print(&format!("{self:?}"));
+        match self {
+            Self::Deploy { has_surge } => {
+                for _ in 0..fleet.running.len() {
+                    replace_oldest(fleet, has_surge).await;
+                }
+            }
+            Self::Scale { size } => fleet.scale_to(size).await,
+            Self::SlowDrain => {
+                fleet.sim.set_bandwidth(&fleet.running[0].name, 1_000_000);
+                replace_oldest(fleet, false).await;
+                fleet.sim.heal();
+            }
+            Self::HastyHandover => {
+                fleet.scale_to(1).await;
+                start_newcomer(fleet).await;
+                sleep(SECOND / 10).await;
+                fleet.scale_to(1).await;
+                fleet.sim.heal();
+            }
+            Self::Fault(fault) => {
+                // No service with quorums survives the loss of a majority, so faults strike a healthy one.
+                fleet.scale_to(fleet.running.len().min(MEMBERS_MAX - 1)).await;
+                fleet.restore_quorum().await;
+                let start = fleet.history.now();
+                fault.inject(fleet).await;
+                fleet.sim.heal();
+                fleet.restore_quorum().await;
+                let end = fleet.history.now();
+                fleet.history.lock().faults.push(start..end);
+            }
+        }
+    }
+}
+
+impl Fault {
+    pub(super) fn draw(sim: &Simulation) -> Self {
+        match sim.random(6) {
+            0 | 1 => Self::Kill { pause: SECOND * draw(sim, &[0, 2, 15]) },
+            2 | 3 => {
+                Self::Partition { size: 1 + sim.random(2), lasts: SECOND * draw(sim, &[3, 12, 45]) }
+            }
+            4 => Self::NewcomerDies { after: Duration::from_millis(sim.random(200) as u64) },
+            _ => Self::NewcomerCutOff,
+        }
+    }
+
+    async fn inject(self, fleet: &mut Fleet) {
+        match self {
+            Self::Kill { pause } => {
+                let victim = Arc::clone(&fleet.running[fleet.sim.random(fleet.running.len())]);
+                fleet.kill(&victim).await;
+                sleep(pause).await;
+                fleet.start().await;
+            }
+            Self::Partition { size, lasts } => {
+                let side: Vec<_> = fleet.running.iter().take(size).map(|it| &*it.name).collect();
+                fleet.sim.partition(&side);
+                sleep(lasts).await;
+            }
+            Self::NewcomerDies { after } => {
+                let newcomer = start_newcomer(fleet).await;
+                sleep(after).await;
+                fleet.sim.partition(&[&newcomer.name]);
+                fleet.kill(&newcomer).await;
+                sleep(20 * SECOND).await;
+            }
+            Self::NewcomerCutOff => {
+                let newcomer = start_newcomer(fleet).await;
+                fleet.sim.partition(&[&newcomer.name]);
+                sleep(15 * SECOND).await;
+            }
+        }
+    }
+}
+
+async fn replace_oldest(fleet: &mut Fleet, prefers_surge: bool) {
+    let size = fleet.running.len();
+    let has_surge = size == 1 || prefers_surge && size < MEMBERS_MAX;
+    fleet.scale_to(if has_surge { size + 1 } else { size - 1 }).await;
+    fleet.scale_to(size).await;
+}
+
+/// Starts a process, and returns when it has found another member. Its link has a delay, so it has loaded nothing yet.
+async fn start_newcomer(fleet: &mut Fleet) -> Arc<Process> {
+    let newcomer = fleet.start().await;
+    fleet.sim.set_delay(&newcomer.name, SECOND / 50);
+    fleet.sim.wait_until(MINUTE, || newcomer.cluster.members().len() > 1).await;
+    newcomer
+}
