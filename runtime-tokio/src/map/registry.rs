@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 use std::{fmt, io};
 
-use rumormill::{Event, EventKind, Instant, MetaError, Node};
+use rumormill::{Event, EventKind, Instant, MetaError, Node, Sender};
 use tokio::sync::Notify;
 use tokio::time::{Instant as Clock, timeout, timeout_at};
 
@@ -62,6 +62,10 @@ impl MachineTask for Registry {
         let Some(name) = addressed_map(event) else {
             return state.discovery.on_event(node, now, event);
         };
+        if let EventKind::Message { from: Sender::Member(from), .. } = &event.fact {
+            // A member replicates with us only after it has heard from us.
+            state.discovery.forget_asker(from);
+        }
         if let Some(service) = state.services.get(name) {
             service.update(|map| map.replication.on_event(time(now), event));
         }

@@ -145,7 +145,7 @@ impl Discovery {
     /// Handles an event of the node. Returns `true` if the event was a discovery message.
     pub(super) fn on_event(&mut self, node: &mut Node, now: Instant, event: &Event) -> bool {
         if let EventKind::Left { name, .. } = &event.fact {
-            self.askers.retain(|(asker, _)| asker != name);
+            self.forget_asker(name);
         }
         let EventKind::Message { channel: CHANNEL, payload, delivery, .. } = &event.fact else {
             return false;
@@ -164,8 +164,13 @@ impl Discovery {
         true
     }
 
-    fn note_asker(&mut self, now: Instant, name: &NodeName) {
+    /// Records that a member no longer waits for our answer, so that a leave does not wait for it if it fails.
+    pub(super) fn forget_asker(&mut self, name: &NodeName) {
         self.askers.retain(|(asker, _)| asker != name);
+    }
+
+    fn note_asker(&mut self, now: Instant, name: &NodeName) {
+        self.forget_asker(name);
         if self.askers.len() == ASKERS_MAX {
             self.askers.pop_front();
         }
