@@ -354,7 +354,8 @@ fn ask_member(
     (name, member): (&NodeName, &mut MemberMaps),
 ) {
     let is_given_up = member.is_stranger() && member.attempts >= QUICK_ATTEMPTS;
-    if member.unanswered.is_empty() || is_given_up {
+    // A question that arrives after our leave message would look like that of a successor.
+    if member.unanswered.is_empty() || is_given_up || node.is_leaving() {
         member.ask_at = None;
         return;
     }
