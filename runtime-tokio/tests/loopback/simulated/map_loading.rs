@@ -46,9 +46,9 @@ fn one_silent_member_keeps_a_map_incomplete_until_it_answers_or_dies() {
         assert!(map.is_incomplete() && start.elapsed() < 11 * SECOND);
         let answers = sim.seed() == 0;
         if answers {
-            sim.heal()
+            sim.heal();
         } else {
-            sim.crash("ada").await
+            sim.crash("ada").await;
         }
         sim.wait_until(MINUTE, || !map.is_incomplete()).await;
         assert_eq!(map.get("key").is_some(), answers);

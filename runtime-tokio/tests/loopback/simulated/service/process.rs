@@ -94,7 +94,7 @@ impl Process {
             let mut history = self.history.lock();
             match event.fact {
                 EventKind::Rumor { channel: CHANNEL, payload, .. } => {
-                    _ = history.receive(self.id, &payload)
+                    _ = history.receive(self.id, &payload);
                 }
                 EventKind::RumorsMissed { origin, count, .. } => {
                     *history.processes[self.id]
