@@ -121,3 +121,15 @@ fn a_member_resumes_its_requests_as_soon_as_the_origin_is_back() {
     let story = passes("relay --members 4 --replay mute:a@0,deaf:a@1");
     assert!(story.contains("d receives broadcast 0"), "{story}");
 }
+
+/// Two restarted members can list each other before anybody else, and then omit the others from their scopes.
+#[test]
+fn members_that_restart_together_cost_nobody_a_broadcast() {
+    let faults = if crate::is_whole() { 3 } else { 2 };
+    passes(&format!("relay --members 4 --kinds restart,pause --faults {faults}"));
+}
+
+#[test]
+fn an_origin_that_leaves_during_an_outage_still_delivers() {
+    passes("relay --kinds leave,mute --faults 2");
+}

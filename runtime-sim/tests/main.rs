@@ -12,6 +12,7 @@ mod explore;
 mod faults;
 mod fields;
 mod known;
+mod leaving;
 mod mutants;
 mod paths;
 mod pipes;

@@ -51,16 +51,17 @@ struct UnconfirmedRumor {
 impl Broadcast {
     /// Asks the members to confirm this node's recent broadcasts, because the node is about to leave.
     pub(crate) fn begin_drain(&mut self, cx: &Context, membership: &Membership) {
-        self.is_draining = true;
+        let then = cx.now.before(DOUBTED_FOR);
+        self.doubted_since = Some(then);
         if let Some(route) = &mut self.relay {
             route.reconcile(cx, membership);
-            route.begin_drain(cx, membership.table(), cx.now.before(DOUBTED_FOR));
+            route.begin_drain(cx, membership.table(), then);
         }
     }
 
     /// Drops the broadcasts that the relay route has not begun to send, so that they do not delay the announcement.
     pub(crate) fn end_drain(&mut self, cx: &mut Context) {
-        self.is_draining = false;
+        self.doubted_since = None;
         if let Some(route) = &mut self.relay {
             cx.stats.rumors_dropped += route.waiting() as u64;
             route.retain_waiting(|_| false);
@@ -89,7 +90,7 @@ impl Broadcast {
 
     /// Asks the neighbours for the confirmations that a drain awaits. Call this at each gossip tick.
     pub(super) fn request_confirmations(&mut self, cx: &mut Context, membership: &Membership) {
-        if !self.is_draining {
+        if self.doubted_since.is_none() {
             return;
         }
         let due: Vec<_> =
@@ -112,7 +113,9 @@ impl Broadcast {
             let id = rumor.key.short();
             let state = self.overlay.broadcasts.get(id)?;
             let age = cx.now.saturating_since(state.since);
-            let has_reached_nobody = state.known_by.is_empty() && !state.is_confirmed();
+            // A tree does not have every payload confirmed, so the silence about an older one means nothing.
+            let is_doubted = Some(state.since) >= self.doubted_since || !state.is_confirmed();
+            let has_reached_nobody = state.known_by.is_empty() && is_doubted;
             // A neighbour that has no link back to this node never confirms. An older rumour that has reached somebody
             // therefore waits only for the neighbours that are fetching it.
             let awaited = match age < DOUBTED_FOR || has_reached_nobody {

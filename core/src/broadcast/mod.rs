@@ -75,8 +75,8 @@ pub(crate) struct Broadcast {
     relay_seed: [u8; 32],
     /// Time until which this node adds its name to its datagrams, for peers that do not recognise its source address.
     named_until: Option<Instant>,
-    /// Whether this node is leaving, and still waits for its broadcasts to arrive.
-    is_draining: bool,
+    /// While this node drains, the time from which it has all of its broadcasts confirmed.
+    doubted_since: Option<Instant>,
 }
 
 /// The next deadline of each broadcast timer. The node decides in which order expired timers are handled.
@@ -113,7 +113,7 @@ impl Broadcast {
             relay: params.relays().then(|| Box::new(RelayRoute::new(relay_seed, params))),
             relay_seed,
             named_until: None,
-            is_draining: false,
+            doubted_since: None,
         }
     }
 

@@ -433,17 +433,27 @@ pub(crate) struct MissingRange {
     pub(crate) end_byte: u32,
 }
 
-impl MissingRange {
-    /// Returns the entry that restricts the ranges after it to broadcasts of at most this age. The entry has no serials,
-    /// so release 0.1.5 ignores it.
-    pub(crate) fn age_limit(age: Duration) -> Self {
-        let millis = u32::try_from(age.as_millis()).unwrap_or(u32::MAX);
-        Self { serial: 0, count: 0, first_byte: 0, end_byte: millis }
+/// Limits for the answer to a request. They travel as a [`MissingRange`] without serials, which release 0.1.5 ignores.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct AnswerLimits {
+    /// Maximum size of the whole answer.
+    pub(crate) bytes: usize,
+    /// Maximum age of the broadcasts in the ranges that follow the limits.
+    pub(crate) age: Duration,
+}
+
+impl AnswerLimits {
+    pub(crate) const NONE: Self = Self { bytes: usize::MAX, age: Duration::MAX };
+
+    pub(crate) fn to_entry(self) -> MissingRange {
+        let first_byte = u32::try_from(self.bytes).unwrap_or(u32::MAX);
+        let end_byte = u32::try_from(self.age.as_millis()).unwrap_or(u32::MAX);
+        MissingRange { serial: 0, count: 0, first_byte, end_byte }
     }
 
-    /// Returns the age of an entry that [`age_limit`](Self::age_limit) has made.
-    pub(crate) fn as_age_limit(self) -> Option<Duration> {
-        (self.count == 0).then(|| Duration::from_millis(self.end_byte.into()))
+    pub(crate) fn from_entry(entry: MissingRange) -> Option<Self> {
+        let age = Duration::from_millis(entry.end_byte.into());
+        (entry.count == 0).then_some(Self { bytes: entry.first_byte as usize, age })
     }
 }
 

@@ -10,7 +10,7 @@ use std::sync::LazyLock;
 use rumormill::{Channel, Config, EventKind, ExtraConfig, Node, Params};
 
 use super::cluster::SmallCluster;
-use super::fault::{FaultKind, name_of};
+use super::fault::name_of;
 use super::subject::{Subject, Timing};
 use crate::process::{ProcessId, Spawn};
 
@@ -226,11 +226,11 @@ impl Subject for Broadcasts {
     }
 
     fn check_recovery(&self, cluster: &SmallCluster) -> Result<(), String> {
-        // Delivery is promised only while the origin lives.
-        if cluster.has_ended(ORIGIN) {
+        // An origin that is killed may take the only copy with it. An origin that leaves must deliver first.
+        if cluster.was_killed(ORIGIN) {
             return Ok(());
         }
-        if self.accepted < self.lens.len() {
+        if self.accepted < self.lens.len() && !cluster.has_ended(ORIGIN) {
             return Err(format!("the writer still waits to start broadcast {}", self.accepted));
         }
         for (member, _) in cluster.running() {
@@ -251,15 +251,9 @@ impl Subject for Broadcasts {
 
 /// Returns whether the faults so far are so mild that a member must receive every broadcast that it is owed.
 fn keeps_up(cluster: &SmallCluster, member: ProcessId) -> bool {
-    // A known gap: two restarted members can list each other before anybody else. Such a relay omits the members that it
-    // does not know, and its ack does not name them.
-    let has_restarted =
-        |&other: &ProcessId| cluster.count_faults_of(other, &[FaultKind::Restart]) > 0;
-    let restarted = cluster.world.ids().filter(|&other| other != member).filter(has_restarted);
-    !cluster.has_ended(ORIGIN)
+    !cluster.was_killed(ORIGIN)
         && cluster.count_outages(member) < LEFT_BEHIND_AFTER
         && cluster.count_outages(member) + cluster.count_outages(ORIGIN) < PATH_SILENT_AFTER
-        && restarted.count() < 2
 }
 
 /// Returns whether `origin` lists the present boot of `member` as live.

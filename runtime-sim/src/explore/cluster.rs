@@ -96,6 +96,11 @@ impl SmallCluster {
         self.count_faults_of(member, &[FaultKind::Mute, FaultKind::Deaf, FaultKind::Pause])
     }
 
+    /// Returns whether a member has crashed or restarted.
+    pub(super) fn was_killed(&self, member: ProcessId) -> bool {
+        self.count_faults_of(member, &[FaultKind::Crash, FaultKind::Restart]) > 0
+    }
+
     /// Returns whether a member's first process has ended, or has begun to leave.
     pub(super) fn has_ended(&self, member: ProcessId) -> bool {
         self.count_faults_of(member, &[FaultKind::Crash, FaultKind::Restart, FaultKind::Leave]) > 0

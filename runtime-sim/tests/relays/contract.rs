@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use rumormill::{ExtraConfig, Params};
-use rumormill_sim::{Bandwidth, Ratio};
+use rumormill_sim::{Bandwidth, Link, Ratio};
 
 use super::{assert_delivered, local};
 use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, id};
@@ -63,17 +63,60 @@ fn exact_losses(cast: &Cast) -> Vec<u64> {
 }
 
 #[test]
-fn a_writer_that_reaches_nobody_waits_and_loses_nothing() {
+fn a_writer_that_reaches_nobody_waits_only_for_room_and_loses_nothing() {
     let mut cast = small(false);
     write(&mut cast, SECOND);
     cast.world.set_partition(&[id(0)]);
-    write(&mut cast, SECOND);
-    assert_eq!(write(&mut cast, 2 * SECOND).len(), 0);
+    assert_eq!(write(&mut cast, 2 * SECOND).len(), 40);
+    assert!(cast.node(0).is_cut_off() && !cast.node(0).awaits_unreachable_members());
+    assert!(write(&mut cast, 2 * SECOND).len() < 40);
     assert!(cast.node(0).awaits_unreachable_members() && !cast.node(0).is_congested());
     cast.world.open_links();
     let later = write(&mut cast, 3 * SECOND);
     assert!(later.len() > 40, "{later:?}");
     assert_delivered(&mut cast, 2 * SECOND, 0..later.end);
+}
+
+#[test]
+fn broadcasts_that_expire_in_a_long_outage_are_reported_on_both_sides() {
+    // The smaller cluster is declared dead during the outage, and the larger one is still listed at its end.
+    for size in [2, 10] {
+        let mut cast = local(0, size, |_, _| ());
+        cast.say(0);
+        cast.run(SECOND);
+        cast.world.set_partition(&[id(0)]);
+        let said = cast
+            .talk_while(&[0], 10 * SECOND, 100 * MS, |cast| assert!(!cast.node(0).is_backlogged()));
+        cast.run(60 * SECOND);
+        assert_eq!(cast.world.watch().expired, said.len() as u64, "{size} members");
+        cast.world.open_links();
+        cast.run(60 * SECOND);
+        assert_eq!(exact_losses(&cast)[1..], vec![said.len() as u64; size - 1]);
+    }
+}
+
+#[test]
+fn a_broken_pair_of_members_stops_no_writer() {
+    for cuts in [&[(0, TROUBLED)][..], &[(TROUBLED, 0)], &[(0, TROUBLED), (TROUBLED, 0)]] {
+        let mut cast = small(true);
+        cuts.iter().for_each(|&(from, to)| cast.world.set_link(id(from), id(to), Link::Cut));
+        cast.world.pause(id(TROUBLED));
+        write(&mut cast, SECOND);
+        cast.world.resume(id(TROUBLED));
+        assert_eq!(write(&mut cast, 10 * SECOND).len(), 200, "{cuts:?}");
+        assert_delivered(&mut cast, 2 * SECOND, 0..220);
+    }
+}
+
+#[test]
+fn a_member_that_stands_still_beside_an_idle_cluster_is_named_and_told() {
+    let mut cast = local(0, TROUBLED + 1, |_, _| ());
+    limit_downlink(&mut cast, TROUBLED, 12_000);
+    cast.say_long(0, CHANNEL, 1_500_000);
+    cast.run(50 * SECOND);
+    assert!(cast.node(0).members_left_behind().eq([cast.world.name(id(TROUBLED))]));
+    cast.run(40 * SECOND);
+    assert_eq!(exact_losses(&cast), [0, 0, 0, 1]);
 }
 
 #[test]

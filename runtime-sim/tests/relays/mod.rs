@@ -6,6 +6,7 @@
 //! | `contract` | writers that must wait, members that are left behind, and exact counts of losses |
 //! | `faults` | cut links, crashes, partitions, and members that join or leave |
 //! | `jitter` | jitter together with loss, where a relay easily takes a healthy member for a slow one |
+//! | `joining` | replays beside new broadcasts, and members that take over an address |
 //! | `payloads` | large payloads, their limits, and the order of delivery |
 //! | `regions` | direct paths between distant members, also after crashes, losses and partitions |
 //!
@@ -15,6 +16,7 @@ mod capacity;
 mod contract;
 mod faults;
 mod jitter;
+mod joining;
 mod payloads;
 mod regions;
 

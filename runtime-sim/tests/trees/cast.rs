@@ -92,6 +92,8 @@ pub(crate) struct Log {
     pub(crate) order: BTreeMap<ProcessId, Vec<usize>>,
     /// The number of broadcasts that each process has reported as missed, by the name of their origin.
     pub(crate) missed: BTreeMap<(ProcessId, NodeName), u64>,
+    /// The number of their own broadcasts that processes have reported as expired.
+    pub(crate) expired: u64,
     /// The number of suspicions that processes have reported.
     pub(crate) suspicions: usize,
     /// The processes whose leave is done.
@@ -154,6 +156,7 @@ impl Watch for Log {
             Fact::RumorsMissed { origin, count, .. } => {
                 *self.missed.entry((id, origin.clone())).or_default() += count;
             }
+            Fact::RumorsExpired { count, .. } => self.expired += count,
             Fact::LeaveDone => drop(self.finished.insert(id)),
             Fact::Suspected { .. } => self.suspicions += 1,
             _ => {}

@@ -30,6 +30,9 @@ const TRIAL: Duration = Duration::from_secs(2);
 /// Time without a report after which a laggard counts as unreachable by datagrams.
 const UNREACHABLE_AFTER: Duration = Duration::from_secs(5);
 
+/// Time for which a laggard may lack the same broadcast, beyond twice the time that the origin needed to send it.
+const STANDSTILL_MAX: Duration = Duration::from_secs(30);
+
 /// Bytes by which most members may lag before the origin pauses.
 const COMMON_LAG_MAX: u64 = 256 << 10;
 
@@ -63,6 +66,8 @@ struct Laggard {
     /// The serials among which the member lacks some.
     lacks: Range<u32>,
     since: Instant,
+    /// The last time at which the member completed the first broadcast that it lacked, or was pardoned.
+    advanced_at: Instant,
     reported_at: Option<Instant>,
     heartbeat_at: Instant,
     /// Whether the member has yet to answer the last heartbeat.
@@ -70,8 +75,9 @@ struct Laggard {
     streamed_at: Instant,
     trial: Option<Trial>,
     is_left_behind: bool,
-    /// Whether the member has needed a broadcast that was no longer kept. Its progress then says nothing about its speed.
-    has_lost: bool,
+    /// Whether the member has stood still for long, or has needed a broadcast that was no longer kept. Its later progress
+    /// may only mean that it gives broadcasts up, and says nothing about its speed.
+    is_disqualified: bool,
 }
 
 impl Laggard {
@@ -95,7 +101,7 @@ impl Laggard {
         let cluster = u128::from(next.cluster_offset.saturating_sub(trial.cluster_offset));
         let busy = elapsed.saturating_sub(trial.stalled);
         let keeps_up = is_responsive
-            && !self.has_lost
+            && !self.is_disqualified
             && busy >= elapsed / 2
             && 2 * member * busy.as_micros() >= cluster * elapsed.as_micros();
         if !keeps_up && !self.is_left_behind {
@@ -113,10 +119,11 @@ impl Laggard {
         self.is_left_behind = !keeps_up;
     }
 
-    fn pardon(&mut self) {
+    fn pardon(&mut self, now: Instant) {
+        self.advanced_at = now;
         self.trial = None;
         self.is_left_behind = false;
-        self.has_lost = false;
+        self.is_disqualified = false;
     }
 }
 
@@ -244,13 +251,14 @@ impl Audience {
         let laggard = self.laggards.entry(member).or_insert_with(|| Laggard {
             lacks: serials.clone(),
             since: now,
+            advanced_at: now,
             reported_at: None,
             heartbeat_at: now,
             owes_report: false,
             streamed_at: now,
             trial: None,
             is_left_behind: false,
-            has_lost: false,
+            is_disqualified: false,
         });
         laggard.lacks = laggard.lacks.start.min(serials.start)..laggard.lacks.end.max(serials.end);
         if !laggard.is_left_behind {
@@ -277,6 +285,9 @@ impl Audience {
         else {
             return;
         };
+        if serial > laggard.lacks.start {
+            laggard.advanced_at = reported_at.unwrap_or(laggard.advanced_at);
+        }
         laggard.lacks.start = serial.max(listing.owed_from);
         laggard.owes_report = false;
         laggard.reported_at = reported_at.or(laggard.reported_at);
@@ -319,18 +330,22 @@ impl Audience {
                 stalled: Duration::ZERO,
             };
             if is_common && laggard.is_responsive(now) {
-                laggard.pardon();
+                laggard.pardon(now);
             } else {
-                laggard.has_lost |= laggard.is_left_behind
+                laggard.is_disqualified |= laggard.is_left_behind
                     && history.first_kept(0).is_none_or(|kept| laggard.lacks.start < kept);
+                // Beside an idle cluster, even a member that stands still passes its trial. Such a member could be minutes
+                // behind, while neither the origin nor the member reported anything.
+                let allowed = STANDSTILL_MAX + history.sending_time(laggard.lacks.start) * 2;
+                laggard.is_disqualified |= now > laggard.advanced_at + allowed;
                 laggard.judge(next, stalled);
             }
         }
     }
 
     /// Waits for all laggards again. Call this instead of [`judge`](Self::judge) while nobody may be left behind.
-    pub(super) fn pardon(&mut self) {
-        self.laggards.values_mut().for_each(Laggard::pardon);
+    pub(super) fn pardon(&mut self, now: Instant) {
+        self.laggards.values_mut().for_each(|laggard| laggard.pardon(now));
     }
 
     /// Works out what the laggards mean for the origin.

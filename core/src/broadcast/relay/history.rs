@@ -8,6 +8,7 @@
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use core::ops::Range;
+use core::time::Duration;
 
 use super::rumor_cost;
 use crate::broadcast::rumor::Rumor;
@@ -75,6 +76,12 @@ impl History {
     /// Returns the first serial from `serial` on that is kept.
     pub(super) fn first_kept(&self, serial: u32) -> Option<u32> {
         self.starting_at(serial).next().map(|sent| sent.serial)
+    }
+
+    /// Returns the time that this node needed to send the first kept broadcast from `serial` on.
+    pub(super) fn sending_time(&self, serial: u32) -> Duration {
+        let first = self.starting_at(serial).next();
+        first.map_or(Duration::ZERO, |sent| sent.sent_at.saturating_since(sent.rumor.received_at))
     }
 
     /// Returns the first kept serial that was not sent before `then`.
@@ -145,8 +152,6 @@ impl History {
 
 #[cfg(test)]
 mod tests {
-    use core::time::Duration;
-
     use super::*;
     use crate::identity::Channel;
 

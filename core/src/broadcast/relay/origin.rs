@@ -218,7 +218,7 @@ impl RelayRoute {
         let is_briefly_cut_off =
             self.unanswered_at >= Some(cx.now.before(cx.params.payload_cache_for));
         if is_briefly_cut_off || cx.params.extra().wait_for_all_members {
-            self.audience.pardon();
+            self.audience.pardon(cx.now);
         } else {
             let is_stalled = self.is_full() && !self.backlog.has_in_flight();
             let stalled = cx.params.gossip_interval.filter(|_| is_stalled).unwrap_or_default();

@@ -20,7 +20,7 @@ use super::audience::boot_of;
 use super::feeds::{Loss, RepairSource};
 use super::layout::is_peer;
 use super::supply::ENTRIES_MAX;
-use super::wants::RequestKind;
+use super::wants::{ReplayWindow, RequestKind};
 use super::{RelayRoute, Via};
 use crate::context::Context;
 use crate::event::EventKind;
@@ -53,6 +53,7 @@ const CATCHING_UP_AFTER: Duration = Duration::from_secs(2);
 struct OpenRequest {
     to: MemberId,
     kind: RequestKind,
+    sent_at: Instant,
     /// The time of the request, or of the last piece with which its recipient has answered any request.
     active_at: Instant,
     has_helped: bool,
@@ -74,6 +75,7 @@ pub(super) struct Requests {
     catching_up_until: Instant,
     /// The time of this node's first join. Broadcasts that were started before it are replays.
     joined_at: Option<Instant>,
+    replay_window: ReplayWindow,
 }
 
 impl Requests {
@@ -84,6 +86,12 @@ impl Requests {
     /// Returns the time since this node's first join.
     pub(super) fn member_for(&self, now: Instant) -> Option<Duration> {
         self.joined_at.map(|at| now.saturating_since(at))
+    }
+
+    /// Returns the bytes of replays that one of these feeds may request now, or `None` if replays must wait.
+    pub(super) fn next_replay_share(&self, feeds: impl Iterator<Item = u64>) -> Option<usize> {
+        let open = self.open.values().map(|request| request.kind);
+        self.replay_window.next_share(open, feeds.take(REQUESTS_MAX).count())
     }
 
     pub(super) fn late_after(&self) -> Duration {
@@ -269,6 +277,13 @@ impl RelayRoute {
         };
         if request.has_helped {
             state.failures = 0;
+            if let RequestKind::Replays { bytes } = request.kind {
+                let rtt = self.forwarder.transport.peers.usual_rtt(table, request.to);
+                let elapsed = request.active_at.saturating_since(request.sent_at);
+                self.requests.replay_window.on_answer(bytes, elapsed, rtt);
+                // Replays are no progress that the origin would want to hear of.
+                return self.requests.due.push_back(feed);
+            }
         } else {
             state.failures = state.failures.saturating_add(1);
             state.source = state.source.next();
@@ -284,7 +299,7 @@ impl RelayRoute {
                 state.source = RepairSource::Nearby;
             }
             RequestKind::Current { .. } => state.next_request_at = cx.now + RETRY_AFTER,
-            RequestKind::Replays => {
+            RequestKind::Replays { .. } => {
                 state.next_replay_at = cx.now + RETRY_AFTER;
                 state.failures = 0;
             }
@@ -315,17 +330,18 @@ impl RelayRoute {
             self.requests.source = self.forwarder.choose_source(cx, table);
         }
         let to = state.preferred_source(table).filter(is_usable).or(self.requests.source)?;
-        // Replays yield to all other requests. They also come from one source at a time, whose window protects our link.
-        if kind == RequestKind::Replays
-            && self.requests.open.values().any(|it| it.kind != kind || it.to != to)
+        // The pace of replays depends on the round trip, which a new member may not have measured yet.
+        if matches!(kind, RequestKind::Replays { .. })
+            && self.forwarder.transport.peers.base_rtt(table, to).is_none()
         {
-            return None;
+            self.ping(cx.now, table, to);
         }
         let head = RelayControl::Request { feed, ranges: Entries::none() };
         self.controls.send_with(table.get(to)?.addr.socket_addr(), head, &ranges);
-        self.requests
-            .open
-            .insert(feed, OpenRequest { to, kind, active_at: cx.now, has_helped: false });
+        self.requests.open.insert(
+            feed,
+            OpenRequest { to, kind, sent_at: cx.now, active_at: cx.now, has_helped: false },
+        );
         cx.stats.pulls_sent += 1;
         Some(())
     }

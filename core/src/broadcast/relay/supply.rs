@@ -18,7 +18,7 @@ use crate::wire::Sink;
 use crate::wire::control::{Entries, Entry};
 use crate::wire::message::MessageType;
 use crate::wire::packet::{PART_OVERHEAD, PacketWriter};
-use crate::wire::relay::{MissingRange, Offer, Position, RelayControl};
+use crate::wire::relay::{AnswerLimits, MissingRange, Offer, Position, RelayControl};
 
 /// Maximum number of offers or requested ranges in one message. Each costs its recipient a lookup.
 pub(super) const ENTRIES_MAX: usize = 128;
@@ -94,18 +94,19 @@ impl RelayRoute {
         // Answers leave half of the memory and of the copies to the pieces that this node must relay.
         let transport = &self.forwarder.transport;
         let memory = (self.bytes_max / 2).saturating_sub(self.forwarder.duties.bytes());
-        let mut budget = transport.room_for_answers(from).min(memory);
+        let limits = ranges.iter().find_map(AnswerLimits::from_entry).unwrap_or(AnswerLimits::NONE);
+        let mut budget = transport.room_for_answers(from).min(memory).min(limits.bytes);
         self.archive.expire(cx.now.before(cx.params.payload_cache_for));
         let is_own = feed == self.backlog.feed();
         let first_own = self.first_available(cx, from);
-        let mut first_wanted = None;
+        let first_young = self.first_since(feed, cx.now.before(limits.age));
+        let mut first_wanted = 0;
         let found = ranges.iter().take(ENTRIES_MAX).flat_map(|range| {
-            // Only the first age limit counts, so that a request costs at most one search.
-            if let Some(age) = range.as_age_limit() {
-                first_wanted.get_or_insert_with(|| self.first_since(feed, cx.now.before(age)));
+            if AnswerLimits::from_entry(range).is_some() {
+                first_wanted = first_young;
             }
             let end = range.serial.saturating_add(range.count);
-            let first = first_wanted.unwrap_or(0).clamp(range.serial, end);
+            let first = first_wanted.clamp(range.serial, end);
             let own =
                 is_own.then(|| self.history.find(first.max(first_own)..end.min(self.settled)));
             let cached = (!is_own).then(|| self.archive.find(feed, first..end));

@@ -6,7 +6,8 @@
 //! 1. B first asks for 910, which it is *owed*.
 //! 2. B cannot know that 900 to 904 were started after its join. So it asks for all serials below 905, but limits their
 //!    age to the time since its join.
-//! 3. When that brings nothing more, the rest are *replays*. B fetches them only while it needs nothing else.
+//! 3. When that brings nothing more, the rest are *replays*. B fetches them only while it needs nothing else, and in
+//!    portions so small that they build up no queue.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -18,16 +19,60 @@ use super::fragment::message_room;
 use super::supply::ENTRIES_MAX;
 use crate::context::Context;
 use crate::wire::control::Entry;
-use crate::wire::relay::{MissingRange, RelayControl};
+use crate::wire::relay::{AnswerLimits, MissingRange, RelayControl};
 
 /// The kind of broadcast that a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RequestKind {
     /// Broadcasts since this node's join. If the request brings nothing, those below `replays_end` are older.
-    Current {
-        replays_end: u32,
-    },
-    Replays,
+    Current { replays_end: u32 },
+    /// At most this many bytes of broadcasts from before the join.
+    Replays { bytes: usize },
+}
+
+/// Smallest and largest size of the [`ReplayWindow`] in bytes.
+const REPLAY_WINDOW_MIN: usize = 8 << 10;
+const REPLAY_WINDOW_MAX: usize = 1 << 20;
+
+/// Smallest share of that window for one feed in bytes, which is about two datagrams.
+const REPLAY_SHARE_MIN: usize = 2 << 10;
+
+/// Time that the replays of one window may take beyond a round trip, unless the round trip itself is longer.
+const REPLAY_DELAY_MAX: Duration = Duration::from_millis(50);
+
+/// The limit for the bytes of all unanswered requests for replays.
+///
+/// The source's congestion control would fill its uplink with replays, and so delay every broadcast that the source
+/// starts or relays. This window instead shrinks with delay, and so yields to other traffic as LEDBAT (RFC 6817) does.
+#[derive(Debug)]
+pub(super) struct ReplayWindow(usize);
+
+impl Default for ReplayWindow {
+    fn default() -> Self {
+        Self(2 * REPLAY_WINDOW_MIN)
+    }
+}
+
+impl ReplayWindow {
+    /// Returns the bytes that the next request may ask for beside the `open` ones, or `None` if replays must wait.
+    pub(super) fn next_share(
+        &self,
+        mut open: impl Iterator<Item = RequestKind>,
+        feeds: usize,
+    ) -> Option<usize> {
+        let free = open.try_fold(self.0, |free, kind| match kind {
+            RequestKind::Current { .. } => None,
+            RequestKind::Replays { bytes } => free.checked_sub(bytes),
+        })?;
+        (free >= REPLAY_SHARE_MIN).then(|| (self.0 / feeds.max(1)).clamp(REPLAY_SHARE_MIN, free))
+    }
+
+    /// Adjusts the window after a request for `bytes`, whose last piece has arrived after `elapsed`.
+    pub(super) fn on_answer(&mut self, bytes: usize, elapsed: Duration, rtt: Duration) {
+        let is_prompt = elapsed <= rtt + REPLAY_DELAY_MAX.max(rtt);
+        let size = if is_prompt { self.0 + bytes / 2 } else { self.0.saturating_sub(bytes / 3) };
+        self.0 = size.clamp(REPLAY_WINDOW_MIN, REPLAY_WINDOW_MAX);
+    }
 }
 
 impl RelayRoute {
@@ -53,7 +98,9 @@ impl RelayRoute {
             let undated = self.overdue_ranges(cx, feed, replays.end..owed_from, room);
             if let Some(last) = undated.last() {
                 replays_end = last.serial + last.count;
-                ranges.push(MissingRange::age_limit(member_for + delay));
+                ranges.push(
+                    AnswerLimits { age: member_for + delay, ..AnswerLimits::NONE }.to_entry(),
+                );
                 ranges.extend(undated);
             }
         } else {
@@ -66,8 +113,11 @@ impl RelayRoute {
         if !cx.params.extra().fetch_replays || cx.now < next_replay_at {
             return None;
         }
-        let ranges = self.overdue_ranges(cx, feed, replays, max);
-        (!ranges.is_empty()).then_some((RequestKind::Replays, ranges))
+        let mut ranges = self.overdue_ranges(cx, feed, replays, max - 1);
+        ranges.first()?;
+        let bytes = self.requests.next_replay_share(self.feeds.with_gaps())?;
+        ranges.push(AnswerLimits { bytes, ..AnswerLimits::NONE }.to_entry());
+        Some((RequestKind::Replays { bytes }, ranges))
     }
 
     /// Returns up to `max` ranges with the bytes that this node lacks of the overdue broadcasts among `serials`.

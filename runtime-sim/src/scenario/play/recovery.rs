@@ -75,7 +75,7 @@ impl ScenarioRun<'_> {
     }
 
     fn has_left(&self, id: ProcessId) -> bool {
-        self.world.node(id).is_some_and(|node| node.local().state == MemberState::Left)
+        self.world.node(id).is_some_and(Node::is_leaving)
     }
 
     /// Runs until a condition holds or the bound has passed. Fails only if a rule is broken.

@@ -1,0 +1,127 @@
+//! A leave delivers what the member has accepted, in every mode, or reports what it has given up.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use rumormill::{Abandoned, BroadcastError, Channel, Config, LEAVE_LIMIT, MemberState, Mode};
+use rumormill_sim::Bandwidth;
+
+use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, id, seeds};
+
+const SIZE: usize = 4;
+
+/// A mode, and whether the members have configured neighbours.
+#[derive(Clone, Copy, Debug)]
+struct Route(Mode, bool);
+
+const RELAYS: Route = Route(Mode::Matching, false);
+const TREES: Route = Route(Mode::Matching, true);
+const GOSSIP: Route = Route(Mode::Classic, false);
+
+fn start(seed: u64, Route(rumor_mode, has_neighbors): Route) -> Cast {
+    let ring = |index: usize| match has_neighbors {
+        true => BTreeSet::from([(index + 1) % SIZE, (index + SIZE - 1) % SIZE]),
+        false => BTreeSet::new(),
+    };
+    Cast::with(seed, (0..SIZE).map(ring).collect(), |_, config: &mut Config| {
+        config.rumor_mode = rumor_mode
+    })
+}
+
+fn begin_leave(cast: &mut Cast, limit: Duration) {
+    cast.world.call(id(0), |ctl, _| ctl.call(|node, now| node.leave_within(now, limit)));
+}
+
+/// Ends the process of member 0 at `LeaveDone`, which must come within `limit`.
+#[track_caller]
+fn exit_within(cast: &mut Cast, limit: Duration) -> Abandoned {
+    assert!(cast.world.run_until(limit, |world| world.watch().finished.contains(&id(0))));
+    let abandoned = cast.node(0).abandoned();
+    cast.crash(0);
+    abandoned
+}
+
+fn narrow_uplink(cast: &mut Cast) {
+    cast.world
+        .set_bandwidth(id(0), Some(Bandwidth { bytes_per_second: 50_000, queue_bytes_max: 8_000 }));
+}
+
+#[test]
+fn the_last_broadcasts_arrive_on_every_route() {
+    let theses = [Route(Mode::ThesisClassic, false), Route(Mode::ThesisMatching, true)];
+    for route in [RELAYS, TREES, GOSSIP].into_iter().chain(theses) {
+        for seed in seeds() {
+            let mut cast = start(seed, route);
+            // The thesis modes repeat every duplicate for ever, and so carry only a few broadcasts.
+            let is_thesis = !route.0.drops_duplicates();
+            let (channel, count) = if is_thesis { (Channel::BARE, 2) } else { (CHANNEL, 20) };
+            (0..count).for_each(|_| _ = cast.say_long(0, channel, 500));
+            begin_leave(&mut cast, LEAVE_LIMIT);
+            let refused = cast
+                .world
+                .call(id(0), |ctl, _| ctl.call(|node, now| node.broadcast(now, channel, b"late")));
+            assert_eq!(refused, Err(BroadcastError::Left));
+            assert_eq!(cast.node(0).local().state, MemberState::Alive, "{route:?}");
+            assert!(exit_within(&mut cast, 5 * SECOND).is_empty(), "{route:?}");
+            cast.assert_repaired_within(5 * SECOND, 0..count);
+        }
+    }
+}
+
+#[test]
+fn a_member_whose_broadcasts_have_arrived_announces_at_once() {
+    for route in [RELAYS, TREES, GOSSIP] {
+        let mut cast = start(0, route);
+        cast.say(0);
+        cast.run(5 * SECOND);
+        cast.crash(1);
+        begin_leave(&mut cast, LEAVE_LIMIT);
+        assert_eq!(cast.node(0).local().state, MemberState::Left, "{route:?}");
+        assert!(exit_within(&mut cast, SECOND).is_empty(), "{route:?}");
+    }
+}
+
+#[test]
+fn a_leave_outlasts_a_short_outage_and_reports_a_long_one() {
+    for route in [RELAYS, TREES] {
+        for heals in [true, false] {
+            let mut cast = start(0, route);
+            cast.world.set_partition(&[id(0)]);
+            (0..3).for_each(|_| _ = cast.say(0));
+            begin_leave(&mut cast, LEAVE_LIMIT);
+            cast.run(1_500 * MS);
+            if heals {
+                cast.world.open_links();
+                assert!(exit_within(&mut cast, 4 * SECOND).is_empty(), "{route:?}");
+                cast.assert_repaired(0..3);
+            } else {
+                assert_eq!(exit_within(&mut cast, 9 * SECOND).broadcasts, 3, "{route:?}");
+            }
+        }
+    }
+}
+
+#[test]
+fn a_drain_lasts_for_as_long_as_it_makes_progress() {
+    let mut cast = start(0, RELAYS);
+    narrow_uplink(&mut cast);
+    cast.say_long(0, CHANNEL, 450_000);
+    begin_leave(&mut cast, LEAVE_LIMIT);
+    assert!(exit_within(&mut cast, LEAVE_LIMIT).is_empty());
+    cast.assert_heard(0..1, "at the exit");
+}
+
+#[test]
+fn a_drain_that_reaches_its_limit_leaves_time_for_the_announcement() {
+    let mut cast = start(0, RELAYS);
+    narrow_uplink(&mut cast);
+    cast.say_long(0, CHANNEL, 450_000);
+    begin_leave(&mut cast, 4 * SECOND);
+    assert_eq!(exit_within(&mut cast, 4 * SECOND).broadcasts, 1);
+    cast.run(SECOND);
+    let leaver = cast.world.name(id(0)).as_bytes();
+    assert!(
+        cast.running()
+            .all(|index| cast.node(index).member(leaver).unwrap().state == MemberState::Left)
+    );
+}
