@@ -44,7 +44,7 @@
 //! |---|---|---|
 //! | is present and reachable | Receives the broadcast. Lost datagrams are repaired. | Usually receives the broadcast. Gossip can miss a member, especially in a burst, and nothing is repaired. |
 //! | is disconnected for a while | Fetches the broadcast if it reconnects within about 20 s. Otherwise see [`EventKind::RumorsMissed`]. | Misses the broadcast without notice, unless gossip is still repeating it. |
-//! | joins later, or restarts | Fetches the broadcasts of about the last 20 s as replays. May also receive older ones that are still cached. | Receives replays of the broadcasts that gossip is still repeating, usually those of the last second or two. |
+//! | joins later, or restarts | Fetches the broadcasts of about the last 20 s as replays, with the capacity that new broadcasts leave free. May also receive older ones that are still cached. | Receives replays of the broadcasts that gossip is still repeating, usually those of the last second or two. |
 //! | started the broadcast | Never receives it, even after a restart under the same name. | The same. |
 //!
 //! A restarted member has forgotten what it received, so **it can receive a broadcast a second time**.
@@ -62,21 +62,23 @@
 //! # What a broadcast promises
 //!
 //! These promises hold on the *relay route*, which [`Config::quick`] uses unless neighbours are configured. They hold
-//! while the broadcast's *origin* lives, for the members that the origin listed when it accepted the broadcast.
+//! for the members that the broadcast's *origin* listed when it accepted the broadcast, unless the origin crashes. An
+//! origin that [leaves](Node::leave_within) delivers its broadcasts first, or reports them as [`Abandoned`].
 //!
 //! 1. **A member that keeps up receives each broadcast exactly once**, provided that the writer waits while
-//!    [`Node::is_backlogged`] is true. The writer must also wait while none of the listed members can be reached.
+//!    [`Node::is_backlogged`] is true. An origin that reaches nobody keeps its broadcasts while it has room, and reports
+//!    those that [expire](EventKind::RumorsExpired).
 //! 2. **A much slower member does not slow the others.** A member that is silent for some seconds, or is less than half as
 //!    fast as most others, is [left behind](Node::members_left_behind). It catches up at the speed of its link while
 //!    the broadcasts are still kept. [`ExtraConfig::wait_for_all_members`] makes the origin wait for it instead.
 //! 3. **[`EventKind::RumorsMissed`] is exact.** It counts every broadcast that will never arrive, and no other. Losses
 //!    may go unreported after a partition of more than five minutes, and at a member that keeps being declared dead.
 //!
-//! The first two promises each have a known exception. If several members restart at once, a member that keeps up can miss
-//! a broadcast, and reports that loss. A slow or lossy member can delay the others for some seconds, mostly on narrow links.
+//! The second promise has a known exception.
+//! A slow or lossy member can delay the others for some seconds, mostly on narrow links.
 //!
 //! Trees and mode `classic` promise less. They have backpressure, and never deliver a burst twice, but they do not
-//! report losses. Members of release 0.1.4 take part in the relay route, but these promises need 0.1.5 on all members.
+//! report losses. Members of release 0.1.4 take part in the relay route, but these promises need 0.1.6 on all members.
 //! A member that uses mode `classic` or runs memberlist gets separate copies, and can miss a broadcast without notice.
 //!
 //! # The contract

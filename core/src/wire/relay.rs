@@ -438,7 +438,7 @@ pub(crate) struct MissingRange {
 pub(crate) struct AnswerLimits {
     /// Maximum size of the whole answer.
     pub(crate) bytes: usize,
-    /// Maximum age of the broadcasts in the ranges that follow the limits.
+    /// Maximum age of the broadcasts in the answer.
     pub(crate) age: Duration,
 }
 

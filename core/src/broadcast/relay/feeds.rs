@@ -227,7 +227,9 @@ impl Feeds {
             return;
         }
         state.heard_at = now;
-        state.owed_from = state.owed_from.min(serial);
+        if !state.has_heartbeat {
+            state.owed_from = state.owed_from.min(serial);
+        }
         if piece.unsettled < u16::MAX {
             state.settled = state.settled.max(serial.saturating_sub(piece.unsettled.into()));
         }

@@ -83,9 +83,10 @@ impl Requests {
         now < self.catching_up_until
     }
 
-    /// Returns the time since this node's first join.
-    pub(super) fn member_for(&self, now: Instant) -> Option<Duration> {
-        self.joined_at.map(|at| now.saturating_since(at))
+    /// Returns the time since this node's first join, for as long as caches hold broadcasts from before that join.
+    pub(super) fn new_for(&self, cx: &Context) -> Option<Duration> {
+        let time = cx.now.saturating_since(self.joined_at?);
+        (time < cx.params.payload_cache_for).then_some(time)
     }
 
     /// Returns the bytes of replays that one of these feeds may request now, or `None` if replays must wait.
@@ -166,7 +167,7 @@ impl RelayRoute {
                 feed.holder = Some(from);
                 // An empty offer only names the origin's last serial, and has no real age.
                 if offer.first < offer.end
-                    && self.requests.member_for(cx.now).is_some_and(|time| time < age)
+                    && self.requests.new_for(cx).is_some_and(|time| time < age)
                 {
                     feed.replays_end = feed.replays_end.max(offer.end);
                 }
@@ -196,6 +197,13 @@ impl RelayRoute {
         }
         if cx.params.repair.is_none() {
             heartbeat.kept_from = heartbeat.settled;
+        }
+        // A new member may have got pieces that were meant for its predecessor, so the heartbeat alone decides what it is
+        // owed. An older member also goes by its pieces, because the origin may have forgotten it in a long partition.
+        if self.requests.new_for(cx).is_some()
+            && let Some(state) = self.feeds.get_mut(heartbeat.feed).filter(|it| !it.has_heartbeat)
+        {
+            state.owed_from = heartbeat.owed_from;
         }
         self.feeds.on_heartbeat(cx.now, origin, &heartbeat, via);
         // A heartbeat shows that the origin can be reached and keeps what is missing, so the pause between requests ends.
@@ -277,12 +285,12 @@ impl RelayRoute {
         };
         if request.has_helped {
             state.failures = 0;
-            if let RequestKind::Replays { bytes } = request.kind {
+            if let RequestKind::SinceJoin { bytes, .. } | RequestKind::Replays { bytes } =
+                request.kind
+            {
                 let rtt = self.forwarder.transport.peers.usual_rtt(table, request.to);
                 let elapsed = request.active_at.saturating_since(request.sent_at);
                 self.requests.replay_window.on_answer(bytes, elapsed, rtt);
-                // Replays are no progress that the origin would want to hear of.
-                return self.requests.due.push_back(feed);
             }
         } else {
             state.failures = state.failures.saturating_add(1);
@@ -293,19 +301,22 @@ impl RelayRoute {
         match request.kind {
             _ if !is_in_vain => {}
             // No source has a broadcast within the age limit, so the search for the older ones begins.
-            RequestKind::Current { replays_end } if replays_end > state.replays_end => {
-                state.replays_end = replays_end;
+            RequestKind::SinceJoin { end, .. } if end > state.replays_end => {
+                state.replays_end = end;
                 state.failures = 0;
                 state.source = RepairSource::Nearby;
             }
-            RequestKind::Current { .. } => state.next_request_at = cx.now + RETRY_AFTER,
-            RequestKind::Replays { .. } => {
+            RequestKind::Owed => state.next_request_at = cx.now + RETRY_AFTER,
+            RequestKind::SinceJoin { .. } | RequestKind::Replays { .. } => {
                 state.next_replay_at = cx.now + RETRY_AFTER;
                 state.failures = 0;
             }
         }
         self.requests.due.push_back(feed);
-        self.report_progress(table, feed, !request.has_helped, Via::Datagram);
+        // The arrival of broadcasts that are not owed is no news to the origin.
+        if request.kind == RequestKind::Owed || !request.has_helped || !state.has_heartbeat {
+            self.report_progress(table, feed, !request.has_helped, Via::Datagram);
+        }
     }
 
     fn send_requests(&mut self, cx: &mut Context, table: &Table) {
@@ -331,8 +342,7 @@ impl RelayRoute {
         }
         let to = state.preferred_source(table).filter(is_usable).or(self.requests.source)?;
         // The pace of replays depends on the round trip, which a new member may not have measured yet.
-        if matches!(kind, RequestKind::Replays { .. })
-            && self.forwarder.transport.peers.base_rtt(table, to).is_none()
+        if kind != RequestKind::Owed && self.forwarder.transport.peers.base_rtt(table, to).is_none()
         {
             self.ping(cx.now, table, to);
         }

@@ -100,13 +100,9 @@ impl RelayRoute {
         let is_own = feed == self.backlog.feed();
         let first_own = self.first_available(cx, from);
         let first_young = self.first_since(feed, cx.now.before(limits.age));
-        let mut first_wanted = 0;
         let found = ranges.iter().take(ENTRIES_MAX).flat_map(|range| {
-            if AnswerLimits::from_entry(range).is_some() {
-                first_wanted = first_young;
-            }
             let end = range.serial.saturating_add(range.count);
-            let first = first_wanted.clamp(range.serial, end);
+            let first = first_young.clamp(range.serial, end);
             let own =
                 is_own.then(|| self.history.find(first.max(first_own)..end.min(self.settled)));
             let cached = (!is_own).then(|| self.archive.find(feed, first..end));

@@ -6,15 +6,15 @@
 //! 1. B first asks for 910, which it is *owed*.
 //! 2. B cannot know that 900 to 904 were started after its join. So it asks for all serials below 905, but limits their
 //!    age to the time since its join.
-//! 3. When that brings nothing more, the rest are *replays*. B fetches them only while it needs nothing else, and in
-//!    portions so small that they build up no queue.
+//! 3. When that brings nothing more, the rest are *replays*, which B fetches last.
+//!
+//! B takes steps 2 and 3 only while it is owed nothing, and in portions so small that they build up no queue.
 
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
 use super::RelayRoute;
-use super::feeds::Feed;
 use super::fragment::message_room;
 use super::supply::ENTRIES_MAX;
 use crate::context::Context;
@@ -24,8 +24,10 @@ use crate::wire::relay::{AnswerLimits, MissingRange, RelayControl};
 /// The kind of broadcast that a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum RequestKind {
-    /// Broadcasts since this node's join. If the request brings nothing, those below `replays_end` are older.
-    Current { replays_end: u32 },
+    /// Broadcasts that this node is owed.
+    Owed,
+    /// At most this many bytes of other broadcasts since the join. If there are none, the serials below `end` are older.
+    SinceJoin { bytes: usize, end: u32 },
     /// At most this many bytes of broadcasts from before the join.
     Replays { bytes: usize },
 }
@@ -40,7 +42,7 @@ const REPLAY_SHARE_MIN: usize = 2 << 10;
 /// Time that the replays of one window may take beyond a round trip, unless the round trip itself is longer.
 const REPLAY_DELAY_MAX: Duration = Duration::from_millis(50);
 
-/// The limit for the bytes of all unanswered requests for replays.
+/// The limit for the bytes of all unanswered requests for broadcasts that this node is not owed.
 ///
 /// The source's congestion control would fill its uplink with replays, and so delay every broadcast that the source
 /// starts or relays. This window instead shrinks with delay, and so yields to other traffic as LEDBAT (RFC 6817) does.
@@ -61,8 +63,10 @@ impl ReplayWindow {
         feeds: usize,
     ) -> Option<usize> {
         let free = open.try_fold(self.0, |free, kind| match kind {
-            RequestKind::Current { .. } => None,
-            RequestKind::Replays { bytes } => free.checked_sub(bytes),
+            RequestKind::Owed => None,
+            RequestKind::SinceJoin { bytes, .. } | RequestKind::Replays { bytes } => {
+                free.checked_sub(bytes)
+            }
         })?;
         (free >= REPLAY_SHARE_MIN).then(|| (self.0 / feeds.max(1)).clamp(REPLAY_SHARE_MIN, free))
     }
@@ -84,40 +88,39 @@ impl RelayRoute {
         feed: u64,
         delay: Duration,
     ) -> Option<(RequestKind, Vec<MissingRange>)> {
-        let &Feed { owed_from, mut replays_end, next_request_at, next_replay_at, .. } =
-            self.feeds.get(feed)?;
-        let replays = 0..replays_end.min(owed_from);
+        let state = self.feeds.get(feed)?;
         let max = ENTRIES_MAX.min(message_room(cx, RelayControl::OVERHEAD) / MissingRange::LEN);
-
-        let mut ranges;
-        if let Some(member_for) =
-            self.requests.member_for(cx.now).filter(|&time| time < cx.params.payload_cache_for)
-        {
-            ranges = self.overdue_ranges(cx, feed, owed_from..u32::MAX, max);
-            let room = (max - ranges.len()).saturating_sub(1);
-            let undated = self.overdue_ranges(cx, feed, replays.end..owed_from, room);
-            if let Some(last) = undated.last() {
-                replays_end = last.serial + last.count;
-                ranges.push(
-                    AnswerLimits { age: member_for + delay, ..AnswerLimits::NONE }.to_entry(),
-                );
-                ranges.extend(undated);
-            }
-        } else {
-            // The caches no longer hold anything from before this node's join.
-            ranges = self.overdue_ranges(cx, feed, replays.end..u32::MAX, max);
+        let replays_end = state.replays_end.min(state.owed_from);
+        let new_for = self.requests.new_for(cx);
+        let owed_from = match new_for {
+            // Everything that the caches still hold is younger than this node's join.
+            None => replays_end,
+            Some(_) if state.has_heartbeat => state.owed_from,
+            // The pieces so far may have been meant for a predecessor, so only the origin knows what this node is owed.
+            Some(_) => u32::MAX,
+        };
+        let may_ask = cx.now >= state.next_request_at;
+        let owed = self.overdue_ranges(cx, feed, owed_from..u32::MAX, max);
+        if may_ask && !owed.is_empty() {
+            return Some((RequestKind::Owed, owed));
         }
-        if !ranges.is_empty() && cx.now >= next_request_at {
-            return Some((RequestKind::Current { replays_end }, ranges));
-        }
-        if !cx.params.extra().fetch_replays || cx.now < next_replay_at {
+        if cx.now < state.next_replay_at {
             return None;
         }
-        let mut ranges = self.overdue_ranges(cx, feed, replays, max - 1);
+        // One entry is left for the limits.
+        let mut ranges = self.overdue_ranges(cx, feed, replays_end..owed_from, max - 1);
+        let undated_end = ranges.last().map(|last| last.serial + last.count);
+        if ranges.is_empty() && cx.params.extra().fetch_replays {
+            ranges = self.overdue_ranges(cx, feed, 0..replays_end, max - 1);
+        }
         ranges.first()?;
         let bytes = self.requests.next_replay_share(self.feeds.with_gaps())?;
-        ranges.push(AnswerLimits { bytes, ..AnswerLimits::NONE }.to_entry());
-        Some((RequestKind::Replays { bytes }, ranges))
+        let (kind, age) = match undated_end.zip(new_for) {
+            Some((end, new_for)) => (RequestKind::SinceJoin { bytes, end }, new_for + delay),
+            None => (RequestKind::Replays { bytes }, Duration::MAX),
+        };
+        ranges.push(AnswerLimits { bytes, age }.to_entry());
+        Some((kind, ranges))
     }
 
     /// Returns up to `max` ranges with the bytes that this node lacks of the overdue broadcasts among `serials`.
