@@ -7,7 +7,7 @@ use crate::util::{Cluster, addr};
 use rumormill::wire::control::{Control, Entries};
 use rumormill::wire::envelope::Envelope;
 use rumormill::wire::message::MessageType;
-use rumormill::{BootEpoch, EventKind, Node, RumorId, ShortId, TreeControl};
+use rumormill::{BootEpoch, EventKind, RumorId, ShortId, TreeControl};
 
 /// What a member says of rumours, as a datagram.
 fn word(control: Control<'_>) -> Vec<u8> {
@@ -175,12 +175,14 @@ fn who_has_left_sends_nobody_what_waits() {
     let mut cluster = settled(&star(20), |_, config| config.repair = None);
     say(&mut cluster, 0, &vec![b'x'; 256 << 10]);
     cluster.run_for(Duration::from_millis(50));
-    cluster.act(0, Node::leave);
+    // The limit is too short to serve all neighbours.
+    cluster.act(0, |node, now| node.leave_within(now, SECOND / 2));
     assert!(cluster.run_until(10 * SECOND, |cluster| {
         cluster.events[0].iter().any(|event| matches!(event.fact, EventKind::LeaveDone))
     }));
     let supplied = cluster.node(0).stats().rumor_copies_grafted;
     assert!(supplied < 19);
+    assert_eq!(cluster.node(0).abandoned().broadcasts, 1);
     cluster.run_for(2 * SECOND);
     assert_eq!(cluster.node(0).stats().rumor_copies_grafted, supplied);
 }

@@ -52,8 +52,8 @@ fn the_last_broadcasts_arrive_on_every_route() {
     for route in [RELAYS, TREES, GOSSIP].into_iter().chain(theses) {
         for seed in seeds() {
             let mut cast = start(seed, route);
-            // The thesis modes repeat every duplicate for ever, and so carry only a few broadcasts.
-            let is_thesis = !route.0.drops_duplicates();
+            // The thesis modes have no channels, and one of them repeats every duplicate for ever.
+            let is_thesis = matches!(route.0, Mode::ThesisClassic | Mode::ThesisMatching);
             let (channel, count) = if is_thesis { (Channel::BARE, 2) } else { (CHANNEL, 20) };
             (0..count).for_each(|_| _ = cast.say_long(0, channel, 500));
             begin_leave(&mut cast, LEAVE_LIMIT);

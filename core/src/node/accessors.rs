@@ -237,8 +237,8 @@ impl Node {
 
     /// Returns whether this node is [backlogged](Self::is_backlogged) because members do not answer.
     ///
-    /// Such a wait begins only when the node has no room for more broadcasts. It lasts until the members return or are
-    /// left behind, or until the oldest broadcasts [expire](crate::EventKind::RumorsExpired).
+    /// Such a wait exceeds a second only if the node has no room for more broadcasts. It then lasts until the members
+    /// return or are left behind, or until the oldest broadcasts [expire](crate::EventKind::RumorsExpired).
     #[must_use]
     pub fn awaits_unreachable_members(&self) -> bool {
         self.broadcast.awaits_unreachable()

@@ -67,7 +67,8 @@ fn a_writer_that_reaches_nobody_waits_only_for_room_and_loses_nothing() {
     let mut cast = small(false);
     write(&mut cast, SECOND);
     cast.world.set_partition(&[id(0)]);
-    assert_eq!(write(&mut cast, 2 * SECOND).len(), 40);
+    write(&mut cast, 2 * SECOND);
+    assert_eq!(write(&mut cast, SECOND / 2).len(), 10);
     assert!(cast.node(0).is_cut_off() && !cast.node(0).awaits_unreachable_members());
     assert!(write(&mut cast, 2 * SECOND).len() < 40);
     assert!(cast.node(0).awaits_unreachable_members() && !cast.node(0).is_congested());
@@ -109,13 +110,12 @@ fn a_broken_pair_of_members_stops_no_writer() {
 }
 
 #[test]
-fn a_member_that_stands_still_beside_an_idle_cluster_is_named_and_told() {
+fn a_member_that_stands_still_beside_an_idle_cluster_is_told_of_its_loss() {
     let mut cast = local(0, TROUBLED + 1, |_, _| ());
     limit_downlink(&mut cast, TROUBLED, 12_000);
     cast.say_long(0, CHANNEL, 1_500_000);
-    cast.run(50 * SECOND);
-    assert!(cast.node(0).members_left_behind().eq([cast.world.name(id(TROUBLED))]));
-    cast.run(40 * SECOND);
+    // The member would need more than two minutes.
+    cast.run(90 * SECOND);
     assert_eq!(exact_losses(&cast), [0, 0, 0, 1]);
 }
 

@@ -152,7 +152,7 @@ fn a_member_may_broadcast_and_leave_at_once() {
         cast.say_long(0, CHANNEL, 500_000);
         cast.say(0);
         cast.world.call(id(0), |ctl, _| ctl.call(Node::leave));
-        assert_eq!(cast.node(0).local().state, MemberState::Left);
+        assert_eq!(cast.node(0).local().state, MemberState::Alive, "the drain comes first");
         assert!(cast.world.run_until(10 * SECOND, |world| world.watch().finished.contains(&id(0))));
         // A program ends as soon as its node has left.
         cast.crash(0);

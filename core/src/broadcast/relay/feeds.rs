@@ -87,7 +87,8 @@ pub(super) struct Feed {
     /// Number of requests in a row that have brought nothing.
     pub(super) failures: u8,
     pub(super) next_request_at: Instant,
-    /// Replays have a pause of their own, so that a vain search for them does not delay what this node is owed.
+    /// Requests for broadcasts that are not owed have their own count and pause, so that they never delay the others.
+    pub(super) replay_failures: u8,
     pub(super) next_replay_at: Instant,
 }
 

@@ -170,6 +170,8 @@ pub(super) struct RelayRoute {
     started_at: Option<Instant>,
     /// The last time at which a piece of this node was given up without any ack.
     unanswered_at: Option<Instant>,
+    /// Whether the silence since then has lasted too long to be congestion.
+    is_outage: bool,
     /// The time until which control messages are sent with this node's name.
     named_until: Instant,
     /// The control messages that must be sent over streams.
@@ -209,6 +211,7 @@ impl RelayRoute {
             settled: 0,
             started_at: None,
             unanswered_at: None,
+            is_outage: false,
             named_until: Instant::ZERO,
             stream_messages: Vec::new(),
             members: None,

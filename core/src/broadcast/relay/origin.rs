@@ -31,6 +31,10 @@ use crate::wire::relay::{FeedStatus, Heartbeat, Position, Progress};
 /// Relaying has priority. When the uplink is full, local writers wait, and pieces that are already under way do not.
 const OWN_QUEUE_MAX: Duration = Duration::from_millis(20);
 
+/// Time for which this node must be cut off before its writers stop waiting for a long backlog. An overloaded link also
+/// silences all members for a moment, and a writer must not take that moment to add megabytes to the overload.
+const OUTAGE_AFTER: Duration = Duration::from_secs(1);
+
 /// Maximum number of heartbeats per gossip tick.
 const HEARTBEATS_PER_TICK: usize = 32;
 
@@ -153,12 +157,13 @@ impl RelayRoute {
     /// Returns whether writers should wait.
     pub(in crate::broadcast) fn is_backlogged(&self) -> bool {
         // A short backlog keeps the latency low. While nothing can be sent, a wait would gain nothing.
-        self.backlog.is_long() && !self.is_cut_off() || self.is_full()
+        self.backlog.is_long() && !(self.is_outage && self.is_cut_off()) || self.is_full()
     }
 
     /// Returns whether writers wait for members that do not answer.
     pub(in crate::broadcast) fn awaits_unreachable(&self) -> bool {
-        (self.is_cut_off() || self.audience.awaits_unreachable()) && self.is_full()
+        self.is_cut_off() && self.is_backlogged()
+            || self.audience.awaits_unreachable() && self.is_full()
     }
 
     /// The members that lack broadcasts of this node, and for which this node no longer waits.
@@ -212,6 +217,7 @@ impl RelayRoute {
         } else {
             self.unanswered_at = None;
         }
+        self.is_outage = self.unanswered_at.is_some_and(|at| at + OUTAGE_AFTER <= cx.now);
         self.time_out_roll_call(cx, table);
         // The members are not to blame for an outage of this node. But their broadcasts must expire during a long outage,
         // or the writers would wait until every member has been declared dead.

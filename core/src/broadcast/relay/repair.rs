@@ -283,8 +283,12 @@ impl RelayRoute {
         else {
             return;
         };
+        let (failures, next_at) = match request.kind {
+            RequestKind::Owed => (&mut state.failures, &mut state.next_request_at),
+            _ => (&mut state.replay_failures, &mut state.next_replay_at),
+        };
         if request.has_helped {
-            state.failures = 0;
+            *failures = 0;
             if let RequestKind::SinceJoin { bytes, .. } | RequestKind::Replays { bytes } =
                 request.kind
             {
@@ -293,24 +297,18 @@ impl RelayRoute {
                 self.requests.replay_window.on_answer(bytes, elapsed, rtt);
             }
         } else {
-            state.failures = state.failures.saturating_add(1);
+            *failures = failures.saturating_add(1);
             state.source = state.source.next();
             self.requests.source.take_if(|source| *source == request.to);
         }
-        let is_in_vain = state.failures >= SOURCE_KINDS;
         match request.kind {
-            _ if !is_in_vain => {}
+            _ if *failures < SOURCE_KINDS => {}
             // No source has a broadcast within the age limit, so the search for the older ones begins.
             RequestKind::SinceJoin { end, .. } if end > state.replays_end => {
                 state.replays_end = end;
-                state.failures = 0;
-                state.source = RepairSource::Nearby;
+                *failures = 0;
             }
-            RequestKind::Owed => state.next_request_at = cx.now + RETRY_AFTER,
-            RequestKind::SinceJoin { .. } | RequestKind::Replays { .. } => {
-                state.next_replay_at = cx.now + RETRY_AFTER;
-                state.failures = 0;
-            }
+            _ => *next_at = cx.now + RETRY_AFTER,
         }
         self.requests.due.push_back(feed);
         // The arrival of broadcasts that are not owed is no news to the origin.
