@@ -389,16 +389,21 @@ impl KvApp {
         });
     }
 
-    /// While leaving with no live member to take over the store, tries to rejoin dead and departed members: they may be
-    /// back.
-    fn seek_handoff_target(&self, ctl: &mut Ctl<'_>) {
-        let node = ctl.node(self.key);
-        if node.live_members() > 1 || !self.store_service.needs_handoff(ctl.now()) {
+    /// Contacts the nodes that could take over the store, but are not live members here.
+    fn seek_handoff_target(&mut self, ctl: &mut Ctl<'_>) {
+        if !self.store_service.needs_handoff(ctl.now()) || !self.leave.take_due_search(ctl.now()) {
             return;
         }
-        let gone = node.members().filter(|member| !member.state.is_live());
-        let gone: Vec<SocketAddr> = gone.map(|member| member.addr).take(SEEDS_MAX).collect();
-        ctl.act(self.key, |node, now| node.join(now, &gone));
+        // A successor whose name is still reserved repeats its claim too rarely for our time limit, so we fetch the claim.
+        let mut targets = self.name_conflicts.claimants();
+        let node = ctl.node(self.key);
+        if node.live_members() == 1 {
+            // Dead and departed members may be back at their old addresses.
+            let gone = node.members().filter(|member| !member.state.is_live());
+            targets.extend(gone.map(|member| member.addr));
+        }
+        targets.truncate(SEEDS_MAX);
+        ctl.act(self.key, |node, now| node.join(now, &targets));
     }
 
     fn leave_and_reply(&mut self, ctl: &mut Ctl<'_>, reply: oneshot::Sender<String>) {

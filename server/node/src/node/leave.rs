@@ -13,11 +13,15 @@ use tokio::sync::oneshot;
 use super::store_service::{HandoffOutcome, StoreService};
 use crate::resp::Clients;
 
+/// Interval at which a node that lacks an heir contacts the nodes that could become one.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The limit and the progress of a node's leave.
 #[derive(Debug)]
 pub(super) struct Leave {
     limit: Duration,
     step: Step,
+    search_at: Instant,
     /// Requests that wait for the report.
     replies: Vec<oneshot::Sender<String>>,
 }
@@ -34,7 +38,12 @@ enum Step {
 
 impl Leave {
     pub(super) fn new(limit: Option<Duration>) -> Self {
-        Self { limit: limit.unwrap_or(LEAVE_LIMIT), step: Step::Staying, replies: Vec::new() }
+        Self {
+            limit: limit.unwrap_or(LEAVE_LIMIT),
+            step: Step::Staying,
+            search_at: Instant::ZERO,
+            replies: Vec::new(),
+        }
     }
 
     pub(super) const fn has_begun(&self) -> bool {
@@ -54,6 +63,15 @@ impl Leave {
     pub(super) fn drain_deadline(&self) -> Option<Instant> {
         let Step::Draining { since } = self.step else { return None };
         Some(since + drain_limit(self.limit))
+    }
+
+    /// Returns whether a search for an heir is due, and if so schedules the next search.
+    pub(super) fn take_due_search(&mut self, now: Instant) -> bool {
+        let is_due = self.search_at <= now;
+        if is_due {
+            self.search_at = now + SEARCH_INTERVAL;
+        }
+        is_due
     }
 
     /// Makes the gossip layer leave once the node has drained, or has run out of time.

@@ -111,6 +111,11 @@ impl NameConflicts {
         Some(duplicate.name.clone())
     }
 
+    /// Returns the addresses of the nodes that have recently claimed the name of a member.
+    pub(super) fn claimants(&self) -> Vec<SocketAddr> {
+        self.duplicates.keys().copied().collect()
+    }
+
     /// Returns whether another node owns this node's name.
     pub(super) const fn is_name_taken(&self) -> bool {
         self.own.is_some()
