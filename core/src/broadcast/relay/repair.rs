@@ -260,10 +260,12 @@ impl RelayRoute {
         }
         let peers = &self.forwarder.transport.peers;
         let is_overdue = |(_, request): &(&u64, &OpenRequest)| {
-            cx.now
-                >= request.active_at
-                    + self.requests.late_after() / 2
-                    + peers.timeout(table, request.to)
+            let is_gone = table.get(request.to).is_none_or(|record| !record.state.is_live());
+            is_gone
+                || cx.now
+                    >= request.active_at
+                        + self.requests.late_after() / 2
+                        + peers.timeout(table, request.to)
         };
         for feed in
             self.requests.open.iter().filter(is_overdue).map(|(&feed, _)| feed).collect::<Vec<_>>()
@@ -298,7 +300,11 @@ impl RelayRoute {
             }
         } else {
             *failures = failures.saturating_add(1);
-            state.source = state.source.next();
+            // A member that does not list this node yet ignores its requests, whereas the origin lists whom it owes.
+            state.source = match (request.kind, *failures, state.source) {
+                (RequestKind::Owed, 1, RepairSource::Holder) => RepairSource::Origin,
+                (.., source) => source.next(),
+            };
             self.requests.source.take_if(|source| *source == request.to);
         }
         match request.kind {
@@ -321,7 +327,9 @@ impl RelayRoute {
         while self.requests.open.len() < REQUESTS_MAX
             && let Some(feed) = self.requests.due.pop_front()
         {
-            if cx.params.repair.is_some() && !self.requests.open.contains_key(&feed) {
+            let is_busy =
+                self.requests.open.get(&feed).is_some_and(|it| it.kind == RequestKind::Owed);
+            if cx.params.repair.is_some() && !is_busy {
                 self.request(cx, table, feed);
             }
         }
@@ -333,6 +341,10 @@ impl RelayRoute {
         let me = self.me?;
         let (kind, ranges) =
             self.choose_ranges(cx, feed, self.forwarder.transport.peers.longest_timeout())?;
+        // A request for owed broadcasts replaces an open request for replays, whose source may never answer.
+        if kind != RequestKind::Owed && self.requests.open.contains_key(&feed) {
+            return None;
+        }
         let is_usable =
             |&member: &MemberId| table.get(member).is_some_and(|record| is_peer(table, me, record));
         if self.requests.source.filter(is_usable).is_none() {
