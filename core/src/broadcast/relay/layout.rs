@@ -48,7 +48,10 @@ pub(super) struct Layout {
 
 impl Layout {
     pub(super) fn new(table: &Table, me: MemberId) -> Self {
-        let others = table.iter().filter(|(_, record)| is_peer(table, me, record));
+        // A successor at the address of a displaced member would get every piece twice.
+        let others = table
+            .iter()
+            .filter(|&(id, record)| is_peer(table, me, record) && !table.is_displaced(id));
         let slots = others.map(|(member, record)| Slot {
             region: record.place().region,
             key: record.name_key,

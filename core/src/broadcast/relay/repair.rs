@@ -56,7 +56,8 @@ struct OpenRequest {
     sent_at: Instant,
     /// The time of the request, or of the last piece with which its recipient has answered any request.
     active_at: Instant,
-    has_helped: bool,
+    /// Number of useful payload bytes that have arrived, or `None` before the first useful piece.
+    received: Option<usize>,
 }
 
 /// The requests of this node.
@@ -124,7 +125,7 @@ impl RelayRoute {
         }
         requests.requested_bytes = requests.requested_bytes.saturating_add(len);
         if let Some(request) = requests.open.get_mut(&piece.position.feed) {
-            request.has_helped = true;
+            request.received = Some(request.received.unwrap_or(0).saturating_add(len));
             let source = request.to;
             requests
                 .open
@@ -222,6 +223,13 @@ impl RelayRoute {
         }
     }
 
+    /// Asks the origin what this node is owed, if the first relayed piece of a feed shows that this node has a gap.
+    pub(super) fn on_first_piece(&mut self, table: &Table, feed: u64) {
+        if self.feeds.get(feed).is_some_and(|state| state.settled > 0 && !state.has_heartbeat) {
+            self.report_progress(table, feed, true, Via::Datagram);
+        }
+    }
+
     /// Tells the origin of a feed which broadcast this node needs next.
     fn report_progress(&mut self, table: &Table, feed: u64, wants_heartbeat: bool, via: Via) {
         let Some((state, me)) = self.feeds.get(feed).zip(self.me.and_then(|me| table.get(me)))
@@ -289,14 +297,14 @@ impl RelayRoute {
             RequestKind::Owed => (&mut state.failures, &mut state.next_request_at),
             _ => (&mut state.replay_failures, &mut state.next_replay_at),
         };
-        if request.has_helped {
+        if let Some(received) = request.received {
             *failures = 0;
-            if let RequestKind::SinceJoin { bytes, .. } | RequestKind::Replays { bytes } =
-                request.kind
-            {
-                let rtt = self.forwarder.transport.peers.usual_rtt(table, request.to);
+            if request.kind != RequestKind::Owed {
+                // The usual round trip would include the very queue that replays must not build up.
+                let rtt =
+                    self.forwarder.transport.peers.base_rtt(table, request.to).unwrap_or_default();
                 let elapsed = request.active_at.saturating_since(request.sent_at);
-                self.requests.replay_window.on_answer(bytes, elapsed, rtt);
+                self.requests.replay_window.on_answer(received, elapsed, rtt);
             }
         } else {
             *failures = failures.saturating_add(1);
@@ -318,8 +326,8 @@ impl RelayRoute {
         }
         self.requests.due.push_back(feed);
         // The arrival of broadcasts that are not owed is no news to the origin.
-        if request.kind == RequestKind::Owed || !request.has_helped || !state.has_heartbeat {
-            self.report_progress(table, feed, !request.has_helped, Via::Datagram);
+        if request.kind == RequestKind::Owed || request.received.is_none() || !state.has_heartbeat {
+            self.report_progress(table, feed, request.received.is_none(), Via::Datagram);
         }
     }
 
@@ -360,7 +368,7 @@ impl RelayRoute {
         self.controls.send_with(table.get(to)?.addr.socket_addr(), head, &ranges);
         self.requests.open.insert(
             feed,
-            OpenRequest { to, kind, sent_at: cx.now, active_at: cx.now, has_helped: false },
+            OpenRequest { to, kind, sent_at: cx.now, active_at: cx.now, received: None },
         );
         cx.stats.pulls_sent += 1;
         Some(())

@@ -71,10 +71,14 @@ impl ReplayWindow {
         (free >= REPLAY_SHARE_MIN).then(|| (self.0 / feeds.max(1)).clamp(REPLAY_SHARE_MIN, free))
     }
 
-    /// Adjusts the window after a request for `bytes`, whose last piece has arrived after `elapsed`.
+    /// Adjusts the window after an answer of `bytes`, whose last piece has arrived after `elapsed`.
     pub(super) fn on_answer(&mut self, bytes: usize, elapsed: Duration, rtt: Duration) {
         let is_prompt = elapsed <= rtt + REPLAY_DELAY_MAX.max(rtt);
-        let size = if is_prompt { self.0 + bytes / 2 } else { self.0.saturating_sub(bytes / 3) };
+        let size = if is_prompt {
+            self.0.saturating_add(bytes / 2)
+        } else {
+            self.0.saturating_sub(bytes / 2)
+        };
         self.0 = size.clamp(REPLAY_WINDOW_MIN, REPLAY_WINDOW_MAX);
     }
 }
