@@ -49,12 +49,7 @@ impl RelayRoute {
         let position = piece.position;
         let is_foreign = position.feed != self.backlog.feed();
         if is_foreign {
-            let is_first = self.feeds.get(position.feed).is_none_or(|it| it.owed_from == u32::MAX);
             self.feeds.on_piece(cx.now, table, piece);
-            // A stranger's piece must not make this node send anything to a member.
-            if is_first && !piece.data.off_tree && table.find_member_at(from).is_some() {
-                self.on_first_piece(table, position.feed);
-            }
         }
         let is_known = is_known || !is_foreign || self.feeds.is_closed(position);
         let stored = if is_known {

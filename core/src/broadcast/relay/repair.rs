@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::audience::boot_of;
-use super::feeds::{Loss, RepairSource};
+use super::feeds::{Feed, Loss, RepairSource};
 use super::layout::is_peer;
 use super::supply::ENTRIES_MAX;
 use super::wants::{ReplayWindow, RequestKind};
@@ -77,6 +77,8 @@ pub(super) struct Requests {
     /// The time of this node's first join. Broadcasts that were started before it are replays.
     joined_at: Option<Instant>,
     replay_window: ReplayWindow,
+    /// The time until which replays wait, because another feed needs their window for broadcasts since the join.
+    pub(super) replays_yield_until: Instant,
 }
 
 impl Requests {
@@ -223,9 +225,15 @@ impl RelayRoute {
         }
     }
 
-    /// Asks the origin what this node is owed, if the first relayed piece of a feed shows that this node has a gap.
-    pub(super) fn on_first_piece(&mut self, table: &Table, feed: u64) {
-        if self.feeds.get(feed).is_some_and(|state| state.settled > 0 && !state.has_heartbeat) {
+    /// Asks an origin what this new member is owed, if relays already bring the feed but no heartbeat has come.
+    fn ask_for_heartbeat(&mut self, cx: &Context, table: &Table, feed: u64) {
+        let is_due =
+            |it: &&mut Feed| !it.has_heartbeat && it.settled > 0 && cx.now >= it.next_inquiry_at;
+        if self.requests.new_for(cx).is_some()
+            && self.feeds.overdue(feed, Instant::ZERO).next().is_some()
+            && let Some(state) = self.feeds.get_mut(feed).filter(is_due)
+        {
+            state.next_inquiry_at = cx.now + LATE_MIN;
             self.report_progress(table, feed, true, Via::Datagram);
         }
     }
@@ -338,6 +346,7 @@ impl RelayRoute {
             let is_busy =
                 self.requests.open.get(&feed).is_some_and(|it| it.kind == RequestKind::Owed);
             if cx.params.repair.is_some() && !is_busy {
+                self.ask_for_heartbeat(cx, table, feed);
                 self.request(cx, table, feed);
             }
         }
@@ -345,7 +354,6 @@ impl RelayRoute {
 
     /// Sends a request for the overdue gaps of a feed. Returns `None` if no request was sent.
     fn request(&mut self, cx: &mut Context, table: &Table, feed: u64) -> Option<()> {
-        let state = self.feeds.get(feed)?;
         let me = self.me?;
         let (kind, ranges) =
             self.choose_ranges(cx, feed, self.forwarder.transport.peers.longest_timeout())?;
@@ -358,7 +366,12 @@ impl RelayRoute {
         if self.requests.source.filter(is_usable).is_none() {
             self.requests.source = self.forwarder.choose_source(cx, table);
         }
-        let to = state.preferred_source(table).filter(is_usable).or(self.requests.source)?;
+        let to = self
+            .feeds
+            .get(feed)?
+            .preferred_source(table)
+            .filter(is_usable)
+            .or(self.requests.source)?;
         // The pace of replays depends on the round trip, which a new member may not have measured yet.
         if kind != RequestKind::Owed && self.forwarder.transport.peers.base_rtt(table, to).is_none()
         {

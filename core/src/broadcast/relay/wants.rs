@@ -87,7 +87,7 @@ impl RelayRoute {
     /// Returns the entries of the next request for a feed, or `None` if nothing is due. `delay` is the longest time that the
     /// request is expected to travel.
     pub(super) fn choose_ranges(
-        &self,
+        &mut self,
         cx: &Context,
         feed: u64,
         delay: Duration,
@@ -114,11 +114,21 @@ impl RelayRoute {
         // One entry is left for the limits.
         let mut ranges = self.overdue_ranges(cx, feed, replays_end..owed_from, max - 1);
         let undated_end = ranges.last().map(|last| last.serial + last.count);
-        if ranges.is_empty() && cx.params.extra().fetch_replays {
+        if ranges.is_empty()
+            && cx.params.extra().fetch_replays
+            && cx.now >= self.requests.replays_yield_until
+        {
             ranges = self.overdue_ranges(cx, feed, 0..replays_end, max - 1);
         }
         ranges.first()?;
-        let bytes = self.requests.next_replay_share(self.feeds.with_gaps())?;
+        let Some(bytes) = self.requests.next_replay_share(self.feeds.with_gaps()) else {
+            if undated_end.is_some() {
+                // This feed gets its next turn at the next tick, and must find room in the window then.
+                self.requests.replays_yield_until =
+                    cx.now + cx.params.gossip_interval.unwrap_or_default() * 2;
+            }
+            return None;
+        };
         let (kind, age) = match undated_end.zip(new_for) {
             Some((end, new_for)) => (RequestKind::SinceJoin { bytes, end }, new_for + delay),
             None => (RequestKind::Replays { bytes }, Duration::MAX),
