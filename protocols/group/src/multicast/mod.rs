@@ -414,9 +414,15 @@ impl Multicast {
 
     /// Passes the ids of new parcels to the total order, if there is one.
     fn release_to_total(&mut self) {
-        let Some(total) = &mut self.total else { return };
+        // Parcels that arrive after the end of an order belong to the next one.
+        let Some(total) = self.total.as_mut().filter(|total| !total.has_ended()) else { return };
         for from in core::mem::take(&mut self.waiting) {
             let Some(log) = self.logs.get_mut(&from) else { continue };
+            log.is_on_hold &= total.seats().is_none() || !self.members.contains(&from);
+            if log.is_on_hold {
+                self.waiting.extend((!log.is_empty()).then_some(from));
+                continue;
+            }
             while log.released < log.received {
                 log.released += 1;
                 total.on_parcel(self.now, &id(&from, log.released));
@@ -464,6 +470,9 @@ impl Multicast {
     }
 
     /// Returns the log of a sender, creating it unless there are too many.
+    ///
+    /// A log that begins before this member has a total order is on hold. Once the order exists, a mention of the
+    /// sender ends the hold, because other members do not mention the logs that they have on hold.
     fn log(&mut self, from: &Peer) -> Option<&mut SenderLog> {
         if self.logs.len() >= SENDERS_MAX && !self.logs.contains_key(from) {
             let is_over =
@@ -471,7 +480,14 @@ impl Multicast {
             let over = self.logs.iter().find(is_over).map(|(peer, _)| peer.clone())?;
             self.logs.remove(&over);
         }
+        let awaits_order = self.total.as_ref().is_some_and(|total| total.seats().is_none());
+        let begins_on_hold = awaits_order && *from != self.own && !self.logs.contains_key(from);
         let log = self.logs.entry(from.clone()).or_default();
+        log.is_on_hold |= begins_on_hold;
+        if !awaits_order && core::mem::take(&mut log.is_on_hold) {
+            set_earlier(&mut self.ack_at, self.now + ACK_DELAY);
+            set_earlier(&mut self.resend_at, self.now + ACK_DELAY);
+        }
         if !self.members.contains(from) {
             log.gone_at.get_or_insert(self.now);
         }
@@ -520,14 +536,7 @@ impl Machine for Multicast {
             return Ok(());
         }
         match Message::decode(bytes)? {
-            Message::Parcel(stable, parcel) => {
-                if parcel.id.from == *from
-                    && let Some(log) = self.log(from)
-                {
-                    log.mark_stable(stable);
-                }
-                self.on_parcel(parcel, ACK_DELAY);
-            }
+            Message::Parcel(stable, parcel) => self.on_broadcast(from, stable, parcel),
             Message::Resent(parcel) => self.on_parcel(parcel, ACK_DELAY_SHORT),
             Message::SelectiveAck(acks) => {
                 acks.into_iter().for_each(|ack| self.on_ack(from, &ack));

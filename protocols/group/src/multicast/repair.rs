@@ -28,6 +28,23 @@ const ACK_AGAIN_AFTER: Duration = Duration::from_secs(2);
 const PARCELS_AT_ONCE: usize = 32;
 
 impl Multicast {
+    pub(super) fn on_broadcast(&mut self, from: &Peer, stable: u64, parcel: Parcel) {
+        let sender = parcel.id.from.clone();
+        // Gossip replays old broadcasts, so a broadcast does not show that its sender belongs to the present order.
+        let is_on_hold = self.total.is_some()
+            && sender != self.own
+            && self.logs.get(&sender).is_none_or(|log| log.is_on_hold);
+        if sender == *from
+            && let Some(log) = self.log(from)
+        {
+            log.mark_stable(stable);
+        }
+        self.on_parcel(parcel, ACK_DELAY);
+        if is_on_hold && let Some(log) = self.logs.get_mut(&sender) {
+            log.is_on_hold = true;
+        }
+    }
+
     pub(super) fn on_parcel(&mut self, parcel: Parcel, ack_after: Duration) {
         let now = self.now;
         let from = parcel.id.from.clone();
@@ -102,7 +119,7 @@ impl Multicast {
         let mut again_at = None;
         for (from, log) in &mut self.logs {
             let Some(keeper) = Self::keeper(&self.members, from) else { continue };
-            if *keeper == self.own {
+            if *keeper == self.own || (log.is_on_hold && keeper != from) {
                 continue;
             }
             let is_due = log.last_report.is_none_or(|told| {
@@ -218,7 +235,10 @@ impl Multicast {
         let mut messages: Vec<(Peer, Message)> = Vec::new();
         let mut is_over = true;
         for (sender, log) in &mut self.logs {
-            if Self::keeper(&self.members, sender) != Some(&self.own) {
+            if let Some(gone_at) = log.gone_at.filter(|_| log.is_on_hold && log.is_stuck()) {
+                set_earlier(&mut self.resend_at, gone_at + LOST_AFTER);
+            }
+            if log.is_on_hold || Self::keeper(&self.members, sender) != Some(&self.own) {
                 log.receivers.clear();
                 continue;
             }

@@ -54,6 +54,9 @@ pub(super) struct SenderLog {
     /// Numbers after the first gap that count as delivered although their parcels are not stored, usually because a
     /// state covered them. Used only with `Order::None`.
     beyond: BTreeSet<u64>,
+    /// True while the sender may belong to a total order that has ended. Its parcels are then neither ordered nor
+    /// mentioned to any member but the sender, because a new order would deliver them a second time.
+    pub(super) is_on_hold: bool,
     /// Time at which the sender left or died.
     pub(super) gone_at: Option<Instant>,
     /// The last report to the keeper of the log.

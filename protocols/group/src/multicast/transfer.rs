@@ -79,7 +79,8 @@ impl Multicast {
             return Err(StateError::TooLong(application.len()));
         }
         let ranges_max = if self.order == Order::None { RANGES_OF_STATE_MAX } else { 0 };
-        let logs = self.logs.iter().map(|(from, log)| SelectiveAck {
+        let logs = self.logs.iter().filter(|(_, log)| !log.is_on_hold);
+        let logs = logs.map(|(from, log)| SelectiveAck {
             upto: id(from, log.delivered),
             ranges: log.ranges(ranges_max),
         });
@@ -100,8 +101,7 @@ impl Multicast {
     pub(super) fn on_state_request(&mut self, from: &Peer) {
         let is_behind = self.total.as_ref().is_some_and(super::total::Total::is_behind);
         // An order ends when its last voter has left. A member that loaded it afterwards could never found a new one.
-        let has_ended =
-            self.total.as_ref().is_some_and(|total| total.has_left() && total.is_only_voter());
+        let has_ended = self.total.as_ref().is_some_and(super::total::Total::has_ended);
         if self.state_requesters.len() < REQUESTERS_MAX && !is_behind && !has_ended {
             self.state_requesters.insert(from.clone());
         }

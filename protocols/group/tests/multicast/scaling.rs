@@ -116,6 +116,63 @@ fn all_members_leave_at_once_and_a_new_group_begins() {
     }
 }
 
+/// Checks that the running members deliver all of their own messages and no others, and finally keep nothing.
+fn check_new_order(world: &mut World) {
+    check_delivery(world, BTreeSet::new());
+    world.run(65 * SECOND);
+    let sent: BTreeSet<Id> = world.running().into_iter().flat_map(|one| world.own(one)).collect();
+    for member in world.running() {
+        assert_eq!(*world.all_known(member), sent);
+        assert_eq!(world.bytes_kept(member), 0);
+    }
+}
+
+#[test]
+fn a_new_order_omits_what_the_last_voter_of_an_ended_order_retransmits() {
+    for (seed, order) in seeds(6).flat_map(|seed| TOTAL.map(|order| (seed, order))) {
+        println!("GROUP_SEED={seed} {order:?}");
+        let mut world = World::new(seed, order, 3);
+        world.run(3 * SECOND);
+        // Later messages are kept for the departed members, so they can still be retransmitted to a successor.
+        leave_all(&mut world, &[2]);
+        leave_all(&mut world, &[1]);
+        world.run(4 * SECOND);
+        world.lingering.insert(0);
+        world.send(0);
+        world.leave(0);
+        world.run(SECOND);
+        assert_eq!(world.leave_status(0), Some(LeaveStatus::Done));
+        world.forget_order();
+        world.restart(1);
+        assert!(world.send(1), "a message may precede its order");
+        world.run(5 * SECOND);
+        world.crash(0);
+        restart_all(&mut world);
+        check_new_order(&mut world);
+    }
+}
+
+#[test]
+fn a_new_order_omits_the_replayed_broadcasts_of_an_ended_order() {
+    for (seed, order) in seeds(9).flat_map(|seed| TOTAL.map(|order| (seed, order))) {
+        println!("GROUP_SEED={seed} {order:?}");
+        let mut world = found(seed, order, 1 + (seed % 3) as usize);
+        let all = world.running();
+        leave_all(&mut world, &all);
+        world.forget_order();
+        restart_all(&mut world);
+        // The replays arrive before, during or after the founding.
+        for member in all {
+            assert!(world.send(member));
+            let pause = world.below(4_000);
+            world.run(Duration::from_millis(pause));
+            world.replay_broadcasts(member);
+        }
+        world.add_process();
+        check_new_order(&mut world);
+    }
+}
+
 #[test]
 fn a_voter_that_leaves_beside_a_crashed_one_leaves_a_working_group() {
     for (seed, order) in seeds(18).flat_map(|seed| TOTAL.map(|order| (seed, order))) {

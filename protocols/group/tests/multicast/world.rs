@@ -70,6 +70,10 @@ pub(crate) struct World {
     pub(crate) weather: Weather,
     /// Processes that discard the messages which release 0.1.5 does not know.
     pub(crate) old_release: BTreeSet<usize>,
+    /// Processes that keep running after their leave is complete.
+    pub(crate) lingering: BTreeSet<usize>,
+    /// All broadcasts so far, with their senders.
+    broadcasts: Vec<(Peer, Bytes)>,
 }
 
 /// Returns whether these bytes are a message of the total order whose kind was added after release 0.1.5.
@@ -91,6 +95,8 @@ impl World {
             seed,
             expect: size,
             old_release: BTreeSet::new(),
+            lingering: BTreeSet::new(),
+            broadcasts: Vec::new(),
             now: Instant::ZERO,
             processes: Vec::new(),
             planned: BTreeMap::new(),
@@ -191,6 +197,13 @@ impl World {
     /// Lets a new order begin, after all members have stopped.
     pub(crate) fn forget_order(&mut self) {
         self.agreed.clear();
+    }
+
+    /// Sends all earlier broadcasts to a process, as gossip does for a newcomer.
+    pub(crate) fn replay_broadcasts(&mut self, process: usize) {
+        for (from, bytes) in self.broadcasts.clone() {
+            self.transmit(&from, &self.peer(process), &bytes);
+        }
     }
 
     pub(crate) fn part(&mut self, sides: impl IntoIterator<Item = bool>) {
@@ -306,6 +319,7 @@ impl World {
             match member.machine.poll_output() {
                 Output::Send(to, bytes) => self.transmit(&own, &to, &bytes),
                 Output::Broadcast(bytes) => {
+                    self.broadcasts.push((own.clone(), bytes.clone()));
                     let others =
                         (0..self.size()).filter(|&other| other != process && self.is_up(other));
                     for to in others.map(|other| self.peer(other)).collect::<Vec<_>>() {
@@ -343,7 +357,9 @@ impl World {
                 Output::Event(Event::OtherOrder(peer)) => panic!("{peer} has another order"),
                 Output::Timer(at) => {
                     member.wake_at = at;
-                    if member.machine.leave_status() == Some(LeaveStatus::Done) {
+                    if member.machine.leave_status() == Some(LeaveStatus::Done)
+                        && !self.lingering.contains(&process)
+                    {
                         self.crash(process);
                     }
                     return;

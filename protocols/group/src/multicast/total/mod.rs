@@ -221,6 +221,11 @@ impl Total {
         self.consensus.stage() == Stage::Done
     }
 
+    /// Returns whether this member has left as the last voter, which ends the order.
+    pub(super) fn has_ended(&self) -> bool {
+        self.has_left() && self.is_only_voter()
+    }
+
     pub(super) const fn set_has_absent_member(&mut self, has_absent_member: bool) {
         self.consensus.set_has_absent_member(has_absent_member);
     }
