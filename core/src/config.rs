@@ -415,7 +415,7 @@ pub struct ExtraConfig {
     /// Whether this node fetches the recent broadcasts that were started before it joined. Default: `true`.
     ///
     /// Turn this off if the application discards such [replays](crate::Node::is_replayed), so that a join does not move
-    /// up to 30 s of the cluster's traffic in vain. The application must still discard the few replays that arrive
+    /// up to 30 s of the cluster's traffic in vain. The application must still discard the replays that arrive
     /// nevertheless, for example from members of release 0.1.5. The setting applies only to the relay route.
     pub fetch_replays: bool,
 }

@@ -54,7 +54,7 @@ pub enum MetaError {
     /// The tag `rm` is reserved for this library.
     #[error("the tag rm is taken by the library itself; choose another name")]
     OwnTag,
-    /// The node has left.
+    /// The node is leaving or has left.
     #[error("this member has left the cluster: start a new one to come back")]
     Left,
 }
@@ -88,7 +88,7 @@ pub enum BroadcastError {
     /// The channel is not 0, and no other member advertises support for Rumormill's header, which carries the channel.
     #[error("no other member understands messages of any channel but 0")]
     NotUnderstood,
-    /// The node has left.
+    /// The node is leaving or has left.
     #[error("this member has left the cluster: start a new one to come back")]
     Left,
 }

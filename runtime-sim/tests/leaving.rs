@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use rumormill::{Abandoned, BroadcastError, Channel, Config, LEAVE_LIMIT, MemberState, Mode};
-use rumormill_sim::Bandwidth;
+use rumormill_sim::{Bandwidth, Link};
 
 use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, id, seeds};
 
@@ -98,6 +98,20 @@ fn a_leave_outlasts_a_short_outage_and_reports_a_long_one() {
                 assert_eq!(exit_within(&mut cast, 9 * SECOND).broadcasts, 3, "{route:?}");
             }
         }
+    }
+}
+
+#[test]
+fn a_leave_reports_a_broadcast_that_a_single_member_has_not_confirmed() {
+    for route in [RELAYS, TREES] {
+        let mut cast = start(0, route);
+        cast.talk(&[0, 1], SECOND, 100 * MS);
+        cast.run(5 * SECOND);
+        cast.part(&[1], &[0, 2, 3], Link::Cut);
+        cast.say(0);
+        // The drain ends before the silent member can be declared dead.
+        begin_leave(&mut cast, 9 * SECOND);
+        assert_eq!(exit_within(&mut cast, 9 * SECOND).broadcasts, 1, "{route:?}");
     }
 }
 

@@ -390,8 +390,8 @@ impl Cluster {
     /// - A partitioned member receives the message if the partition heals within about 20 s. After a longer partition
     ///   it gets [`EventKind::RumorsMissed`](rumormill::EventKind::RumorsMissed) instead. So does a member that is
     ///   [much slower than the others](rumormill#what-a-broadcast-promises) for that long.
-    /// - A member that joins or restarts within about 20 s receives the message as a replay, **even if it has already
-    ///   received the message before its restart**. See [`is_replayed`](Self::is_replayed).
+    /// - A member that joins or restarts within about 20 s usually receives the message as a replay, **even if it has
+    ///   already received the message before its restart**. See [`is_replayed`](Self::is_replayed).
     /// - A member that joins more than 30 s later never receives the message.
     /// - The sender never receives its own message, not even after a restart.
     ///

@@ -32,7 +32,8 @@ pub struct LeaveError {
     pub requests: u64,
     /// Number of this member's broadcasts that may not have reached every live member.
     pub broadcasts: u64,
-    /// Number of reliable messages that were not acknowledged. Answers to requests are such messages too.
+    /// Number of reliable messages that were still queued at the end. Answers to requests are such messages too. A message
+    /// that fails earlier is reported only to its sender.
     pub messages: u64,
 }
 

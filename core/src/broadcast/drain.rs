@@ -29,7 +29,8 @@ const QUESTIONS_PER_TICK: usize = 256;
 pub(crate) struct DrainStatus {
     /// Number of broadcasts that still depend on this node.
     pub(crate) pending: u64,
-    /// Number of further broadcasts that have reached nobody, and whose recipients have all been declared dead.
+    /// Number of further broadcasts that have reached nobody. They have expired during the drain, or their recipients
+    /// have all been declared dead.
     pub(crate) undeliverable: u64,
     /// A counter that grows whenever a part of a broadcast is delivered.
     pub(super) progress: u64,
@@ -108,6 +109,10 @@ impl Broadcast {
         membership: &Membership,
     ) -> impl Iterator<Item = UnconfirmedRumor> {
         let live = self.overlay.envelope_links(membership.table(), membership.me().id);
+        // A neighbour that has no link back to this node never sends anything on the link, and so never confirms.
+        let mut mutual = LinkSet::EMPTY;
+        let heard = self.overlay.links.iter().filter(|(_, link)| link.received_at.is_some());
+        heard.for_each(|(id, _)| mutual.insert(id));
         let own = self.rumors.recent().filter(|rumor| rumor.is_own && cx.params.has_trees());
         own.filter_map(move |rumor| {
             let id = rumor.key.short();
@@ -115,15 +120,12 @@ impl Broadcast {
             let age = cx.now.saturating_since(state.since);
             // A tree does not have every payload confirmed, so the silence about an older one means nothing.
             let is_doubted = Some(state.since) >= self.doubted_since || !state.is_confirmed();
-            let has_reached_nobody = state.known_by.is_empty() && is_doubted;
-            // A neighbour that has no link back to this node never confirms. An older rumour that has reached somebody
-            // therefore waits only for the neighbours that are fetching it.
-            let awaited = match age < DOUBTED_FOR || has_reached_nobody {
+            let awaited = match age < DOUBTED_FOR || state.known_by.is_empty() {
                 true => live,
-                false => live.intersection(state.requested_by),
+                false => live.intersection(mutual),
             };
             let links = awaited.difference(state.known_by);
-            let is_pending = !links.is_empty() && age < cx.params.payload_cache_for;
+            let is_pending = is_doubted && !links.is_empty() && age < cx.params.payload_cache_for;
             is_pending.then_some(UnconfirmedRumor { id, tree: state.tree, links })
         })
     }

@@ -42,7 +42,8 @@ pub fn drain_limit(limit: Duration) -> Duration {
 #[non_exhaustive]
 pub struct Abandoned {
     /// Number of this node's broadcasts that a member may still lack. Such a broadcast can arrive nevertheless, because
-    /// members also fetch broadcasts from each other.
+    /// members also fetch broadcasts from each other. Classic gossip has no acknowledgements, so there the number covers
+    /// only the broadcasts with unsent copies.
     pub broadcasts: u64,
     /// Number of reliable messages that have failed with [`MessageFailure::Left`](crate::MessageFailure::Left).
     pub messages: u64,

@@ -163,10 +163,9 @@ impl Audience {
         if self.version.replace(table.version()) == Some(table.version()) {
             return;
         }
-        let takes_part = |record: &Record| is_peer(table, me, record);
         self.listings.retain(|member, listing| {
             let record = table.get(*member);
-            if !record.is_some_and(takes_part) {
+            if !is_peer(table, me, *member) {
                 let lacks_from =
                     self.laggards.remove(member).map_or(unsettled.start, |it| it.lacks.start);
                 listing.absence.get_or_insert((now, lacks_from));
@@ -177,7 +176,7 @@ impl Audience {
         let mut records = self.listings.keys().filter_map(|&member| table.get(member));
         self.has_dead = records.any(|record| record.state == MemberState::Dead);
         self.live = 0;
-        for (member, record) in table.iter().filter(|(_, record)| takes_part(record)) {
+        for (member, record) in table.iter().filter(|&(member, _)| is_peer(table, me, member)) {
             self.live += 1;
             let boot = boot_of(record);
             let new = Listing { boot, owed_from: unsettled.end, absence: None };

@@ -13,7 +13,7 @@ use core::ops::Range;
 use smallvec::SmallVec;
 
 use crate::membership::member::MemberId;
-use crate::membership::table::{Record, Table};
+use crate::membership::table::Table;
 use crate::wire::relay::Span;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,14 +23,17 @@ struct Slot {
     member: MemberId,
 }
 
-/// Returns whether a record belongs to another live member on the relay route.
+/// Returns whether a member is another live member on the relay route.
 ///
-/// A member at this node's own address is a predecessor whose death is not known yet. Whatever this node sent to that
-/// member would come back to this node.
-pub(super) fn is_peer(table: &Table, me: MemberId, record: &Record) -> bool {
-    record.state.is_live()
-        && record.relays()
-        && table.get(me).is_some_and(|me| me.addr != record.addr)
+/// A member whose address a successor has taken is dead, although that is not known yet. Whatever this node sent to such a
+/// member would reach the successor a second time, or would come back to this node if this node is the successor.
+pub(super) fn is_peer(table: &Table, me: MemberId, member: MemberId) -> bool {
+    table.get(member).zip(table.get(me)).is_some_and(|(record, me)| {
+        record.state.is_live()
+            && record.relays()
+            && record.addr != me.addr
+            && !table.is_displaced(member)
+    })
 }
 
 /// The parts of a divided span.
@@ -48,10 +51,7 @@ pub(super) struct Layout {
 
 impl Layout {
     pub(super) fn new(table: &Table, me: MemberId) -> Self {
-        // A successor at the address of a displaced member would get every piece twice.
-        let others = table
-            .iter()
-            .filter(|&(id, record)| is_peer(table, me, record) && !table.is_displaced(id));
+        let others = table.iter().filter(|&(member, _)| is_peer(table, me, member));
         let slots = others.map(|(member, record)| Slot {
             region: record.place().region,
             key: record.name_key,

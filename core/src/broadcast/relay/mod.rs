@@ -96,6 +96,7 @@ use duties::DutyId;
 use feeds::Feeds;
 use forwarder::Forwarder;
 use history::History;
+use origin::DrainCounts;
 use repair::Requests;
 
 use reassembly::Reassembly;
@@ -159,8 +160,8 @@ pub(super) struct RelayRoute {
     history: History,
     audience: Audience,
     roll_call: RollCall,
-    /// Whether this node has begun to leave.
-    is_draining: bool,
+    /// The counts for the drain, once this node has begun to leave.
+    drain: Option<DrainCounts>,
     requests: Requests,
     /// This node in the member table, once the table has been read.
     me: Option<MemberId>,
@@ -205,7 +206,7 @@ impl RelayRoute {
             history: History::default(),
             audience: Audience::default(),
             roll_call: RollCall::default(),
-            is_draining: false,
+            drain: None,
             requests: Requests::default(),
             me: None,
             settled: 0,

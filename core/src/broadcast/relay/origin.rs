@@ -38,6 +38,16 @@ const OUTAGE_AFTER: Duration = Duration::from_secs(1);
 /// Maximum number of heartbeats per gossip tick.
 const HEARTBEATS_PER_TICK: usize = 32;
 
+/// The events since the beginning of a drain.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct DrainCounts {
+    /// Number of own broadcasts that have expired undelivered.
+    expired: u64,
+    /// Number of reports from members. While a member fetches a large broadcast from a third member, its reports are the
+    /// only sign of progress.
+    reports: u64,
+}
+
 impl RelayRoute {
     /// Length of the largest payload.
     pub(in crate::broadcast) const fn payload_max(&self) -> usize {
@@ -189,7 +199,7 @@ impl RelayRoute {
 
     /// Has all members confirm the broadcasts that are unsettled or were sent since `then`.
     pub(in crate::broadcast) fn begin_drain(&mut self, cx: &Context, table: &Table, then: Instant) {
-        self.is_draining = true;
+        self.drain = Some(DrainCounts::default());
         let first_doubted = self.history.first_since(then).unwrap_or(u32::MAX).min(self.settled);
         self.roll_call.confirmed = self.roll_call.confirmed.max(first_doubted);
         self.advance_roll_call(cx, table);
@@ -198,10 +208,11 @@ impl RelayRoute {
     pub(in crate::broadcast) fn drain_status(&self) -> DrainStatus {
         // A leave also waits for members that are left behind, because no writer is held up any more.
         let first = self.audience.first_lacked().unwrap_or(u32::MAX).min(self.roll_call.confirmed);
+        let counts = self.drain.unwrap_or_default();
         DrainStatus {
             pending: (self.backlog.len() + self.history.count_from(first)) as u64,
-            undeliverable: self.history.count_undelivered_below(first) as u64,
-            progress: self.forwarder.own_copies_done,
+            undeliverable: self.history.count_undelivered_below(first) as u64 + counts.expired,
+            progress: self.forwarder.own_copies_done + counts.reports,
         }
     }
 
@@ -253,6 +264,9 @@ impl RelayRoute {
         let count = unsent + self.history.take_expired();
         if count > 0 {
             cx.stats.rumors_dropped += count;
+            if let Some(counts) = &mut self.drain {
+                counts.expired += count;
+            }
             cx.emit(EventKind::RumorsExpired { count });
         }
     }
@@ -328,6 +342,9 @@ impl RelayRoute {
         if has_heartbeat && let Some(listing) = self.audience.listing(from) {
             self.audience.on_progress(from, needed_from, (via != Via::Stream).then_some(cx.now));
             self.history.mark_delivered(listing.owed_from..needed_from);
+            if let Some(counts) = &mut self.drain {
+                counts.reports += u64::from(via != Via::Stream && needed_from < settled);
+            }
             self.roll_call.on_report(from, settled);
             self.advance_roll_call(cx, table);
         }

@@ -361,8 +361,7 @@ impl RelayRoute {
         if kind != RequestKind::Owed && self.requests.open.contains_key(&feed) {
             return None;
         }
-        let is_usable =
-            |&member: &MemberId| table.get(member).is_some_and(|record| is_peer(table, me, record));
+        let is_usable = |&member: &MemberId| is_peer(table, me, member);
         if self.requests.source.filter(is_usable).is_none() {
             self.requests.source = self.forwarder.choose_source(cx, table);
         }

@@ -97,7 +97,7 @@ impl RelayRoute {
     fn needs_roll_call(&self) -> bool {
         let confirmed = self.history.offset_of(self.roll_call.confirmed);
         let bytes = self.history.offset_of(self.settled).saturating_sub(confirmed);
-        if self.is_draining {
+        if self.drain.is_some() {
             // A single roll call after the last broadcast covers all of them.
             bytes > 0 && self.backlog.bytes() == 0 && !self.backlog.has_in_flight()
         } else {
