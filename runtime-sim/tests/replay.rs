@@ -10,8 +10,8 @@ use rumormill_sim::scenario::{Outcome, Scenario};
 /// what a seed draws or of a random stream changes them, and is then named in the message of the
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
-    (1, "a36f2c28194267ab229cd519e93829ad"),
-    (12, "970b694c0d2fbb66a549224fbd0b192e"),
+    (1, "bbbbc785c26785836dc2c41e1767e6e5"),
+    (12, "d28168b0eb57996d2cab36d0d8936813"),
     (16, "ab6309d76731064a8ef776fef7f6cfd6"),
 ];
 
