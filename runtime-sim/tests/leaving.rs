@@ -24,7 +24,7 @@ fn start(seed: u64, Route(rumor_mode, has_neighbors): Route) -> Cast {
         false => BTreeSet::new(),
     };
     Cast::with(seed, (0..SIZE).map(ring).collect(), |_, config: &mut Config| {
-        config.rumor_mode = rumor_mode
+        config.rumor_mode = rumor_mode;
     })
 }
 
