@@ -27,7 +27,7 @@ pub enum Cause {
     Forward,
     /// A rumour sent to a member on request.
     Repair,
-    /// Control messages of the overlay, without a rumour.
+    /// Control messages without a rumour: those of the overlay, and the announcement of this node's new address.
     Control,
     /// A direct message to a single member.
     Direct,

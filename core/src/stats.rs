@@ -117,7 +117,7 @@ pub struct Stats {
     /// Copies of rumours sent on request outside links. Includes copies for plain memberlist members whose usual
     /// suppliers (their *proxies*) had died.
     pub rumor_copies_pulled: u64,
-    /// Datagrams with control messages of the overlay.
+    /// Datagrams with control messages of the overlay, or with the announcement of a new address.
     pub control_sent: u64,
     /// Bytes of UDP payload in the datagrams that `control_sent` counts.
     pub control_bytes_sent: u64,

@@ -380,7 +380,7 @@ impl Membership {
         if self.name_claim.is_lost() || self.leaving.has_begun() {
             return None;
         }
-        cx.datagram.begin(Cause::Tick);
+        cx.datagram.begin(Cause::Control);
         let recipient = self.table.get(to)?;
         let me = self.my_record();
         let mut writer = cx.writer(buf, recipient.checksum());
