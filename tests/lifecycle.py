@@ -59,6 +59,20 @@ def late_successor(context: Context) -> None:
     successor.wait_ready()
 
 
+def stranger_at_old_address(context: Context) -> None:
+    """The last node of a cluster does not hand its keys to a stranger that has got the address of a former member."""
+    a, b = start_pair(context, "--leave-timeout", "5s")
+    b.stop()
+    wait_until(lambda: a.get("/members").json()["live"] == 1, "a is alone")
+    expect(a.put("/kv/colour", "red").ok, "the write is refused")
+    stranger = Node(context.program, context.folder, "stranger")
+    stranger.gossip_port = b.gossip_port
+    stranger.start()
+    stranger.wait_ready()
+    a.stop()
+    expect(stranger.get("/kv/colour").status == 404, "the clusters have merged")
+
+
 def time_limit(context: Context) -> None:
     """A leave ends at its limit although keys and messages still wait, and reports what it gave up."""
     a, b = start_pair(context, "--leave-timeout", "1s", *NO_DEATHS)
@@ -108,4 +122,4 @@ def former_seed(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(silent_node_at_start, silent_heir, late_successor, time_limit, former_seed)
+    main(silent_node_at_start, silent_heir, late_successor, stranger_at_old_address, time_limit, former_seed)

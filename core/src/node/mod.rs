@@ -251,6 +251,15 @@ impl Node {
         }
     }
 
+    /// Exchanges member lists once with the node at `addr`, but only if that node has this name.
+    ///
+    /// Use this instead of [`join`](Self::join) for a member's former address, which may belong to another cluster by
+    /// now. The attempt is not repeated, and a failure is not reported.
+    pub fn seek_member(&mut self, now: Instant, name: &NodeName, addr: SocketAddr) {
+        self.enter(now);
+        self.membership.seek_member(&mut self.cx, &mut self.streams, name, addr);
+    }
+
     /// Removes a dead or departed member now, instead of waiting for its record to expire.
     ///
     /// The member's name becomes free here, and this node stops trying to reach the member's old address. Other members

@@ -62,7 +62,7 @@ pub(crate) struct NodeArgs {
     http: Option<SocketAddr>,
     /// Maximum time for a graceful leave, in which the node hands over its keys and published messages. Keep it some
     /// seconds below the time after which your supervisor kills the node [default: 25s]
-    #[arg(long, value_name = "TIME", value_parser = values::millis)]
+    #[arg(long, value_name = "TIME", value_parser = parse_leave_timeout)]
     leave_timeout: Option<u32>,
     /// Set of defaults for the timing and the limits of gossip [default: lan]
     #[arg(long, visible_alias = "preset")]
@@ -163,6 +163,17 @@ impl SetupError {
     /// Whether only the command line is wrong, not a file that it names.
     pub(crate) const fn is_usage(&self) -> bool {
         !matches!(self, Self::Wire(_) | Self::Tuning(_) | Self::Key { .. })
+    }
+}
+
+/// Parses `--leave-timeout` in milliseconds. A number without a unit counts milliseconds as for the other flags, but
+/// whoever writes `30` here means seconds, and would lose data at every stop.
+fn parse_leave_timeout(text: &str) -> Result<u32, String> {
+    match values::millis(text)? {
+        millis @ ..1_000 => {
+            Err(format!("{millis}ms is too short for a leave: use at least 1s, such as 25s"))
+        }
+        millis => Ok(millis),
     }
 }
 

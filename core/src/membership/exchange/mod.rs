@@ -26,7 +26,7 @@ use super::detection::ring::{Sampling, sample};
 use super::member::{MemberId, MemberState};
 use crate::context::Context;
 use crate::event::{EventKind, StreamFailure};
-use crate::identity::{Channel, SeqNo, StreamId};
+use crate::identity::{Channel, NodeName, SeqNo, StreamId};
 use crate::streams::{Ending, ExchangePurpose, FailedStream, Role, Streams, UserState};
 use crate::wire::encoded;
 use crate::wire::message::Ping;
@@ -136,13 +136,24 @@ impl Membership {
             self.heal(cx, streams, seed);
         }
         for lost in search.lost {
-            let seq = cx.pings.next();
-            let ping = Ping { seq, node: lost.name.as_bytes().into(), source: self.me.source() };
-            let request = cx.frame_request(encoded(|bytes| ping.encode(bytes)));
-            let role = Role::Search { seq };
-            if streams.check_buffers(cx, role, request.len()).is_ok() {
-                streams.dial(cx, lost.addr, role, request);
-            }
+            self.seek_member(cx, streams, &lost.name, lost.addr);
+        }
+    }
+
+    /// Pings a name at an address over a stream. An ack leads to an exchange of state.
+    pub(crate) fn seek_member(
+        &self,
+        cx: &mut Context,
+        streams: &mut Streams,
+        name: &NodeName,
+        addr: SocketAddr,
+    ) {
+        let seq = cx.pings.next();
+        let ping = Ping { seq, node: name.as_bytes().into(), source: self.me.source() };
+        let request = cx.frame_request(encoded(|bytes| ping.encode(bytes)));
+        let role = Role::Search { seq };
+        if streams.check_buffers(cx, role, request.len()).is_ok() {
+            streams.dial(cx, addr, role, request);
         }
     }
 

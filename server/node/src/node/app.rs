@@ -400,10 +400,13 @@ impl KvApp {
         if node.live_members() == 1 {
             // Dead and departed members may be back at their old addresses.
             let gone = node.members().filter(|member| !member.state.is_live());
-            targets.extend(gone.map(|member| member.addr));
+            targets.extend(gone.map(|member| (member.name.clone(), member.addr)));
         }
         targets.truncate(SEEDS_MAX);
-        ctl.act(self.key, |node, now| node.join(now, &targets));
+        // A plain join would hand the store to whichever cluster has one of these addresses by now.
+        for (name, addr) in targets {
+            ctl.act(self.key, |node, now| node.seek_member(now, &name, addr));
+        }
     }
 
     fn leave_and_reply(&mut self, ctl: &mut Ctl<'_>, reply: oneshot::Sender<String>) {
@@ -500,6 +503,7 @@ impl KvApp {
             Fact::Left { name, .. } | Fact::Failed { name, .. } => {
                 self.seed_names.on_departure(ctl.node(self.key), &name);
             }
+            Fact::Joined { addr, .. } => self.name_conflicts.on_accepted(addr),
             Fact::NameTaken { by } => self.name_conflicts.on_taken(ctl.now(), by),
             Fact::Conflict { name, other, .. } => {
                 self.name_conflicts.on_claim(ctl.now(), &name, other);

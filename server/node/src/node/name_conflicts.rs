@@ -111,9 +111,14 @@ impl NameConflicts {
         Some(duplicate.name.clone())
     }
 
-    /// Returns the addresses of the nodes that have recently claimed the name of a member.
-    pub(super) fn claimants(&self) -> Vec<SocketAddr> {
-        self.duplicates.keys().copied().collect()
+    /// Forgets a claimant that has become a member. Its address must not be dialled after that member has gone.
+    pub(super) fn on_accepted(&mut self, addr: SocketAddr) {
+        self.duplicates.remove(&addr);
+    }
+
+    /// Returns the nodes that have recently claimed the name of a member.
+    pub(super) fn claimants(&self) -> Vec<(NodeName, SocketAddr)> {
+        self.duplicates.iter().map(|(&addr, duplicate)| (duplicate.name.clone(), addr)).collect()
     }
 
     /// Returns whether another node owns this node's name.
