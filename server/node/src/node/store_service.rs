@@ -62,6 +62,8 @@ pub(crate) struct StoreService {
     is_membership_new: bool,
     warning_throttle: Throttle,
     successor: Option<Successor>,
+    /// Time since which at least two other nodes have been live.
+    has_several_peers_since: Option<Instant>,
     disk: Option<Persistence>,
     bulk_writes: BulkWriteTracker,
 }
@@ -97,6 +99,7 @@ impl StoreService {
             is_membership_new: true,
             warning_throttle: Throttle::default(),
             successor: None,
+            has_several_peers_since: None,
             disk,
             bulk_writes: BulkWriteTracker::default(),
         })
@@ -306,6 +309,8 @@ impl StoreService {
             });
             let (others, addrs): (Vec<NodeName>, Vec<SocketAddr>) =
                 others.map(|member| (member.name.clone(), member.addr)).unzip();
+            self.has_several_peers_since =
+                (others.len() > 1).then(|| self.has_several_peers_since.unwrap_or(now));
             self.successor.take_if(|successor| addrs.contains(&successor.addr));
             self.disk.iter().for_each(|disk| disk.save_members(&addrs));
             self.replica.set_members(store_time(now), others.iter().map(NodeName::as_bytes));

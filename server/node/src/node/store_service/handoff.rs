@@ -10,6 +10,8 @@ use crate::channels::STORE;
 
 /// Maximum time to wait for all members to acknowledge this node's writes. After that, one member is enough.
 const ALL_ACKS_TIMEOUT: Duration = Duration::from_secs(1);
+/// Time for which several nodes must all be silent before this node concludes that nothing reaches it.
+const DEAF_AFTER: Duration = Duration::from_secs(2);
 /// Time for which the last node waits for members that have gone, because they may be restarting.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time after its last message for which a successor is expected. It sends its status to some member every second.
@@ -73,6 +75,15 @@ impl StoreService {
         self.successor.is_some_and(|successor| now < successor.heard_at + SUCCESSOR_TIMEOUT)
     }
 
+    /// Returns whether answers evidently do not reach this node, for example because its host has lost its address. A single
+    /// silent node proves nothing, because that node may be stalled.
+    fn is_deaf(&self, now: Instant, waited: Duration) -> bool {
+        self.replica.is_isolated()
+            && !self.expects_successor(now)
+            && waited >= DEAF_AFTER
+            && self.has_several_peers_since.is_some_and(|since| now >= since + DEAF_AFTER)
+    }
+
     fn is_on_disk(&self) -> bool {
         self.disk.is_some() && self.disk_fault().is_none()
     }
@@ -94,8 +105,9 @@ impl StoreService {
     /// Returns whether the store has nothing more to wait for. `waited` is the time since the start of the handoff.
     pub(crate) fn is_drained(&self, now: Instant, waited: Duration) -> bool {
         let members = self.replica.members();
-        if self.needs_handoff(now) {
-            // A live member that is silent may only be stalled, so its silence never ends the wait.
+        // A deaf node can find no heir, and its leave message should go out before the others declare it dead. It still waits
+        // for its own writes below, and reports that nobody has confirmed the other keys.
+        if self.needs_handoff(now) && !self.is_deaf(now, waited) {
             return members == 0 && !self.expects_successor(now) && waited >= RETURN_TIMEOUT;
         }
         let written = self.store().last_write();
