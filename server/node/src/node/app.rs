@@ -508,13 +508,7 @@ impl KvApp {
             Fact::Conflict { name, other, .. } => {
                 self.name_conflicts.on_claim(ctl.now(), &name, other);
             }
-            Fact::StrangerRefused { from, reason } => {
-                let flag = match reason {
-                    StreamError::LabelMismatch => "--label",
-                    _ => "--encrypt-key-file",
-                };
-                tracing::warn!(%from, "refused: {reason}. If it belongs here, give both the same {flag}");
-            }
+            Fact::StrangerRefused { from, reason } => warn_of_stranger(from, &reason),
             Fact::LeaveDone => self.on_left(ctl),
             Fact::AskKeyChange { ask, from, change } => {
                 tracing::info!(agent = %from, "key change requested by a Serf agent");
@@ -608,4 +602,13 @@ impl KvApp {
         let writes = resumable.or(self.throttled_writes.deadline());
         store.chain(waits).chain(writes).chain(self.directory.wake_at()).min()
     }
+}
+
+/// Logs that a member of another cluster was refused, and names the flag in which the two differ.
+fn warn_of_stranger(from: SocketAddr, reason: &StreamError) {
+    let flag = match reason {
+        StreamError::LabelMismatch => "--label",
+        _ => "--encrypt-key-file",
+    };
+    tracing::warn!(%from, "refused: {reason}. If it belongs here, give both the same {flag}");
 }
