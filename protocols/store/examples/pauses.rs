@@ -29,7 +29,9 @@ impl Pair {
         let replicas = NAMES.map(|name| {
             let origin = Origin { name: name.into(), generation: 1 };
             let limits = Limits { bytes_max: 8 << 30, ..Limits::default() };
-            Replica::new(Store::new(origin, limits, [7; 16]), [7; 16])
+            let mut store = Store::new(origin, limits, [7; 16]);
+            store.set_tombstone_time_ms(60_000);
+            Replica::new(store, [7; 16])
         });
         let mut pair = Self { replicas, now_ms: 1, longest: [Duration::ZERO; 2] };
         for node in 0..2 {

@@ -26,15 +26,16 @@ impl Digest {
     }
 
     pub(crate) fn add(&mut self, key: &[u8], version: VisibleVersion) {
-        self.0 = self.0.wrapping_add(hash(key, version));
+        self.0 = self.0.wrapping_add(hash_entry(key, version));
     }
 
     pub(crate) fn remove(&mut self, key: &[u8], version: VisibleVersion) {
-        self.0 = self.0.wrapping_sub(hash(key, version));
+        self.0 = self.0.wrapping_sub(hash_entry(key, version));
     }
 }
 
-fn hash(key: &[u8], version: VisibleVersion) -> u64 {
+/// Hash of a key with the version of its value.
+pub(crate) fn hash_entry(key: &[u8], version: VisibleVersion) -> u64 {
     let mut bytes = SmallVec::<[u8; 128]>::new();
     bytes.extend_from_slice(&concat_bytes([
         version.at,

@@ -12,6 +12,9 @@
 //! Nodes send it when they meet or leave, and to older releases. Otherwise they send a *summary*, which is shorter and
 //! lets the receiver wait for broadcasts that are still in flight.
 //!
+//! Members whose vectors agree also compare digests of their entries now and then, and repair any difference. This
+//! *self-check* covers the faults that version vectors cannot show.
+//!
 //! A firewall may start to drop a member's datagrams at any time, in one direction or both. So every request in a
 //! datagram expects a reply, and is repeated over a stream if no reply arrives.
 //!
@@ -19,11 +22,13 @@
 //! [`Replica::tick`] at the time that [`Replica::wake_at`] returns.
 
 mod acks;
+mod check;
 mod early_requests;
 mod fetch;
 mod handoff;
 mod initial_sync;
 mod pace;
+mod repair;
 mod retirement;
 mod serve;
 mod summary;
@@ -33,11 +38,13 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 
 use acks::{AckRequests, HeldAckRequest};
+use check::Checks;
 use early_requests::EarlyRequest;
 use fetch::Fetch;
 use handoff::Handoff;
 use initial_sync::InitialSync;
 use pace::{FetchTimer, ReplySizer, STREAM_REPLY_TIMEOUT_MS};
+use repair::Repair;
 use serve::StreamedReply;
 use summary::Summaries;
 
@@ -58,8 +65,8 @@ const REPLY_TIMEOUT_MS: u64 = 700;
 /// Tolerated clock skew. If the wall clock is further from the median of the members' clocks, the store uses the
 /// median.
 pub const CLOCK_TOLERANCE_MS: u64 = 500;
-/// Time for which garbage collection of tombstones waits for a member that has left. If the member returns later, it
-/// must fetch the list of all current writes to find out which keys were deleted.
+/// Time for which a member that has left still counts in the median of the clocks, in the handoff, and in the
+/// retirement of writers.
 const DEPARTED_TIMEOUT_MS: u64 = 600_000;
 /// Maximum number of unanswered status requests that are repeated along with each periodic status.
 const SILENT_RETRIES_MAX: usize = 4;
@@ -92,6 +99,8 @@ struct Peer {
     retry_at: Option<u64>,
     /// True if the member's last message showed that it understands summaries and ack requests.
     reads_summaries: bool,
+    /// True if the member's last full status showed that it runs release 0.1.6 or later, which checks itself.
+    reads_checks: bool,
     /// Random position in the order in which members get this node's status.
     rank: u64,
     ack_requests: AckRequests,
@@ -139,8 +148,6 @@ pub struct Replica {
     /// Number of batches requested so far.
     exchanges: u64,
     full_until: u64,
-    /// Whether a fetch skips a write that does not fit into the store, instead of stopping at that write.
-    fetches_when_full: bool,
     /// A full store pauses its fetches. The pause ends early when the store shrinks below this size in bytes.
     resume_below: usize,
     /// Members that have left, each with its last state and the time of its departure on the steady clock.
@@ -162,6 +169,10 @@ pub struct Replica {
     by_stream: bool,
     initial_sync: InitialSync,
     handoff: Handoff,
+    checks: Checks,
+    repair: Option<Repair>,
+    /// Number of repaired keys that [`take_repairs`](Self::take_repairs) has returned.
+    reported_repairs: u64,
     /// True if the last [`tick`](Self::tick) left work that can continue at once.
     is_busy: bool,
 }
@@ -180,7 +191,6 @@ impl Replica {
             early_requests: VecDeque::new(),
             exchanges: 0,
             full_until: 0,
-            fetches_when_full: false,
             resume_below: 0,
             departed: BTreeMap::new(),
             next_status_at: 0,
@@ -195,6 +205,9 @@ impl Replica {
             by_stream: false,
             initial_sync: InitialSync::default(),
             handoff: Handoff::default(),
+            checks: Checks::default(),
+            repair: None,
+            reported_repairs: 0,
             is_busy: false,
         }
     }
@@ -221,9 +234,9 @@ impl Replica {
                 // differ.
                 met.push(name.into());
                 let peer = self.departed.remove(name).map(|(peer, _)| peer).unwrap_or_default();
-                self.draws += 1;
                 Peer {
-                    rank: random_number(self.seed, self.draws),
+                    rank: self.draw(),
+                    reads_checks: false,
                     reads_summaries: false,
                     role: None,
                     is_inherited: false,
@@ -239,6 +252,12 @@ impl Replica {
         // A member that does not know this node yet ignores its status, but replies to a request.
         met.iter().for_each(|name| self.request_status(now, name));
         self.answer_early_requests(now);
+    }
+
+    /// Returns the next random number.
+    fn draw(&mut self) -> u64 {
+        self.draws += 1;
+        random_number(self.seed, self.draws)
     }
 
     /// Hides the ephemeral keys of absent writers without waiting for the next [`tick`](Self::tick).
@@ -263,10 +282,12 @@ impl Replica {
     pub fn wake_at(&self) -> u64 {
         let store = &self.store;
         let is_fetch_busy = self.fetch.as_ref().is_some_and(Fetch::is_busy);
-        if self.is_busy || is_fetch_busy || store.has_due() || store.has_bulk_step() {
+        let has_work = self.is_busy || is_fetch_busy || self.checks.is_busy();
+        if has_work || store.has_due() || store.has_bulk_step() {
             return 0;
         }
-        self.next_status_at.min(self.fetch_deadline())
+        let repair_deadline = self.repair.as_ref().map_or(u64::MAX, |repair| repair.deadline);
+        self.next_status_at.min(self.fetch_deadline()).min(repair_deadline)
     }
 
     /// Handles expired timers, and does a bounded amount of background work.
@@ -283,17 +304,11 @@ impl Replica {
         if self.has_lowest_name() {
             self.store.delete_ephemeral();
         }
-        let earliest_ms = self.clocks().min().unwrap_or(0).min(0);
-        let earliest_ms = now.wall_ms.saturating_add_signed(earliest_ms);
-        let (peers, departed, is_crowded) = (&self.peers, &self.departed, self.store.is_crowded());
-        self.store
-            .collector
-            .keep_members(|name| peers.contains_key(name) || departed.contains_key(name));
-        // If tombstones take too much memory, we do not wait for departed members. Such a member will need the list of
-        // current writes when it returns.
-        let awaited = departed.keys().filter(|_| !is_crowded);
-        self.is_busy =
-            self.store.collect(peers.keys().chain(awaited).map(AsRef::as_ref), earliest_ms);
+        let is_older = |peer: &Peer| peer.role.is_some() && !peer.reads_checks;
+        self.is_busy = self.store.collect(self.peers.values().any(is_older));
+        self.expire_transfers(now);
+        self.continue_checks();
+        self.check_repair_deadline(now);
         self.resume_fetching_if_room();
         self.continue_fetch(now);
         self.check_fetch_deadline(now);
@@ -320,11 +335,7 @@ impl Replica {
         let len = self.next_member().map_or(0, |to| self.send_status(now, &to));
         self.earliest_status_at = now.steady_ms + BUSY_INTERVAL_MS.max(pause_after_ms(len));
         self.next_status_at = self.earliest_status_at.max(now.steady_ms + IDLE_INTERVAL_MS);
-        // A store that is crowded with tombstones needs the status of every member before it can drop them.
-        if now.steady_ms < self.busy_until
-            || self.has_unbroadcast_news(now)
-            || self.store.is_crowded()
-        {
+        if now.steady_ms < self.busy_until || self.has_unbroadcast_news(now) {
             self.hasten_status();
         }
     }
@@ -376,8 +387,7 @@ impl Replica {
 
     /// Returns the member that gets the next periodic status.
     ///
-    /// Members take turns in a fixed random order. Independent random draws would miss some member for a long time, and
-    /// tombstones cannot be collected until every member has reported its status.
+    /// Members take turns in a fixed random order. Independent random draws would miss some member for a long time.
     fn next_member(&mut self) -> Option<Box<[u8]>> {
         let first = self.last_rank.wrapping_add(1);
         let (name, peer) =
@@ -454,7 +464,12 @@ impl Replica {
 
     /// Queues a message. Returns whether the message will be sent over a stream.
     fn send(&mut self, to: &[u8], message: Bytes) -> bool {
-        let by_stream = self.by_stream || message.len() > SHORT_MAX;
+        self.send_by(to, message, false)
+    }
+
+    /// Like [`send`](Self::send), but also uses a stream if `needs_stream` is true.
+    fn send_by(&mut self, to: &[u8], message: Bytes, needs_stream: bool) -> bool {
+        let by_stream = needs_stream || self.by_stream || message.len() > SHORT_MAX;
         self.out.push_back(OutgoingMessage { to: to.into(), message, by_stream });
         by_stream
     }
@@ -575,8 +590,11 @@ impl Replica {
         message: wire::DirectMessage,
     ) -> Result<(), WireError> {
         match message {
-            wire::DirectMessage::Status { status, reads_summaries } => {
-                self.on_status(now, from, &status, reads_summaries);
+            wire::DirectMessage::Status { status, reads_summaries, reads_checks } => {
+                if let Some(peer) = self.peers.get_mut(from) {
+                    (peer.reads_summaries, peer.reads_checks) = (reads_summaries, reads_checks);
+                }
+                self.on_status(now, from, &status);
             }
             wire::DirectMessage::Summary(summary) => self.on_summary(now, from, &summary),
             wire::DirectMessage::AckRequest { write } => self.on_ack_request(from, write),
@@ -588,6 +606,15 @@ impl Replica {
             }
             wire::DirectMessage::LedgerPage(page) => self.on_ledger_page(now, from, &page),
             wire::DirectMessage::CurrentWrites(left) => self.on_current_writes(now, from, left)?,
+            wire::DirectMessage::CheckRequest(request) => self.on_check_request(from, &request),
+            wire::DirectMessage::Digests(digests) => self.on_digests(now, from, &digests),
+            wire::DirectMessage::RepairRequest(request) => {
+                self.on_repair_request(now, from, request)
+            }
+            wire::DirectMessage::RepairPage(page) => {
+                self.check_times(&page.records)?;
+                self.on_repair_page(now, from, page);
+            }
         }
         self.check_initial_sync(now);
         Ok(())
@@ -612,16 +639,12 @@ impl Replica {
             let own = self.store.own().id();
             let retired = ledger.get_at(own, ledger.epoch_of(theirs));
             peer.acknowledged = peer.acknowledged.max(vector.get(own)).max(retired);
-            if theirs == ledger.checksum() {
-                self.store.collector.on_vector(from, vector);
-            }
         }
     }
 
-    fn on_status(&mut self, now: Now, from: &[u8], have: &ReplicaStatus, reads_summaries: bool) {
+    fn on_status(&mut self, now: Now, from: &[u8], have: &ReplicaStatus) {
         self.note_vector(from, &have.vector, have.ledger);
         if let Some(peer) = self.peers.get_mut(from) {
-            peer.reads_summaries = reads_summaries;
             peer.on_status(now, have.wall_ms, have.is_reply);
             peer.role = Some(have.role);
             peer.is_inherited &= have.role == HandoffRole::Leaving;

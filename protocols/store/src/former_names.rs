@@ -7,6 +7,10 @@ use crate::store::{Now, Store, WriteError, WriteReceipt};
 
 impl Replica {
     #[doc(hidden)]
+    #[deprecated = "a full store always keeps fetching"]
+    pub const fn keep_fetching_when_full(&mut self) {}
+
+    #[doc(hidden)]
     #[deprecated = "renamed to `expect_members`"]
     pub const fn await_others(&mut self, are_expected: bool) {
         self.expect_members(are_expected);

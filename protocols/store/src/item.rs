@@ -13,10 +13,11 @@
 //! their *stamp*, which is a timestamp with the writer as the tie-breaker.
 
 use core::cmp::Ordering;
+use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 
-use crate::digest::{VisibleVersion, hash_numbers};
+use crate::digest::{VisibleVersion, hash_bytes, hash_entry, hash_numbers};
 use crate::hlc::Hlc;
 use crate::limits::WriteError;
 use crate::origin::{Dot, OriginIndex, Origins, Stamp};
@@ -100,6 +101,14 @@ impl VisibleValue {
     }
 }
 
+impl LastSet {
+    /// Creates what remains of a deleted value: its stamp and its sequence number.
+    const fn deleted((stamp, number): (Stamp, u64)) -> Self {
+        let end = Expiry { expires: 0, stamp, number: 0 };
+        Self { stamp, number, end, is_ephemeral: false, bytes: None }
+    }
+}
+
 impl Expiry {
     const fn is_past(&self, clock_ms: u64) -> bool {
         self.expires != 0 && self.expires <= clock_ms
@@ -111,7 +120,9 @@ impl Expiry {
     }
 
     fn join(&mut self, other: Self, origins: &Origins) {
-        if origins.compare(other.stamp, self.stamp).is_gt() {
+        // Only a damaged copy has another expiry under the same stamp. The later expiry wins then, and 0 is the latest.
+        let by_expiry = other.expires.wrapping_sub(1).cmp(&self.expires.wrapping_sub(1));
+        if origins.compare(other.stamp, self.stamp).then(by_expiry).is_gt() {
             *self = other;
         }
     }
@@ -171,11 +182,12 @@ impl CounterSlot {
             Ordering::Greater => *self = *other,
             Ordering::Equal => {
                 self.end.join(other.end, origins);
-                if other.number > self.number {
+                // The sums break ties, which only a damaged copy can cause.
+                if (other.number, other.sum) > (self.number, self.sum) {
                     (self.number, self.sum) = (other.number, other.sum);
                 }
-                if (other.deleted_number, other.deleted_by) > (self.deleted_number, self.deleted_by)
-                {
+                let delete = |slot: &Self| (slot.deleted_number, slot.deleted_sum, slot.deleted_by);
+                if delete(other) > delete(self) {
                     self.deleted_number = other.deleted_number;
                     self.deleted_sum = other.deleted_sum;
                     self.deleted_by = other.deleted_by;
@@ -286,6 +298,14 @@ impl Item {
         self.tidy(origins);
     }
 
+    /// Builds the item that results from [`delete`](Self::delete) if there is no slot.
+    ///
+    /// `value` is the stamp and sequence number of the deleted value, if there was one.
+    pub(crate) fn deleted(stamp: Stamp, number: u64, value: Option<(Stamp, u64)>) -> Self {
+        let del = Some(LastDelete { stamp, number });
+        Self { set: value.map(LastSet::deleted), del, slots: Vec::new() }
+    }
+
     /// Builds the item that results from [`delete_known`](Self::delete_known) if no other writer has a slot.
     ///
     /// `value` is the stamp and sequence number of the deleted value, if there was one.
@@ -296,10 +316,7 @@ impl Item {
             deleted_by: by,
             ..CounterSlot::new(stamp, number, 0, 0)
         };
-        let set = value.map(|(stamp, number)| {
-            let end = Expiry { expires: 0, stamp, number: 0 };
-            LastSet { stamp, number, end, is_ephemeral: false, bytes: None }
-        });
+        let set = value.map(LastSet::deleted);
         let del = value.map(|(stamp, _)| LastDelete { stamp, number: 0 });
         Self { set, del, slots: vec![slot] }
     }
@@ -316,7 +333,9 @@ impl Item {
         for slot in &mut self.slots {
             (slot.deleted_number, slot.deleted_sum, slot.deleted_by) = (slot.number, slot.sum, by);
         }
-        self.del = self.set.as_ref().map(|set| LastDelete { stamp: set.stamp, number: 0 });
+        // An existing delete must stay. It is at least as late as the value, and other nodes may not have it yet.
+        let of_value = self.set.as_ref().map(|set| LastDelete { stamp: set.stamp, number: 0 });
+        self.del = self.del.or(of_value);
         self.tidy(origins);
     }
 
@@ -442,6 +461,15 @@ impl Item {
         })
     }
 
+    /// Hashes the key, the version and the content of the visible value at a time. `None` if there is no value.
+    pub(crate) fn visible_hash(&self, key: &[u8], clock_ms: u64, origins: &Origins) -> Option<u64> {
+        let version = self.visible_version(clock_ms, origins)?;
+        let bytes = self.base(clock_ms).and_then(|set| set.bytes.as_deref()).map_or(0, hash_bytes);
+        let sums = self.live_slots(clock_ms).map(|slot| slot.sum.wrapping_sub(slot.deleted_sum));
+        let sum = sums.fold(0, i64::wrapping_add).cast_unsigned();
+        Some(hash_numbers([hash_entry(key, version), bytes, sum, 0]))
+    }
+
     /// Stamp of the last write that is known.
     pub(crate) fn last_stamp(&self, origins: &Origins) -> Option<Stamp> {
         let set = self.set.iter().map(|set| set.stamp);
@@ -499,12 +527,27 @@ impl Item {
         });
     }
 
-    /// Drops the parts that the given write created. Used when other nodes have already garbage-collected those parts.
-    pub(crate) fn remove(&mut self, dot: Dot) {
-        let is_it = |stamp: Stamp, number| stamp.writer == dot.writer && number == dot.number;
-        self.set.take_if(|set| is_it(set.stamp, set.number));
-        self.del.take_if(|del| is_it(del.stamp, del.number));
-        self.slots.retain(|slot| !is_it(slot.since, slot.number));
+    /// Drops the value or the increments that the given write created, because other nodes have deleted them and
+    /// garbage-collected the tombstone. Returns whether the item has changed.
+    ///
+    /// Deletes and deleted parts stay. They may still have to overrule a write that those nodes have never seen. A part
+    /// also stays if its expiry lies in the range `spared`.
+    pub(crate) fn remove(&mut self, dot: Dot, spared: &RangeInclusive<u64>) -> bool {
+        let must_go = |stamp: Stamp, number, end: Expiry| {
+            Dot { writer: stamp.writer, number } == dot && !spared.contains(&end.expires)
+        };
+        let set =
+            self.set.take_if(|set| set.bytes.is_some() && must_go(set.stamp, set.number, set.end));
+        let slots_before = self.slots.len();
+        self.slots.retain(|slot| {
+            slot.number == slot.deleted_number || !must_go(slot.since, slot.number, slot.end)
+        });
+        set.is_some() || self.slots.len() < slots_before
+    }
+
+    /// Length of the value that was set, in bytes.
+    pub(crate) fn value_len(&self) -> usize {
+        self.set.as_ref().and_then(|set| set.bytes.as_ref()).map_or(0, Bytes::len)
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
@@ -514,7 +557,8 @@ impl Item {
 
 /// Orders values by time, then by writer, then by their bytes.
 ///
-/// Different values have equal stamps only if they come from programs that do not number their writes.
+/// Different values have equal stamps only if they come from programs that do not number their writes, or if a copy is
+/// damaged.
 fn compare_sets(ours: &LastSet, theirs: &LastSet, origins: &Origins) -> Ordering {
     origins.compare(ours.stamp, theirs.stamp).then_with(|| match (&ours.bytes, &theirs.bytes) {
         (Some(ours), Some(theirs)) => ours.cmp(theirs),

@@ -16,6 +16,7 @@
 //! | `recency` | distinguishes delayed writes from lost writes |
 //! | `exchange::fetch`, `exchange::serve` | fetches missing writes, and answers the fetches of other members |
 //! | `exchange::pace` | adapts fetches to the speed of a link |
+//! | `exchange::check`, `exchange::repair`, `store::check` | finds and repairs differences that version vectors do not show |
 //! | `exchange::acks` | acknowledgements of local writes |
 //! | `exchange::initial_sync`, `exchange::handoff` | the first synchronization, and the handoff before a node leaves |
 //! | `driver` | runs a replica on a gossip node |
@@ -35,7 +36,8 @@
 //! | `limits` | limits, and the errors of writes |
 //! | `store::overflow` | detects that the store is too full for the writes of other nodes |
 //! | `store::bookkeeping` | updates counts and indexes when an item changes |
-//! | `store::collect` | garbage collection of tombstones |
+//! | `store::collect`, `floor` | garbage collection of tombstones |
+//! | `current_writes` | finds deleted keys whose tombstones are gone |
 //! | `store::ephemeral` | keys that are deleted when their writer leaves |
 //! | `store::elements`, `store::bulk` | writes to single elements, and to all elements of a collection |
 //! | `store::collections`, `ranked` | index of collections |
@@ -49,6 +51,7 @@
 //! | `former_names` | deprecated names of methods |
 
 mod batch;
+mod current_writes;
 mod describe;
 mod digest;
 mod row_set;
@@ -57,6 +60,7 @@ mod row_set;
 pub mod driver;
 mod element;
 pub mod exchange;
+mod floor;
 mod former_names;
 pub mod hlc;
 mod index;
@@ -91,7 +95,8 @@ pub use origin::{Origin, OriginId};
 pub use saved::Changes;
 pub use store::{
     Collection, ELEMENT_LEN_MAX, FullPolicy, KEY_LEN_MAX, KeyEvent, LATEST_MAX, Limits, Now,
-    SetOptions, Store, VALUE_LEN_MAX, WriteError, WriteReceipt, check, check_element,
+    SetOptions, Store, TOMBSTONE_TIME_MS, VALUE_LEN_MAX, WriteError, WriteReceipt, check,
+    check_element,
 };
 pub use table::KEY_OVERHEAD;
 pub use vector::VersionVector;

@@ -25,8 +25,8 @@ pub enum FullPolicy {
 /// Maximum size of a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// Maximum memory in bytes. The limit applies to the [whole store](crate::Store::bytes), or only to the
-    /// [live keys](crate::Store::live_bytes) if eviction is enabled.
+    /// Maximum memory in bytes. The limit applies to the [keys](crate::Store::counted_bytes). Tombstones have a
+    /// [budget](crate::Store::set_tombstone_budget) on top of the limit.
     pub bytes_max: usize,
     /// Policy when the limit is reached.
     pub when_full: FullPolicy,

@@ -93,8 +93,13 @@ impl RowSet {
     }
 
     pub(crate) fn iter(&self) -> impl Iterator<Item = RowId> + '_ {
+        self.iter_from(RowId(0))
+    }
+
+    /// Returns the rows that are not below `first`, in ascending order.
+    pub(crate) fn iter_from(&self, first: RowId) -> impl Iterator<Item = RowId> + '_ {
         let after = |row: &RowId| self.next(RowId(row.0.checked_add(1)?));
-        core::iter::successors(self.next(RowId(0)), after)
+        core::iter::successors(self.next(first), after)
     }
 }
 

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use crate::hlc::Hlc;
 use crate::origin::{Origin, OriginId, OriginIndex};
 use crate::store::{Limits, Store};
-use crate::wire::{self, Message, RecordEncoder, WireError};
+use crate::vector::VersionVector;
+use crate::wire::{self, BatchEnd, Message, RecordEncoder, WireError};
 
 /// Number of changed items that are prefetched into the CPU's cache together before they are encoded.
 const PREFETCHED_ROWS: usize = 64;
@@ -107,16 +108,13 @@ impl Store {
     pub(crate) fn known(&self) -> Bytes {
         let known = self.origins.iter().map(|(writer, known)| (writer, known.received.frontier()));
         let known: Vec<(OriginIndex, u64)> = known.collect();
-        let clock = self.clock.last().bits();
-        let floor = self.collector.floor();
-        wire::encode_batch(
-            clock,
-            RecordEncoder::default(),
-            &self.origins,
-            floor,
-            floor,
-            Some(&known),
-        )
+        let end = BatchEnd {
+            ledger: self.origins.ledger.checksum(),
+            sent: &VersionVector::default(),
+            floor: &self.collector.floor,
+            cover: Some(&known),
+        };
+        wire::encode_batch(self.clock.last().bits(), RecordEncoder::default(), &self.origins, &end)
     }
 
     /// Restores a store from the last record of each key and the last version vector.

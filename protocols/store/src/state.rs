@@ -11,3 +11,5 @@ pub(crate) mod events;
 pub(crate) mod latest;
 pub(crate) mod overflow;
 pub(crate) mod requested_expiry;
+pub(crate) mod scan;
+pub(crate) mod transfers;

@@ -9,6 +9,7 @@
 
 mod bookkeeping;
 mod bulk;
+mod check;
 mod collect;
 mod collections;
 mod elements;
@@ -21,6 +22,8 @@ mod overflow;
 mod requested_expiry;
 mod retire;
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 pub use crate::limits::{
@@ -29,6 +32,7 @@ pub use crate::limits::{
 };
 pub use crate::state::events::KeyEvent;
 pub use crate::state::latest::LATEST_MAX;
+pub use collect::TOMBSTONE_TIME_MS;
 pub use collections::Collection;
 
 use crate::digest::Digest;
@@ -44,6 +48,8 @@ use crate::state::ephemeral::EphemeralKeys;
 use crate::state::latest::Latest;
 use crate::state::overflow::RefusedWrite;
 use crate::state::requested_expiry::RequestedExpiries;
+use crate::state::scan::Scan;
+use crate::state::transfers::Transfer;
 use crate::table::{Dots, KEY_OVERHEAD, Table};
 use crate::vector::VersionVector;
 
@@ -89,6 +95,11 @@ pub struct Store {
     pub(crate) clock: Clock,
     schedule: Schedule,
     pub(crate) collector: Collector,
+    /// The fetches of other members from this store, by the member's name.
+    pub(crate) transfers: BTreeMap<Box<[u8]>, Transfer>,
+    /// The scans of the self-check, by their purpose.
+    scans: [Option<Scan>; 2],
+    repairs: u64,
     digest: Digest,
     latest: Latest,
     /// Number of items that have a value.
@@ -136,7 +147,10 @@ impl Store {
             limits,
             clock: Clock::default(),
             schedule: Schedule::default(),
-            collector: Collector::default(),
+            collector: Collector::new(TOMBSTONE_TIME_MS, limits.bytes_max / 8),
+            transfers: BTreeMap::new(),
+            scans: [None, None],
+            repairs: 0,
             digest: Digest::default(),
             latest: Latest::default(),
             live: 0,
@@ -234,6 +248,18 @@ impl Store {
         self.table.bytes()
     }
 
+    /// Memory that counts against the store's [limit](Limits::bytes_max), in bytes. Tombstones do not count.
+    #[must_use]
+    pub const fn counted_bytes(&self) -> usize {
+        self.table.bytes() - self.collector.row_bytes()
+    }
+
+    /// Returns the part of [`counted_bytes`](Self::counted_bytes) that belongs to an item.
+    fn counted_cost(&self, id: RowId) -> usize {
+        let is_tombstone = self.counted_version(id).is_none() && !self.is_hidden(id);
+        if is_tombstone { 0 } else { self.table.cost(id) }
+    }
+
     /// Digest of all that readers can see: two stores with the same digest show the same data.
     #[must_use]
     pub const fn digest(&self) -> u64 {
@@ -264,7 +290,7 @@ impl Store {
         self.check_writers()?;
         if let Err(full) = self.check_room(key.len() + value.len() + KEY_OVERHEAD) {
             // The new value frees the memory of the old one, so even a full store can replace a value by a smaller one.
-            let freed = self.table.find(key).map_or(0, |id| self.table.cost(id));
+            let freed = self.table.find(key).map_or(0, |id| self.counted_cost(id));
             let unpacked = if options == SetOptions::default() { 0 } else { size_of::<Item>() };
             let more = (key.len() + value.len() + KEY_OVERHEAD + unpacked).saturating_sub(freed);
             if more > 0 && self.check_room(more).is_err() {
@@ -292,17 +318,12 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// Returns [`WriteError`] if the key is invalid, or if there is no room for a new tombstone.
+    /// Returns [`WriteError`] if the key is invalid, or if a member has no room for this writer.
     pub fn delete_unseen(&mut self, now: Now, key: &[u8]) -> Result<WriteReceipt, WriteError> {
         self.pass_time(now);
         check(key, &[])?;
         self.check_writers()?;
-        let held = self.table.find(key);
-        // A new tombstone takes memory. The tombstone of an existing key frees some.
-        if held.is_none() && !self.has_room(key.len() + KEY_OVERHEAD) {
-            return Err(WriteError::Full { bytes_max: self.limits.bytes_max });
-        }
-        let mut item = held.and_then(|id| self.table.item(id)).unwrap_or_default();
+        let mut item = self.table.find(key).and_then(|id| self.table.item(id)).unwrap_or_default();
         let (stamp, number) = self.next();
         item.delete(stamp, number, &self.origins);
         self.put(key, item);
@@ -391,37 +412,31 @@ impl Store {
         self.check_writers()?;
         let Limits { bytes_max, when_full } = self.limits;
         let has_room = match when_full {
-            FullPolicy::Refuse => self.table.bytes() + more <= bytes_max,
-            FullPolicy::Evict => !self.has_eviction_failed && self.has_room(more),
+            FullPolicy::Refuse => self.counted_bytes() + more <= bytes_max,
+            // The caller evicts keys only after the limit is exceeded.
+            FullPolicy::Evict => {
+                !self.has_eviction_failed && self.counted_bytes() + more <= 2 * bytes_max
+            }
         };
         if has_room { Ok(()) } else { Err(WriteError::Full { bytes_max }) }
     }
 
-    /// Returns whether `more` bytes fit under the hard limit, which applies to tombstones and replicated writes.
+    /// Returns whether there is room for another node's item, which replaces the item in the row `held`.
     ///
-    /// The hard limit is above the limit for clients, so that a node can hold all that its equally sized peers
-    /// accepted.
-    const fn has_room(&self, more: usize) -> bool {
+    /// The limit is above the limit for clients, so that a node can hold all that its equally sized peers accepted.
+    fn admits(&self, key: &[u8], item: &Item, held: Option<RowId>) -> bool {
         let Limits { bytes_max, when_full } = self.limits;
-        let beyond = match when_full {
-            FullPolicy::Refuse => bytes_max / 8,
-            // Tombstones of evicted keys stay for a while, and must not crowd out live keys.
-            FullPolicy::Evict => bytes_max,
+        let hard_limit = match when_full {
+            FullPolicy::Refuse => bytes_max + bytes_max / 8,
+            // The evictions that make room may arrive later than the writes that need the room.
+            FullPolicy::Evict => EVICTION_OVERCOMMIT * bytes_max,
         };
-        self.table.bytes() + more <= bytes_max + beyond
-    }
-
-    /// Returns whether there is room for a write of another node.
-    ///
-    /// A store with eviction allows a multiple of its limit. No node can drop the tombstone of an eviction until all
-    /// members have received it, so rejecting such writes would keep every node from freeing memory.
-    const fn has_room_for_others(&self, more: usize) -> bool {
-        match self.limits.when_full {
-            FullPolicy::Refuse => self.has_room(more),
-            FullPolicy::Evict => {
-                self.table.bytes() + more <= EVICTION_OVERCOMMIT * self.limits.bytes_max
-            }
-        }
+        let freed = held.map_or(0, |id| self.counted_cost(id));
+        let more = (KEY_OVERHEAD + key.len() + item.value_len()).saturating_sub(freed);
+        // A full store still accepts smaller values, and all tombstones.
+        more == 0
+            || self.counted_bytes() + more <= hard_limit
+            || item.visible_version(self.now.wall_ms, &self.origins).is_none()
     }
 
     /// Notes that all writes of this node may have been sent to other nodes.
@@ -439,13 +454,10 @@ impl Store {
         if !dots.is_empty() && dots.iter().all(|&dot| self.origins.covers(dot)) {
             return true;
         }
+        self.enforce_budget();
         self.settle(key);
-        let len = item.set.as_ref().and_then(|set| set.bytes.as_ref()).map_or(0, Bytes::len);
         let held = self.table.find(key);
-        // Subtract the memory of the item that is replaced, so that a full store still accepts deletes.
-        let more = KEY_OVERHEAD + key.len() + len;
-        let more = more.saturating_sub(held.map_or(0, |id| self.table.cost(id)));
-        if more > 0 && !self.has_room_for_others(more) {
+        if !self.admits(key, &item, held) {
             self.note_refused(&dots);
             return false;
         }
@@ -468,11 +480,6 @@ impl Store {
         true
     }
 
-    /// Returns the latest expiry in an item, past or future, in milliseconds since the Unix epoch. 0 if there is none.
-    pub(crate) fn last_expiry(&self, id: RowId) -> u64 {
-        self.table.expiries(id).into_iter().max().unwrap_or(0)
-    }
-
     /// The greatest timestamp that is known here.
     #[must_use]
     pub const fn last_time(&self) -> Hlc {
@@ -489,6 +496,7 @@ impl Store {
     /// Advances the time, and removes expired items from the totals. If many expire at once,
     /// [`Replica::tick`](crate::Replica::tick) removes the rest later.
     pub fn pass_time(&mut self, now: Now) {
+        self.enforce_budget();
         let wall_ms = now.wall_ms.saturating_add_signed(self.correction_ms);
         if wall_ms == self.now.wall_ms {
             // This is the common case, since all commands in one turn of the event loop have the same time.

@@ -15,7 +15,7 @@ use crate::digest::VisibleVersion;
 use crate::element::{CollectionKind, Element};
 use crate::hlc::Hlc;
 use crate::index::Index;
-use crate::item::{CounterSlot, Item, LastDelete, LastSet};
+use crate::item::{CounterSlot, Item, LastSet};
 use crate::log::RowId;
 use crate::origin::{Dot, OriginIndex, Origins, Stamp};
 use crate::segments::Segments;
@@ -48,6 +48,8 @@ enum RowKind {
     Value,
     /// A delete of a key that had no value.
     Delete,
+    /// A delete of a value. Data: the stamp and sequence number of that value.
+    DeletedValue,
     /// A single increment by 0, which represents a member of a set.
     Member,
     /// Increments of one writer. Data: the sum, and the number before the first increment.
@@ -82,19 +84,23 @@ impl Row {
                 let (sum, before) = (i64::from_ne_bytes(*sum), u64::from_ne_bytes(*before));
                 Some(CounterSlot::of_sum(self.stamp(), before, self.number, sum))
             }
-            RowKind::Value | RowKind::Delete | RowKind::DeletedKnown | RowKind::Separate => None,
+            _ => None,
         }
     }
 
-    /// The item of a [`RowKind::DeletedKnown`].
-    fn deleted_known(&self) -> Item {
+    /// Unpacks the item of a `DeletedValue` or `DeletedKnown` row.
+    fn tombstone(&self) -> Item {
         let value = self.rest().split_first_chunk().and_then(|(at, rest)| {
             let (writer, rest) = rest.split_first_chunk()?;
             let at = Hlc::from_bits(u64::from_ne_bytes(*at));
             let stamp = Stamp { at, writer: OriginIndex(u32::from_ne_bytes(*writer)) };
             Some((stamp, u64::from_ne_bytes(*rest.first_chunk()?)))
         });
-        Item::deleted_known(self.stamp(), self.number, value)
+        if self.kind == RowKind::DeletedKnown {
+            Item::deleted_known(self.stamp(), self.number, value)
+        } else {
+            Item::deleted(self.stamp(), self.number, value)
+        }
     }
 }
 
@@ -169,14 +175,11 @@ impl Table {
                 let bytes = Bytes::copy_from_slice(row.rest());
                 Item::of_value(row.stamp(), row.number, bytes, 0, false)
             }
-            RowKind::Delete => {
-                let del = LastDelete { stamp: row.stamp(), number: row.number };
-                Item { del: Some(del), ..Item::default() }
-            }
+            RowKind::Delete => Item::deleted(row.stamp(), row.number, None),
             RowKind::Member | RowKind::Sum => {
                 Item { slots: row.slot().into_iter().collect(), ..Item::default() }
             }
-            RowKind::DeletedKnown => row.deleted_known(),
+            RowKind::DeletedValue | RowKind::DeletedKnown => row.tombstone(),
             RowKind::Separate => self.separate(id)?.clone(),
         })
     }
@@ -192,7 +195,7 @@ impl Table {
         let Some(row) = self.row(id) else { return Dots::new() };
         match row.kind {
             RowKind::Separate => self.separate(id).into_iter().flat_map(Item::dots).collect(),
-            RowKind::DeletedKnown => row.deleted_known().dots().collect(),
+            RowKind::DeletedValue | RowKind::DeletedKnown => row.tombstone().dots().collect(),
             RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => {
                 let dot = Dot { writer: row.writer, number: row.number };
                 Some(dot).filter(|dot| dot.number > 0).into_iter().collect()
@@ -207,7 +210,9 @@ impl Table {
             RowKind::Separate => {
                 self.separate(id).into_iter().flat_map(Item::writers).for_each(visit);
             }
-            RowKind::DeletedKnown => row.deleted_known().writers().for_each(visit),
+            RowKind::DeletedValue | RowKind::DeletedKnown => {
+                row.tombstone().writers().for_each(visit)
+            }
             RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => visit(row.writer),
         }
     }
@@ -216,13 +221,21 @@ impl Table {
     pub(crate) fn written_at(&self, id: RowId, origins: &Origins) -> Option<Hlc> {
         let row = self.row(id)?;
         match row.kind {
-            RowKind::Value | RowKind::Delete | RowKind::Member => Some(row.at),
+            RowKind::Value | RowKind::Delete | RowKind::DeletedValue | RowKind::Member => {
+                Some(row.at)
+            }
             RowKind::Sum | RowKind::DeletedKnown => None,
             RowKind::Separate => {
                 let item = self.separate(id).filter(|item| item.slots.is_empty())?;
                 item.last_stamp(origins).map(|stamp| stamp.at)
             }
         }
+    }
+
+    /// Latest timestamp of a value, a delete or a counter slot in the item.
+    pub(crate) fn last_time(&self, id: RowId, origins: &Origins) -> Hlc {
+        let separate = self.separate(id).and_then(|item| item.last_stamp(origins));
+        separate.or(self.row(id).map(Row::stamp)).map_or(Hlc::ZERO, |stamp| stamp.at)
     }
 
     /// Version of the visible value at a time: see [`Item::visible_version`].
@@ -235,7 +248,7 @@ impl Table {
         let row = self.row(id)?;
         match row.kind {
             RowKind::Separate => self.separate(id)?.visible_version(clock_ms, origins),
-            RowKind::Delete | RowKind::DeletedKnown => None,
+            RowKind::Delete | RowKind::DeletedValue | RowKind::DeletedKnown => None,
             RowKind::Member | RowKind::Sum => {
                 let added = row.slot()?.visible_version(origins);
                 Some(VisibleVersion { at: 0, writer: 0, added, expires: 0 })
@@ -270,7 +283,7 @@ impl Table {
             RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => {
                 (row.writer, row.number) == (writer, number)
             }
-            RowKind::DeletedKnown | RowKind::Separate => {
+            RowKind::DeletedValue | RowKind::DeletedKnown | RowKind::Separate => {
                 let mut dots = self.dots(id).into_iter();
                 dots.any(|dot| (dot.writer, dot.number) == (writer, number))
             }
@@ -361,8 +374,7 @@ impl Table {
     /// Memory of an item in bytes.
     pub(crate) fn cost(&self, id: RowId) -> usize {
         let beside = self.separate(id).map_or(0, |item| {
-            let value = item.set.as_ref().and_then(|set| set.bytes.as_ref()).map_or(0, Bytes::len);
-            size_of::<Item>() + value + item.slots.len() * size_of::<CounterSlot>()
+            size_of::<Item>() + item.value_len() + item.slots.len() * size_of::<CounterSlot>()
         });
         self.row(id).map_or(0, |row| KEY_OVERHEAD + row.data.len()) + beside
     }
@@ -387,12 +399,22 @@ fn pack(old: Option<Row>, key: &[u8], item: &Item) -> (Row, bool) {
         (Row { at: stamp.at, number, writer: stamp.writer, key_len, kind, data }, is_same)
     };
     let value = item.set.as_ref().map(|set| (set.stamp, set.number));
+    let deleted_value = || {
+        let packed = value.map(|(stamp, number)| {
+            let writer = stamp.writer.0.to_ne_bytes();
+            [&stamp.at.bits().to_ne_bytes()[..], &writer, &number.to_ne_bytes()].concat()
+        });
+        packed.unwrap_or_default()
+    };
     match item {
         Item { set: Some(set), del: None, slots } if slots.is_empty() && is_plain(set) => {
             row(set.stamp, set.number, RowKind::Value, set.bytes.as_deref().unwrap_or_default())
         }
         Item { set: None, del: Some(del), slots } if slots.is_empty() => {
             row(del.stamp, del.number, RowKind::Delete, &[])
+        }
+        Item { del: Some(del), .. } if Item::deleted(del.stamp, del.number, value) == *item => {
+            row(del.stamp, del.number, RowKind::DeletedValue, &deleted_value())
         }
         Item { set: None, del: None, slots } if slots.len() == 1 && slots[0].is_sum() => {
             let slot = &slots[0];
@@ -409,12 +431,7 @@ fn pack(old: Option<Row>, key: &[u8], item: &Item) -> (Row, bool) {
                 && slots[0].is_deleted_by_itself()
                 && Item::deleted_known(slots[0].since, slots[0].number, value) == *item =>
         {
-            let slot = &slots[0];
-            let value = value.map(|(stamp, number)| {
-                let writer = stamp.writer.0.to_ne_bytes();
-                [&stamp.at.bits().to_ne_bytes()[..], &writer, &number.to_ne_bytes()].concat()
-            });
-            row(slot.since, slot.number, RowKind::DeletedKnown, &value.unwrap_or_default())
+            row(slots[0].since, slots[0].number, RowKind::DeletedKnown, &deleted_value())
         }
         _ => {
             let nobody = Stamp { at: Hlc::ZERO, writer: Origins::OWN };

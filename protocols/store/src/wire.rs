@@ -10,7 +10,7 @@
 //! news:                    origins | records                     new writes, for all nodes
 //! all others:              2 | type | name of the sender | body  for one member
 //! status:                  flags | wall clock | checksum | vector
-//! batch request:           exchange | checksum | vector (at the start) | vector (sent since)
+//! batch request:           exchange | checksum | vector (at the start) | vector (sent)
 //! batch:                   exchange | origins | records | vector (sent) | vector (floor) | optional cover
 //! current writes request:  origin id | number                    from this write on
 //! current writes:          ranges | optional next write
@@ -18,6 +18,10 @@
 //! ack request, ack:        origin id | number
 //! ledger request:          origin id | checksum of a ledger      from this origin on, what that ledger lacks
 //! ledger page:             origin id | checksum of the ledger | vector | is last
+//! check request:           id | checksum of the vector and the ledger | clock
+//! digests:                 id | count | digest...                none (declined), 1 (all keys), or 1 024 (buckets)
+//! repair request:          is mutual | first row | bitmap of 1 024 buckets
+//! repair page:             first row | optional next row | vector | origins | records
 //!
 //! vector:    count | (origin id, number)...
 //! origins:   count | (name, generation)...                       records refer to them by position
@@ -35,9 +39,14 @@
 //! `LEDGER_ID`, and its number is the checksum of the [ledger](crate::ledger). An older release takes that entry for
 //! writes that it lacks, so it fetches and compares its keys, as it must.
 //!
+//! The receiver of a batch echoes the vector `sent` without reading it, so the sender uses that vector as a bookmark.
+//! Nothing echoes the last batch. There, and on disk, `sent` carries the two times of the floor under the ids
+//! `DELETED_UNTIL_ID` and `EXPIRED_UNTIL_ID`. Releases up to 0.1.5 ignore those entries.
+//!
 //! Releases up to 0.1.3 understand neither summaries nor acks. A node sends those messages only to members whose status
 //! has the flag `READS_SUMMARIES`. The older releases ignore that flag and never set it. Likewise, releases up to
-//! 0.1.4 ignore the flags that encode a [`HandoffRole`].
+//! 0.1.4 ignore the flags that encode a [`HandoffRole`], and releases up to 0.1.5 ignore `READS_CHECKS`, which
+//! announces the last four messages.
 
 mod decode;
 mod encode;
@@ -48,11 +57,14 @@ pub use decode::WireError;
 pub(crate) use decode::{decode, first_origin};
 pub(crate) use encode::{
     RecordEncoder, append_news, encode_ack, encode_ack_request, encode_batch, encode_batch_request,
-    encode_current_writes, encode_current_writes_request, encode_ledger_page,
-    encode_ledger_request, encode_news, encode_status, encode_summary,
+    encode_check_request, encode_current_writes, encode_current_writes_request, encode_digests,
+    encode_ledger_page, encode_ledger_request, encode_news, encode_repair_page,
+    encode_repair_request, encode_status, encode_summary,
 };
 pub use format::FORMAT;
+pub(crate) use format::ORIGIN_LEN;
 pub(crate) use message::{
-    Batch, BatchRequest, CurrentWrites, DirectMessage, FetchRequest, HandoffRole, LedgerPage,
-    Message, Record, ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
+    Batch, BatchEnd, BatchRequest, BucketSet, CheckRequest, CurrentWrites, Digests, DirectMessage,
+    FetchRequest, HandoffRole, LedgerPage, Message, Record, RepairPage, RepairRequest,
+    ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
 };

@@ -3,15 +3,22 @@
 //! This node sends its version vector, and the member replies with batches of the writes that the vector lacks. The
 //! last batch contains the vector that this node may adopt. A node runs one fetch at a time.
 //!
-//! Each batch also contains the member's *floor*, the vector up to which the member has dropped tombstones. If our
-//! vector is below that floor, we may hold keys whose deletes we will never receive. In that case we first fetch the
-//! list of the member's *current writes*, which are the writes that nothing has superseded. At the end of the fetch, we
-//! drop the local writes that are missing from that list.
+//! The last batch also contains the member's [floor](crate::floor). If our vector is below that floor, we may hold keys
+//! whose deletes we will never receive. The fetch then has a second round:
+//!
+//! 1. We fetch the list of the member's [current writes](crate::current_writes), and note the local writes that are
+//!    missing from that list.
+//! 2. We fetch the writes since the first round. Some of them may have superseded a missing write, and readers must
+//!    not see such a key vanish in between.
+//! 3. We drop the missing writes, and adopt the vector.
+//!
+//! The list accounts for every delete of the first round. So one list is enough, however fast the floor rises.
 //!
 //! If a batch shows an unknown [ledger](crate::ledger), we fetch its new entries before anything else. They count as a
 //! part of the member's floor, and we adopt them together with the vector.
 
 use super::{REPLY_TIMEOUT_MS, Replica};
+use crate::floor::Floor;
 use crate::ledger::Ledger;
 use crate::log::RowId;
 use crate::origin::{Dot, OriginId, OriginIndex};
@@ -24,6 +31,8 @@ use crate::wire::{
 
 /// Pause before the next fetch after the store was full.
 const FULL_PAUSE_MS: u64 = 10_000;
+/// The next fetch repeats the writes that did not fit. So the pause lasts at least one millisecond for this many bytes.
+const REFUSED_BYTES_PER_MS: u64 = 4_000;
 /// Time for which statuses are sent more often after a fetch. It is long enough for the fetched writes to become
 /// overdue, so that members which also lack them will fetch them.
 const BUSY_AFTER_FETCH_MS: u64 = OVERDUE_AFTER_MS + 500;
@@ -49,8 +58,12 @@ pub(super) struct Fetch {
     retired: VersionVector,
     /// True if we lack writes of those entries, and have not requested the list of current writes since.
     lacks_retired: bool,
-    /// The member's floor when we last requested its list of current writes. A higher floor requires a new list.
-    checked: VersionVector,
+    /// True if the store was empty when the fetch began, so that it cannot hold a key that the member has deleted.
+    was_empty: bool,
+    /// The cover of the first round, once the fetch has begun a second round.
+    first_cover: Option<Vec<(OriginIndex, u64)>>,
+    /// The tombstones that the member had dropped before we could receive them.
+    missed: Floor,
     /// Local writes that are missing from the member's list of current writes. They are dropped at the end of the
     /// fetch.
     missing: Vec<(RowId, Dot)>,
@@ -58,8 +71,8 @@ pub(super) struct Fetch {
     list: Option<ListComparison>,
     /// Records of the last batch that are still to be merged.
     records: Vec<Record>,
-    /// Version vector and floor from the last batch. We adopt them once `records` and `missing` have been processed.
-    end: Option<(Vec<(OriginIndex, u64)>, VersionVector)>,
+    /// Cover and floor from the last batch of a round, while `records` and `missing` are being processed.
+    end: Option<(Vec<(OriginIndex, u64)>, Floor)>,
     /// True if a stream carried the last request.
     is_by_stream: bool,
     /// True if another member may take over when the first request stalls.
@@ -70,6 +83,8 @@ pub(super) struct Fetch {
     is_handoff: bool,
     /// Greatest size of the store in bytes at which a record was skipped for lack of room. `None` if all have fitted.
     full_at: Option<usize>,
+    /// Total length of the skipped keys and values in bytes.
+    refused_len: usize,
     retry_at: u64,
 }
 
@@ -90,21 +105,31 @@ impl Fetch {
 
     /// Returns whether the fetch holds indexes of origins, which must therefore not be freed.
     pub(super) const fn refers_to_origins(&self) -> bool {
-        self.is_busy() || !self.missing.is_empty()
+        self.is_busy() || self.first_cover.is_some()
     }
 
-    /// Returns whether we had a write when the fetch began, or have compared it with a list of current writes since.
-    fn has_checked(&self, origin: OriginId, number: u64, ledger: &Ledger) -> bool {
-        self.want.have.get(origin).max(self.checked.get(origin)).max(ledger.get(origin)) >= number
+    /// Returns whether the fetch may drop local writes, or has dropped some without having raised the floor yet.
+    pub(super) const fn has_missing_writes(&self) -> bool {
+        self.first_cover.is_some()
     }
 
-    /// Returns whether the member may have dropped tombstones that we have never seen.
-    fn needs_list(&self, floor: &VersionVector, ledger: &Ledger) -> bool {
-        // `lacks_retired` accounts for the entries of the floor that are retired.
-        let is_checked = |(origin, number)| {
-            self.has_checked(origin, number, ledger) || self.retired.get(origin) >= number
-        };
-        self.lacks_retired || !floor.iter().all(is_checked)
+    /// Returns whether we had a write when the present round began.
+    fn had_write(&self, origin: OriginId, number: u64, ledger: &Ledger) -> bool {
+        self.want.have.get(origin).max(ledger.get(origin)) >= number
+    }
+
+    /// Notes the tombstones that the member has dropped before we had them. Returns whether there may be any.
+    fn note_missed(&mut self, floor: &Floor, ledger: &Ledger) -> bool {
+        let writes: VersionVector = floor
+            .writes
+            .iter()
+            .filter(|&(origin, number)| !self.had_write(origin, number, ledger))
+            .collect();
+        let has_missed = self.lacks_retired || !writes.is_empty();
+        if has_missed {
+            self.missed.join(&Floor { writes, ..*floor });
+        }
+        has_missed
     }
 }
 
@@ -119,26 +144,18 @@ enum Stage {
 }
 
 impl Replica {
-    /// Makes a fetch skip the writes that do not fit into the store. By default, a fetch ends at the first such write.
-    ///
-    /// Writes are fetched oldest first, so the deletes that make room may come after the writes that need the room. The
-    /// price is that a full store fetches all that it lacks again after each pause, which suits only small stores.
-    #[doc(hidden)]
-    pub const fn keep_fetching_when_full(&mut self) {
-        self.fetches_when_full = true;
-    }
-
     /// Ends the pause of a full store once the store has room for a value of the maximum length.
     pub(super) const fn resume_fetching_if_room(&mut self) {
-        if self.store.bytes() < self.resume_below {
+        if self.store.counted_bytes() < self.resume_below {
             (self.full_until, self.resume_below) = (0, 0);
         }
     }
 
     /// Ends a fetch that has skipped writes. The store must not adopt the member's vector, or it would never ask for
     /// those writes again.
-    fn pause_fetching(&mut self, now: Now, full_at: usize) {
-        self.full_until = now.steady_ms + FULL_PAUSE_MS;
+    fn pause_fetching(&mut self, now: Now, full_at: usize, refused_len: usize) {
+        self.full_until =
+            now.steady_ms + FULL_PAUSE_MS.max(refused_len as u64 / REFUSED_BYTES_PER_MS);
         self.resume_below = full_at.saturating_sub(VALUE_LEN_MAX);
         self.finish_initial_sync();
     }
@@ -184,7 +201,9 @@ impl Replica {
             ledger: None,
             retired: VersionVector::default(),
             lacks_retired: false,
-            checked: VersionVector::default(),
+            was_empty: self.store.table.len() == 0,
+            first_cover: None,
+            missed: Floor::default(),
             missing: Vec::new(),
             list: None,
             records: Vec::new(),
@@ -194,6 +213,7 @@ impl Replica {
             fallback: None,
             is_handoff: self.peers[from].role == Some(HandoffRole::Leaving),
             full_at: None,
+            refused_len: 0,
             retry_at: 0,
         });
         self.send_next_request(now);
@@ -283,7 +303,7 @@ impl Replica {
         }
         let ledger = &self.store.origins.ledger;
         fetch.lacks_retired |=
-            !page.entries.iter().all(|(origin, number)| fetch.has_checked(origin, number, ledger));
+            !page.entries.iter().all(|(origin, number)| fetch.had_write(origin, number, ledger));
         fetch.retired.join(&page.entries);
         fetch.stage = match page.entries.iter().last() {
             _ if page.is_last => Stage::Batches,
@@ -315,17 +335,6 @@ impl Replica {
             self.send_next_request(now);
             return;
         }
-        let holds_something = !fetch.want.have.is_empty() || !ledger.is_empty();
-        if holds_something && fetch.needs_list(&batch.floor, ledger) {
-            // The member has dropped tombstones that we may never have seen, so we need its list of current writes
-            // first. If its floor rises during the fetch, we come here again.
-            fetch.checked.join(&batch.floor);
-            fetch.lacks_retired = false;
-            fetch.stage = Stage::CurrentWrites(OriginId(0), 0);
-            self.fetch = Some(fetch);
-            self.send_next_request(now);
-            return;
-        }
         fetch.want.sent = batch.sent;
         fetch.end = batch.cover.map(|cover| (cover, batch.floor));
         fetch.records = batch.records;
@@ -336,16 +345,11 @@ impl Replica {
     fn merge_records(&mut self, now: Now, mut fetch: Fetch) {
         let rest = fetch.records.len().saturating_sub(MERGED_MAX);
         let records = fetch.records.split_off(rest);
-        if self.fetches_when_full {
-            for (key, item) in records {
-                if !self.store.merge(&key, item) {
-                    fetch.full_at = fetch.full_at.max(Some(self.store.bytes()));
-                }
-            }
-        } else if !self.store.merge_records(records) {
-            self.full_until = now.steady_ms + FULL_PAUSE_MS;
-            self.finish_initial_sync();
-            return;
+        // A full store keeps fetching, because the deletes that make room may come after the writes that need the room.
+        let refused_len = self.store.merge_records(records);
+        if refused_len > 0 {
+            fetch.refused_len += refused_len;
+            fetch.full_at = fetch.full_at.max(Some(self.store.counted_bytes()));
         }
         let is_over = rest == 0 && fetch.end.is_none();
         self.fetch = Some(fetch);
@@ -410,38 +414,80 @@ impl Replica {
                 self.send_next_request(now);
                 return;
             }
-        } else {
-            let rest = fetch.missing.len().saturating_sub(DROPPED_MAX);
-            self.store.drop_missing(&fetch.missing.split_off(rest));
-            if let Some(full_at) = fetch.full_at.filter(|_| rest == 0) {
-                self.pause_fetching(now, full_at);
-                return;
-            }
-            if rest == 0
-                && let Some((cover, floor)) = fetch.end
+        } else if let Some((cover, floor)) = fetch.end.take() {
+            if fetch.first_cover.is_none()
+                && fetch.note_missed(&floor, &self.store.origins.ledger)
+                && !fetch.was_empty
             {
-                self.store.complete(&cover, &floor);
-                if let Some(ledger) = fetch.ledger
-                    && !cover.is_empty()
-                    && self.store.retire(&fetch.retired)
-                {
-                    self.store.origins.ledger.note_included(ledger);
-                    self.on_ledger_adopted();
-                }
-                self.fetch_timer.on_caught_up();
-                self.forget_source(&fetch.from);
-                if let Some(peer) = self.peers.get_mut(&fetch.from) {
-                    peer.is_inherited |= fetch.is_handoff;
-                }
-                for &(writer, _) in &cover {
-                    self.store.origins.get_mut(writer).recency.on_fetched();
-                    // Other members may also lack these writes, or may have newer ones, so we exchange statuses sooner.
-                    self.busy_until = now.steady_ms + BUSY_AFTER_FETCH_MS;
-                    self.hasten_status();
-                }
+                self.begin_second_round(now, fetch, cover);
                 return;
             }
+            let rest = fetch.missing.len().saturating_sub(DROPPED_MAX);
+            self.store.drop_missing(&fetch.missing.split_off(rest), &floor);
+            if rest == 0 {
+                self.finish_fetch(now, fetch, cover, &floor);
+                return;
+            }
+            fetch.end = Some((cover, floor));
         }
         self.fetch = Some(fetch);
+    }
+
+    fn begin_second_round(&mut self, now: Now, mut fetch: Fetch, cover: Vec<(OriginIndex, u64)>) {
+        // The member takes the vector in a request as an acknowledgement, so it must not include a skipped write.
+        if fetch.full_at.is_none() {
+            for &(writer, number) in &cover {
+                fetch.want.have.raise(self.store.origins.get(writer).id, number);
+            }
+        }
+        fetch.want.sent = VersionVector::default();
+        fetch.first_cover = Some(cover);
+        fetch.lacks_retired = false;
+        fetch.stage = Stage::CurrentWrites(OriginId(0), 0);
+        self.fetch = Some(fetch);
+        self.send_next_request(now);
+    }
+
+    /// Adopts the member's vector and ledger, as far as the fetch has brought their writes.
+    fn finish_fetch(
+        &mut self,
+        now: Now,
+        mut fetch: Fetch,
+        mut cover: Vec<(OriginIndex, u64)>,
+        floor: &Floor,
+    ) {
+        if let Some(full_at) = fetch.full_at {
+            self.pause_fetching(now, full_at, fetch.refused_len);
+            return;
+        }
+        if let Some(first_cover) = fetch.first_cover.take() {
+            // If the member has even dropped tombstones of the second round, the list may not account for them. We
+            // then adopt only the first round, and the next fetch deals with the rest.
+            if fetch.note_missed(floor, &self.store.origins.ledger) {
+                (fetch.ledger, fetch.is_handoff) = (None, false);
+                cover.clear();
+            }
+            cover.extend(first_cover);
+            fetch.missed.expired_until_ms = floor.expired_until_ms;
+        }
+        self.store.complete(&cover, &fetch.missed);
+        if let Some(ledger) = fetch.ledger
+            && !cover.is_empty()
+            && self.store.retire(&fetch.retired)
+        {
+            self.store.origins.ledger.note_included(ledger);
+            self.on_ledger_adopted();
+        }
+        self.fetch_timer.on_caught_up();
+        self.forget_source(&fetch.from);
+        if let Some(peer) = self.peers.get_mut(&fetch.from) {
+            peer.is_inherited |= fetch.is_handoff;
+        }
+        for &(writer, _) in &cover {
+            self.store.origins.get_mut(writer).recency.on_fetched();
+            // Other members may also lack these writes, or may have newer ones, so we exchange statuses sooner.
+            self.busy_until = now.steady_ms + BUSY_AFTER_FETCH_MS;
+            self.hasten_status();
+        }
     }
 }

@@ -15,7 +15,7 @@ const REPLY_DURATION_MS: usize = 1_500;
 /// Timeout for the reply to a request by stream, unless replies have been slow.
 pub(super) const STREAM_REPLY_TIMEOUT_MS: u64 = 5_000;
 /// Maximum timeout of a fetch. A value of the maximum length takes this long at about 100 kbit/s.
-const TIMEOUT_MAX_MS: u64 = 80_000;
+pub(super) const TIMEOUT_MAX_MS: u64 = 80_000;
 /// A store counts as behind when it has fetched for this many milliseconds without catching up.
 const BEHIND_AFTER_MS: u64 = 3_000;
 /// Minimum time in milliseconds after which a request counts as stalled. A switch to another member may transfer a

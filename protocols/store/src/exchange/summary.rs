@@ -186,6 +186,9 @@ impl Replica {
         let is_lacking = self.is_lacking(now, summary) || self.has_unknown_ledger(from);
         let is_fetch_started = is_lacking && self.start_fetch(now, from);
         self.note_unbroadcast(now, &summary.entries, is_fetch_started);
+        if whole.as_ref() == Some(&own) && summary.ledger == self.store.origins.ledger.checksum() {
+            self.on_equal_vectors(now, from);
+        }
         if !matches!(summary.kind, SummaryKind::Reply { .. }) {
             self.reply_to_summary(now, from, summary, &own, whole.as_ref());
         } else if has_base && whole.is_none() && self.fetch.is_none() {

@@ -1,124 +1,100 @@
-//! The queue of tombstones, and the checkpoints that decide when each tombstone may be dropped.
+//! The queues of tombstones, and the settings that decide how long tombstones stay.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
-use crate::ledger::Ledger;
+use crate::floor::Floor;
 use crate::log::RowId;
-use crate::vector::VersionVector;
 
-/// Maximum number of checkpoints that are kept while a lagging member holds up garbage collection.
-const CHECKPOINTS_MAX: usize = 32;
-/// Maximum number of tombstones that a call examines: about a millisecond's work.
-pub(crate) const COLLECTED_MAX: usize = 1_000;
+/// Memory of a tombstone's entry in its queue, in bytes.
+const ENTRY_OVERHEAD: usize = 40;
 
-/// Item without a value.
-#[derive(Clone, Copy, Debug)]
+/// The queue of a tombstone. When the budget is exceeded, the queues give way in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Queue {
+    /// Keys that have expired, ordered by their expiry.
+    Expired,
+    /// Tombstones that are old enough to go, but contain a write beyond a gap. No version vector includes such a
+    /// write, so only the tombstone keeps a returning member from bringing the write back.
+    BeyondGap,
+    /// Keys that were deleted, ordered by the timestamp of the delete.
+    Deleted,
+}
+
+/// Place of an item without a value in the queues.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Tombstone {
+    pub(crate) queue: Queue,
+    /// The expiry in milliseconds since the Unix epoch, or the packed timestamp of the delete.
+    pub(crate) at: u64,
     pub(crate) row: RowId,
-    /// Time of the delete or expiry, on the steady clock.
-    pub(crate) since: u64,
 }
 
+/// Every tombstone of the table, exactly once.
 #[derive(Clone, Debug)]
-struct Checkpoint {
-    number: u64,
-    vector: VersionVector,
-}
-
-/// Tombstones, checkpoints, and the progress of each member.
-#[derive(Clone, Debug, Default)]
 pub(crate) struct Collector {
-    /// Tombstones in the order of their deletes, each with the number of the first checkpoint after it.
-    tombstones: VecDeque<(u64, Tombstone)>,
-    checkpoints: VecDeque<Checkpoint>,
-    /// Number of the next checkpoint.
-    next: u64,
-    next_at: u64,
-    /// Last checkpoint that each member covers.
-    members: BTreeMap<Box<[u8]>, u64>,
-    floor: VersionVector,
+    /// The queues. Each entry has the second at which it became a tombstone here, on the steady clock.
+    queues: [BTreeMap<(u64, RowId), u32>; 3],
+    /// Memory of the tombstones' rows in the table, in bytes.
+    row_bytes: usize,
+    /// Time of the first collection on the steady clock. The ages of restored tombstones count from then.
+    pub(crate) started_at: Option<u64>,
+    pub(crate) floor: Floor,
+    /// Length of the longest partition that tombstones must outlast, in milliseconds.
+    pub(crate) time_ms: u64,
+    /// Maximum memory of the tombstones in bytes.
+    pub(crate) budget: usize,
 }
 
 impl Collector {
-    pub(crate) fn add_tombstone(&mut self, tombstone: Tombstone) {
-        self.tombstones.push_back((self.next, tombstone));
-    }
-
-    /// Returns the version vector up to which tombstones have been dropped.
-    pub(crate) const fn floor(&self) -> &VersionVector {
-        &self.floor
-    }
-
-    /// Merges another node's floor into ours. After a fetch from that node, we lack the tombstones that it has dropped.
-    pub(crate) fn raise_floor(&mut self, floor: &VersionVector) {
-        self.floor.join(floor);
-    }
-
-    /// Removes the entries that the ledger implies from the floor and the checkpoints.
-    pub(crate) fn drop_retired(&mut self, ledger: &Ledger) {
-        let checkpoints = self.checkpoints.iter_mut().map(|checkpoint| &mut checkpoint.vector);
-        for vector in checkpoints.chain([&mut self.floor]) {
-            vector.retain(|origin, number| number > ledger.get(origin));
+    pub(crate) fn new(time_ms: u64, budget: usize) -> Self {
+        Self {
+            queues: Default::default(),
+            row_bytes: 0,
+            started_at: None,
+            floor: Floor::default(),
+            time_ms,
+            budget,
         }
     }
 
-    /// Returns whether there are new tombstones and the pause since the last checkpoint is over.
-    pub(crate) fn is_checkpoint_due(&self, steady_ms: u64) -> bool {
-        let is_news = self.tombstones.back().is_some_and(|&(number, _)| number == self.next);
-        is_news && steady_ms >= self.next_at
+    /// Adds a tombstone whose row takes `row_bytes`.
+    pub(crate) fn add(&mut self, tombstone: Tombstone, row_bytes: usize, steady_ms: u64) {
+        let second = u32::try_from(steady_ms.div_ceil(1_000)).unwrap_or(u32::MAX);
+        let before =
+            self.queues[tombstone.queue as usize].insert((tombstone.at, tombstone.row), second);
+        debug_assert!(before.is_none(), "a row leaves its queue before it changes");
+        self.row_bytes += row_bytes;
     }
 
-    pub(crate) fn add_checkpoint(&mut self, steady_ms: u64, pause_ms: u64, vector: VersionVector) {
-        self.next_at = steady_ms + pause_ms;
-        if self.checkpoints.len() == CHECKPOINTS_MAX {
-            // Drop every second checkpoint. The tombstones of a dropped checkpoint wait for the next one.
-            let mut is_kept = false;
-            self.checkpoints.retain(|_| {
-                is_kept = !is_kept;
-                is_kept
-            });
-        }
-        self.checkpoints.push_back(Checkpoint { number: self.next, vector });
-        self.next += 1;
+    /// Removes a tombstone that was [added](Self::add) with the same arguments.
+    pub(crate) fn remove(&mut self, tombstone: Tombstone, row_bytes: usize) {
+        let key = (tombstone.at, tombstone.row);
+        let removed = self.queues[tombstone.queue as usize].remove(&key);
+        let removed = removed.or_else(|| self.queues[Queue::BeyondGap as usize].remove(&key));
+        debug_assert!(removed.is_some(), "every tombstone is in a queue");
+        self.row_bytes -= row_bytes;
     }
 
-    /// Notes which checkpoints a member's version vector covers.
-    pub(crate) fn on_vector(&mut self, member: &[u8], vector: &VersionVector) {
-        let covered =
-            self.checkpoints.iter().rev().find(|checkpoint| vector.covers(&checkpoint.vector));
-        if let Some(checkpoint) = covered {
-            let known = self.members.entry(member.into()).or_default();
-            *known = checkpoint.number.max(*known);
-        }
+    /// Moves a tombstone into [`Queue::BeyondGap`].
+    pub(crate) fn set_aside(&mut self, tombstone: Tombstone) {
+        let key = (tombstone.at, tombstone.row);
+        let entry = self.queues[tombstone.queue as usize].remove_entry(&key);
+        self.queues[Queue::BeyondGap as usize].extend(entry);
     }
 
-    /// Drops the progress of nodes that are not members any more.
-    pub(crate) fn keep_members(&mut self, is_member: impl Fn(&[u8]) -> bool) {
-        self.members.retain(|name, _| is_member(name));
+    /// Returns the first tombstone of a queue, and the milliseconds for which this process has held that tombstone.
+    pub(crate) fn first(&self, queue: Queue, steady_ms: u64) -> Option<(Tombstone, u64)> {
+        let (&(at, row), &second) = self.queues[queue as usize].first_key_value()?;
+        let since = (u64::from(second) * 1_000).max(self.started_at.unwrap_or(steady_ms));
+        Some((Tombstone { queue, at, row }, steady_ms.saturating_sub(since)))
     }
 
-    /// Removes and returns tombstones that all given members have received, with the vector of a checkpoint after them.
-    pub(crate) fn take_settled<'a>(
-        &mut self,
-        steady_ms: u64,
-        age_min_ms: u64,
-        mut members: impl Iterator<Item = &'a [u8]>,
-    ) -> Option<(Vec<Tombstone>, VersionVector)> {
-        let newest = self.checkpoints.back()?.number;
-        let settled = members.try_fold(newest, |least, name| {
-            self.members.get(name).map(|&covered| covered.min(least))
-        })?;
-        let ripe = self.tombstones.iter().take_while(|(number, tombstone)| {
-            *number <= settled && steady_ms.saturating_sub(tombstone.since) >= age_min_ms
-        });
-        let ripe = ripe.take(COLLECTED_MAX).count();
-        let last = self.tombstones.get(ripe.checked_sub(1)?)?.0;
-        // Use the earliest checkpoint that covers these tombstones. That keeps the floor low, so that fewer returning
-        // nodes fall below it.
-        let checkpoint = self.checkpoints.iter().find(|checkpoint| checkpoint.number >= last)?;
-        let vector = checkpoint.vector.clone();
-        let tombstones = self.tombstones.drain(..ripe).map(|(_, tombstone)| tombstone).collect();
-        self.checkpoints.retain(|checkpoint| checkpoint.number >= last);
-        Some((tombstones, vector))
+    pub(crate) const fn row_bytes(&self) -> usize {
+        self.row_bytes
+    }
+
+    /// Memory that counts against the budget, in bytes.
+    pub(crate) fn bytes(&self) -> usize {
+        self.row_bytes + self.queues.iter().map(BTreeMap::len).sum::<usize>() * ENTRY_OVERHEAD
     }
 }

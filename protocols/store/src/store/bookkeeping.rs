@@ -10,9 +10,7 @@ use super::Store;
 use crate::digest::VisibleVersion;
 use crate::item::Item;
 use crate::log::RowId;
-use crate::origin::Dot;
 use crate::state::collections::CountedItem;
-use crate::state::collector::Tombstone;
 use crate::state::events::KeyEvent;
 use crate::table::Dots;
 
@@ -26,11 +24,13 @@ impl Store {
         let dots_before = held.map_or_else(Dots::new, |id| self.sorted_dots(id));
         let version = held.and_then(|id| self.version_before(id));
         let before = held.and_then(|id| {
+            self.scan_before_change(id);
             self.unschedule(id);
             self.table.for_each_writer(id, |writer| self.origins.remove_reference(writer));
             self.remove_from_totals(id)
         });
         let (id, is_same) = self.table.put(held, key, item);
+        self.hide_from_scans(id);
         self.table.for_each_writer(id, |writer| self.origins.add_reference(writer));
         self.note_latest(id, held.is_some());
         let dots = self.sorted_dots(id);
@@ -82,8 +82,8 @@ impl Store {
             self.live += 1;
             self.live_bytes += self.table.cost(id);
             self.digest.add(self.table.key(id).unwrap_or_default(), version);
-        } else {
-            self.collector.add_tombstone(Tombstone { row: id, since: self.now.steady_ms });
+        } else if !self.is_hidden(id) {
+            self.collector.add(self.tombstone(id), self.table.cost(id), self.now.steady_ms);
         }
         let entry = version.map(|_| self.counted(id));
         self.count_element(id, before, entry, is_same);
@@ -138,21 +138,9 @@ impl Store {
         self.schedule.is_behind(self.now.wall_ms)
     }
 
-    /// Drops the parts of an item that the given write created, because other nodes have garbage-collected them.
-    pub(crate) fn drop_dot(&mut self, id: RowId, dot: Dot) {
-        let key = Bytes::copy_from_slice(self.table.key(id).unwrap_or_default());
-        self.settle(&key);
-        let Some(mut item) = self.table.item(id) else { return };
-        item.remove(dot);
-        if item.is_empty() {
-            self.forget(id);
-        } else {
-            self.put(&key, item);
-        }
-    }
-
     /// Removes a key without a tombstone.
     pub(crate) fn forget(&mut self, id: RowId) {
+        self.scan_before_change(id);
         self.note_forgotten(id);
         let before = self.remove_from_totals(id);
         self.count_element(id, before, None, false);
@@ -191,10 +179,16 @@ impl Store {
         self.version_at(id, self.now.wall_ms)
     }
 
-    /// Removes an item from the totals. Returns the expiry and score that were counted. The caller must pass that to
-    /// [`add_to_totals`](Self::add_to_totals) or to [`count_element`](Self::count_element).
+    /// Removes an item from the totals, or from the queues of tombstones. Returns the expiry and score that were
+    /// counted. The caller must pass that to [`add_to_totals`](Self::add_to_totals) or to
+    /// [`count_element`](Self::count_element).
     fn remove_from_totals(&mut self, id: RowId) -> Option<CountedItem> {
-        let version = self.counted_version(id)?;
+        let Some(version) = self.counted_version(id) else {
+            if !self.is_hidden(id) {
+                self.collector.remove(self.tombstone(id), self.table.cost(id));
+            }
+            return None;
+        };
         self.live -= 1;
         self.live_bytes -= self.table.cost(id);
         self.digest.remove(self.table.key(id).unwrap_or_default(), version);

@@ -1,69 +1,155 @@
-//! Garbage collection of tombstones: a tombstone can be dropped once all members have applied the delete.
+//! Garbage collection of tombstones.
 //!
-//! Node A periodically records its version vector as a *checkpoint*. When B reports a vector that covers the
-//! checkpoint, B has every write that A had at that time, including the deletes. Once all members have covered a
-//! checkpoint, A drops the tombstones from before the checkpoint.
+//! A store drops a tombstone for two reasons: it has held the tombstone for longer than the *tombstone time*, or the
+//! tombstones exceed their *budget* of memory. Neither rule depends on other members. The time is measured on the
+//! steady clock, so a wrong wall clock cannot shorten it, and a restart only makes the store keep a tombstone longer.
 //!
-//! A then merges the checkpoint into its *floor*, the vector up to which it has dropped tombstones. If C returns after
-//! a long absence with a vector below the floor, C may hold keys whose tombstones are gone. C finds those keys by
-//! fetching the list of the writes that A still holds (see [`crate::batch`]).
-//!
-//! The [ledger](crate::ledger) counts as a part of the floor and of every checkpoint, so neither lists retired writers.
+//! The store records each dropped tombstone in its [floor](crate::floor). Suppose that C returns to A with a version
+//! vector below A's floor. C may then hold keys whose tombstones are gone, and finds those keys by fetching the list of
+//! the writes that A still holds (see [`crate::batch`]). Only a write that A has never received can outlive its delete.
 
-use super::Store;
-use crate::state::collector::{COLLECTED_MAX, Tombstone};
+use super::{FullPolicy, Store};
+use crate::hlc::Hlc;
+use crate::log::RowId;
+use crate::state::collector::{Queue, Tombstone};
 
-/// Normal time between checkpoints. `CHECKPOINT_SOON_MS` applies instead while tombstones take too much memory.
-const CHECKPOINT_EVERY_MS: u64 = 2_000;
-const CHECKPOINT_SOON_MS: u64 = 200;
-/// Minimum age of a collected tombstone, so that no delayed message can revive its key.
-const AGE_MIN_MS: u64 = 60_000;
+/// Default length of the longest partition after which a delete still wins over an older write: one day.
+pub const TOMBSTONE_TIME_MS: u64 = 24 * 3_600_000;
+/// Time for which release 0.1.5 keeps a tombstone, in milliseconds.
+const FORMER_TIME_MS: u64 = 60_000;
+/// Maximum number of tombstones that one call drops: about a millisecond's work.
+const DROPPED_MAX: usize = 1_000;
 
 impl Store {
-    /// Drops a limited number of tombstones that all given members have received. Returns whether there may be more.
+    /// Sets the length of the longest partition after which a delete still wins over an older write, in milliseconds.
     ///
-    /// `earliest_ms` is the time on the slowest member's clock. An expired item stays until it has expired there too.
-    pub(crate) fn collect<'a>(
-        &mut self,
-        members: impl Iterator<Item = &'a [u8]>,
-        earliest_ms: u64,
-    ) -> bool {
-        let steady_ms = self.now.steady_ms;
-        let (age_min_ms, pause_ms) = if self.is_crowded() {
-            (0, CHECKPOINT_SOON_MS)
+    /// The default is [`TOMBSTONE_TIME_MS`]. The store keeps each tombstone for an eighth longer, which leaves time for
+    /// the exchange after the partition. Give all members the same time.
+    pub const fn set_tombstone_time_ms(&mut self, time_ms: u64) {
+        self.collector.time_ms = time_ms;
+    }
+
+    /// Sets the maximum memory of tombstones in bytes. The default is an eighth of the store's limit.
+    ///
+    /// The budget comes on top of that limit. If the budget is too small for the tombstone time, the store drops
+    /// expired keys first and then the oldest deletes, and [`covered_time_ms`](Self::covered_time_ms) falls.
+    pub const fn set_tombstone_budget(&mut self, bytes: usize) {
+        self.collector.budget = bytes;
+    }
+
+    /// Maximum memory of tombstones in bytes.
+    #[must_use]
+    pub const fn tombstone_budget(&self) -> usize {
+        self.collector.budget
+    }
+
+    /// Memory of the tombstones in bytes, as it counts against their budget.
+    #[must_use]
+    pub fn tombstone_bytes(&self) -> usize {
+        self.collector.bytes()
+    }
+
+    /// Returns the time for which this store has the tombstones of all deletes, in milliseconds.
+    ///
+    /// This is the tombstone time, unless the budget has forced tombstones out early. A member that has been absent for
+    /// longer may bring back keys that it wrote in its absence, although they were deleted later.
+    #[must_use]
+    pub fn covered_time_ms(&self) -> u64 {
+        match self.collector.floor.deleted_until_ms {
+            0 => self.collector.time_ms,
+            until_ms => self.now.wall_ms.saturating_sub(until_ms).min(self.collector.time_ms),
+        }
+    }
+
+    /// Returns the place of an item in the queues of tombstones. The item must have no value.
+    pub(super) fn tombstone(&self, row: RowId) -> Tombstone {
+        // If the item would have a value at the beginning of time, only an expiry has made it a tombstone.
+        if self.table.visible_version(row, 0, &self.origins).is_some() {
+            Tombstone { queue: Queue::Expired, at: self.table.expires(row, 0), row }
         } else {
-            (AGE_MIN_MS, CHECKPOINT_EVERY_MS)
-        };
-        if self.collector.is_checkpoint_due(steady_ms) {
-            self.collector.add_checkpoint(steady_ms, pause_ms, self.origins.short_vector());
-        }
-        let settled = self.collector.take_settled(steady_ms, age_min_ms, members);
-        let Some((tombstones, vector)) = settled else { return false };
-        let may_be_more = tombstones.len() == COLLECTED_MAX;
-        let mut is_any_forgotten = false;
-        for tombstone in tombstones {
-            let is_there = self.is_live(tombstone.row) || self.is_hidden(tombstone.row);
-            if is_there || self.table.key(tombstone.row).is_none() {
-                continue;
+            Tombstone {
+                queue: Queue::Deleted,
+                at: self.table.last_time(row, &self.origins).bits(),
+                row,
             }
-            let mut dots = self.table.dots(tombstone.row).into_iter();
-            let are_known = dots.all(|dot| {
-                let known = self.origins.get(dot.writer);
-                dot.number <= vector.get(known.id).max(known.retired)
-            });
-            if are_known
-                && self.last_expiry(tombstone.row).saturating_add(age_min_ms) <= earliest_ms
+        }
+    }
+
+    /// Drops a limited number of tombstones that are too old or too many. Returns whether there may be more.
+    pub(crate) fn collect(&mut self, has_older_member: bool) -> bool {
+        let steady_ms = self.now.steady_ms;
+        self.collector.started_at.get_or_insert(steady_ms);
+        for _ in 0..DROPPED_MAX {
+            let kept_ms = self.kept_ms(has_older_member);
+            let first = |queue| self.collector.first(queue, steady_ms);
+            let mut oldest = [Queue::Expired, Queue::Deleted].into_iter().filter_map(first);
+            // A clock that was ahead leaves timestamps in the future. Such a tombstone overrules writes that have not
+            // even been made yet, so it must stay at all members until the wall clock has passed it too.
+            let stamp_age_ms = |row| {
+                self.now.wall_ms.saturating_sub(self.table.last_time(row, &self.origins).ms())
+            };
+            match oldest
+                .find(|&(tombstone, held_ms)| held_ms.min(stamp_age_ms(tombstone.row)) > kept_ms)
             {
-                self.forget(tombstone.row);
-                is_any_forgotten = true;
-            } else {
-                // Retry later. The item has a write that the checkpoint does not cover, or has not expired everywhere.
-                self.collector.add_tombstone(Tombstone { since: steady_ms, ..tombstone });
+                Some((tombstone, _)) if self.has_write_beyond_gap(tombstone.row) => {
+                    self.collector.set_aside(tombstone);
+                }
+                Some((tombstone, held_ms)) => self.drop_tombstone(tombstone.row, held_ms),
+                None => return self.enforce_budget(),
             }
         }
-        if is_any_forgotten {
-            self.collector.raise_floor(&vector);
+        true
+    }
+
+    /// Returns the time for which a tombstone is kept, in milliseconds.
+    fn kept_ms(&self, has_older_member: bool) -> u64 {
+        let kept_ms = self.collector.time_ms.saturating_add(self.collector.time_ms / 8);
+        // Releases up to 0.1.5 count tombstones against the store's limit, so ours could fill such a member when it
+        // loads. A cache of those releases has room for them.
+        let could_fill_member = has_older_member
+            && self.limits.when_full == FullPolicy::Refuse
+            && self.table.bytes() > self.limits.bytes_max / 4 * 3;
+        if could_fill_member { kept_ms.min(FORMER_TIME_MS) } else { kept_ms }
+    }
+
+    /// Drops a limited number of tombstones while they exceed their budget. Returns whether there may be more.
+    ///
+    /// Every write calls this method first, because a burst of deletes could outrun the periodic collection.
+    pub(super) fn enforce_budget(&mut self) -> bool {
+        for _ in 0..DROPPED_MAX {
+            if self.collector.bytes() <= self.collector.budget {
+                return false;
+            }
+            let first = |queue| self.collector.first(queue, self.now.steady_ms);
+            let queues = [Queue::Expired, Queue::BeyondGap, Queue::Deleted];
+            let Some((tombstone, held_ms)) = queues.into_iter().find_map(first) else { break };
+            self.drop_tombstone(tombstone.row, held_ms);
         }
-        may_be_more
+        true
+    }
+
+    fn has_write_beyond_gap(&self, row: RowId) -> bool {
+        let mut dots = self.table.dots(row).into_iter();
+        dots.any(|dot| dot.number > self.origins.get(dot.writer).received.frontier())
+    }
+
+    fn drop_tombstone(&mut self, row: RowId, held_ms: u64) {
+        let Tombstone { queue, at, .. } = self.tombstone(row);
+        let floor = &mut self.collector.floor;
+        for dot in self.table.dots(row) {
+            let known = self.origins.get(dot.writer);
+            // The ledger counts as a part of the floor.
+            if dot.number > known.retired {
+                floor.writes.raise(known.id, dot.number);
+            }
+        }
+        if queue == Queue::Expired {
+            floor.expired_until_ms = floor.expired_until_ms.max(at);
+        } else {
+            // Timestamps follow the clock that is furthest ahead, but no delete is later than its arrival here.
+            let deleted_ms = Hlc::from_bits(at).ms().min(self.now.wall_ms.saturating_sub(held_ms));
+            floor.deleted_until_ms = floor.deleted_until_ms.max(deleted_ms);
+        }
+        self.forget(row);
     }
 }

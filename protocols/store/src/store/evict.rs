@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use super::{FullPolicy, Now, Store, WriteReceipt};
+use super::{Now, Store, WriteReceipt};
 use crate::digest::hash_numbers;
 use crate::element::Element;
 use crate::hlc::Hlc;
@@ -15,8 +15,7 @@ const SEARCHED: usize = 100;
 const STARTS: u64 = 10;
 
 impl Store {
-    /// Memory of live keys and elements, in bytes. Tombstones are left out: their memory is free once all members have
-    /// received the deletes.
+    /// Memory of live keys and elements, in bytes. Tombstones are left out, because they have a budget of their own.
     #[must_use]
     pub const fn live_bytes(&self) -> usize {
         self.live_bytes.saturating_sub(self.pending_delete_bytes())
@@ -25,12 +24,6 @@ impl Store {
     /// Sets whether the caller has failed to find a key to evict. While this is true, clients' new values are rejected.
     pub const fn set_eviction_failed(&mut self, has_eviction_failed: bool) {
         self.has_eviction_failed = has_eviction_failed;
-    }
-
-    /// Returns whether tombstones take so much memory that they must be collected soon.
-    pub(crate) fn is_crowded(&self) -> bool {
-        let max = self.limits.bytes_max;
-        self.limits.when_full == FullPolicy::Evict && self.table.bytes() > max + max / 2
     }
 
     /// Picks a random key, and returns it with the time of its last write.

@@ -39,6 +39,9 @@ impl Store {
         if dot.number > received.frontier() && log.get(dot.number) == Some(row) {
             out_of_order.remove(id.0, dot.number);
         }
+        for transfer in self.transfers.values_mut() {
+            transfer.on_superseded(*id, dot.number, row);
+        }
         let table = &self.table;
         log.note_superseded(dot.number, |number, row| table.has_dot(row, dot.writer, number));
     }

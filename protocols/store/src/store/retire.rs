@@ -41,9 +41,15 @@ impl Store {
             self.learn(writer, |received| received.raise(number));
             self.origins.get_mut(writer).retired = self.origins.ledger.get(id);
         }
-        self.collector.drop_retired(&self.origins.ledger);
+        self.drop_retired_from_floor();
         self.is_ledger_unsaved |= self.origins.ledger.checksum() != before;
         true
+    }
+
+    /// Removes the entries that the ledger implies from the floor.
+    pub(crate) fn drop_retired_from_floor(&mut self) {
+        let ledger = &self.origins.ledger;
+        self.collector.floor.writes.retain(|origin, number| number > ledger.get(origin));
     }
 
     /// Frees the state of retired writers. The caller must not hold decoded records, which refer to writers by index.

@@ -4,18 +4,22 @@ use bytes::{Buf as _, Bytes};
 use thiserror::Error;
 
 use super::format::{
-    ACCEPTS_HANDOFF, ACK, ACK_REQUEST, ANNOUNCES_LEAVING, BATCH, BATCH_REQUEST, COMPLETE_SUMMARY,
-    CURRENT_WRITES, CURRENT_WRITES_REQUEST, FORMAT, HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS,
-    IS_EPHEMERAL, IS_LEAVING, IS_REPLY, LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, NEWS,
-    READS_SUMMARIES, RECENT_SUMMARY, REPLY_SUMMARY, STATUS, SUMMARY, WANTS_REPLY,
+    ACCEPTS_HANDOFF, ACK, ACK_REQUEST, ANNOUNCES_LEAVING, BATCH, BATCH_REQUEST, CHECK_REQUEST,
+    COMPLETE_SUMMARY, CURRENT_WRITES, CURRENT_WRITES_REQUEST, DELETED_UNTIL_ID, DIGESTS,
+    EXPIRED_UNTIL_ID, FORMAT, HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING,
+    IS_REPLY, LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, NEWS, READS_CHECKS, READS_SUMMARIES,
+    RECENT_SUMMARY, REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY, STATUS, SUMMARY, WANTS_REPLY,
 };
 use super::message::{
-    Batch, BatchRequest, CurrentWrites, DirectMessage, FetchRequest, HandoffRole, LedgerPage,
-    Message, Record, ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
+    Batch, BatchRequest, BucketSet, CheckRequest, CurrentWrites, Digests, DirectMessage,
+    FetchRequest, HandoffRole, LedgerPage, Message, Record, RepairPage, RepairRequest,
+    ReplicaStatus, Summary, SummaryEntry, SummaryKind, WriteRange,
 };
+use crate::floor::Floor;
 use crate::hlc::Hlc;
 use crate::item::{CounterSlot, Expiry, Item, LastDelete, LastSet};
 use crate::origin::{Dot, Origin, OriginId, OriginIndex, Origins, Stamp};
+use crate::state::scan::BUCKETS;
 use crate::store::{KEY_LEN_MAX, VALUE_LEN_MAX};
 use crate::vector::VersionVector;
 
@@ -209,6 +213,10 @@ impl MessageReader {
         if has(HAS_DEL) {
             let (stamp, number) = self.write(named)?;
             item.del = Some(LastDelete { stamp, number });
+        } else if let Some(set) = item.set.as_ref().filter(|set| set.bytes.is_none()) {
+            // Releases up to 0.1.5 could drop a delete and keep the rest of the deleted value. Without a delete, that
+            // rest would count as a live key.
+            item.del = Some(LastDelete { stamp: set.stamp, number: 0 });
         }
         if has(HAS_SLOTS) {
             for _ in 0..self.number()? {
@@ -257,23 +265,7 @@ impl MessageReader {
         origins: &mut Origins,
     ) -> Result<DirectMessage, WireError> {
         Ok(match kind {
-            STATUS => {
-                let (flags, wall_ms) = (self.byte()?, self.wall_clock()?);
-                let (wants_reply, is_reply) = (flags & WANTS_REPLY != 0, flags & IS_REPLY != 0);
-                let out_of_order = self.word()?;
-                let (vector, ledger) = self.short_vector()?;
-                let role = HandoffRole::from_flags(flags);
-                let status = ReplicaStatus {
-                    ledger,
-                    wants_reply,
-                    is_reply,
-                    role,
-                    wall_ms,
-                    out_of_order,
-                    vector,
-                };
-                DirectMessage::Status { status, reads_summaries: flags & READS_SUMMARIES != 0 }
-            }
+            STATUS => self.status()?,
             SUMMARY => DirectMessage::Summary(self.summary()?),
             ACK_REQUEST => DirectMessage::AckRequest { write: self.write_id()? },
             ACK => DirectMessage::Ack { write: self.write_id()? },
@@ -303,8 +295,66 @@ impl MessageReader {
                 })
             }
             CURRENT_WRITES => DirectMessage::CurrentWrites(self.current_writes()?),
+            CHECK_REQUEST => DirectMessage::CheckRequest(CheckRequest {
+                id: self.word()?,
+                writes: self.word()?,
+                clock_ms: self.number()?,
+            }),
+            DIGESTS => DirectMessage::Digests(self.digests()?),
+            REPAIR_REQUEST => DirectMessage::RepairRequest(self.repair_request()?),
+            REPAIR_PAGE => DirectMessage::RepairPage(self.repair_page(origins)?),
             _ => return Err(WireError::Unknown),
         })
+    }
+
+    fn status(&mut self) -> Result<DirectMessage, WireError> {
+        let (flags, wall_ms) = (self.byte()?, self.wall_clock()?);
+        let out_of_order = self.word()?;
+        let (vector, ledger) = self.short_vector()?;
+        let status = ReplicaStatus {
+            ledger,
+            wants_reply: flags & WANTS_REPLY != 0,
+            is_reply: flags & IS_REPLY != 0,
+            role: HandoffRole::from_flags(flags),
+            wall_ms,
+            out_of_order,
+            vector,
+        };
+        Ok(DirectMessage::Status {
+            status,
+            reads_summaries: flags & READS_SUMMARIES != 0,
+            reads_checks: flags & READS_CHECKS != 0,
+        })
+    }
+
+    fn digests(&mut self) -> Result<Digests, WireError> {
+        let (id, count) = (self.word()?, self.number()?);
+        if count > BUCKETS as u64 {
+            return Err(WireError::Impossible("number of buckets"));
+        }
+        Ok(Digests { id, sums: (0..count).map(|_| self.word()).collect::<Result<_, _>>()? })
+    }
+
+    fn row(&mut self) -> Result<u32, WireError> {
+        u32::try_from(self.number()?).map_err(|_| WireError::Impossible("row"))
+    }
+
+    fn repair_request(&mut self) -> Result<RepairRequest, WireError> {
+        let (is_mutual, first_row) = (self.byte()? != 0, self.row()?);
+        let mut buckets = BucketSet([0; BUCKETS / 64]);
+        for word in &mut buckets.0 {
+            *word = self.word()?;
+        }
+        Ok(RepairRequest { buckets, first_row, is_mutual })
+    }
+
+    fn repair_page(&mut self, origins: &mut Origins) -> Result<RepairPage, WireError> {
+        let first_row = self.row()?;
+        let next_row = (self.byte()? != 0).then(|| self.row()).transpose()?;
+        let (vector, ledger) = self.short_vector()?;
+        let len = self.input.len();
+        let (records, _) = self.records(origins)?;
+        Ok(RepairPage { first_row, next_row, vector, ledger, records, len })
     }
 
     fn wall_clock(&mut self) -> Result<u64, WireError> {
@@ -335,7 +385,12 @@ impl MessageReader {
         let exchange = self.number()?;
         let (records, named) = self.records(origins)?;
         let sent = self.vector()?;
-        let (floor, ledger) = self.short_vector()?;
+        let (writes, ledger) = self.short_vector()?;
+        let floor = Floor {
+            writes,
+            deleted_until_ms: sent.get(DELETED_UNTIL_ID),
+            expired_until_ms: sent.get(EXPIRED_UNTIL_ID),
+        };
         let mut batch = Batch { ledger, exchange, records, sent, floor, cover: None };
         if self.byte()? != 0 {
             let mut cover = Vec::new();

@@ -5,15 +5,17 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::format::{
-    ACCEPTS_HANDOFF, ACK, ACK_REQUEST, ANNOUNCES_LEAVING, BATCH, BATCH_REQUEST, COMPLETE_SUMMARY,
-    CURRENT_WRITES, CURRENT_WRITES_REQUEST, FORMAT, HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS,
-    IS_EPHEMERAL, IS_LEAVING, IS_REPLY, LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, NEWS,
-    READS_SUMMARIES, RECENT_SUMMARY, REPLY_SUMMARY, STATUS, SUMMARY, WANTS_REPLY,
+    ACCEPTS_HANDOFF, ACK, ACK_REQUEST, ANNOUNCES_LEAVING, BATCH, BATCH_REQUEST, CHECK_REQUEST,
+    COMPLETE_SUMMARY, CURRENT_WRITES, CURRENT_WRITES_REQUEST, DELETED_UNTIL_ID, DIGESTS,
+    EXPIRED_UNTIL_ID, FORMAT, HAS_BYTES, HAS_DEL, HAS_SET, HAS_SLOTS, IS_EPHEMERAL, IS_LEAVING,
+    IS_REPLY, LEDGER_ID, LEDGER_PAGE, LEDGER_REQUEST, NEWS, READS_CHECKS, READS_SUMMARIES,
+    RECENT_SUMMARY, REPAIR_PAGE, REPAIR_REQUEST, REPLY_SUMMARY, STATUS, SUMMARY, WANTS_REPLY,
 };
 use super::message::{
-    BatchRequest, CurrentWrites, HandoffRole, LedgerPage, ReplicaStatus, Summary, SummaryEntry,
-    SummaryKind,
+    BatchEnd, BatchRequest, CheckRequest, CurrentWrites, Digests, HandoffRole, LedgerPage,
+    RepairRequest, ReplicaStatus, Summary, SummaryEntry, SummaryKind,
 };
+use crate::hlc::Hlc;
 use crate::item::{CounterSlot, Expiry, Item};
 use crate::origin::{OriginId, OriginIndex, Origins, Stamp};
 use crate::vector::VersionVector;
@@ -37,8 +39,8 @@ pub(crate) struct RecordEncoder {
 impl RecordEncoder {
     pub(crate) fn add(&mut self, key: &[u8], item: &Item) {
         self.count += 1;
-        let value = item.set.as_ref().and_then(|set| set.bytes.as_ref()).map_or(0, Bytes::len);
-        self.body.reserve(key.len() + value + (1 + item.slots.len()) * PART_LEN_ESTIMATE);
+        self.body
+            .reserve(key.len() + item.value_len() + (1 + item.slots.len()) * PART_LEN_ESTIMATE);
         let flags = [
             (item.set.is_some(), HAS_SET),
             (item.set.as_ref().is_some_and(|set| set.bytes.is_some()), HAS_BYTES),
@@ -168,7 +170,7 @@ pub(crate) fn encode_status(from: &[u8], have: &ReplicaStatus) -> Bytes {
     let mut out = start_message(STATUS, from);
     let wants_reply = if have.wants_reply { WANTS_REPLY } else { 0 };
     let is_reply = if have.is_reply { IS_REPLY } else { 0 };
-    out.push(READS_SUMMARIES | wants_reply | is_reply | have.role.to_flags());
+    out.push(READS_SUMMARIES | READS_CHECKS | wants_reply | is_reply | have.role.to_flags());
     put_number(&mut out, have.wall_ms);
     out.extend_from_slice(&have.out_of_order.to_be_bytes());
     put_short_vector(&mut out, &have.vector, have.ledger);
@@ -220,19 +222,22 @@ pub(crate) fn encode_batch(
     exchange: u64,
     mut records: RecordEncoder,
     origins: &Origins,
-    sent: &VersionVector,
-    floor: &VersionVector,
-    cover: Option<&[(OriginIndex, u64)]>,
+    end: &BatchEnd<'_>,
 ) -> Bytes {
     let mut out = start_message(BATCH, &origins.get(Origins::OWN).origin.name);
     put_number(&mut out, exchange);
-    let cover = cover.map(|cover| {
+    let cover = end.cover.map(|cover| {
         let named = cover.iter().map(|&(writer, number)| (records.origin_position(writer), number));
         named.collect::<Vec<_>>()
     });
     records.finish(&mut out, origins);
-    put_vector(&mut out, sent);
-    put_short_vector(&mut out, floor, origins.ledger.checksum());
+    let mut sent = end.sent.clone();
+    if cover.is_some() {
+        sent.raise(DELETED_UNTIL_ID, end.floor.deleted_until_ms.min(Hlc::MS_MAX));
+        sent.raise(EXPIRED_UNTIL_ID, end.floor.expired_until_ms.min(Hlc::MS_MAX));
+    }
+    put_vector(&mut out, &sent);
+    put_short_vector(&mut out, &end.floor.writes, end.ledger);
     out.push(u8::from(cover.is_some()));
     if let Some(cover) = cover {
         put_number(&mut out, cover.len() as u64);
@@ -257,6 +262,44 @@ pub(crate) fn encode_ledger_page(from: &[u8], page: &LedgerPage) -> Bytes {
     put_write(&mut out, page.first, page.ledger);
     put_vector(&mut out, &page.entries);
     out.push(page.is_last.into());
+    out.into()
+}
+
+pub(crate) fn encode_check_request(from: &[u8], request: &CheckRequest) -> Bytes {
+    let mut out = start_message(CHECK_REQUEST, from);
+    put_words(&mut out, &[request.id, request.writes]);
+    put_number(&mut out, request.clock_ms);
+    out.into()
+}
+
+pub(crate) fn encode_digests(from: &[u8], digests: &Digests) -> Bytes {
+    let mut out = start_message(DIGESTS, from);
+    put_words(&mut out, &[digests.id]);
+    put_number(&mut out, digests.sums.len() as u64);
+    put_words(&mut out, &digests.sums);
+    out.into()
+}
+
+pub(crate) fn encode_repair_request(from: &[u8], request: &RepairRequest) -> Bytes {
+    let mut out = start_message(REPAIR_REQUEST, from);
+    out.push(request.is_mutual.into());
+    put_number(&mut out, request.first_row.into());
+    put_words(&mut out, &request.buckets.0);
+    out.into()
+}
+
+pub(crate) fn encode_repair_page(
+    first_row: u32,
+    records: &RecordEncoder,
+    next_row: Option<u32>,
+    origins: &Origins,
+) -> Bytes {
+    let mut out = start_message(REPAIR_PAGE, &origins.get(Origins::OWN).origin.name);
+    put_number(&mut out, first_row.into());
+    out.push(next_row.is_some().into());
+    next_row.iter().for_each(|&row| put_number(&mut out, row.into()));
+    put_short_vector(&mut out, &origins.short_vector(), origins.ledger.checksum());
+    records.finish(&mut out, origins);
     out.into()
 }
 
@@ -291,6 +334,10 @@ fn put_number(out: &mut Vec<u8>, mut number: u64) {
         number >>= 7;
     }
     out.push(number.to_le_bytes()[0]);
+}
+
+fn put_words(out: &mut Vec<u8>, words: &[u64]) {
+    out.extend(words.iter().flat_map(|word| word.to_be_bytes()));
 }
 
 fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {

@@ -17,9 +17,19 @@ pub(super) const ACK_REQUEST: u8 = 8;
 pub(super) const ACK: u8 = 9;
 pub(super) const LEDGER_REQUEST: u8 = 10;
 pub(super) const LEDGER_PAGE: u8 = 11;
+pub(super) const CHECK_REQUEST: u8 = 12;
+pub(super) const DIGESTS: u8 = 13;
+pub(super) const REPAIR_REQUEST: u8 = 14;
+pub(super) const REPAIR_PAGE: u8 = 15;
+
+/// Approximate length of an origin in a list or a vector, in bytes.
+pub(crate) const ORIGIN_LEN: usize = 12;
 
 /// Id of the entry that stands for all retired writers.
 pub(super) const LEDGER_ID: OriginId = OriginId(u64::from_be_bytes(*b"retired!"));
+/// Ids of the entries that carry the two times of a floor.
+pub(super) const DELETED_UNTIL_ID: OriginId = OriginId(u64::from_be_bytes(*b"deleted!"));
+pub(super) const EXPIRED_UNTIL_ID: OriginId = OriginId(u64::from_be_bytes(*b"expired!"));
 
 /// Flags of a status.
 pub(super) const WANTS_REPLY: u8 = 1;
@@ -28,6 +38,7 @@ pub(super) const READS_SUMMARIES: u8 = 1 << 2;
 pub(super) const ANNOUNCES_LEAVING: u8 = 1 << 3;
 pub(super) const IS_LEAVING: u8 = 1 << 4;
 pub(super) const ACCEPTS_HANDOFF: u8 = 1 << 5;
+pub(super) const READS_CHECKS: u8 = 1 << 6;
 
 /// Kinds of summaries.
 pub(super) const RECENT_SUMMARY: u8 = 0;

@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 
+use crate::floor::Floor;
 use crate::item::Item;
 use crate::origin::{OriginId, OriginIndex};
+use crate::state::scan::BUCKETS;
 use crate::vector::VersionVector;
 
 /// Key and item.
@@ -21,7 +23,7 @@ pub(crate) enum Message {
 /// Message for a single member.
 #[derive(Debug)]
 pub(crate) enum DirectMessage {
-    Status { status: ReplicaStatus, reads_summaries: bool },
+    Status { status: ReplicaStatus, reads_summaries: bool, reads_checks: bool },
     Summary(Summary),
     AckRequest { write: (OriginId, u64) },
     Ack { write: (OriginId, u64) },
@@ -29,6 +31,10 @@ pub(crate) enum DirectMessage {
     Batch(Batch),
     CurrentWrites(CurrentWrites),
     LedgerPage(LedgerPage),
+    CheckRequest(CheckRequest),
+    Digests(Digests),
+    RepairRequest(RepairRequest),
+    RepairPage(RepairPage),
 }
 
 /// Request for whose reply a fetch waits.
@@ -135,7 +141,7 @@ pub(crate) struct BatchRequest {
     pub(crate) out_of_order: u64,
     /// Version vector of the sender when the fetch began.
     pub(crate) have: VersionVector,
-    /// Writes that earlier batches have covered.
+    /// The vector `sent` of the previous batch. Empty in the first request.
     pub(crate) sent: VersionVector,
 }
 
@@ -147,12 +153,83 @@ pub(crate) struct Batch {
     /// Number of the request.
     pub(crate) exchange: u64,
     pub(crate) records: Vec<Record>,
-    /// Writes that the batches so far have covered.
+    /// The sender's bookmark, which the next request must echo.
     pub(crate) sent: VersionVector,
     /// Floor of the sender: a node with a lower vector may have keys whose tombstones all others have dropped.
-    pub(crate) floor: VersionVector,
+    pub(crate) floor: Floor,
     /// In the last batch: the vector that the receiver may adopt now.
     pub(crate) cover: Option<Vec<(OriginIndex, u64)>>,
+}
+
+/// The fields of a [`Batch`] that follow its records, for the encoder.
+#[derive(Debug)]
+pub(crate) struct BatchEnd<'a> {
+    pub(crate) ledger: u64,
+    pub(crate) sent: &'a VersionVector,
+    pub(crate) floor: &'a Floor,
+    pub(crate) cover: Option<&'a [(OriginIndex, u64)]>,
+}
+
+/// Request for the digest of a member's live entries.
+#[derive(Debug)]
+pub(crate) struct CheckRequest {
+    /// Random number that identifies the check.
+    pub(crate) id: u64,
+    /// Checksum of the sender's version vector and ledger. A member with other writes declines.
+    pub(crate) writes: u64,
+    /// Time that decides which entries have expired, in milliseconds since the Unix epoch.
+    pub(crate) clock_ms: u64,
+}
+
+/// Digests of the live entries in a check.
+#[derive(Debug)]
+pub(crate) struct Digests {
+    pub(crate) id: u64,
+    /// One digest of all entries, or one for each bucket. Empty if the sender declines the check.
+    pub(crate) sums: Vec<u64>,
+}
+
+/// Set of buckets, as a bitmap.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BucketSet(pub(crate) [u64; BUCKETS / 64]);
+
+impl BucketSet {
+    pub(crate) const fn contains(&self, bucket: usize) -> bool {
+        self.0[bucket / 64] & 1 << (bucket % 64) != 0
+    }
+}
+
+impl FromIterator<usize> for BucketSet {
+    fn from_iter<I: IntoIterator<Item = usize>>(buckets: I) -> Self {
+        let mut words = [0; BUCKETS / 64];
+        buckets.into_iter().for_each(|bucket| words[bucket / 64] |= 1 << (bucket % 64));
+        Self(words)
+    }
+}
+
+/// Request for the items in some buckets.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RepairRequest {
+    pub(crate) buckets: BucketSet,
+    /// Row of the receiver's table at which the page must begin.
+    pub(crate) first_row: u32,
+    /// True if the receiver should request the same buckets from the sender.
+    pub(crate) is_mutual: bool,
+}
+
+/// Items in the buckets of a [`RepairRequest`].
+#[derive(Debug)]
+pub(crate) struct RepairPage {
+    /// The `first_row` of the request.
+    pub(crate) first_row: u32,
+    /// Row at which the next page begins. `None` in the last page.
+    pub(crate) next_row: Option<u32>,
+    /// Version vector of the sender when it encoded the page, and the checksum of its ledger.
+    pub(crate) vector: VersionVector,
+    pub(crate) ledger: u64,
+    pub(crate) records: Vec<Record>,
+    /// Length of the encoded records in bytes.
+    pub(crate) len: usize,
 }
 
 /// List of the writes that the sender still holds, because nothing has overwritten or deleted them.

@@ -120,7 +120,6 @@ pub(crate) fn live(seed: u64, mut act: impl FnMut(&mut SeededRng, &mut World, us
     if seed % 4 == 1 {
         world.is_old = |node| node % 2 == 1;
     }
-    // Some worlds are so slow that tombstones are dropped while nodes are away.
     let pause = [4, 40, 400][usize::try_from(rng.below(3)).unwrap()];
     for _ in 0..2_000 {
         let node = usize::try_from(rng.below(world.nodes.len() as u64)).unwrap();

@@ -281,6 +281,7 @@ fn a_number_that_somebody_deleted_counts_from_nothing() {
 #[test]
 fn who_was_away_adds_to_a_number_only_what_is_new() {
     let mut world = World::new(1, 3);
+    world.set_tombstone_time(600_000);
     write(&mut world, 0, &FIELD, ElementUpdate::Add(5));
     write(&mut world, 1, &FIELD, ElementUpdate::Add(7));
     world.run_until_equal(5_000).unwrap();

@@ -23,7 +23,7 @@ fn replica(name: &[u8]) -> Replica {
 /// What `b` says to `a` to make it fetch, and then ask what is left.
 pub(crate) const OPENINGS: [&[u8]; 2] = [
     b"\x02\x02\x01b\0\x01\0\0\0\0\0\0\0\0\x01stranger\x09",
-    b"\x02\x04\x01b\x01\0\0\0\x01stranger\x09\0",
+    b"\x02\x04\x01b\x01\0\0\0\x01stranger\x09\x01\0",
 ];
 
 /// A node that has received so many of the opening messages survives the message, and others understand it.

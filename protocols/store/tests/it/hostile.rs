@@ -15,6 +15,7 @@ use crate::world::{EPOCH_MS, World, name};
 static MESSAGES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     let mut world = World::new(1, 3);
     world.keep_mail = true;
+    world.set_tombstone_time(60_000);
     for node in 0..3 {
         world.set(node, &format!("k{node}"), "v");
         world.add(node, "c", 3).unwrap();
@@ -30,10 +31,17 @@ static MESSAGES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     world.delete(0, "k2").unwrap();
     world.delete(1, "c").unwrap();
     // Others drop the tombstones, so that the third must ask what is left.
-    world.run(900_000);
+    world.run(120_000);
     world.nodes[2].side = 0;
     world.meet();
     world.run_until_equal(5_000).unwrap();
+    // A wrong clock makes one node lose a key, which the self-check repairs.
+    world.set_tombstone_budget(0);
+    world.set_until(0, "lost", "v", Some(EPOCH_MS + 3_600_000));
+    world.run_until_equal(5_000).unwrap();
+    let ahead = Now { wall_ms: EPOCH_MS + 7_200_000, ..world.now(0) };
+    (0..2).for_each(|_| world.nodes[0].replica.store_mut().pass_time(ahead));
+    world.run(120_000);
     let mut seen = BTreeMap::new();
     for message in core::mem::take(&mut world.kept) {
         let of_kind: &mut Vec<Bytes> = seen.entry(message[1]).or_default();
@@ -43,7 +51,7 @@ static MESSAGES: LazyLock<Vec<Bytes>> = LazyLock::new(|| {
     }
     assert_eq!(
         seen.keys().copied().collect::<Vec<_>>(),
-        Vec::from_iter(1..=9),
+        Vec::from_iter((1..=9).chain(12..=15)),
         "a kind is missing"
     );
     seen.into_values().flatten().collect()
@@ -252,7 +260,7 @@ fn a_list_of_what_is_left_that_repeats_itself_is_refused() {
         .unwrap();
     // A floor beyond what the node knows makes it ask what is left.
     let exchange = (1..9).find(|&exchange| {
-        let batch = letter(4, &[&[exchange, 0, 0, 0, 1], &stranger, &[9, 0]]);
+        let batch = letter(4, &[&[exchange, 0, 0, 0, 1], &stranger, &[9, 1, 0]]);
         replica.receive(at, &batch).unwrap();
         replica.receive(at, &letter(6, &[&[2], &run, &run, &[0]])).is_err()
     });

@@ -243,3 +243,28 @@ fn an_heir_has_the_writes_beyond_a_gap_even_if_it_keeps_receiving_others() {
         assert!(world.get(2, "k").is_some());
     }
 }
+
+/// The writer rewrites 20 values of 20 kB faster than the newcomer's link can carry them.
+#[test]
+fn a_load_beside_a_busy_writer_ends_with_every_key_and_starves_no_quiet_writer() {
+    let mut world = World::new(1, 3);
+    world.partition(&[0, 0, 1]);
+    let value = "v".repeat(20_000);
+    let mut keys = (0..20).cycle();
+    let mut write = |world: &mut World| {
+        world.set(0, &keys.next().unwrap().to_string(), &value);
+        world.run(50);
+    };
+    (0..40).for_each(|_| write(&mut world));
+    world.bandwidth = Some(100);
+    world.reunite();
+    while !world.nodes[2].replica.has_synced() {
+        assert!(world.now_ms < 20_000, "the load takes at most twice the time of all keys");
+        write(&mut world);
+    }
+    assert!(!world.nodes[2].replica.is_incomplete());
+    assert_eq!(world.store(2).len(), 20);
+    world.set(1, "settings", "v");
+    (0..400).for_each(|_| write(&mut world));
+    assert!(world.get(2, "settings").is_some());
+}

@@ -10,10 +10,13 @@ mod fuzzed;
 mod hostile;
 mod latest;
 mod lifecycle;
+mod partitions;
 mod plain;
 mod retirement;
 mod saved;
+mod self_check;
 mod semantics;
+mod tombstones;
 mod traffic;
 
 mod world;

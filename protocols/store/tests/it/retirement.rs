@@ -6,13 +6,15 @@ use bytes::Bytes;
 use kv_store::{Limits, Listing, Origin, Replica, SetOptions, Store, snapshot};
 
 use crate::convergence::{is_whole, seeds};
-use crate::world::{BATCH, DATAGRAM_LEN, EPOCH_MS, World};
+use crate::world::{BATCH, DATAGRAM_LEN, EPOCH_MS, MINUTE, World};
 
 const LEDGER_PAGE: u8 = 11;
-const MINUTE: u64 = 60_000;
 
-fn store(world: &World, node: usize) -> &Store {
-    world.nodes[node].replica.store()
+/// Creates a world whose nodes drop their tombstones after about a minute.
+fn forgetful_world(seed: u64, nodes: usize) -> World {
+    let mut world = World::new(seed, nodes);
+    world.set_tombstone_time(MINUTE);
+    world
 }
 
 /// Lets a short-lived writer set a key at one node. Returns the writer's message.
@@ -24,16 +26,6 @@ fn visit(world: &mut World, node: usize, key: &str) -> Bytes {
     let news = visitor.news(0, DATAGRAM_LEN).remove(0);
     world.nodes[node].replica.receive(now, &news).unwrap();
     news
-}
-
-/// Restarts a node as a new writer from a snapshot.
-fn restore(world: &mut World, node: usize, saved: &[u8]) {
-    let own = world.empty(node).store().own().clone();
-    let seed = u128::from(world.rng.next()).to_be_bytes();
-    let store = snapshot::decode(saved, "", own, Limits::default(), seed).unwrap();
-    world.nodes[node].replica = Replica::new(store, seed);
-    world.nodes[node].told = 0;
-    world.meet();
 }
 
 /// The values that clients were promised. Only the first writer of a key sets it, so every delete is final.
@@ -57,11 +49,11 @@ impl Model {
         }
         self.exists.push(true);
         for _ in 0..2 {
-            let victim = pick(world, self.exists.len());
+            let victim = world.rng.index(self.exists.len());
             self.exists[victim] &= world.delete(node, &victim.to_string()).is_none();
         }
         if world.rng.happens(20) {
-            let counter = pick(world, 3);
+            let counter = world.rng.index(3);
             world.add(node, &format!("sum{counter}"), 1).unwrap();
             self.sums[counter] += 1;
         }
@@ -84,20 +76,16 @@ impl Model {
                     "seed {seed}"
                 );
             }
-            let own = store(world, node);
-            assert!(own.vector() == store(world, 0).vector(), "seed {seed}: the vectors differ");
-            assert_eq!(own.retired_writers(), store(world, 0).retired_writers(), "seed {seed}");
+            let own = world.store(node);
+            assert!(own.vector() == world.store(0).vector(), "seed {seed}: the vectors differ");
+            assert_eq!(own.retired_writers(), world.store(0).retired_writers(), "seed {seed}");
             assert_eq!(Listing::default().page(own, b"", b"", 100_000).len(), own.len());
         }
     }
 }
 
-fn pick(world: &mut World, count: usize) -> usize {
-    usize::try_from(world.rng.below(count as u64)).unwrap()
-}
-
 fn run_history(seed: u64, rounds: usize) {
-    let mut world = World::new(seed, 4);
+    let mut world = forgetful_world(seed, 4);
     let mut model = Model::default();
     let mut backups = Vec::new();
     for _ in 0..rounds {
@@ -107,17 +95,17 @@ fn run_history(seed: u64, rounds: usize) {
         world.loss = world.rng.below(20);
         world.meet();
         for _ in 0..50 {
-            let node = pick(&mut world, 4);
+            let node = world.rng.index(4);
             if world.rng.happens(50) {
-                let saved = snapshot::encode(store(&world, node), "");
-                restore(&mut world, node, &saved);
+                let saved = snapshot::encode(world.store(node), "");
+                world.restore(node, &saved);
             }
             model.write(&mut world, node);
             let pause = world.rng.below(200);
             world.run(pause);
         }
-        backups.push(snapshot::encode(store(&world, 3), ""));
-        let pause = [0, 2 * MINUTE, 3 * MINUTE, 12 * MINUTE][pick(&mut world, 4)];
+        backups.push(snapshot::encode(world.store(3), ""));
+        let pause = [0, 2 * MINUTE, 3 * MINUTE, 12 * MINUTE][world.rng.index(4)];
         world.run(pause);
     }
     world.loss = 0;
@@ -125,12 +113,12 @@ fn run_history(seed: u64, rounds: usize) {
     world.meet();
     world.run(4 * MINUTE);
     model.check(&world, seed);
-    assert!(store(&world, 0).retired_writers() > 30 * rounds, "seed {seed}");
-    assert_eq!(store(&world, 0).deleted(), 0, "seed {seed}");
+    assert!(world.store(0).retired_writers() > 30 * rounds, "seed {seed}");
+    assert_eq!(world.store(0).deleted(), 0, "seed {seed}");
 
     world.lose_memory(2);
-    let backup = pick(&mut world, rounds);
-    restore(&mut world, 3, &backups[backup]);
+    let backup = world.rng.index(rounds);
+    world.restore(3, &backups[backup]);
     model.write(&mut world, 3);
     world.run(30_000);
     model.check(&world, seed);
@@ -146,7 +134,7 @@ fn no_write_is_lost_and_no_key_revives_under_restarts_partitions_and_late_return
 
 /// Two nodes that have retired the writers of 100 keys, while a third node was down. Only that node has the key `0`.
 fn retired_world() -> (World, Bytes) {
-    let mut world = World::new(3, 3);
+    let mut world = forgetful_world(3, 3);
     world.nodes[1].replica.store_mut().keep_changes();
     let deleted = visit(&mut world, 0, "0");
     world.run(5_000);
@@ -155,7 +143,7 @@ fn retired_world() -> (World, Bytes) {
     world.delete(1, "0");
     (1..=100).for_each(|key| drop(visit(&mut world, 0, &key.to_string())));
     world.run(13 * MINUTE);
-    assert_eq!(store(&world, 1).retired_writers(), 101);
+    assert_eq!(world.store(1).retired_writers(), 101);
     (world, deleted)
 }
 
@@ -166,7 +154,7 @@ fn a_late_node_drops_deleted_keys_and_keeps_its_own_writes() {
     world.nodes[2].is_up = true;
     world.meet();
     world.run_until_equal(5_000).unwrap();
-    assert_eq!((world.get(2, "0"), store(&world, 2).len()), (None, 101));
+    assert_eq!((world.get(2, "0"), world.store(2).len()), (None, 101));
 }
 
 #[test]
@@ -175,19 +163,19 @@ fn a_restored_disk_still_refuses_the_deleted_write_of_a_retired_writer() {
     let changes = world.nodes[1].replica.store_mut().take_changes().unwrap();
     assert!(changes.known.len() < 200, "every commit repeats these bytes");
     let records = BTreeMap::from_iter(changes.keys).into_values().flatten();
-    let own = store(&world, 1).own().clone();
+    let own = world.store(1).own().clone();
     let restored = Store::restore(&changes.known, records, own, Limits::default(), [1; 16]);
     let mut replica = Replica::new(restored.unwrap(), [1; 16]);
     replica.receive(world.now(1), &deleted).unwrap();
-    assert_eq!(replica.store().digest(), store(&world, 1).digest());
+    assert_eq!(replica.store().digest(), world.store(1).digest());
 }
 
 #[test]
 fn loading_and_the_handoff_include_the_keys_of_retired_writers() {
-    let mut world = World::new(3, 2);
+    let mut world = forgetful_world(3, 2);
     (0..5_000).for_each(|key| drop(visit(&mut world, 0, &(key % 100).to_string())));
     world.run(3 * MINUTE);
-    assert_eq!(store(&world, 1).retired_writers(), 5_000);
+    assert_eq!(world.store(1).retired_writers(), 5_000);
     world.lose_memory(1);
     world.meet();
     let now = world.now(0);
@@ -198,7 +186,7 @@ fn loading_and_the_handoff_include_the_keys_of_retired_writers() {
     };
     for _ in 0..3_000 {
         world.run(1);
-        assert!(are_done(&world) == [false; 2] || store(&world, 1).len() == 100);
+        assert!(are_done(&world) == [false; 2] || world.store(1).len() == 100);
     }
     assert_eq!(are_done(&world), [true; 2]);
 }
@@ -207,12 +195,12 @@ fn loading_and_the_handoff_include_the_keys_of_retired_writers() {
 fn a_long_ledger_is_loaded_over_a_slow_link_without_repetition() {
     const WRITERS: usize = 20_000;
     const BYTES_PER_MS: u64 = 16;
-    let mut world = World::new(3, 2);
+    let mut world = forgetful_world(3, 2);
     world.nodes[1].is_up = false;
     world.meet();
     (0..WRITERS).for_each(|_| drop(visit(&mut world, 0, "key")));
     world.run(3 * MINUTE);
-    assert_eq!(store(&world, 0).retired_writers(), WRITERS);
+    assert_eq!(world.store(0).retired_writers(), WRITERS);
     // A node that holds a write also needs the list of current writes, which names every retired writer again.
     world.lose_memory(1);
     world.set(1, "own", "v");
@@ -222,7 +210,7 @@ fn a_long_ledger_is_loaded_over_a_slow_link_without_repetition() {
     let before = world.bytes_sent;
     world.run(40_000);
     assert!(world.nodes[1].replica.has_synced() && !world.nodes[1].replica.is_incomplete());
-    assert_eq!((store(&world, 1).len(), store(&world, 1).retired_writers()), (2, WRITERS));
+    assert_eq!((world.store(1).len(), world.store(1).retired_writers()), (2, WRITERS));
     assert!(world.bytes_sent - before < 22 * WRITERS, "{} bytes", world.bytes_sent - before);
 }
 
@@ -240,20 +228,20 @@ fn meetings_fetches_and_further_retirements_do_not_repeat_the_history() {
     world.run(5_000);
     world.bytes_by_type.clear();
     world.run(3 * MINUTE);
-    assert_eq!(store(&world, 1).retired_writers(), 141);
+    assert_eq!(world.store(1).retired_writers(), 141);
     let fetched = world.bytes_by_type[&BATCH] + world.bytes_by_type[&LEDGER_PAGE];
     assert!(fetched < 900, "{fetched} bytes");
 }
 
 #[test]
 fn an_older_member_prevents_retirement_and_a_write_that_it_would_refuse_fails() {
-    let mut world = World::new(3, 2);
+    let mut world = forgetful_world(3, 2);
     world.is_old = |node| node == 1;
     (0..40).for_each(|_| drop(visit(&mut world, 0, "key")));
     world.run(3 * MINUTE);
-    assert_eq!(store(&world, 0).retired_writers(), 0);
+    assert_eq!(world.store(0).retired_writers(), 0);
     (0..65_500).for_each(|_| drop(visit(&mut world, 0, "key")));
-    assert!(world.add(0, "sum", 1).is_err() && store(&world, 0).has_too_many_writers());
+    assert!(world.add(0, "sum", 1).is_err() && world.store(0).has_too_many_writers());
     world.is_old = |_| false;
     world.run(2_000);
     assert_eq!(world.add(0, "sum", 1), Ok(1));
@@ -261,7 +249,7 @@ fn an_older_member_prevents_retirement_and_a_write_that_it_would_refuse_fails() 
 
 #[test]
 fn a_late_node_learns_of_a_delete_whose_writer_has_left_no_item() {
-    let mut world = World::new(3, 3);
+    let mut world = forgetful_world(3, 3);
     world.set(0, "deleted", "v");
     world.run(5_000);
     world.nodes[2].is_up = false;
@@ -274,18 +262,18 @@ fn a_late_node_learns_of_a_delete_whose_writer_has_left_no_item() {
     (0..40).for_each(|_| drop(visit(&mut world, 0, "kept")));
     world.set(0, "kept", "v");
     world.run(3 * MINUTE);
-    assert_eq!(store(&world, 0).retired_writers(), 41);
+    assert_eq!(world.store(0).retired_writers(), 41);
     world.nodes[2].is_up = true;
     world.meet();
     world.run(5_000);
-    assert_eq!((world.get(2, "deleted"), store(&world, 2).len()), (None, 1));
+    assert_eq!((world.get(2, "deleted"), world.store(2).len()), (None, 1));
 }
 
 #[test]
 fn a_late_node_drops_deleted_keys_that_the_others_had_received_beyond_a_gap() {
     // The list of current writes takes several messages if there are many gaps and many keys.
     for (writers, keys) in [(1, 1), (3, 1_000)] {
-        let mut world = World::new(3, writers + 1);
+        let mut world = forgetful_world(3, writers + 1);
         let key = |writer, index| format!("{writer}-{index}");
         for writer in 1..=writers {
             for index in 0..keys {
@@ -306,11 +294,11 @@ fn a_late_node_drops_deleted_keys_that_the_others_had_received_beyond_a_gap() {
         world.nodes[0].side = 1;
         world.meet();
         world.run(12 * MINUTE);
-        assert_eq!(store(&world, 0).deleted(), 0);
+        assert_eq!(world.store(0).deleted(), 0);
 
         world.nodes[0].side = 0;
         world.meet();
         assert!(world.run_until_equal(MINUTE).is_some(), "{}", world.differences());
-        assert_eq!(store(&world, 0).len(), writers * (keys + 1));
+        assert_eq!(world.store(0).len(), writers * (keys + 1));
     }
 }

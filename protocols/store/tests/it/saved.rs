@@ -80,6 +80,7 @@ fn who_may_have_forgotten_writes_gets_them_back_and_writes_in_a_new_incarnation(
 #[test]
 fn a_key_that_was_forgotten_leaves_the_disk() {
     let mut world = World::new(3, 1);
+    world.set_tombstone_time(60_000);
     let mut disk = Disk::default();
     world.nodes[0].replica.store_mut().keep_changes();
     world.set(0, "k", "v");

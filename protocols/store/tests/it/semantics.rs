@@ -266,27 +266,9 @@ fn most_clocks_tell_a_node_that_its_own_is_wrong() {
 }
 
 #[test]
-fn deleted_keys_are_forgotten_once_all_know_and_not_before() {
-    let mut world = World::new(9, 3);
-    for key in 0..1_000 {
-        world.set(0, &format!("k{key}"), "v");
-    }
-    world.run_until_equal(5_000).unwrap();
-    for key in 0..1_000 {
-        world.delete(1, &format!("k{key}")).unwrap();
-    }
-    world.run_until_equal(5_000).unwrap();
-    world.run(50_000);
-    assert_eq!(world.nodes[0].replica.store().deleted(), 1_000);
-    world.run(60_000);
-    for node in &world.nodes {
-        assert_eq!((node.replica.store().deleted(), node.replica.store().bytes()), (0, 0));
-    }
-}
-
-#[test]
 fn who_was_away_too_long_brings_nothing_back_and_loses_nothing_of_its_own() {
     let mut world = World::new(10, 4);
+    world.set_tombstone_time(600_000);
     for key in ["gone", "stays", "changes"] {
         world.set(0, key, "old");
     }
@@ -376,9 +358,9 @@ fn a_full_store_refuses_unless_its_caller_has_keys_go() {
     assert!((0..500).all(|rng| store.random_key(rng, true).unwrap().0 != "stays"));
 }
 
-/// Nobody forgets what went until all know of it, and who is full must still learn of it.
+/// Each cache drops the tombstones of its evictions long before the others have heard of them.
 #[test]
-fn full_stores_that_were_all_written_to_at_once_take_writes_again() {
+fn full_caches_that_are_all_written_to_at_once_take_every_write_and_become_equal() {
     const MAX: usize = 200_000;
     let mut world = World::new(5, 3);
     let limits = Limits { bytes_max: MAX, when_full: FullPolicy::Evict };
@@ -403,7 +385,7 @@ fn full_stores_that_were_all_written_to_at_once_take_writes_again() {
         store.set(now, key.as_bytes(), b"value", SetOptions::default()).is_ok()
     };
     for node in 0..3 {
-        assert!((0..100_000).any(|number| !write(&mut world, node, number)), "it is full");
+        assert!((0..10_000).all(|number| write(&mut world, node, number)));
     }
     for _ in 0..100 {
         world.run(100);

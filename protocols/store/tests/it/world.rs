@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kv_store::{
-    Collection, Element, Limits, Now, Origin, Replica, SetOptions, Store, WriteError, WriteReceipt,
+    Collection, Element, Limits, Now, Origin, Replica, SetOptions, Store, TOMBSTONE_TIME_MS,
+    WriteError, WriteReceipt, snapshot,
 };
 
 /// The wall clock of every world starts here, in milliseconds since the Unix epoch.
 pub(crate) const EPOCH_MS: u64 = 1_700_000_000_000;
+pub(crate) const MINUTE: u64 = 60_000;
 /// What does not fit a datagram goes by a stream, which has no random loss.
 pub(crate) const DATAGRAM_LEN: usize = 1_300;
 
@@ -37,6 +39,14 @@ impl SeededRng {
 
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.next() % limit
+    }
+
+    pub(crate) fn index(&mut self, count: usize) -> usize {
+        usize::try_from(self.below(count as u64)).unwrap()
+    }
+
+    pub(crate) fn choose<T: Copy>(&mut self, choices: &[T]) -> T {
+        choices[self.index(choices.len())]
     }
 
     pub(crate) fn happens(&mut self, percent: u64) -> bool {
@@ -89,6 +99,11 @@ pub(crate) struct World {
     pub(crate) keep_mail: bool,
     pub(crate) kept: Vec<Bytes>,
     boots: u64,
+    tombstone_time_ms: u64,
+    /// The budget for tombstones, or `None` for the default.
+    tombstone_budget: Option<usize>,
+    /// Repairs of the self-check in the replicas that have been replaced.
+    former_repairs: u64,
 }
 
 pub(crate) fn name(node: usize) -> Vec<u8> {
@@ -117,6 +132,9 @@ impl World {
             keep_mail: false,
             kept: Vec::new(),
             boots: 0,
+            tombstone_time_ms: TOMBSTONE_TIME_MS,
+            tombstone_budget: None,
+            former_repairs: 0,
         };
         for node in 0..nodes {
             let replica = world.empty(node);
@@ -128,14 +146,70 @@ impl World {
 
     /// The replica of a node that remembers nothing.
     pub(crate) fn empty(&mut self, node: usize) -> Replica {
+        self.boot(node, |origin, seed| Store::new(origin, Limits::default(), seed))
+    }
+
+    /// Creates the replica of a node's next incarnation, with the settings of this world.
+    fn boot(&mut self, node: usize, open: impl FnOnce(Origin, [u8; 16]) -> Store) -> Replica {
         self.boots += 1;
         let origin = Origin { name: name(node).into(), generation: EPOCH_MS + self.boots };
         let seed = u128::from(self.rng.next()).to_be_bytes();
-        let mut replica = Replica::new(Store::new(origin, Limits::default(), seed), seed);
+        let mut store = open(origin, seed);
+        store.set_tombstone_time_ms(self.tombstone_time_ms);
+        self.tombstone_budget.into_iter().for_each(|bytes| store.set_tombstone_budget(bytes));
+        let mut replica = Replica::new(store, seed);
         if self.reports_broadcasts {
             replica.set_last_unbroadcast(0);
         }
         replica
+    }
+
+    /// Restarts a node as a new writer, with the store that `open` returns. Call `meet` afterwards.
+    pub(crate) fn restart(&mut self, node: usize, open: impl FnOnce(Origin, [u8; 16]) -> Store) {
+        self.former_repairs += self.store(node).repairs();
+        self.nodes[node].replica = self.boot(node, open);
+        self.nodes[node].told = 0;
+    }
+
+    /// Restarts a node as a new writer from a snapshot.
+    pub(crate) fn restore(&mut self, node: usize, saved: &[u8]) {
+        self.restart(node, |own, seed| {
+            snapshot::decode(saved, "", own, Limits::default(), seed).unwrap()
+        });
+        self.meet();
+    }
+
+    pub(crate) fn store(&self, node: usize) -> &Store {
+        self.nodes[node].replica.store()
+    }
+
+    /// Number of keys that the self-check has ever repaired at any node.
+    pub(crate) fn repairs(&self) -> u64 {
+        self.former_repairs
+            + self.nodes.iter().map(|node| node.replica.store().repairs()).sum::<u64>()
+    }
+
+    pub(crate) fn set_tombstone_time(&mut self, time_ms: u64) {
+        self.tombstone_time_ms = time_ms;
+        self.nodes
+            .iter_mut()
+            .for_each(|node| node.replica.store_mut().set_tombstone_time_ms(time_ms));
+    }
+
+    pub(crate) fn set_tombstone_budget(&mut self, bytes: usize) {
+        self.tombstone_budget = Some(bytes);
+        self.nodes.iter_mut().for_each(|node| node.replica.store_mut().set_tombstone_budget(bytes));
+    }
+
+    /// Puts each node on a side. Only nodes on the same side hear each other.
+    pub(crate) fn partition(&mut self, sides: &[u64]) {
+        self.nodes.iter_mut().zip(sides).for_each(|(node, &side)| node.side = side);
+        self.meet();
+    }
+
+    /// Ends all partitions.
+    pub(crate) fn reunite(&mut self) {
+        self.partition(&vec![0; self.nodes.len()]);
     }
 
     /// Makes the replicas expect a broadcast of every write. A write that is not broadcast then looks like a lost one.
@@ -146,8 +220,7 @@ impl World {
 
     /// The node starts again without what it knew.
     pub(crate) fn lose_memory(&mut self, node: usize) {
-        self.nodes[node].replica = self.empty(node);
-        self.nodes[node].told = 0;
+        self.restart(node, |origin, seed| Store::new(origin, Limits::default(), seed));
     }
 
     pub(crate) fn now(&self, node: usize) -> Now {

@@ -1,0 +1,287 @@
+//! Seeds draw long histories of partitions, restarts, old snapshots and wrong clocks, with several writers per key.
+//!
+//! The contract has two parts. Whatever happens, all copies become equal. And if every disturbance ends within the
+//! tombstone time, the copies equal a model that keeps every tombstone, without a single repair by the self-check.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use bytes::Bytes;
+use kv_store::{
+    CollectionKind, Element, ElementUpdate, Origin, SetOptions, WriteReceipt, snapshot,
+};
+
+use crate::convergence::seeds;
+use crate::world::{EPOCH_MS, MINUTE, World};
+
+const TOMBSTONE_TIME_MS: u64 = MINUTE;
+const HOUR: u64 = 60 * MINUTE;
+const KEYS: u64 = 40;
+
+/// The last write to a key. Writes are ordered by their timestamp, and then by their writer.
+struct LastWrite {
+    version: (u64, Origin),
+    /// The value and its expiry, or `None` for a delete.
+    value: Option<(String, Option<u64>)>,
+}
+
+struct History {
+    world: World,
+    /// The model, which never forgets a delete.
+    last: BTreeMap<String, LastWrite>,
+    counted: i64,
+    writes: u64,
+    /// The errors of a node's clock, in milliseconds, with which clients still write to that node.
+    writing_skews: RangeInclusive<i64>,
+    snapshots: Vec<Vec<u8>>,
+}
+
+impl History {
+    fn note(
+        &mut self,
+        node: usize,
+        key: String,
+        receipt: WriteReceipt,
+        value: Option<(String, Option<u64>)>,
+    ) {
+        let version = (receipt.at.bits(), self.world.store(node).own().clone());
+        if self.last.get(&key).is_none_or(|last| last.version < version) {
+            self.last.insert(key, LastWrite { version, value });
+        }
+    }
+
+    fn write(&mut self, node: usize) {
+        let world = &mut self.world;
+        if !self.writing_skews.contains(&world.nodes[node].skew_ms) {
+            return;
+        }
+        self.writes += 1;
+        let key = format!("k{}", world.rng.below(KEYS));
+        match world.rng.below(13) {
+            0..5 => {
+                // Large values make a load take many batches.
+                let value =
+                    format!("{}{}", self.writes, " ".repeat(world.rng.choose(&[0, 0, 9_000])));
+                let ttl_ms =
+                    world.rng.choose(&[None, None, Some(5_000), Some(HOUR), Some(900 * HOUR)]);
+                let expires = ttl_ms.map(|ttl_ms| EPOCH_MS + world.now_ms + ttl_ms);
+                let receipt = world.set_until(node, &key, &value, expires);
+                self.note(node, key, receipt, Some((value, expires)));
+            }
+            5..9 => {
+                let now = world.now(node);
+                let store = world.nodes[node].replica.store_mut();
+                let receipt = store.delete_unseen(now, key.as_bytes()).unwrap();
+                self.note(node, key, receipt, None);
+            }
+            9 => {
+                world.add(node, "counter", 1).unwrap();
+                self.counted += 1;
+            }
+            _ => self.write_unmodelled(node),
+        }
+        if self.world.rng.happens(80) {
+            self.world.broadcast(node);
+        }
+    }
+
+    /// Mixes all kinds of writes on a few keys and fields. The model does not know them, but the copies must agree.
+    fn write_unmodelled(&mut self, node: usize) {
+        let world = &mut self.world;
+        let (now, key) = (world.now(node), [b'a' + world.rng.choose(&[0, 1, 2])]);
+        let expires = Some(EPOCH_MS + world.now_ms + world.rng.choose(&[5_000, 900 * HOUR]));
+        let field = Element { kind: CollectionKind::Hash, key: b"hash", name: &key };
+        let action = world.rng.below(9);
+        let store = world.nodes[node].replica.store_mut();
+        match action {
+            0 => _ = store.set(now, &key, b"7", SetOptions { expires, is_bound: false }).unwrap(),
+            1 | 2 => _ = store.add(now, &key, 1).unwrap(),
+            3 => _ = store.delete(now, &key),
+            4 => _ = store.evict(now, &key),
+            5 => _ = store.expire(now, &key, expires.filter(|at| at % 2 == 0)),
+            6 => _ = store.change_element(now, &field, ElementUpdate::Add(1), None).unwrap(),
+            7 => _ = store.change_element(now, &field, ElementUpdate::Put(b"7"), None).unwrap(),
+            _ => _ = store.remove_element(now, &field),
+        }
+    }
+
+    fn restart(&mut self, node: usize) {
+        let saved = snapshot::encode(self.world.store(node), "");
+        self.world.restore(node, &saved);
+        self.snapshots.push(saved);
+    }
+
+    /// Replaces a node by an empty one, or by an old snapshot of any node. The node hands its writes over first, and
+    /// merely restarts if it finds no heir.
+    fn replace(&mut self, node: usize) {
+        let world = &mut self.world;
+        world.nodes[node].replica.start_handoff();
+        for _ in 0..20 {
+            let now = world.now(node);
+            if world.nodes[node].replica.lacks_heir() {
+                world.nodes[node].replica.request_statuses(now);
+                world.send_all(node);
+                world.run(100);
+            }
+        }
+        if world.nodes[node].replica.lacks_heir() {
+            return self.restart(node);
+        }
+        // The others see the node go, so that none of them relies on what the node had confirmed.
+        world.nodes[node].is_up = false;
+        world.meet();
+        world.nodes[node].is_up = true;
+        if self.snapshots.is_empty() || world.rng.happens(50) {
+            world.lose_memory(node);
+            world.meet();
+        } else {
+            let chosen = world.rng.index(self.snapshots.len());
+            world.restore(node, &self.snapshots[chosen]);
+        }
+        if world.rng.happens(60) {
+            // The node is cut off in the middle of its load.
+            let loading_ms = world.rng.below(200);
+            world.run(loading_ms);
+            self.isolate(node);
+        }
+    }
+
+    fn isolate(&mut self, node: usize) {
+        self.world.nodes[node].side = 10 + node as u64;
+        self.world.meet();
+    }
+
+    fn disturb(&mut self) {
+        let count = self.world.nodes.len();
+        let node = self.world.rng.index(count);
+        match self.world.rng.below(6) {
+            0 | 1 => {
+                let sides: Vec<_> = (0..count).map(|_| self.world.rng.below(3)).collect();
+                self.world.nodes.iter_mut().for_each(|node| node.skew_ms = 0);
+                self.world.partition(&sides);
+            }
+            2 => self.restart(node),
+            3 | 4 => self.replace(node),
+            _ => {
+                self.isolate(node);
+                let skew_ms = self.world.rng.choose(&[2 * HOUR, 1_000 * HOUR]).cast_signed();
+                self.world.nodes[node].skew_ms =
+                    self.world.rng.choose(&[skew_ms, skew_ms, -skew_ms, -5_000]);
+                if self.world.rng.happens(50) {
+                    self.restart(node);
+                }
+            }
+        }
+    }
+
+    /// Disturbs the cluster for about `span_ms` while clients write, and then heals it.
+    fn live_through(&mut self, span_ms: u64) {
+        let end_ms = self.world.now_ms + span_ms;
+        self.world.loss = self.world.rng.choose(&[0, 0, 20]);
+        while self.world.now_ms < end_ms {
+            self.disturb();
+            for _ in 0..self.world.rng.below(30) {
+                let node = self.world.rng.index(self.world.nodes.len());
+                self.write(node);
+                let pause_ms = self.world.rng.below(10);
+                self.world.run(pause_ms);
+            }
+            let pause_ms = self.world.rng.choose(&[0, span_ms / 100, span_ms / 4]);
+            self.world.run(pause_ms.min(end_ms.saturating_sub(self.world.now_ms)));
+        }
+        self.world.loss = 0;
+        self.world.nodes.iter_mut().for_each(|node| node.skew_ms = 0);
+        self.world.reunite();
+    }
+
+    fn new(seed: u64) -> Self {
+        let mut world = World::new(seed, 2 + usize::try_from(seed % 4).unwrap());
+        world.set_tombstone_time(TOMBSTONE_TIME_MS);
+        world.expect_broadcasts();
+        Self {
+            world,
+            last: BTreeMap::new(),
+            counted: 0,
+            writes: 0,
+            writing_skews: i64::MIN..=i64::MAX,
+            snapshots: Vec::new(),
+        }
+    }
+
+    fn assert_equals_model(&self, seed: u64) {
+        let now_ms = EPOCH_MS + self.world.now_ms;
+        for node in 0..self.world.nodes.len() {
+            for (key, last) in &self.last {
+                let value =
+                    last.value.as_ref().filter(|(_, expires)| expires.is_none_or(|at| at > now_ms));
+                let found = self.world.get(node, key);
+                assert_eq!(
+                    found.as_deref().map(str::trim_end),
+                    value.map(|(value, _)| value.trim_end()),
+                    "seed {seed}: {key} at node {node}"
+                );
+            }
+            let counter = self.world.get(node, "counter").map_or(0, |sum| sum.parse().unwrap());
+            assert_eq!(counter, self.counted, "seed {seed}: the counter at node {node}");
+        }
+    }
+
+    fn assert_all_equal(&self, seed: u64) {
+        let entries = |node| -> BTreeMap<Bytes, _> {
+            let store = self.world.store(node);
+            let keys = store.scan(0, usize::MAX).0.into_iter();
+            keys.map(|key| (key.clone(), (store.get(&key), store.expires(&key)))).collect()
+        };
+        let are_equal = (1..self.world.nodes.len()).all(|node| entries(node) == entries(0));
+        assert!(
+            are_equal && self.world.digests().len() == 1,
+            "seed {seed}: {}",
+            self.world.differences()
+        );
+    }
+}
+
+#[test]
+fn within_the_tombstone_time_all_copies_equal_a_model_that_keeps_every_tombstone() {
+    let mut have_dropped = 0;
+    for seed in seeds() {
+        let mut history = History::new(seed);
+        // A write under a clock that is hours behind gets a timestamp from long ago, like a write from a longer
+        // partition. A write under a clock that is ahead keeps all later tombstones, so only some histories have one.
+        history.writing_skews = -5_000..=history.world.rng.choose(&[0, 0, i64::MAX]);
+        for _ in 0..3 {
+            history.live_through(TOMBSTONE_TIME_MS - 5_000);
+            history.world.run(10_000);
+            history.assert_equals_model(seed);
+            history.assert_all_equal(seed);
+            // After the longer pause, the next snapshots that are restored are older than every tombstone.
+            let pause_ms = history.world.rng.choose(&[0, TOMBSTONE_TIME_MS * 5 / 4]);
+            history.world.run(pause_ms);
+            have_dropped += usize::from(history.world.store(0).deleted() == 0);
+        }
+        history.assert_equals_model(seed);
+        assert_eq!(history.world.repairs(), 0, "seed {seed}");
+    }
+    assert!(have_dropped > 0 || seeds().count() < 4, "no history has outlived its tombstones");
+}
+
+#[test]
+fn beyond_the_tombstone_time_or_budget_all_copies_still_become_equal() {
+    let mut repairs = 0;
+    for seed in seeds() {
+        let mut history = History::new(seed);
+        let time_ms = history.world.rng.choose(&[1_000, 10_000, TOMBSTONE_TIME_MS]);
+        history.world.set_tombstone_time(time_ms);
+        let budget = history.world.rng.choose(&[0, 1_000, 20_000, 1 << 20]);
+        history.world.set_tombstone_budget(budget);
+        for _ in 0..2 {
+            history.live_through(2 * TOMBSTONE_TIME_MS);
+            // Keys with a short life expire first, so that the copies stay equal once they are equal.
+            history.world.run(10_000);
+            history.world.run_until_equal(4 * MINUTE);
+            history.assert_all_equal(seed);
+        }
+        repairs += history.world.repairs();
+    }
+    println!("the self-check has repaired {repairs} keys");
+}

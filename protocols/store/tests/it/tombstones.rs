@@ -1,0 +1,230 @@
+//! How long tombstones stay, how much memory they take, and what happens when they have gone.
+
+use kv_store::{FullPolicy, Limits, SetOptions, Store, TOMBSTONE_TIME_MS, snapshot};
+
+use crate::world::{EPOCH_MS, MINUTE, World};
+
+const HOUR: u64 = 60 * MINUTE;
+
+fn set_and_delete(world: &mut World, node: usize, keys: std::ops::Range<u32>) {
+    for key in keys {
+        world.set(node, &format!("deleted-{key}"), "v");
+        world.delete(node, &format!("deleted-{key}")).unwrap();
+    }
+}
+
+fn with_limits(world: &mut World, limits: Limits) {
+    for node in 0..world.nodes.len() {
+        world.restart(node, |own, seed| Store::new(own, limits, seed));
+    }
+    world.meet();
+}
+
+#[test]
+fn tombstones_outlast_the_tombstone_time_and_then_free_all_their_memory() {
+    let mut world = World::new(9, 3);
+    world.set_tombstone_time(8 * MINUTE);
+    set_and_delete(&mut world, 0, 0..3_000);
+    world.run(9 * MINUTE);
+    assert!((0..3).all(|node| world.store(node).deleted() == 3_000));
+    world.run(10_000);
+    for store in (0..3).map(|node| world.store(node)) {
+        assert_eq!((store.deleted(), store.bytes(), store.tombstone_bytes()), (0, 0, 0));
+        assert_eq!(store.covered_time_ms(), 8 * MINUTE);
+    }
+}
+
+#[test]
+fn by_default_a_delete_wins_after_a_partition_of_a_day() {
+    let mut world = World::new(1, 2);
+    world.partition(&[0, 1]);
+    world.set(1, "session", "older");
+    world.run(1_000);
+    world.set(0, "session", "newer");
+    world.delete(0, "session");
+    world.run(24 * HOUR);
+    world.reunite();
+    world.run(5_000);
+    assert_eq!([0, 1].map(|node| world.get(node, "session")), [None, None]);
+}
+
+#[test]
+fn neither_a_restart_nor_a_wrong_clock_shortens_the_time() {
+    let mut world = World::new(2, 1);
+    world.set_tombstone_time(8 * MINUTE);
+    set_and_delete(&mut world, 0, 0..1);
+    world.run(8 * MINUTE);
+    world.nodes[0].skew_ms = 1_000 * HOUR.cast_signed();
+    world.restore(0, &snapshot::encode(world.store(0), ""));
+    world.run(8 * MINUTE);
+    assert_eq!(world.store(0).deleted(), 1);
+}
+
+#[test]
+fn tombstones_stay_within_their_budget_and_take_no_room_from_live_keys() {
+    let mut world = World::new(3, 1);
+    with_limits(&mut world, Limits { bytes_max: 800_000, when_full: FullPolicy::Refuse });
+    // No timer runs during the burst.
+    set_and_delete(&mut world, 0, 0..50_000);
+    assert!((99_000..100_200).contains(&world.store(0).tombstone_bytes()));
+    let now = world.now(0);
+    let store = world.nodes[0].replica.store_mut();
+    let fits =
+        |key: &u32| store.set(now, &key.to_be_bytes(), &[0; 908], SetOptions::default()).is_ok();
+    assert_eq!((0..1_000).filter(fits).count(), 800, "each key counts 1 000 bytes");
+    assert!(store.delete_unseen(now, b"unknown").is_ok(), "a full store takes deletes");
+}
+
+#[test]
+fn the_covered_time_falls_when_the_budget_is_short_and_survives_restarts_and_loads() {
+    let mut world = World::new(4, 2);
+    world.set_tombstone_budget(100 * 160);
+    assert_eq!(world.store(0).covered_time_ms(), TOMBSTONE_TIME_MS);
+    for key in 100..400 {
+        set_and_delete(&mut world, 0, key..key + 1);
+        world.run(1_000);
+    }
+    let is_about_100_s =
+        |world: &World, node| (100_000..110_000).contains(&world.store(node).covered_time_ms());
+    assert!(is_about_100_s(&world, 0), "{}", world.store(0).covered_time_ms());
+    world.restore(0, &snapshot::encode(world.store(0), ""));
+    world.lose_memory(1);
+    world.meet();
+    world.run(2_000);
+    assert!(is_about_100_s(&world, 0) && is_about_100_s(&world, 1));
+}
+
+#[test]
+fn short_lived_keys_stay_within_the_budget_and_push_out_no_delete() {
+    let mut world = World::new(5, 2);
+    with_limits(&mut world, Limits { bytes_max: 800_000, when_full: FullPolicy::Evict });
+    set_and_delete(&mut world, 0, 0..100);
+    for key in 0..20_000 {
+        world.set_until(0, &key.to_string(), "v", Some(EPOCH_MS + world.now_ms + 500));
+        world.run(1);
+        assert!(world.store(0).bytes().max(world.store(1).bytes()) < 800_000);
+    }
+    assert_eq!([0, 1].map(|node| world.store(node).covered_time_ms()), [TOMBSTONE_TIME_MS; 2]);
+}
+
+#[test]
+fn a_wrong_clock_that_drops_expiring_keys_deletes_none_at_other_members() {
+    let mut world = World::new(6, 3);
+    world.set_tombstone_budget(0);
+    for key in 0..100 {
+        world.set_until(0, &key.to_string(), "session", Some(EPOCH_MS + HOUR));
+    }
+    world.set(0, "deleted", "v");
+    world.run_until_equal(5_000).unwrap();
+    world.partition(&[0, 0, 1]);
+    world.nodes[2].skew_ms = 2 * HOUR.cast_signed();
+    // The tombstone of this delete goes too, so the others must compare their keys with those of node 2.
+    world.delete(2, "deleted").unwrap();
+    world.run(MINUTE);
+    assert_eq!(world.store(2).bytes(), 0);
+    world.nodes[2].skew_ms = 0;
+    world.restore(2, &snapshot::encode(world.store(2), ""));
+    world.reunite();
+    world.run(5_000);
+    assert_eq!([0, 1].map(|node| world.store(node).len()), [100; 2]);
+    world.run_until_equal(2 * MINUTE).unwrap();
+    assert_eq!((world.store(2).len(), world.repairs()), (100, 100));
+}
+
+#[test]
+fn a_member_that_was_cut_off_in_its_first_load_drops_keys_whose_tombstones_are_gone() {
+    let mut world = World::new(7, 2);
+    world.set_tombstone_time(MINUTE);
+    world.partition(&[0, 1]);
+    // The first write is superseded, so the vector of the loading member stays empty.
+    for key in (0..1_000).chain([0]) {
+        world.set(0, &key.to_string(), &"v".repeat(1_000));
+    }
+    world.reunite();
+    while world.store(1).is_empty() {
+        world.run(1);
+    }
+    world.partition(&[0, 1]);
+    assert!(world.store(1).vector().is_empty());
+    (0..1_000).for_each(|key| _ = world.delete(0, &key.to_string()));
+    world.run(2 * MINUTE);
+    world.reunite();
+    world.run(5_000);
+    assert_eq!((world.store(1).len(), world.repairs()), (0, 0));
+}
+
+#[test]
+fn a_member_on_a_slow_link_catches_up_while_the_floor_keeps_rising_and_sees_no_key_vanish() {
+    let mut world = World::new(8, 2);
+    world.set_tombstone_budget(0);
+    for key in 0..5_000 {
+        world.set(0, &key.to_string(), "v");
+    }
+    world.run_until_equal(5_000).unwrap();
+    world.bandwidth = Some(20);
+    let deleted = world.delete(0, "0").unwrap();
+    for step in 1..1_000 {
+        set_and_delete(&mut world, 0, step..step + 1);
+        world.set(0, &step.to_string(), "overwritten");
+        world.run(10);
+        assert!(world.store(1).len() >= 4_999);
+    }
+    assert_eq!((world.get(1, "0"), world.nodes[0].replica.count_acks(deleted.number)), (None, 1));
+}
+
+#[test]
+fn a_full_member_makes_room_by_deletes_whose_tombstones_are_gone() {
+    let mut world = World::new(9, 2);
+    with_limits(&mut world, Limits { bytes_max: 100_000, when_full: FullPolicy::Refuse });
+    world.set_tombstone_budget(0);
+    let value = "v".repeat(900);
+    (0..90).for_each(|key| _ = world.set(0, &format!("old-{key}"), &value));
+    world.run_until_equal(5_000).unwrap();
+    world.partition(&[0, 1]);
+    (0..90).for_each(|key| _ = world.delete(0, &format!("old-{key}")));
+    (0..90).for_each(|key| _ = world.set(0, &format!("new-{key}"), &value));
+    world.reunite();
+    assert!(world.run_until_equal(MINUTE).is_some());
+    assert_eq!(world.store(1).len(), 90);
+}
+
+#[test]
+fn tombstones_do_not_fill_a_member_of_an_older_release() {
+    for has_older_member in [false, true] {
+        let mut world = World::new(10, 2);
+        world.is_old = if has_older_member { |node| node == 1 } else { |_| false };
+        with_limits(&mut world, Limits { bytes_max: 800_000, when_full: FullPolicy::Refuse });
+        set_and_delete(&mut world, 0, 0..1_000);
+        (0..780).for_each(|key| _ = world.set(0, &key.to_string(), &"v".repeat(900)));
+        world.run(70_000);
+        // An older release counts all of these bytes against its limit.
+        assert_eq!(world.store(0).bytes() < 800_000, has_older_member);
+    }
+}
+
+#[test]
+fn an_eviction_of_later_increments_keeps_an_earlier_delete() {
+    let mut world = World::new(11, 2);
+    world.partition(&[0, 1]);
+    world.set(1, "key", "7");
+    world.run(10);
+    let now = world.now(0);
+    let store = world.nodes[0].replica.store_mut();
+    store.delete_unseen(now, b"key").unwrap();
+    store.add(now, b"key", 1).unwrap();
+    store.evict(now, b"key").unwrap();
+    world.reunite();
+    world.run(5_000);
+    assert_eq!([0, 1].map(|node| world.get(node, "key")), [None, None]);
+}
+
+#[test]
+fn a_deleted_value_whose_delete_an_older_release_has_dropped_is_no_key() {
+    let mut world = World::new(12, 1);
+    // The record has the flag for a value, but neither the value's bytes nor a delete.
+    let stamp = (EPOCH_MS << 16).to_be_bytes();
+    let news = [&b"\x02\x01\x01\x01x\x01\x01\x01\x01k"[..], &stamp, &[0, 1, 0, 0]].concat();
+    let now = world.now(0);
+    world.nodes[0].replica.receive(now, &news.into()).unwrap();
+    assert_eq!((world.store(0).len(), world.store(0).deleted()), (0, 1));
+}
