@@ -135,6 +135,20 @@ impl Map {
         self.inner.set_owned(key, value)
     }
 
+    /// Like [`set_owned`](Self::set_owned), but sends nothing if this member already owns the key with this value.
+    /// Returns whether it has written; see [`rumormill_tokio::Map`](crate::Map::set_owned_if_changed).
+    ///
+    /// # Errors
+    ///
+    /// [`MapError`]; nothing changed.
+    pub fn set_owned_if_changed(
+        &self,
+        key: &str,
+        value: impl AsRef<[u8]>,
+    ) -> Result<bool, MapError> {
+        self.inner.set_owned_if_changed(key, value)
+    }
+
     /// Encodes this member's copy with its versions, for [`Cluster::restore_map`].
     #[must_use]
     pub fn snapshot(&self) -> Vec<u8> {
@@ -168,13 +182,26 @@ impl Map {
         self.inner.iter()
     }
 
+    /// Copy of the keys that begin with `prefix`, with their values, sorted by key; see
+    /// [`rumormill_tokio::Map`](crate::Map::iter_prefix).
+    pub fn iter_prefix(&self, prefix: &str) -> impl Iterator<Item = (String, Bytes)> + use<> {
+        self.inner.iter_prefix(prefix)
+    }
+
     /// Returns an iterator over all existing entries, followed by each change that any member makes.
     ///
     /// The value is `None` if the key was removed, has expired, or is hidden because its owner is dead.
     #[must_use]
     #[track_caller]
     pub fn watch(&self) -> MapWatch {
-        MapWatch { inner: self.inner.watch(), runtime: self.runtime.clone() }
+        self.watch_prefix("")
+    }
+
+    /// Like [`watch`](Self::watch), but only for the keys that begin with `prefix`. The keys include the prefix.
+    #[must_use]
+    #[track_caller]
+    pub fn watch_prefix(&self, prefix: &str) -> MapWatch {
+        MapWatch { inner: self.inner.watch_prefix(prefix), runtime: self.runtime.clone() }
     }
 }
 

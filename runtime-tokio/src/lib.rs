@@ -22,6 +22,8 @@
 //! | share flags or settings | [`Cluster::map`] |
 //! | keep a map across a restart of all members | [`Map::snapshot`], [`Cluster::restore_map`] |
 //! | share state that goes away with its member, or after a time | [`Map::set_owned`], [`Map::set_with_ttl`] |
+//! | publish a member's state on a timer, with traffic only for changes | [`Map::set_owned_if_changed`] |
+//! | read or follow the keys with a prefix | [`Map::iter_prefix`], [`Map::watch_prefix`] |
 //! | export metrics | [`Cluster::figures`] |
 //! | announce a service, and follow its instances | [`Cluster::set_tags`], [`Cluster::watch`] |
 //! | send a message to all members, and receive it | [`Cluster::broadcast`], [`Cluster::events`] |

@@ -14,6 +14,8 @@ const REPEAT_AFTER: Duration = Duration::from_secs(1);
 /// grow beyond the size of the map.
 #[derive(Debug, Default)]
 pub(super) struct ChangedKeys {
+    /// Text with which the watched keys begin. It is empty for a watch of the whole map.
+    prefix: String,
     unread: BTreeSet<String>,
     /// Keys that the reader believes to exist. The removal of any other key need not be reported.
     reported: BTreeSet<String>,
@@ -26,8 +28,19 @@ pub(super) struct ChangedKeys {
 }
 
 impl ChangedKeys {
-    /// Records that a key got a value or was removed.
+    pub(super) fn new(prefix: &str) -> Self {
+        Self { prefix: prefix.to_owned(), ..Self::default() }
+    }
+
+    pub(super) fn has_unread(&self) -> bool {
+        !self.unread.is_empty()
+    }
+
+    /// Records that a key got a value or was removed. Keys without the prefix are ignored.
     pub(super) fn push(&mut self, key: &str, has_value: bool) {
+        if !key.starts_with(&self.prefix) {
+            return;
+        }
         if has_value || self.reported.contains(key) {
             self.unread.insert(key.to_owned());
         } else {

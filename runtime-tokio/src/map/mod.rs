@@ -40,7 +40,7 @@ use crate::sync::lock;
 use changes::ChangedKeys;
 pub use error::{HandoffError, MAP_BYTES_MAX, MapError};
 pub(crate) use registry::Maps;
-use replication::Lifetime;
+use replication::{Lifetime, Replication, Time};
 use service::{MapService, time};
 
 /// A map from text to bytes, of which each member has a copy in memory; see [`Cluster::map`](crate::Cluster::map).
@@ -76,7 +76,7 @@ pub struct Map {
     service: Arc<MapService>,
 }
 
-/// Changes of a map; see [`Map::watch`]. Also a [`futures_core::Stream`].
+/// Changes of a map; see [`Map::watch`] and [`Map::watch_prefix`]. Also a [`futures_core::Stream`].
 pub struct MapWatch {
     service: Arc<MapService>,
     subscription: Subscription<Arc<Mutex<ChangedKeys>>>,
@@ -154,11 +154,47 @@ impl Map {
     /// rewrites its entries as soon as it learns of the deletion, so they are missing only briefly. After a partition
     /// of more than ten minutes, it may also rewrite an entry that another member has replaced and removed meanwhile.
     ///
+    /// Every call is a write that travels to all members. To publish a value periodically, use
+    /// [`set_owned_if_changed`](Self::set_owned_if_changed).
+    ///
     /// # Errors
     ///
     /// [`MapError`]; nothing changed.
     pub fn set_owned(&self, key: &str, value: impl AsRef<[u8]>) -> Result<(), MapError> {
         self.write(key, Some((value.as_ref(), Lifetime::Owner)))
+    }
+
+    /// Like [`set_owned`](Self::set_owned), but does nothing if this member already owns the key with this value.
+    /// Returns whether it has written.
+    ///
+    /// A program can therefore publish its whole state on a timer, and only the changes cause traffic. An owned entry
+    /// needs no refreshing: it lasts as long as its owner, and members that have missed it fetch it by themselves.
+    ///
+    /// ```
+    /// # fn report(state: rumormill_tokio::Map) -> Result<(), rumormill_tokio::MapError> {
+    /// assert!(state.set_owned_if_changed("ada/status", "ready")?);
+    /// assert!(!state.set_owned_if_changed("ada/status", "ready")?);
+    /// # Ok(()) }
+    /// ```
+    ///
+    /// A call that does nothing is not reported by watches, and the entry keeps its timestamp. So a write of another
+    /// member that is still on its way replaces the entry. The next call after that takes the key back.
+    ///
+    /// # Errors
+    ///
+    /// [`MapError`]; nothing changed.
+    pub fn set_owned_if_changed(
+        &self,
+        key: &str,
+        value: impl AsRef<[u8]>,
+    ) -> Result<bool, MapError> {
+        let value = value.as_ref();
+        self.update(|replication, time| {
+            if replication.owns(key, value) {
+                return Ok(false);
+            }
+            replication.write(time, key, Some((value, Lifetime::Owner))).map(|()| true)
+        })
     }
 
     /// Removes a key for all members. Removing a key that does not exist succeeds.
@@ -172,9 +208,25 @@ impl Map {
 
     /// Copy of all keys with their values, sorted by key.
     pub fn iter(&self) -> impl Iterator<Item = (String, Bytes)> + use<> {
+        self.iter_prefix("")
+    }
+
+    /// Copy of the keys that begin with `prefix`, with their values, sorted by key. The keys include the prefix.
+    ///
+    /// ```
+    /// # fn list(state: rumormill_tokio::Map) {
+    /// for (key, value) in state.iter_prefix("shards/") {
+    ///     println!("{key} is at {}", value.escape_ascii());
+    /// }
+    /// # }
+    /// ```
+    ///
+    /// The call examines every key of the map, but copies only the matching values. To follow a small part of a large
+    /// map, use [`watch_prefix`](Self::watch_prefix) instead of calling this repeatedly.
+    pub fn iter_prefix(&self, prefix: &str) -> impl Iterator<Item = (String, Bytes)> + use<> {
         let replication = &self.service.read().replication;
-        let entries =
-            replication.keys().filter_map(|key| replication.get(&key).map(|value| (key, value)));
+        let keys = replication.keys().filter(|key| key.starts_with(prefix));
+        let entries = keys.filter_map(|key| replication.get(&key).map(|value| (key, value)));
         entries.collect::<BTreeMap<_, _>>().into_iter()
     }
 
@@ -249,20 +301,46 @@ impl Map {
     #[must_use]
     #[track_caller]
     pub fn watch(&self) -> MapWatch {
-        let subscription =
-            self.service.watches.subscribe(String::new(), || self.service.read().add_watch());
+        self.watch_prefix("")
+    }
+
+    /// Like [`watch`](Self::watch), but only for the keys that begin with `prefix`. The keys include the prefix.
+    ///
+    /// Changes of other keys neither wake the reader nor take memory in the watch.
+    ///
+    /// ```no_run
+    /// # async fn watch(state: rumormill_tokio::Map) {
+    /// let mut shards = state.watch_prefix("shards/");
+    /// while let Some((key, value)) = shards.next().await {
+    ///     println!("{key} is now {value:?}");
+    /// }
+    /// # }
+    /// ```
+    #[must_use]
+    #[track_caller]
+    pub fn watch_prefix(&self, prefix: &str) -> MapWatch {
+        let add_watch = || self.service.read().add_watch(prefix);
+        let subscription = self.service.watches.subscribe(prefix.to_owned(), add_watch);
         lock(&subscription.state).resumed_at =
             subscription.is_resumed.then(tokio::time::Instant::now);
         MapWatch { service: Arc::clone(&self.service), subscription }
     }
 
     fn write(&self, key: &str, value: Option<(&[u8], Lifetime)>) -> Result<(), MapError> {
+        self.update(|replication, time| replication.write(time, key, value))
+    }
+
+    /// Runs a closure that writes, unless the member no longer accepts writes.
+    fn update<R>(
+        &self,
+        write: impl FnOnce(&mut Replication, Time) -> Result<R, MapError>,
+    ) -> Result<R, MapError> {
         self.shared.call(|_, now| {
             self.service.update(|state| {
                 if state.is_leaving || state.has_ended {
                     return Err(MapError::Left);
                 }
-                state.replication.write(time(now), key, value)
+                write(&mut state.replication, time(now))
             })
         })
     }

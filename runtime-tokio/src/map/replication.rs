@@ -143,6 +143,13 @@ impl Replication {
         keys.into_iter().filter_map(|key| String::from_utf8(key.into()).ok())
     }
 
+    /// Returns whether this member owns the key, and the key has this value.
+    pub(super) fn owns(&self, key: &str, value: &[u8]) -> bool {
+        let (store, key) = (self.replica.store(), key.as_bytes());
+        store.ephemeral_writer(key) == Some(store.own())
+            && store.get(key).is_some_and(|owned| owned == value)
+    }
+
     pub(super) fn snapshot(&self) -> Vec<u8> {
         snapshot::encode(self.replica.store(), &self.name)
     }

@@ -76,9 +76,9 @@ impl MapService {
 }
 
 impl MapState {
-    /// Adds a watch that begins with all present keys.
-    pub(super) fn add_watch(&mut self) -> Arc<Mutex<ChangedKeys>> {
-        let mut keys = ChangedKeys::default();
+    /// Adds a watch of the keys with a prefix, which begins with those that are present.
+    pub(super) fn add_watch(&mut self, prefix: &str) -> Arc<Mutex<ChangedKeys>> {
+        let mut keys = ChangedKeys::new(prefix);
         self.replication.keys().for_each(|key| keys.push(&key, true));
         let keys = Arc::new(Mutex::new(keys));
         self.watches.retain(|watch| watch.strong_count() > 0);
@@ -107,7 +107,10 @@ impl MapState {
         for watch in self.watches.iter().filter_map(Weak::upgrade) {
             let mut keys = lock(&watch);
             changes.iter().for_each(|(key, has_value)| keys.push(key, *has_value));
-            keys.reader.take().into_iter().for_each(Waker::wake);
+            // A map may have a watch for each of many prefixes, and a change concerns only a few of them.
+            if keys.has_unread() || self.has_ended {
+                keys.reader.take().into_iter().for_each(Waker::wake);
+            }
         }
     }
 }

@@ -139,9 +139,13 @@ fn blocking_members_share_a_map() {
     bob.leave();
     assert_eq!((watch.next(), at_ada.iter().count()), (change("a", None), 0));
 
+    let mut owned = at_ada.watch_prefix("own");
     at_ada.set_owned("owned", "1").unwrap();
+    assert_eq!(at_ada.set_owned_if_changed("owned", "1"), Ok(false));
     at_ada.set_with_ttl("brief", "1", Duration::ZERO).unwrap();
     at_ada.set_with_ttl("lasting", "1", 100 * TIMEOUT).unwrap();
+    assert_eq!(owned.next(), change("owned", Some("1")));
+    assert!(at_ada.iter_prefix("last").map(|(key, _)| key).eq(["lasting"]));
     let eve = start("eve");
     let at_eve = eve.restore_map("flags", &at_ada.snapshot()).unwrap();
     assert!(at_eve.iter().map(|(key, _)| key).eq(["lasting"]) && !at_eve.is_overfull());
