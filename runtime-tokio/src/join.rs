@@ -138,6 +138,9 @@ impl Cluster {
     /// result of this call reflects only the first lookup. An address that disappears from its name is
     /// [forgotten](rumormill::Node::forget_seeds), but a name that fails to resolve keeps its addresses.
     ///
+    /// The addresses from an earlier call stay seeds for as long as their name resolves to them. The member joins no new
+    /// address of such a name.
+    ///
     /// ```no_run
     /// # async fn join(cluster: rumormill_tokio::Cluster) -> Result<(), rumormill_tokio::JoinError> {
     /// match cluster.join_hosts(["seeds.example:7946"]).await {
@@ -263,17 +266,21 @@ impl Hosts {
 
 /// Resolves the hosts periodically. Joins new addresses, and forgets addresses that have disappeared from DNS.
 async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts) {
-    if hosts.hosts.iter().all(|host| host.parse::<SocketAddr>().is_ok()) {
-        return;
-    }
     let (mut pause, pause_max) = shared
         .call(|state, _| (state.node.params().join_retry, state.node.params().join_retry_max));
     loop {
+        let former = shared.lock().seeds.former_hosts();
+        if hosts.hosts.iter().chain(&former).all(|host| host.parse::<SocketAddr>().is_ok()) {
+            return;
+        }
         sleep(pause).await;
         pause = pause_max.min(pause * 2);
+        let former = Hosts { hosts: former, resolve: Arc::clone(&hosts.resolve) };
+        let Ok((former, _)) = former.look_up().await else { continue };
         let Ok((found, _)) = hosts.look_up().await else { continue };
         shared.call(|state, now| {
             let State { node, seeds, .. } = state;
+            seeds.on_former_lookup(&former);
             let members = node.members().live().map(|member| member.addr).collect();
             let new = &seeds.on_lookup(node, found) - &members;
             for seed in new.into_iter().take(SEEDS_MAX) {

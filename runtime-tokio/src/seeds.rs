@@ -5,7 +5,8 @@
 //! to make room for a new one, and it never evicts a seed for which a call is still waiting.
 //!
 //! The module also remembers which addresses came from which host name. An address that disappears from its name must be
-//! forgotten, because a member of another cluster may get it next.
+//! forgotten, because a member of another cluster may get it next. That also holds for the names of an earlier call of
+//! `join_hosts`. Their addresses stay seeds, like those of an earlier `join`, but only while the name still lists them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -31,6 +32,8 @@ pub(crate) struct Seeds {
     leases: Vec<SeedLease>,
     /// The last known addresses of the host names that the member follows.
     hosts: HostAddresses,
+    /// The host names of earlier calls, oldest first, each with those of its addresses that are still seeds.
+    former_hosts: Vec<(String, Vec<SocketAddr>)>,
     /// Addresses that have disappeared from their name, but for which a call was still waiting at the last lookup.
     unlisted: BTreeSet<SocketAddr>,
 }
@@ -57,7 +60,24 @@ impl Seeds {
         })
     }
 
-    /// Records a lookup, and forgets the addresses that have disappeared. Returns the addresses that are new.
+    /// Returns the host names of earlier calls that still have addresses among the seeds.
+    pub(crate) fn former_hosts(&self) -> Vec<String> {
+        self.former_hosts.iter().map(|(host, _)| host.clone()).collect()
+    }
+
+    /// Records a lookup of former host names. The next call of `on_lookup` forgets the addresses that have disappeared.
+    pub(crate) fn on_former_lookup(&mut self, hosts: &HostAddresses) {
+        self.former_hosts.retain_mut(|(host, addresses)| {
+            let Some(listed) = hosts.get(host) else { return true };
+            // Unlike a current name, a former name loses its addresses if the lookup fails. It has probably been deleted.
+            let listed = listed.as_deref().unwrap_or_default();
+            self.unlisted.extend(addresses.extract_if(.., |addr| !listed.contains(addr)));
+            !addresses.is_empty()
+        });
+    }
+
+    /// Records a lookup of the current host names, and forgets the addresses that have disappeared. Returns the
+    /// addresses that are new.
     pub(crate) fn on_lookup(
         &mut self,
         node: &mut Node,
@@ -66,7 +86,8 @@ impl Seeds {
         let known = addresses_of(&self.hosts);
         let mut unlisted = std::mem::take(&mut self.unlisted);
         for (host, addresses) in &mut hosts {
-            let before = self.hosts.remove(host).flatten();
+            let former = self.former_hosts.extract_if(.., |(former, _)| former == host).next();
+            let before = self.hosts.remove(host).flatten().or(former.map(|(_, before)| before));
             match addresses {
                 Some(_) => unlisted.extend(before.into_iter().flatten()),
                 // A failed lookup does not tell which addresses are gone, so the name keeps the known ones.
@@ -74,9 +95,15 @@ impl Seeds {
             }
         }
         let listed = addresses_of(&hosts);
-        unlisted.retain(|&seed| !listed.contains(&seed) && !self.forget(node, seed));
+        let replaced = std::mem::replace(&mut self.hosts, hosts).into_iter();
+        self.former_hosts.extend(replaced.filter_map(|(host, addresses)| Some((host, addresses?))));
+        // The node keeps no more seeds than this, and each name costs a lookup.
+        let excess = self.former_hosts.len().saturating_sub(SEEDS_MAX);
+        unlisted.extend(self.former_hosts.drain(..excess).flat_map(|(_, addresses)| addresses));
+        let former = self.former_hosts.iter().flat_map(|(_, addresses)| addresses);
+        let kept: BTreeSet<_> = former.chain(&listed).copied().collect();
+        unlisted.retain(|&seed| !kept.contains(&seed) && !self.forget(node, seed));
         self.unlisted = unlisted;
-        self.hosts = hosts;
         &listed - &known
     }
 
