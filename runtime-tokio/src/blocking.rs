@@ -347,6 +347,12 @@ impl Cluster {
         Ok(Map { inner, runtime: self.runtime.clone() })
     }
 
+    /// Sets how long this member's maps remember removals, and how much memory each map may use for that; see
+    /// [`rumormill_tokio::Cluster`](crate::Cluster::set_tombstone_limits).
+    pub fn set_tombstone_limits(&self, time: Duration, bytes_per_map: usize) {
+        self.inner.set_tombstone_limits(time, bytes_per_map);
+    }
+
     /// Metrics of the member, its maps and its elections in the text format of Prometheus; see
     /// [`rumormill_tokio::Cluster`](crate::Cluster::figures).
     #[must_use]

@@ -17,7 +17,7 @@ use tokio::time::Instant as Clock;
 
 use crate::driver::Driver;
 use crate::events::Events;
-use crate::map::{HandoffError, Map, Maps};
+use crate::map::{HandoffError, Map, Maps, TombstoneLimits};
 use crate::shared::Shared;
 use crate::streams;
 use crate::transport::{self, InputTask, Port, Transport};
@@ -305,7 +305,7 @@ impl Cluster {
     /// they cannot overwrite later writes. They also keep their expiry times. Owned entries are visible only while
     /// their owner is still running.
     ///
-    /// A snapshot of any age is safe to restore. Members discard the tombstone of a removed key after a minute or more,
+    /// A snapshot of any age is safe to restore. Members discard the tombstone of a removed key after a day,
     /// but they permanently remember which writes they have seen, and never accept those writes again. The restored
     /// copy drops its outdated entries when it first syncs with such a member, which happens before this call or `join`
     /// returns. Until then the copy shows the state of the snapshot.
@@ -313,9 +313,9 @@ impl Cluster {
     /// A removed key can reappear in only two cases:
     ///
     /// - All members that knew of the removal have stopped without taking a later snapshot.
-    /// - The key was removed more than a minute ago, and no other running member has ever seen the write in the
-    ///   snapshot. This happens if the write never left its writer, or if the cluster has restarted empty since the
-    ///   snapshot.
+    /// - The key's [tombstone](Self::set_tombstone_limits) is gone, and no other running member has ever seen the write
+    ///   in the snapshot. This happens if the write never left its writer, or if the cluster has restarted empty since
+    ///   the snapshot.
     ///
     /// # Errors
     ///
@@ -327,6 +327,21 @@ impl Cluster {
         Ok(Map::new(Arc::clone(&self.shared), self.maps.open(name, Some(snapshot)).await?))
     }
 
+    /// Sets how long this member's maps remember removals, and how much memory each map may use for that. The defaults
+    /// are one day and 8 MiB. Give all members the same limits, before they open their maps.
+    ///
+    /// A removed key leaves a *tombstone*, which overrules older writes that arrive late. So after any partition that
+    /// is shorter than `time`, the later of a write and a removal wins. After a longer partition, a write that the
+    /// remover's side has never received survives the removal.
+    ///
+    /// A tombstone counts about 150 bytes plus its key, so the default holds 50 000 removals. This memory comes on top
+    /// of [`MAP_BYTES_MAX`](crate::MAP_BYTES_MAX). If it is too small, the oldest tombstones go early, and the
+    /// [metric](Self::figures) `tombstones_cover_seconds` falls below `time`. Expired entries are kept like tombstones,
+    /// but give way first.
+    pub fn set_tombstone_limits(&self, time: Duration, bytes_per_map: usize) {
+        self.maps.set_tombstone_limits(TombstoneLimits { time, bytes: bytes_per_map });
+    }
+
     /// Returns the member's metrics in Prometheus' text format. Serve them as `text/plain; version=0.0.4`.
     ///
     /// The text includes the metrics of [`Node::figures`] and of each [election](Self::elect). Each map adds the
@@ -336,9 +351,12 @@ impl Cluster {
     /// |---|---|
     /// | `keys` | keys that readers see |
     /// | `tombstones` | removed, expired and hidden keys that still take memory |
-    /// | `bytes` | memory of this copy. Writes are refused beyond [`MAP_BYTES_MAX`](crate::MAP_BYTES_MAX) |
+    /// | `tombstone_bytes` | memory of the tombstones, which has [its own limit](Self::set_tombstone_limits) |
+    /// | `tombstones_cover_seconds` | length of the longest partition after which every removal still wins |
+    /// | `bytes` | memory of this copy, without its tombstones. Writes are refused beyond [`MAP_BYTES_MAX`](crate::MAP_BYTES_MAX) |
     /// | `members` | live members that have the map, this one included |
     /// | `overfull` | 1 while the copy [cannot converge](Map::is_overfull). Alert on this one |
+    /// | `repairs_total` | keys that differed from another member's copy, and have been repaired |
     /// | `writes_total` | writes of this member |
     /// | `writes_refused_total` | writes that failed because the map was full |
     /// | `messages_malformed_total` | messages that were dropped as invalid |

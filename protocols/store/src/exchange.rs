@@ -609,7 +609,7 @@ impl Replica {
             wire::DirectMessage::CheckRequest(request) => self.on_check_request(from, &request),
             wire::DirectMessage::Digests(digests) => self.on_digests(now, from, &digests),
             wire::DirectMessage::RepairRequest(request) => {
-                self.on_repair_request(now, from, request)
+                self.on_repair_request(now, from, request);
             }
             wire::DirectMessage::RepairPage(page) => {
                 self.check_times(&page.records)?;

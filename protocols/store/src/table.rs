@@ -211,7 +211,7 @@ impl Table {
                 self.separate(id).into_iter().flat_map(Item::writers).for_each(visit);
             }
             RowKind::DeletedValue | RowKind::DeletedKnown => {
-                row.tombstone().writers().for_each(visit)
+                row.tombstone().writers().for_each(visit);
             }
             RowKind::Value | RowKind::Delete | RowKind::Member | RowKind::Sum => visit(row.writer),
         }

@@ -3,9 +3,10 @@
 use kv_store::{KEY_LEN_MAX, VALUE_LEN_MAX};
 use thiserror::Error;
 
-/// Maximum memory of a map in bytes, including the overhead of each key and the tombstones of removed keys.
+/// Maximum memory of a map in bytes, including the overhead of each key.
 ///
-/// Local writes fail at this limit. Writes from other members may exceed the limit by an eighth.
+/// Local writes fail at this limit. Writes from other members may exceed the limit by an eighth. The tombstones of
+/// removed and expired keys have [a budget of their own](crate::Cluster::set_tombstone_limits).
 pub const MAP_BYTES_MAX: usize = 64 << 20;
 
 /// Reason why a write to a [`Map`](crate::Map) was refused; nothing changed.

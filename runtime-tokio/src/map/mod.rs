@@ -40,6 +40,7 @@ use crate::sync::lock;
 use changes::ChangedKeys;
 pub use error::{HandoffError, MAP_BYTES_MAX, MapError};
 pub(crate) use registry::Maps;
+pub(crate) use replication::TombstoneLimits;
 use replication::{Lifetime, Replication, Time};
 use service::{MapService, time};
 
@@ -63,9 +64,10 @@ use service::{MapService, time};
 /// | [`set_with_ttl`](Self::set_with_ttl) | its time to live has passed |
 /// | [`set_owned`](Self::set_owned) | its owner leaves, fails or restarts |
 ///
-/// Members keep the tombstone of a removed or expired key for a minute, or for up to ten minutes while a member is
-/// unreachable. A longer partition can therefore undo a removal. If A writes a key, and B later removes that key
-/// without ever seeing A's write, then A's value survives when the partition heals.
+/// Once the members can talk and the writes stop, all copies become equal, unless one is
+/// [overfull](Self::is_overfull). Members also compare their copies now and then, and repair any difference. The later
+/// of a write and a removal wins after any partition of up to a day, which
+/// [`Cluster::set_tombstone_limits`](crate::Cluster::set_tombstone_limits) can change.
 ///
 /// A write is lost if its writer crashes before another member has received it.
 /// [`Cluster::leave`](crate::Cluster::leave) waits for a member that stays to receive this member's writes, and
@@ -116,9 +118,6 @@ impl Map {
     /// Each member expires the entry by its own wall clock, so expiry also works during a partition and in a snapshot.
     /// With three or more members, a member compensates for clock skew of more than half a second from the median.
     ///
-    /// An expired entry counts towards [`MAP_BYTES_MAX`] for another minute, or for ten minutes if a member has
-    /// recently left or failed.
-    ///
     /// # Errors
     ///
     /// [`MapError`]; nothing changed.
@@ -152,7 +151,7 @@ impl Map {
     /// Members delete the entries of an owner that has been dead for an hour, or for a minute if the map is three
     /// quarters full. Members of release 0.1.3 always delete them after a minute. An owner that was only partitioned
     /// rewrites its entries as soon as it learns of the deletion, so they are missing only briefly. After a partition
-    /// of more than ten minutes, it may also rewrite an entry that another member has replaced and removed meanwhile.
+    /// that outlasts the tombstones, it may also rewrite an entry that another member has replaced and removed meanwhile.
     ///
     /// Every call is a write that travels to all members. To publish a value periodically, use
     /// [`set_owned_if_changed`](Self::set_owned_if_changed).

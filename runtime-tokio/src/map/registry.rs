@@ -16,7 +16,7 @@ use tokio::time::{Instant as Clock, timeout, timeout_at};
 use super::completeness::LoadProgress;
 use super::discovery::Discovery;
 use super::error::HandoffError;
-use super::replication::{Replication, addressed_map};
+use super::replication::{Replication, TombstoneLimits, addressed_map};
 use super::service::{MapService, MapState, time};
 use crate::environment::entropy;
 use crate::figures::Figures;
@@ -45,6 +45,7 @@ struct Registry {
 struct RegistryState {
     discovery: Discovery,
     services: BTreeMap<String, Arc<MapService>>,
+    tombstones: TombstoneLimits,
     /// Whether the handoff has started.
     is_leaving: bool,
     has_ended: bool,
@@ -128,6 +129,15 @@ impl Maps {
         Self { shared: Arc::clone(shared), registry }
     }
 
+    /// Sets the limits of the open maps, and of those that are opened later.
+    pub(crate) fn set_tombstone_limits(&self, limits: TombstoneLimits) {
+        let mut state = lock(&self.registry.state);
+        state.tombstones = limits;
+        for service in state.services.values() {
+            service.lock().replication.set_tombstone_limits(limits);
+        }
+    }
+
     /// Returns the map with this name once it is loaded. The first call creates the map, from the snapshot if there is
     /// one.
     pub(crate) async fn open(
@@ -155,10 +165,16 @@ impl Maps {
         if let Some(service) = find(&lock(&self.registry.state))? {
             return Ok(service);
         }
+        let tombstones = lock(&self.registry.state).tombstones;
         // A large snapshot takes a while, so it is decoded before the node is locked.
-        let replication =
-            Replication::new((&member, name), time(self.shared.now()), entropy()?, snapshot)
-                .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
+        let mut replication = Replication::new(
+            (&member, name),
+            time(self.shared.now()),
+            entropy()?,
+            snapshot,
+            tombstones,
+        )
+        .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
         self.shared.call(|member, now| {
             let mut state = lock(&self.registry.state);
             if let Some(service) = find(&state)? {
@@ -167,6 +183,8 @@ impl Maps {
             if state.is_leaving || state.has_ended || !member.node.local().state.is_live() {
                 return Err(io::Error::other(MetaError::Left));
             }
+            // Another task may have changed the limits in the meantime.
+            replication.set_tombstone_limits(state.tombstones);
             state.discovery.add_map(now, name, replication.generation());
             let service = MapService::new(replication);
             state.services.insert(name.to_owned(), Arc::clone(&service));

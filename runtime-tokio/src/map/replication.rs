@@ -11,7 +11,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_store::driver::ReplicaDriver;
 use kv_store::snapshot::{self, SnapshotError};
-use kv_store::{FullPolicy, KeyEvent, Limits, Now, Origin, Replica, SetOptions, Store, WriteError};
+use kv_store::{
+    FullPolicy, KeyEvent, Limits, Now, Origin, Replica, SetOptions, Store, TOMBSTONE_TIME_MS,
+    WriteError,
+};
 use rumormill::{Channel, Event, EventKind, Instant, Node, NodeName};
 
 use super::error::{MAP_BYTES_MAX, MapError};
@@ -34,6 +37,26 @@ const TTL_MAX: Duration = Duration::from_secs(100 * 365 * 86_400);
 
 /// The other live members that have a map, each with the generation of its copy if that is known.
 pub(super) type Holders = BTreeMap<NodeName, Option<u64>>;
+
+/// The limits of each map's tombstones; see [`Cluster::set_tombstone_limits`](crate::Cluster::set_tombstone_limits).
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct TombstoneLimits {
+    pub(crate) time: Duration,
+    pub(crate) bytes: usize,
+}
+
+impl Default for TombstoneLimits {
+    fn default() -> Self {
+        Self { time: Duration::from_millis(TOMBSTONE_TIME_MS), bytes: MAP_BYTES_MAX / 8 }
+    }
+}
+
+impl TombstoneLimits {
+    fn apply(self, store: &mut Store) {
+        store.set_tombstone_time_ms(u64::try_from(self.time.as_millis()).unwrap_or(u64::MAX));
+        store.set_tombstone_budget(self.bytes);
+    }
+}
 
 /// The current time on both the monotonic clock and the wall clock.
 #[derive(Clone, Copy, Debug)]
@@ -96,6 +119,7 @@ impl Replication {
         time: Time,
         seed: [u8; 16],
         snapshot: Option<&[u8]>,
+        tombstones: TombstoneLimits,
     ) -> Result<Self, SnapshotError> {
         // Writes are numbered per origin, and a restarted member no longer knows its last number. So each start uses a
         // new generation, which makes it a new origin.
@@ -105,12 +129,12 @@ impl Replication {
             Some(bytes) => snapshot::decode(bytes, name, own, LIMITS, seed)?,
             None => Store::new(own, LIMITS, seed),
         };
+        tombstones.apply(&mut store);
         store.pass_time(time.into());
         let tag = format!("{TAG_PREFIX}{name}");
         let len = u8::try_from(tag.len()).expect("the length of the name was checked");
         let header = [&[VERSION, len], tag.as_bytes()].concat();
         let mut replica = Replica::new(store, seed);
-        replica.keep_fetching_when_full();
         replica.check_new_writers();
         replica.store_mut().keep_events(true);
         Ok(Self {
@@ -131,6 +155,10 @@ impl Replication {
     /// Number that distinguishes this copy from the copies that the member had before a restart.
     pub(super) fn generation(&self) -> u64 {
         self.replica.store().own().generation
+    }
+
+    pub(super) fn set_tombstone_limits(&mut self, limits: TombstoneLimits) {
+        limits.apply(self.replica.store_mut());
     }
 
     pub(super) fn get(&self, key: &str) -> Option<Bytes> {
@@ -256,7 +284,7 @@ impl Replication {
         }
         let store = self.replica.store_mut();
         store.pass_time(time.into());
-        let is_crowded = store.bytes() > MAP_BYTES_MAX / 4 * 3;
+        let is_crowded = store.counted_bytes() > MAP_BYTES_MAX / 4 * 3;
         store.set_ephemeral_timeout(if is_crowded {
             CROWDED_DEAD_OWNER_TIMEOUT_MS
         } else {
@@ -275,6 +303,13 @@ impl Replication {
         // Writes are held back while the node is backlogged, so we need another turn afterwards.
         self.has_input = node.is_backlogged();
         self.log_overflow();
+        if let Some(keys) = self.replica.take_repairs() {
+            tracing::warn!(
+                map = self.name,
+                keys,
+                "this copy of the map differed from another member's, and has been repaired"
+            );
+        }
     }
 
     fn log_overflow(&mut self) {
@@ -282,7 +317,7 @@ impl Replication {
         match (std::mem::replace(&mut self.was_overfull, is_overfull), is_overfull) {
             (false, true) => tracing::warn!(
                 map,
-                bytes = self.replica.store().bytes(),
+                bytes = self.replica.store().counted_bytes(),
                 "this copy of the map has no room for the writes of other members, and differs from theirs: remove keys"
             ),
             (true, false) => tracing::info!(map, "this copy of the map is no longer overfull"),
@@ -334,7 +369,8 @@ impl Replication {
         let gauges = [
             ("map_keys", "Keys that readers see.", store.len()),
             ("map_tombstones", "Removed, expired and hidden keys in memory.", store.deleted()),
-            ("map_bytes", "Memory of this copy.", store.bytes()),
+            ("map_bytes", "Memory of this copy, without its tombstones.", store.counted_bytes()),
+            ("map_tombstone_bytes", "Memory of the tombstones.", store.tombstone_bytes()),
             (
                 "map_members",
                 "Live members with the map, this one included.",
@@ -345,7 +381,10 @@ impl Replication {
         for (name, help, value) in gauges {
             figures.gauge(name, help, label, value as u64);
         }
+        let help = "Time for which this copy has the tombstones of all removals.";
+        figures.gauge("map_tombstones_cover_seconds", help, label, store.covered_time_ms() / 1_000);
         let counters = [
+            ("map_repairs", "Keys that the self-check has repaired.", store.repairs()),
             ("map_writes", "Writes of this member.", store.last_write()),
             ("map_writes_refused", "Writes refused because the map was full.", self.writes_refused),
             ("map_messages_malformed", "Malformed messages.", self.messages_malformed),

@@ -8,7 +8,7 @@ use rumormill::{Channel, Event, Instant, NodeName, Params};
 use rumormill_sim::{App, Ctl, Latency, Network, ProcessId, Ratio, Spawn, World};
 
 use super::discovery::Discovery;
-use super::replication::{Holders, Lifetime, Replication, Time};
+use super::replication::{Holders, Lifetime, Replication, Time, TombstoneLimits};
 
 const MAP: &str = "flags";
 const TAG: &str = "in:m/flags";
@@ -72,7 +72,14 @@ fn add_member(world: &mut World<Member>, params: Params) -> ProcessId {
     world.call(id, |ctl, member| {
         ctl.call(|node, now| {
             let random = [u8::try_from(index).unwrap(); 16];
-            let map = Replication::new((node.local().name, MAP), time(now), random, None).unwrap();
+            let map = Replication::new(
+                (node.local().name, MAP),
+                time(now),
+                random,
+                None,
+                TombstoneLimits::default(),
+            )
+            .unwrap();
             if index % 3 == 2 {
                 node.set_tags(now, [(TAG, "")]).unwrap();
             } else {
@@ -185,7 +192,9 @@ const SNAPSHOT_1: &[u8] = b"RMSS\x01\x05flags\
 #[test]
 fn a_snapshot_of_format_1_is_restored_and_a_later_format_is_named() {
     let (ada, start) = (NodeName::new("ada").unwrap(), time(Instant::ZERO));
-    let restore = |bytes| Replication::new((&ada, MAP), start, [1; 16], Some(bytes));
+    let restore = |bytes| {
+        Replication::new((&ada, MAP), start, [1; 16], Some(bytes), TombstoneLimits::default())
+    };
     let mut map = restore(SNAPSHOT_1).unwrap();
     let values = |map: &Replication| ["kept", "brief", "owned", "removed"].map(|key| map.get(key));
     assert_eq!(values(&map), [Some("1".into()), Some("2".into()), None, None]);
@@ -194,7 +203,9 @@ fn a_snapshot_of_format_1_is_restored_and_a_later_format_is_named() {
     assert!(map.generation() > earlier);
 
     let bob = NodeName::new("bob").unwrap();
-    let mut other = Replication::new((&bob, MAP), start, [2; 16], Some(SNAPSHOT_1)).unwrap();
+    let mut other =
+        Replication::new((&bob, MAP), start, [2; 16], Some(SNAPSHOT_1), TombstoneLimits::default())
+            .unwrap();
     other.set_holders(start, [(ada.clone(), Some(earlier))].into());
     assert_eq!(other.take_changes(), [("owned".to_owned(), true)]);
 

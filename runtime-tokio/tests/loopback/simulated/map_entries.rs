@@ -46,7 +46,7 @@ impl io::Write for Log {
     }
 }
 
-fn figure(cluster: &Cluster, name: &str) -> u64 {
+pub(super) fn figure(cluster: &Cluster, name: &str) -> u64 {
     let (figures, start) = (cluster.figures(), format!("rumormill_map_{name}{{map=\"flags\"}} "));
     figures.lines().find_map(|line| line.strip_prefix(&start)).unwrap().parse().unwrap()
 }
@@ -60,10 +60,17 @@ async fn wait_for_figure(cluster: &Cluster, name: &str, value: u64, limit: Durat
     }
 }
 
+fn forget_after_a_minute<const N: usize>(members: [&Cluster; N]) {
+    for member in members {
+        member.set_tombstone_limits(MINUTE, 1 << 20);
+    }
+}
+
 #[test]
 fn an_entry_expires_on_time_also_behind_a_partition_and_after_the_member_has_ended() {
     simulate(0..1, async |sim| {
         let ([ada, _bob, eve], maps) = start_with_maps(&sim, HOSTS).await;
+        forget_after_a_minute([&ada]);
         let (start, ttl) = (Instant::now(), Duration::from_millis(5_300));
         for key in ["brief", "extended", "kept"] {
             maps[0].set_with_ttl(key, "v", ttl)?;
@@ -137,6 +144,7 @@ fn entries_of_a_dead_owner_free_their_memory_and_an_owner_that_was_cut_off_resto
     simulate(0..1, async |sim| {
         sim.set_time_limit(120 * MINUTE);
         let ([ada, bob, _eve], maps) = start_with_maps(&sim, HOSTS).await;
+        forget_after_a_minute([&ada, &bob]);
         maps.iter().zip(HOSTS).try_for_each(|(map, host)| map.set_owned(host, "load"))?;
         sleep(SECOND).await;
         sim.crash("eve").await;
@@ -207,6 +215,7 @@ fn entries_of_an_earlier_boot_do_not_return_with_the_member() {
 fn a_snapshot_revives_no_removed_key_whether_or_not_its_tombstone_is_left() {
     simulate(0..8, async |sim| {
         let ([ada, bob], [at_ada, at_bob]) = start_with_maps(&sim, ["ada", "bob"]).await;
+        forget_after_a_minute([&ada]);
         for key in ["changed", "kept", "removed"] {
             at_bob.set(key, "old")?;
         }
@@ -251,6 +260,7 @@ fn a_snapshot_revives_no_removed_key_whether_or_not_its_tombstone_is_left() {
 fn members_that_all_restart_from_snapshots_of_different_ages_agree_on_the_latest() {
     simulate(0..4, async |sim| {
         let ([ada, _bob], [at_ada, at_bob]) = start_with_maps(&sim, ["ada", "bob"]).await;
+        forget_after_a_minute([&ada]);
         at_bob.set("removed", "v")?;
         let old = at_bob.snapshot();
         sleep(SECOND).await;

@@ -19,6 +19,7 @@ mod map_loading;
 mod map_prefixes;
 mod map_promises;
 mod map_republishing;
+mod map_tombstones;
 mod membership;
 mod requests;
 mod rotation;
