@@ -80,6 +80,14 @@ pub(crate) struct NodeArgs {
     /// With --data-dir: when a write is synced to disk [default: everysec]
     #[arg(long, value_enum)]
     fsync: Option<Fsync>,
+    /// Time for which a delete is remembered, such as 12h or 10d. After any shorter partition, the delete still wins
+    /// over an older write of its key. Use the same value on all nodes [default: 24h]
+    #[arg(long, value_name = "TIME", value_parser = values::retention)]
+    tombstone_time: Option<Duration>,
+    /// Maximum memory for the tombstones of deleted and expired keys, on top of the store's limit. If it is too small,
+    /// deletes are remembered for less than --tombstone-time [default: an eighth of the store's limit]
+    #[arg(long, value_name = "SIZE", value_parser = values::size)]
+    tombstone_memory: Option<usize>,
     /// Take part in a leader election among all nodes that use the same algorithm. The thesis modes do not support
     /// elections
     #[arg(long, value_name = "ALGORITHM", value_parser = values::algorithm())]
@@ -324,6 +332,8 @@ impl NodeArgs {
         extra.dns_sorts_by_distance = self.dns.dns_near;
         extra.lists_excluded = self.offer.list_excluded;
         extra.leave_timeout = self.leave_timeout.map(|ms| Duration::from_millis(ms.into()));
+        extra.tombstone_time = self.tombstone_time;
+        extra.tombstone_memory = self.tombstone_memory;
         extra.cell_requires_tls = self.offer.is_cell_https();
         extra
     }

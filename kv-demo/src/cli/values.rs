@@ -6,7 +6,7 @@ use kv_config::tag::Tag;
 use kv_config::{DNS_PORT, NODE_DNS_PORT, RESP_PORT, SEED_PORT, Seed, SeedAddr};
 
 pub(crate) use kv_config::flag_values::{Listed, algorithm, unlisted};
-pub(crate) use kv_config::{millis, pause};
+pub(crate) use kv_config::{millis, pause, retention};
 
 /// Parses members to join.
 pub(crate) fn seeds(text: &str) -> Result<Listed<Seed>, String> {

@@ -37,7 +37,7 @@ pub struct StatusView {
 pub struct StoreView {
     /// Number of keys that have a value or elements.
     pub keys: usize,
-    /// Memory in use, in bytes.
+    /// Memory that counts against the limit, in bytes. Tombstones do not count.
     pub bytes: usize,
     /// Maximum memory, in bytes.
     pub bytes_max: usize,

@@ -41,6 +41,8 @@ pub struct Evidence {
     pub(super) figures: BTreeMap<String, u64>,
     /// Names of the members that cannot keep up with the broadcasts of this node.
     pub(super) left_behind: Vec<String>,
+    /// Names of the failed nodes that have been absent for longer than the store's tombstones cover.
+    pub(super) absent_too_long: Vec<String>,
     /// Smallest MTU of this host's network interfaces.
     pub(super) mtu: Option<u64>,
     /// Errors in files that define services.
@@ -101,6 +103,7 @@ impl Evidence {
             cell_error: None,
             figures: BTreeMap::new(),
             left_behind: Vec::new(),
+            absent_too_long: Vec::new(),
             mtu: None,
             file_errors: Vec::new(),
             now_ms: 0,
@@ -128,7 +131,9 @@ impl Evidence {
     /// Adds metrics in Prometheus' text format.
     pub fn add_metrics(&mut self, text: &str) {
         self.figures.extend(text.lines().filter_map(parse_figure));
-        self.left_behind.extend(text.lines().filter_map(parse_left_behind));
+        let members = |metric| text.lines().filter_map(move |line| parse_member(line, metric));
+        self.left_behind.extend(members("rumormill_member_left_behind"));
+        self.absent_too_long.extend(members("rumormill_kv_member_outlasts_tombstones"));
     }
 
     /// Adds the response of the cell's `/v1/redis`. A response in another format adds nothing.
@@ -189,10 +194,9 @@ fn parse_figure(line: &str) -> Option<(String, u64)> {
     Some((name.to_owned(), value.parse().ok()?))
 }
 
-/// Returns the name of a member, if this line of the metrics lists the member as left behind.
-fn parse_left_behind(line: &str) -> Option<String> {
-    let label =
-        line.strip_prefix("rumormill_member_left_behind{member=\"")?.strip_suffix("\"} 1")?;
+/// Returns the name of a member, if this line sets the given metric to 1 for that member.
+fn parse_member(line: &str, metric: &str) -> Option<String> {
+    let label = line.strip_prefix(metric)?.strip_prefix("{member=\"")?.strip_suffix("\"} 1")?;
     Some(label.replace("\\\"", "\"").replace("\\\\", "\\"))
 }
 

@@ -1,7 +1,7 @@
 //! Findings about the machine on which a node or a cell's server runs.
 
 use super::evidence::Evidence;
-use super::{NEARLY_FULL_PERCENT, is_nearly_full};
+use super::{NEARLY_FULL_PERCENT, enumerate, is_nearly_full};
 use crate::answers::HostFault;
 use crate::membership::problems::Problem;
 
@@ -42,4 +42,22 @@ pub(super) fn store_note(evidence: &Evidence) -> Option<Problem> {
     let what = format!("the nodes' store is above {NEARLY_FULL_PERCENT} % of its limit");
     is_nearly_full(evidence.store_bytes, evidence.store_bytes_max)
         .then(|| Problem::new(what, "delete keys before the store rejects writes"))
+}
+
+/// Notes the failed nodes whose return could undo deletes. A short covered time alone is no reason for a note.
+pub(super) fn tombstone_note(evidence: &Evidence) -> Option<Problem> {
+    let names: Vec<_> = evidence.absent_too_long.iter().map(String::as_str).collect();
+    let has = match names.len() {
+        0 => return None,
+        1 => "has",
+        _ => "have",
+    };
+    let what = format!(
+        "{} {has} been absent for longer than the tombstones cover ({} s), so deleted keys may return",
+        enumerate(&names),
+        evidence.figure("kv_tombstones_cover_seconds")
+    );
+    let fix = "if deletes matter more than the writes of an absent node, start that node with an empty store; \
+        to cover longer absences, raise --tombstone-time or --tombstone-memory";
+    Some(Problem::new(what, fix))
 }

@@ -55,7 +55,8 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     // Health checks rely on the exit code of `doctor`. They must not restart every node when one application fails or
     // stores too much.
     let notes = services::notes(evidence).into_iter();
-    let notes = notes.chain(host::store_note(evidence)).chain(cell::redis_notes(evidence));
+    let notes = notes.chain(host::store_note(evidence)).chain(host::tombstone_note(evidence));
+    let notes = notes.chain(cell::redis_notes(evidence));
     found.extend(notes.map(|note| Problem { is_note: true, ..note }));
     found
 }

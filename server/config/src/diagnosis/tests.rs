@@ -414,6 +414,19 @@ fn a_client_describes_the_cell_within_limits() {
 }
 
 #[test]
+fn tombstones_that_cover_little_time_are_a_note_only_once_an_absence_exceeds_that_time() {
+    let mut evidence = evidence(&[("b", Reach::Both)]);
+    evidence.add_metrics("rumormill_kv_tombstones_cover_seconds 90\n");
+    assert_eq!(diagnose(&evidence), []);
+    evidence.add_metrics("rumormill_kv_member_outlasts_tombstones{member=\"c\"} 1\n");
+    let found = diagnose(&evidence);
+    assert!(found.len() == 1 && found[0].is_note, "{found:?}");
+    assert!(
+        found[0].what.starts_with("c has been absent for longer than the tombstones cover (90 s)")
+    );
+}
+
+#[test]
 fn memory_that_runs_out_is_a_note() {
     let mut evidence = evidence(&[("b", Reach::Both)]);
     evidence.store_bytes_max = 1_000;

@@ -83,7 +83,7 @@ pub use member::{MemberFile, MemberKind, MemberQuery, load_member};
 pub use overrides::Overrides;
 pub use seed::LAN_OPEN;
 pub use seed::{BadAddr, BadSeed, SEED_PORT, Seed, SeedAddr, SeedPlace};
-pub use values::{millis, pause, read_switch, switch};
+pub use values::{millis, pause, read_switch, retention, switch};
 
 // Names in released versions.
 #[doc(hidden)]

@@ -1,5 +1,7 @@
 //! Parsers for values typed by people: durations, numbers, switches.
 
+use std::time::Duration;
+
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use rumormill::{Config, ConfigError, Params};
 
@@ -71,6 +73,19 @@ pub fn millis(text: &str) -> Result<u32, String> {
     Ok(millis.round() as u32)
 }
 
+/// Parses the time for which something is kept, such as `90m`, `24h` or `10d`, from one second to ten years.
+///
+/// A unit is required, because a number alone could mean anything from milliseconds to days.
+pub fn retention(text: &str) -> Result<Duration, String> {
+    let millis = sum_of_parts(text.trim()).ok_or_else(|| {
+        format!("`{text}` is not a duration with a unit: write it as 90m, 24h or 10d")
+    })?;
+    if !(1_000.0..=3_650.0 * 86_400_000.0).contains(&millis) {
+        return Err(format!("`{text}` is out of range: use 1s to 3650d"));
+    }
+    Ok(Duration::from_secs_f64(millis / 1_000.0))
+}
+
 /// Adds up numbers with units, such as `1m30s`, in milliseconds.
 fn sum_of_parts(mut text: &str) -> Option<f64> {
     let mut sum = 0.0;
@@ -84,6 +99,7 @@ fn sum_of_parts(mut text: &str) -> Option<f64> {
             "s" => 1_000.0,
             "m" | "min" => 60_000.0,
             "h" => 3_600_000.0,
+            "d" => 86_400_000.0,
             _ => return None,
         };
         sum += number.parse::<f64>().ok()? * factor;
@@ -117,6 +133,15 @@ mod tests {
             assert!(millis(text).is_err(), "{text}");
         }
         assert_eq!((pause("0"), pause("0s"), pause("1s")), (Ok(0), Ok(0), Ok(1_000)));
+    }
+
+    #[test]
+    fn a_retention_needs_a_unit_and_may_last_for_days() {
+        assert_eq!(retention("10d"), Ok(Duration::from_secs(864_000)));
+        assert_eq!(retention("1d 12h"), retention("36h"));
+        for text in ["", "86400", "500ms", "0s", "3651d", "-1d", "a week"] {
+            assert!(retention(text).is_err(), "{text}");
+        }
     }
 
     #[test]

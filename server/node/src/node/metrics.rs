@@ -25,7 +25,7 @@ pub(super) fn unready(node: &Node, store_service: &StoreService) -> Option<&'sta
 /// Returns the metrics of gossip, of the store, and of the Redis port if there is one.
 pub(super) fn collect(node: &Node, store: &StoreService, clients: Option<&Clients>) -> Metrics {
     let mut metrics = Metrics(node.figures());
-    store.gauges().into_iter().for_each(|(name, help, value)| metrics.add(name, help, value));
+    store.add_metrics(&mut metrics);
     for metric in clients.map(Clients::metrics).unwrap_or_default() {
         metrics.add(metric.name, metric.help, metric.value);
     }

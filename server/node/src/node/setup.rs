@@ -159,6 +159,10 @@ pub struct ExtraSettings {
     pub lists_excluded: bool,
     /// Time limit of the whole graceful leave. `None` stands for [`rumormill::LEAVE_LIMIT`].
     pub leave_timeout: Option<Duration>,
+    /// Length of the longest partition after which a delete still wins over an older write. `None` stands for a day.
+    pub tombstone_time: Option<Duration>,
+    /// Maximum memory of tombstones in bytes. `None` stands for an eighth of the store's limit.
+    pub tombstone_memory: Option<usize>,
     /// Named tokens and the audit log.
     #[doc(hidden)]
     pub access: Access,

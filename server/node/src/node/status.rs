@@ -52,7 +52,7 @@ fn store_view(store_service: &StoreService) -> StoreView {
     });
     StoreView {
         keys: store.keys(),
-        bytes: store.bytes(),
+        bytes: store.counted_bytes(),
         bytes_max: store.limits().bytes_max,
         latest: latest.collect(),
         writes: writes.collect(),

@@ -3,10 +3,12 @@
 //! The writes of each turn are broadcast at once, as rumours. Above a rate limit they are not: other nodes then notice
 //! the gap through anti-entropy and fetch the writes.
 
+mod absences;
 mod bulk_writes;
 mod handoff;
 
 use std::net::SocketAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kv_config::answers::HostFault;
@@ -16,15 +18,18 @@ use kv_store::driver::ReplicaDriver;
 use kv_store::plain::{Entry, Version};
 use kv_store::{Limits, Now, Origin, Replica, SetOptions, Store, WireError, WriteReceipt};
 use rumormill::{Channel, Event, Fact, Instant, Member, Node, NodeName, RumorId};
+use rumormill_host::metrics::Metrics;
 use rumormill_host::throttle::Throttle;
 use rumormill_mio::{Ctl, NodeKey};
 
+use absences::Absences;
 use bulk_writes::BulkWriteTracker;
 pub(super) use handoff::HandoffOutcome;
 use handoff::Successor;
 
 use super::large_rumors::LargeRumorLimiter;
 use super::persistence::Persistence;
+use super::setup::ExtraSettings;
 use super::thesis_sync::{self, ThesisSync};
 use super::write::WriteRejection;
 use super::write_latency::WriteLatencies;
@@ -34,6 +39,8 @@ use crate::resp::StoreAccess;
 
 /// Maximum number of changes in a batch for the disk: encoding a larger batch would stall the event loop.
 const UNQUEUED_CHANGES_MAX: usize = 5_000;
+/// Default budget for tombstones in the thesis modes, in bytes. Every push/pull exchange carries all tombstones there.
+const THESIS_TOMBSTONE_BUDGET: usize = 1 << 20;
 
 /// Returns the node's delegate versions. The raised maximum tells other nodes, from the join on, that this node has a
 /// store with sequence numbers. The current version is unchanged, or older nodes would refuse the node.
@@ -66,6 +73,7 @@ pub(crate) struct StoreService {
     has_several_peers_since: Option<Instant>,
     disk: Option<Persistence>,
     bulk_writes: BulkWriteTracker,
+    absences: Absences,
 }
 
 impl StoreService {
@@ -102,7 +110,20 @@ impl StoreService {
             has_several_peers_since: None,
             disk,
             bulk_writes: BulkWriteTracker::default(),
+            absences: Absences::default(),
         })
+    }
+
+    /// Applies the settings that decide how long tombstones stay.
+    pub(super) fn configure_tombstones(&mut self, extra: &ExtraSettings) {
+        let store = self.replica.store_mut();
+        if let Some(time) = extra.tombstone_time {
+            store.set_tombstone_time_ms(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+        }
+        let thesis_budget = self.thesis_sync.as_ref().map(|_| THESIS_TOMBSTONE_BUDGET);
+        if let Some(bytes) = extra.tombstone_memory.or(thesis_budget) {
+            store.set_tombstone_budget(bytes);
+        }
     }
 
     // ── For clients ─────────────────────────────────────────────────────────────────────────────
@@ -152,26 +173,37 @@ impl StoreService {
         self.replica.is_behind() || members > 0 && self.replica.silent_members() == members
     }
 
-    /// Returns the store's gauges: name, help text and value.
-    pub(crate) fn gauges(&self) -> Vec<(&'static str, &'static str, u64)> {
+    /// Adds the store's metrics.
+    pub(crate) fn add_metrics(&self, metrics: &mut Metrics) {
         let (store, replica) = (self.replica.store(), &self.replica);
         let unacked = replica.count_overdue_writes();
         let count = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
-        vec![
+        let all = [
             (
                 "kv_keys",
                 "Keys in the nodes' store. A hash or set counts as one key.",
                 count(store.keys()),
             ),
+            ("kv_deleted", "Tombstones of deleted and expired keys.", count(store.deleted())),
             (
-                "kv_deleted",
-                "Tombstones that not all members have acknowledged.",
-                count(store.deleted()),
+                "kv_tombstone_bytes",
+                "Memory of the tombstones in bytes, as counted against `--tombstone-memory`.",
+                count(store.tombstone_bytes()),
+            ),
+            (
+                "kv_tombstones_cover_seconds",
+                "Time for which this node has the tombstones of all deletes. It is at most `--tombstone-time`.",
+                store.covered_time_ms() / 1_000,
+            ),
+            (
+                "kv_repairs_total",
+                "Keys that differed from another node's copy, and that the store's self-check has repaired.",
+                store.repairs(),
             ),
             (
                 "kv_bytes",
                 "Size of the nodes' store in bytes, as counted against its limit.",
-                count(store.bytes()),
+                count(store.counted_bytes()),
             ),
             (
                 "kv_clock_off_ms",
@@ -188,7 +220,14 @@ impl StoreService {
                 "1 while the disk fails and writes are rejected.",
                 self.disk_fault().is_some().into(),
             ),
-        ]
+        ];
+        all.into_iter().for_each(|(name, help, value)| metrics.add(name, help, value));
+        metrics.add_labelled(
+            "kv_member_outlasts_tombstones",
+            "1 for each failed node that has been absent for longer than the tombstones cover, for an hour.",
+            "member",
+            self.absences.exceeded().map(|name| (name, 1)),
+        );
     }
 
     pub(super) const fn replica(&self) -> &Replica {
@@ -258,6 +297,7 @@ impl StoreService {
 
     pub(crate) fn on_event(&mut self, now: Instant, event: &Event) {
         self.note_successor(now, &event.fact);
+        self.note_absence(now, &event.fact);
         match &event.fact {
             Fact::Rumor { channel: Channel::BARE, payload, .. }
             | Fact::Message { channel: Channel::BARE, payload, .. } => {
@@ -285,6 +325,19 @@ impl StoreService {
             | Fact::Failed { .. }
             | Fact::Left { .. }
             | Fact::Resync { .. } => self.is_membership_new = true,
+            _ => {}
+        }
+    }
+
+    fn note_absence(&mut self, now: Instant, fact: &Fact) {
+        match fact {
+            // The replica lists only the members that have a store, and has not heard of this failure yet.
+            Fact::Failed { name, .. }
+                if self.acks().any(|(member, _)| member == name.as_bytes()) =>
+            {
+                self.absences.on_failed(now, name);
+            }
+            Fact::Joined { name, .. } | Fact::Left { name, .. } => self.absences.end(name),
             _ => {}
         }
     }
@@ -350,6 +403,13 @@ impl StoreService {
             return false;
         }
         self.replica.tick(store_time(now));
+        self.absences.check(now, Duration::from_millis(self.store().covered_time_ms()));
+        if let Some(keys) = self.replica.take_repairs() {
+            tracing::warn!(
+                keys,
+                "the store differed from another node's copy, and has been repaired"
+            );
+        }
         if has_bulk_progress {
             // Leave these writes to be fetched: as rumours they would delay the writes of clients.
             self.driver.skip_broadcasts(&self.replica);

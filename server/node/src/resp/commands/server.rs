@@ -19,7 +19,8 @@ fn report(env: &CommandEnv<'_>) -> ServerReport {
         port: shared.port,
         uptime: Duration::from_millis(env.now.steady_ms.saturating_sub(shared.since_ms)),
         clients: shared.client_metrics(),
-        used_memory: store.bytes(),
+        // Clients compare this with `maxmemory`, against which tombstones do not count.
+        used_memory: store.counted_bytes(),
         memory: Memory { max: store.limits().bytes_max, ..shared.memory },
         is_loading: env.replica.is_loading(),
         is_on_disk: shared.is_on_disk,
