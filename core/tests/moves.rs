@@ -130,6 +130,36 @@ fn without_an_enforced_key_a_silent_member_keeps_its_name() {
 }
 
 #[test]
+fn a_node_that_admits_successors_frees_the_name_of_a_dead_member_but_no_other_node_does() {
+    for reclaim_after in [Config::wan().reclaim_after, None] {
+        let config = Config { reclaim_after, ..Config::wan() };
+        let mut cluster = settled(3, &config);
+        cluster.crash(1);
+        let is_dead =
+            |it: &Cluster| [0, 2].map(|at| it.state(at, 1)) == [Some(MemberState::Dead); 2];
+        assert!(cluster.run_until(300 * SECOND, is_dead));
+        start_claimant(&mut cluster, &config);
+        cluster.run_for(2 * SECOND);
+        cluster.act(0, Node::admit_successors);
+        let has_moved = cluster.run_until(8 * SECOND, |it| lists_name_at(it, 0, 3));
+        assert_eq!(has_moved, reclaim_after.is_some());
+        cluster.run_for(2 * SECOND);
+        assert!(!lists_name_at(&cluster, 2, 3));
+    }
+}
+
+#[test]
+fn a_node_that_admits_successors_keeps_the_name_for_a_member_that_answers() {
+    let config = Config::lan();
+    let mut cluster = settled(3, &config);
+    cluster.act(0, Node::admit_successors);
+    cluster.start_as(3, 1, config);
+    cluster.hear(0, 3, &alive_message(1, addr(3), 9));
+    assert!(!cluster.run_until(5 * SECOND, |it| lists_name_at(it, 0, 3)));
+    assert!(cluster.sent.iter().any(|sent| sent.to == addr(3)), "the claim was checked");
+}
+
+#[test]
 fn a_silent_address_gets_three_pings_and_must_wait_for_the_name() {
     let mut cluster = settled(3, &Config::lan());
     cluster.crash(1);

@@ -252,6 +252,11 @@ impl Approvals {
         }
     }
 
+    /// Returns the claims of all delayed takeovers.
+    pub(super) fn delayed_claims(&self) -> Vec<OwnedClaim> {
+        self.takeovers.values().map(|takeover| takeover.claim.clone()).collect()
+    }
+
     /// Drops the delayed takeover of a name that has moved.
     pub(super) fn cancel_takeover(&mut self, name: &[u8]) {
         self.takeovers.remove(name);

@@ -5,7 +5,8 @@
 //! does not, A accepts the claim. A ping contains the name, so another member that has got X meanwhile does not answer.
 //!
 //! Without an enforced gossip key, anybody could claim B's name during a short outage of B. So A then checks a move
-//! only if B has left. The pings include the leave message, so that B can refute a forged one.
+//! only if B has left. The pings include the leave message, so that B can refute a forged one. The exception is
+//! an A that must hand its data over before it leaves: the reservation may outlast A, so A checks every move.
 //!
 //! A member gossips the claim only after its own check, so each hop of gossip would cost another check. B therefore
 //! *announces* the move to all members directly, and they check it at the same time. The announcement includes the leave
@@ -47,6 +48,8 @@ const RECIPIENTS_MAX: usize = DATAGRAMS_MAX / 4;
 pub(super) struct Moves {
     checks: BTreeMap<MemberId, MoveCheck>,
     announcement: Option<MoveAnnouncement>,
+    /// Whether this node is about to leave, and cannot wait for the reservation of a successor's name to end.
+    admits_successors: bool,
 }
 
 /// The probes of both addresses of one name.
@@ -136,9 +139,22 @@ impl Membership {
     /// Returns whether a claim from another address, with this incarnation, qualifies for a check.
     pub(super) fn may_move(&self, cx: &Context, id: MemberId, claimed: Incarnation) -> bool {
         let Some(record) = self.table.get(id).filter(|_| id != self.me.id) else { return false };
+        let is_urgent = self.moves.admits_successors && cx.params.reclaim_after.is_some();
         cx.params.probe_interval.is_some()
             && claimed > record.incarnation
-            && (record.state == MemberState::Left || trusts_claims(cx))
+            && (record.state == MemberState::Left || trusts_claims(cx) || is_urgent)
+    }
+
+    /// Checks all moves from now on, beginning with the claims that wait for a reservation to end.
+    pub(crate) fn admit_successors(&mut self, cx: &mut Context) {
+        if core::mem::replace(&mut self.moves.admits_successors, true) {
+            return;
+        }
+        for claim in self.approvals.delayed_claims() {
+            if let Some(id) = self.table.find(claim.name.as_bytes()) {
+                self.check_move(cx, id, &claim.as_claim());
+            }
+        }
     }
 
     /// Starts to check a claim to a reserved name. Returns `false` if the claim is not being checked.

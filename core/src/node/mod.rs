@@ -260,6 +260,21 @@ impl Node {
         self.membership.seek_member(&mut self.cx, &mut self.streams, name, addr);
     }
 
+    /// Lets the name of a killed member move to a new address without waiting for its reservation to end.
+    ///
+    /// Call this while you wait for a member to take over your data before a [`leave`](Self::leave). Without a gossip
+    /// key, a killed member's name stays reserved until [`reclaim_after`](crate::Config::reclaim_after) has passed since
+    /// its death, which may be longer than you can wait. After this call, the name moves as soon as it answers pings only
+    /// at its new address, as it does with a key.
+    ///
+    /// The call holds until the node stops, and does not affect the reservations at other members. Do not use it in a node
+    /// that stays, because anybody could take the name of a member there during a short outage. It has no effect if
+    /// `reclaim_after` is `None`.
+    pub fn admit_successors(&mut self, now: Instant) {
+        self.enter(now);
+        self.membership.admit_successors(&mut self.cx);
+    }
+
     /// Removes a dead or departed member now, instead of waiting for its record to expire.
     ///
     /// The member's name becomes free here, and this node stops trying to reach the member's old address. Other members

@@ -73,7 +73,10 @@ impl MachineTask for Registry {
     }
 
     fn turn(self: Arc<Self>, node: &mut Node, now: Instant, _: &Arc<Shared>) {
-        let RegistryState { discovery, services, .. } = &mut *lock(&self.state);
+        let RegistryState { discovery, services, is_leaving, .. } = &mut *lock(&self.state);
+        if *is_leaving && services.values().any(|it| !it.lock().replication.is_handed_off()) {
+            discovery.admit_successors(node, now);
+        }
         discovery.turn(node, now);
         let (changed, time) = (discovery.take_changed(), time(now));
         for (name, service) in &*services {

@@ -19,14 +19,16 @@
 //!
 //! We cannot answer a member that we do not list yet, for example because its name still belongs to its old address.
 //! But its questions show that a *successor* is on its way, for which the last holder of a map waits before it leaves.
+//! The name of a killed member may be reserved for longer than that wait, so the holder makes its node admit the successor.
 
 mod message;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumormill::{
-    BootEpoch, Delivery, Event, EventKind, Incarnation, Instant, Member, Node, NodeName,
+    BootEpoch, Delivery, Event, EventKind, Incarnation, Instant, Member, Node, NodeName, Sender,
 };
 
 use super::replication::{CHANNEL, Holders, TAG_PREFIX};
@@ -52,6 +54,23 @@ const QUESTIONS_PER_MS: usize = 32;
 const ASKER_TIMEOUT: Duration = Duration::from_secs(14);
 /// Maximum number of recent askers that are remembered.
 const ASKERS_MAX: usize = 64;
+/// Interval at which a leaving holder fetches the claims of its successors.
+const SEARCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The sender of a recent question.
+#[derive(Debug)]
+struct Asker {
+    name: NodeName,
+    asked_at: Instant,
+    /// The source of its datagrams, if no live member has that address.
+    unlisted_addr: Option<SocketAddr>,
+}
+
+impl Asker {
+    fn is_waiting(&self, now: Instant) -> bool {
+        now < self.asked_at + ASKER_TIMEOUT
+    }
+}
 
 /// A member's support for maps, as its tags announce it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -122,8 +141,10 @@ pub(super) struct Discovery {
     /// Generation of this member's copy of each map.
     own: BTreeMap<String, u64>,
     members: BTreeMap<NodeName, MemberMaps>,
-    /// The latest senders of questions, oldest first, each with the time of its last question.
-    askers: VecDeque<(NodeName, Instant)>,
+    /// The latest senders of questions, oldest first.
+    askers: VecDeque<Asker>,
+    /// Earliest time of the next search for successors.
+    search_at: Instant,
     /// Version of the node's member list that `members` reflects.
     members_version: Option<u64>,
     /// Maps whose holders have changed since the last call of [`take_changed`](Self::take_changed).
@@ -147,14 +168,20 @@ impl Discovery {
         if let EventKind::Left { name, .. } = &event.fact {
             self.forget_asker(name);
         }
-        let EventKind::Message { channel: CHANNEL, payload, delivery, .. } = &event.fact else {
+        let EventKind::Message { channel: CHANNEL, payload, delivery, from, .. } = &event.fact
+        else {
             return false;
         };
         let Some(message) = DiscoveryMessage::decode(payload) else { return false };
         self.read_members(node, now);
         self.on_message(now, &message);
         if message.is_question {
-            self.note_asker(now, &message.from);
+            // The source port of a stream is not the address of its sender.
+            let unlisted_addr = match (from, delivery) {
+                (Sender::Addr(addr), Delivery::BestEffort) => Some(*addr),
+                _ => None,
+            };
+            self.note_asker(Asker { name: message.from.clone(), asked_at: now, unlisted_addr });
             let maps = message.maps.iter().map(|&(map, _)| (map, self.own.get(map).copied()));
             let from = node.local().name.clone();
             let answer = DiscoveryMessage { is_question: false, from, maps: maps.collect() };
@@ -166,15 +193,41 @@ impl Discovery {
 
     /// Records that a member no longer waits for our answer, so that a leave does not wait for it if it fails.
     pub(super) fn forget_asker(&mut self, name: &NodeName) {
-        self.askers.retain(|(asker, _)| asker != name);
+        self.askers.retain(|asker| asker.name != *name);
     }
 
-    fn note_asker(&mut self, now: Instant, name: &NodeName) {
-        self.forget_asker(name);
+    fn note_asker(&mut self, mut asker: Asker) {
+        let earlier = self.askers.iter().find(|earlier| earlier.name == asker.name);
+        // Later attempts come over streams, so only the first questions tell the address.
+        asker.unlisted_addr = asker.unlisted_addr.or(earlier.and_then(|it| it.unlisted_addr));
+        self.forget_asker(&asker.name);
         if self.askers.len() == ASKERS_MAX {
             self.askers.pop_front();
         }
-        self.askers.push_back((name.clone(), now));
+        self.askers.push_back(asker);
+    }
+
+    /// Makes the node accept the askers that have the name of a member at another address. Call this repeatedly while a
+    /// map lacks an heir.
+    pub(super) fn admit_successors(&mut self, node: &mut Node, now: Instant) {
+        if now < self.search_at {
+            return;
+        }
+        for asker in self.askers.iter().filter(|asker| asker.is_waiting(now)) {
+            // An asker with an unknown name may belong to another cluster, in which a former member had our address.
+            let Some(known) = node.member(asker.name.as_bytes()) else { continue };
+            let new_addr = asker.unlisted_addr.filter(|&addr| addr != known.addr);
+            if known.state.is_live() && new_addr.is_none() {
+                continue;
+            }
+            self.search_at = now + SEARCH_INTERVAL;
+            node.admit_successors(now);
+            // The successor's claim counts only after it has learnt of our suspicion of its predecessor, and has refuted
+            // that. We send no gossip to its address, so it learns that from an exchange of member lists.
+            if let Some(addr) = new_addr {
+                node.seek_member(now, &asker.name, addr);
+            }
+        }
     }
 
     fn on_message(&mut self, now: Instant, message: &DiscoveryMessage<'_>) {
@@ -325,9 +378,8 @@ impl Discovery {
     /// Returns whether a further holder of a map may be about to appear: a member has not answered yet, or we have
     /// recently been asked by a member that we do not list.
     pub(super) fn expects_successor(&self, node: &Node, now: Instant, map: &str) -> bool {
-        let is_waiting = |(name, asked_at): &(NodeName, Instant)| {
-            now < *asked_at + ASKER_TIMEOUT && !self.members.contains_key(name)
-        };
+        let is_waiting =
+            |asker: &Asker| asker.is_waiting(now) && !self.members.contains_key(&asker.name);
         !self.is_complete(node, now, map)
             || self.count_silent(map) > 0
             || self.askers.iter().any(is_waiting)

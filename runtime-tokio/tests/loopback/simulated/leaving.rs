@@ -1,6 +1,6 @@
 //! A leaving member drains within one limit, and reports what it gives up.
 
-use rumormill::{BroadcastError, Channel};
+use rumormill::{BroadcastError, Channel, Config, LEAVE_LIMIT, MemberState, Params};
 use rumormill_tokio::simulation::simulate;
 use rumormill_tokio::{NodeOptions, RequestError};
 use tokio::time::{Instant, sleep};
@@ -88,4 +88,41 @@ fn the_last_holder_waits_for_a_successor_that_it_does_not_list_yet() {
         assert_eq!((joined, left, map.get("key")), (Ok(()), Ok(()), Some("value".into())));
         Ok(())
     });
+}
+
+/// With the timings of `wan`, a killed member is declared dead after half a minute or more, and its name is then reserved
+/// for another 30 s. The holder leaves while it lists the predecessor as alive, as suspect, or as dead.
+#[test]
+fn the_last_holder_hands_over_to_a_successor_with_the_name_of_a_killed_member() {
+    async fn start(name: &str, addr: &str) -> Cluster {
+        let options = NodeOptions::quick(name, addr).unwrap();
+        let params = Params::try_from(Config::wan()).unwrap();
+        Cluster::start(NodeOptions { params, ..options }).await.unwrap()
+    }
+
+    for state in [MemberState::Alive, MemberState::Suspect, MemberState::Dead] {
+        simulate(choose_seeds(2, 20), async |sim| {
+            let (ada, bob) =
+                (start("ada", "10.9.0.1:7946").await, start("bob", "10.9.0.2:7946").await);
+            ada.map("flags").await?.set("key", "value")?;
+            bob.map("flags").await?;
+            bob.join(&[ada.local_addr()]).await?;
+            sleep(SECOND + Duration::from_millis(sim.random(5_000) as u64)).await;
+            sim.crash("bob").await;
+            while ada.call(|node, _| node.member(b"bob").unwrap().state) != state {
+                sleep(SECOND).await;
+            }
+            let successor = start("bob", "10.9.0.3:7946").await;
+            let map = successor.map("flags").await?;
+            let seeds = [ada.local_addr()];
+            let leave = async {
+                sleep(SECOND / 10).await;
+                ada.leave_within(LEAVE_LIMIT).await
+            };
+            let (joined, left) = tokio::join!(successor.join(&seeds), leave);
+            assert_eq!((joined, left), (Ok(()), Ok(())), "{state:?}");
+            assert_eq!((map.get("key"), map.is_incomplete()), (Some("value".into()), false));
+            Ok(())
+        });
+    }
 }
