@@ -41,8 +41,9 @@ impl Table {
     pub(crate) fn confirm_occupant(&mut self, id: MemberId) {
         let Some(addr) = self.get(id).map(|record| record.addr.socket_addr()) else { return };
         if let Some(occupant) = self.occupants.get_mut(&addr) {
-            self.version += u64::from(occupant.index != id.index);
-            *occupant = Occupant { index: id.index, has_answered: true };
+            let confirmed = Occupant { index: id.index, has_answered: true };
+            // Confirming the assumed occupant is a change too, because only that displaces the others at the address.
+            self.version += u64::from(core::mem::replace(occupant, confirmed) != confirmed);
         }
     }
 
@@ -56,5 +57,27 @@ impl Table {
 
     pub(super) fn is_occupant(&self, addr: SocketAddr, index: u32) -> bool {
         self.occupants.get(&addr).is_some_and(|occupant| occupant.index == index)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Record;
+    use super::*;
+
+    #[test]
+    fn the_version_changes_once_when_an_ack_displaces_a_member() {
+        let (mut table, mut rng) = Table::sample(1);
+        let predecessor = table.find(b"0").unwrap();
+        let successor = table.insert(Record::sample("successor", 0), &mut rng).unwrap();
+        assert_eq!(table.assume_occupant(successor), Some(predecessor));
+        assert!(!table.is_displaced(predecessor));
+        let changes = [(); 2].map(|()| {
+            let before = table.version();
+            table.confirm_occupant(successor);
+            table.version() != before
+        });
+        assert_eq!(changes, [true, false]);
+        assert!(table.is_displaced(predecessor));
     }
 }
