@@ -451,6 +451,11 @@ impl AnswerLimits {
         MissingRange { serial: 0, count: 0, first_byte, end_byte }
     }
 
+    /// Returns whether the age is unlimited, as in a request for replays.
+    pub(crate) fn has_any_age(self) -> bool {
+        self.age.as_millis() >= u32::MAX.into()
+    }
+
     pub(crate) fn from_entry(entry: MissingRange) -> Option<Self> {
         let age = Duration::from_millis(entry.end_byte.into());
         (entry.count == 0).then_some(Self { bytes: entry.first_byte as usize, age })

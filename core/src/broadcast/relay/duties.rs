@@ -84,6 +84,8 @@ pub(super) struct Duty {
     pub(super) has_ack: bool,
     /// The keys of the members in the scope that have not got the piece.
     pub(super) skipped: Vec<u32>,
+    /// Whether the duty answers a request for replays, and so gives way when its recipient is owed something.
+    pub(super) is_replay: bool,
 }
 
 impl Duty {
@@ -119,6 +121,16 @@ impl Duties {
 
     pub(super) fn get_open(&mut self, id: DutyId) -> Option<&mut Duty> {
         self.open.get_mut(&id)
+    }
+
+    /// Returns the open duties that send replays to a member.
+    pub(super) fn replays_for(&self, to: MemberId) -> Vec<DutyId> {
+        let [first, last] = [0, u64::MAX].map(|feed| DutyId::Answer { to, feed });
+        self.open
+            .range(first..=last)
+            .filter(|(_, duty)| duty.is_replay)
+            .map(|(&id, _)| id)
+            .collect()
     }
 
     /// Returns the lowest serial number among this node's own broadcasts that are still in flight.

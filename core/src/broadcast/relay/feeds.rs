@@ -71,7 +71,7 @@ pub(super) struct Feed {
     /// The missing broadcasts below this serial are replays, as far as they are not owed.
     pub(super) replays_end: u32,
     pub(super) has_heartbeat: bool,
-    /// The time from which a new member may ask for its first heartbeat again.
+    /// The time from which a new member may ask for a heartbeat again.
     pub(super) next_inquiry_at: Instant,
     /// Number of given-up broadcasts that are still to be reported, and of those below `owed_from`.
     lost: u64,

@@ -17,7 +17,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::audience::boot_of;
-use super::feeds::{Feed, Loss, RepairSource};
+use super::feeds::{Loss, RepairSource};
 use super::layout::is_peer;
 use super::supply::ENTRIES_MAX;
 use super::wants::{ReplayWindow, RequestKind};
@@ -33,6 +33,9 @@ use crate::wire::relay::{FeedStatus, Heartbeat, Offer, Piece, Progress, RelayCon
 /// Minimum and maximum time for which a feed must be quiet before its unsettled broadcasts are requested.
 const LATE_MIN: Duration = Duration::from_secs(1);
 const LATE_MAX: Duration = Duration::from_secs(8);
+
+/// Time for which a feed must be quiet before a new member asks the origin whether its missing broadcasts are settled.
+const STALLED_AFTER: Duration = Duration::from_millis(400);
 
 /// Number of kinds of source that are asked in turn: a nearby member, the origin, and the sender of an offer.
 const SOURCE_KINDS: u8 = 3;
@@ -225,13 +228,21 @@ impl RelayRoute {
         }
     }
 
-    /// Asks an origin what this new member is owed, if relays already bring the feed but no heartbeat has come.
+    /// Asks an origin for a heartbeat, if this node is new and needs one to request its gaps.
+    ///
+    /// The first heartbeat says what this node is owed. A later one says that a broadcast is settled: a relay that does not
+    /// list this node yet omits it without telling the origin, and an idle origin sends no further piece that would say so.
     fn ask_for_heartbeat(&mut self, cx: &Context, table: &Table, feed: u64) {
-        let is_due =
-            |it: &&mut Feed| !it.has_heartbeat && it.settled > 0 && cx.now >= it.next_inquiry_at;
-        if self.requests.new_for(cx).is_some()
-            && self.feeds.overdue(feed, Instant::ZERO).next().is_some()
-            && let Some(state) = self.feeds.get_mut(feed).filter(is_due)
+        let Some(state) = self.feeds.get(feed).filter(|_| self.requests.new_for(cx).is_some())
+        else {
+            return;
+        };
+        let has_gap = |then| self.feeds.overdue(feed, then);
+        let lacks_first =
+            !state.has_heartbeat && state.settled > 0 && has_gap(Instant::ZERO).next().is_some();
+        let is_stalled = has_gap(cx.now.before(STALLED_AFTER)).any(|gap| gap.end > state.settled);
+        if (lacks_first || is_stalled)
+            && let Some(state) = self.feeds.get_mut(feed).filter(|it| cx.now >= it.next_inquiry_at)
         {
             state.next_inquiry_at = cx.now + LATE_MIN;
             self.report_progress(table, feed, true, Via::Datagram);
@@ -384,5 +395,42 @@ impl RelayRoute {
         );
         cx.stats.pulls_sent += 1;
         Some(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::identity::NodeName;
+
+    /// Returns the number of messages that a member sends at each of these times, in milliseconds since it has learnt of a
+    /// broadcast that the origin had not settled.
+    fn count_messages(is_new: bool, times: [u64; 3]) -> [usize; 3] {
+        let (mut cx, (table, _)) = (Context::sample(), Table::sample(2));
+        let mut route = RelayRoute::new([1; 32], &cx.params);
+        route.me = table.find(b"1");
+        route.requests.joined_at = is_new.then_some(cx.now);
+        let heartbeat = Heartbeat {
+            feed: 1,
+            recipient: 0,
+            boot: 0,
+            owed_from: 0,
+            kept_from: 0,
+            settled: 0,
+            sender: b"0",
+        };
+        route.feeds.on_heartbeat(cx.now, NodeName::new("0").unwrap(), &heartbeat, Via::Datagram);
+        route.feeds.note(1, 1, cx.now + Duration::from_millis(1));
+        times.map(|millis| {
+            cx.now = Instant::ZERO + Duration::from_millis(millis);
+            route.repair(&mut cx, &table);
+            core::iter::from_fn(|| route.controls.pop()).count()
+        })
+    }
+
+    #[test]
+    fn only_a_new_member_asks_the_origin_about_a_stalled_broadcast_and_not_at_every_tick() {
+        assert_eq!(count_messages(true, [300, 500, 700]), [0, 1, 0]);
+        assert_eq!(count_messages(false, [300, 500, 700]), [0, 0, 0]);
     }
 }

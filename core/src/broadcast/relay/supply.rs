@@ -86,6 +86,13 @@ impl RelayRoute {
         feed: u64,
         ranges: Entries<'_, MissingRange>,
     ) {
+        let limits = ranges.iter().find_map(AnswerLimits::from_entry);
+        // Only a request for owed broadcasts has no limits.
+        if limits.is_none() {
+            self.cancel_replays(cx, table, from);
+        }
+        let is_replay = limits.is_some_and(AnswerLimits::has_any_age);
+        let limits = limits.unwrap_or(AnswerLimits::NONE);
         let id = DutyId::Answer { to: from, feed };
         if self.forwarder.duties.get(id).is_some() {
             cx.stats.pulls_unanswered += 1;
@@ -94,7 +101,6 @@ impl RelayRoute {
         // Answers leave half of the memory and of the copies to the pieces that this node must relay.
         let transport = &self.forwarder.transport;
         let memory = (self.bytes_max / 2).saturating_sub(self.forwarder.duties.bytes());
-        let limits = ranges.iter().find_map(AnswerLimits::from_entry).unwrap_or(AnswerLimits::NONE);
         let mut budget = transport.room_for_answers(from).min(memory).min(limits.bytes);
         self.archive.expire(cx.now.before(cx.params.payload_cache_for));
         let is_own = feed == self.backlog.feed();
@@ -124,7 +130,21 @@ impl RelayRoute {
         }
         cx.stats.pulls_unanswered += u64::from(fragments.is_empty());
         self.forwarder.supply(cx, id, from, fragments);
+        if let Some(duty) = self.forwarder.duties.get_open(id) {
+            duty.is_replay = is_replay;
+        }
         self.settle(cx, table);
+    }
+
+    /// Drops the queued replays for a member, because on a busy uplink they would delay its owed broadcasts by seconds.
+    ///
+    /// Each such answer ends as soon as its pieces in flight are acknowledged. The member then asks again for what it lacks.
+    fn cancel_replays(&mut self, cx: &mut Context, table: &Table, to: MemberId) {
+        let replays = self.forwarder.duties.replays_for(to);
+        if !replays.is_empty() {
+            self.forwarder.transport.cancel_answers(to, &replays);
+            self.settle(cx, table);
+        }
     }
 
     /// Returns the serial from which this node's copies of a feed were not started before `then`.
@@ -141,5 +161,42 @@ impl RelayRoute {
             let head = RelayControl::Offers(Entries::none());
             self.controls.send_with(record.addr.socket_addr(), head, &[Offer::end_of_answer(feed)]);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::sync::Arc;
+    use core::time::Duration;
+
+    use super::*;
+    use crate::broadcast::rumor::Rumor;
+    use crate::identity::Channel;
+
+    /// Returns the number of queued pieces after a request with this age limit for ten broadcasts of feed 1, and a request
+    /// for one owed broadcast of `owed_feed`.
+    fn count_queued(age: Duration, owed_feed: u64) -> usize {
+        let (mut cx, (table, _)) = (Context::sample(), Table::sample(2));
+        let mut route = RelayRoute::new([1; 32], &cx.params);
+        for (feed, serial) in (1..=2).flat_map(|feed| (0..=10).map(move |serial| (feed, serial))) {
+            let rumor = Arc::new(Rumor::sample(Channel(1)));
+            route.archive.insert(Position { feed, serial }, rumor, cx.now, usize::MAX);
+        }
+        let range =
+            |serial, count| MissingRange { serial, count, first_byte: 0, end_byte: u32::MAX };
+        let limits = AnswerLimits { bytes: 100_000, age }.to_entry();
+        let member = table.find(b"0").unwrap();
+        for (feed, ranges) in [(1, &[range(0, 10), limits][..]), (owed_feed, &[range(10, 1)])] {
+            let bytes = crate::wire::encoded(|out| ranges.iter().try_for_each(|it| it.put(out)));
+            route.on_request(&mut cx, &table, member, feed, Entries::decode(&bytes).unwrap());
+            route.check();
+        }
+        route.forwarder.transport.len()
+    }
+
+    #[test]
+    fn a_request_for_owed_broadcasts_cancels_replays_but_not_the_broadcasts_since_a_join() {
+        assert_eq!([1, 2].map(|feed| count_queued(Duration::MAX, feed)), [1, 1]);
+        assert_eq!(count_queued(Duration::from_secs(5), 2), 11);
     }
 }

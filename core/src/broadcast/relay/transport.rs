@@ -21,7 +21,7 @@ use core::time::Duration;
 
 use super::bbr::{Bbr, bytes_at};
 use super::copies::{Copies, CopyState, OutgoingCopy, SentDatagram};
-use super::duties::Task;
+use super::duties::{DutyId, Task};
 use super::fragment::DATAGRAM_OVERHEAD;
 use super::lanes::{Lane, Lanes};
 use super::peers::{AckSample, Fitness, Peers, WindowUse};
@@ -439,6 +439,20 @@ impl Transport {
         self.update_lane(to);
     }
 
+    /// Fails the copies of these duties that wait among a peer's answers. Copies in flight finish as usual.
+    pub(super) fn cancel_answers(&mut self, to: MemberId, duties: &[DutyId]) {
+        let mut cancelled = Vec::new();
+        self.lanes.entry(to).answers.retain(|&number| {
+            let is_cancelled = self.copies.get(number).is_some_and(|copy| {
+                copy.state == CopyState::Queued && duties.contains(&copy.task.duty)
+            });
+            cancelled.extend(is_cancelled.then_some(number));
+            !is_cancelled
+        });
+        cancelled.into_iter().for_each(|number| self.fail(number));
+        self.update_lane(to);
+    }
+
     fn fail(&mut self, number: u32) {
         if let Some(copy) = self.take(number) {
             if let Some(datagram) = copy.datagram {
@@ -485,7 +499,6 @@ impl Transport {
 mod tests {
     use alloc::sync::Arc;
 
-    use super::super::duties::DutyId;
     use super::super::fragment::Fragment;
     use super::*;
     use crate::broadcast::rumor::Rumor;
