@@ -4,6 +4,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `run` | starts a member and runs it until the end |
+//! | `seeds` | the addresses that came from the names of seeds |
 //! | `error` | errors of a member |
 //! | `member` | the member on its event loop: sends, receives and prints lines |
 //! | `tags` | group, order and progress of each member, as gossip tags |
@@ -25,6 +26,7 @@ mod member;
 mod prompt;
 mod quorum_loss;
 pub mod run;
+mod seeds;
 mod tags;
 
 pub use link_faults as rough;

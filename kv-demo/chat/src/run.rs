@@ -17,13 +17,14 @@ use crate::lines::{Input, LinePrinter};
 use crate::link_faults::{FaultyMulticast, LinkFaults};
 use crate::member::{Chat, ChatMember, Command, MemberOptions};
 use crate::prompt::{self, print_notice};
+use crate::seeds::SeedAddresses;
 use crate::tags::Tags;
 
 /// Channel number of chats.
 const CHANNEL: Channel = Channel(4);
 /// Exit code after an interrupt.
 pub(crate) const EXIT_INTERRUPTED: i32 = 130;
-/// Interval between DNS lookups of seeds, until other members are found.
+/// Interval between DNS lookups of seeds.
 const RESOLVE_EVERY: Duration = Duration::from_secs(5);
 
 /// Options of a chat member.
@@ -134,6 +135,8 @@ fn join_group(
 }
 
 /// Resolves the seeds and joins through them until another member is found. The node itself retries known addresses.
+///
+/// The lookups continue afterwards, so that the node forgets the addresses that disappear from their names.
 fn join_seeds(setup: &ChatSetup, node: NodeKey, handle: Handle<Command>) -> io::Result<()> {
     let seeds = setup.seeds.clone();
     let has_fixed_port = setup.bind.port() != 0;
@@ -144,8 +147,10 @@ fn join_seeds(setup: &ChatSetup, node: NodeKey, handle: Handle<Command>) -> io::
     let search = async move {
         let own = handle.call(node, |node, _| node.local().addr)?;
         let resolver = Resolver::new(None).of_node(own);
+        let mut known = SeedAddresses::default();
+        let forget = |gone: Vec<_>| handle.call(node, move |node, _| node.forget_seeds(&gone));
         while handle.call(node, |node, _| node.live_members())? < 2 {
-            for seed in &seeds {
+            for (index, seed) in seeds.iter().enumerate() {
                 match resolver.resolve(seed).await {
                     Ok(found) => {
                         // A seed without a port is first tried at our own port, which may be a random one.
@@ -159,11 +164,25 @@ fn join_seeds(setup: &ChatSetup, node: NodeKey, handle: Handle<Command>) -> io::
                             handle.send(Command::Joining(addr)).unwrap_or_default();
                         }
                         let all: Vec<_> = found.first.into_iter().chain(found.otherwise).collect();
+                        forget(known.take_unlisted(index, &all))?;
+                        known.add(index, &all);
                         handle.call(node, move |node, now| node.join(now, &all))?;
                     }
                     Err(error) => print_notice(format!("{seed}: no address found: {error}")),
                 }
             }
+            tokio::time::sleep(RESOLVE_EVERY).await;
+        }
+        let mut names: Vec<_> = seeds.iter().enumerate().collect();
+        names.retain(|(_, seed)| seed.socket_addr().is_none());
+        while !names.is_empty() {
+            for &(index, seed) in &names {
+                // A failed lookup does not tell which addresses are gone, and is not worth a line in a running chat.
+                if let Ok(found) = resolver.resolve(seed).await {
+                    forget(known.take_unlisted(index, &Vec::from_iter(found.all())))?;
+                }
+            }
+            names.retain(|&(index, _)| known.has_any(index));
             tokio::time::sleep(RESOLVE_EVERY).await;
         }
         Ok::<(), rumormill_mio::Stopped>(())
