@@ -83,7 +83,7 @@ def time_limit(context: Context) -> None:
         for _ in range(2):
             client.call("PUBLISH", "news", bytes(19_000_000))
     left = a.cli("leave", "--timeout", "15s")
-    expect(left.ok and a.wait() == 0, "a has not left in time:", left.text)
+    expect(left.code == 3 and a.wait() == 0, "a has not left in time and with losses:", left.text)
     for loss in "no other member has all that it wrote", "gave up 1 published message", "to single members":
         expect(loss in left.text and loss in a.log(), f"the report lacks {loss!r}:", left.text)
 

@@ -124,7 +124,8 @@ pub(crate) enum Command {
     Forget(ForgetArgs),
     /// Make a node leave the cluster, and wait until it has stopped.
     ///
-    /// The other members see it leave, not fail. Ctrl-C at the node does the same.
+    /// The other members see it leave, not fail. Ctrl-C at the node does the same. The exit code is 3 if the node has
+    /// stopped, but has given up keys or messages.
     Leave(LeaveArgs),
     /// List and change the encryption keys of a running member.
     #[command(long_about = help::KEYS)]

@@ -49,7 +49,10 @@ fn run_command() -> ExitCode {
         Command::Backup(args) => args.run(),
         Command::Join(args) => args.run().map_err(Into::into),
         Command::Forget(args) => args.run().map_err(Into::into),
-        Command::Leave(args) => args.run().map_err(Into::into),
+        Command::Leave(args) => match args.run() {
+            Ok(true) => return report_losses(),
+            left => left.map(drop).map_err(Into::into),
+        },
         Command::Keys(args) => args.run().map_err(Into::into),
         Command::Cell(args) => run_cell(&args),
         Command::Lock(args) => return lock(&args),
@@ -188,6 +191,15 @@ fn disable_huge_pages() {
     if let Err(error) = nix::sys::prctl::set_thp_disable(true) {
         tracing::debug!("transparent huge pages stay on: {error}");
     }
+}
+
+/// Exit code of `leave` if the node has stopped, but has given up keys or messages. It differs from the code of a failure,
+/// after which the node may still run.
+const EXIT_LOSSES: u8 = 3;
+
+fn report_losses() -> ExitCode {
+    tell("kv-demo: keys or messages that the node had accepted may be lost");
+    ExitCode::from(EXIT_LOSSES)
 }
 
 /// Exit code if others hold the lock. `sendmail` uses it for temporary failures.

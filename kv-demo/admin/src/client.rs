@@ -7,8 +7,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kv_config::answers::{
-    Change, KeysView, KnownLeader, LeaderQuery, LeaderView, MembersBody, MembersView, NameView,
-    OPERATOR, RttView, ServiceView, StatusView,
+    Change, KeysView, KnownLeader, LEAVE_LOSSES, LeaderQuery, LeaderView, MembersBody, MembersView,
+    NameView, OPERATOR, RttView, ServiceView, StatusView,
 };
 use kv_config::{SeedAddr, port_diagnosis};
 use rumormill_basics::refusal_code::RefusalCode;
@@ -397,6 +397,15 @@ impl NodeClient {
         let answer = request.header(OPERATOR, "1").send_empty();
         let said = self.read(answer)?;
         Ok(String::from_utf8_lossy(&said).into_owned())
+    }
+
+    /// Makes the node leave. Returns its report, and whether it has given anything up. Nodes before release 0.1.6 tell that
+    /// only in the text of the report.
+    pub(crate) fn leave(&self) -> Result<(String, bool), RequestError> {
+        let answer = self.agent.post(self.url("leave")).header(OPERATOR, "1").send_empty();
+        let losses = answer.as_ref().ok().and_then(|answer| answer.headers().get(LEAVE_LOSSES));
+        let has_losses = losses.is_some_and(|value| value == "true");
+        Ok((String::from_utf8_lossy(&self.read(answer)?).into_owned(), has_losses))
     }
 
     fn parse<T: DeserializeOwned>(

@@ -209,6 +209,8 @@ pub fn forget_as(
 
 /// Makes the node leave the cluster and stop, and waits for both.
 ///
+/// The call also succeeds if the node had to give up keys or messages. The output then says so.
+///
 /// # Errors
 ///
 /// [`OperateError`].
@@ -224,9 +226,23 @@ pub fn leave_as(
     format: MembersFormat,
     out: &mut impl Write,
 ) -> Result<(), OperateError> {
+    leave_and_report_losses(addr, wait, format, out).map(drop)
+}
+
+/// Like [`leave`], with a choice of the output format. Returns whether the node has given up keys or messages.
+///
+/// # Errors
+///
+/// [`OperateError`].
+pub fn leave_and_report_losses(
+    addr: &SeedAddr,
+    wait: Duration,
+    format: MembersFormat,
+    out: &mut impl Write,
+) -> Result<bool, OperateError> {
     let clock = Clock::start();
     let node = NodeClient::with_timeout(addr.clone(), wait).members()?.node;
-    let told = match NodeClient::with_timeout(addr.clone(), wait).post_for_text("leave", &[]) {
+    let (told, has_losses) = match NodeClient::with_timeout(addr.clone(), wait).leave() {
         Err(RequestError::Late { .. }) => return Err(OperateError::HandingOver),
         told => told?,
     };
@@ -241,10 +257,12 @@ pub fn leave_as(
     // The text after the colon says whether other members have all of the node's writes.
     let writes = told.trim_end().split_once(": ").map(|(_, writes)| writes);
     if format == MembersFormat::Json {
-        return Ok(print_json(&json!({"left": node, "writes": writes}), out)?);
+        print_json(&json!({"left": node, "writes": writes}), out)?;
+    } else {
+        let writes = writes.map(|writes| format!("; {}", escape(writes))).unwrap_or_default();
+        writeln!(out, "{} has left its cluster and ended{writes}", escape(&node))?;
     }
-    let writes = writes.map(|writes| format!("; {}", escape(writes))).unwrap_or_default();
-    Ok(writeln!(out, "{} has left its cluster and ended{writes}", escape(&node))?)
+    Ok(has_losses)
 }
 
 /// Prints the fingerprints of the node's keys.

@@ -63,8 +63,10 @@ pub(crate) struct LeaveArgs {
 }
 
 impl LeaveArgs {
-    pub(crate) fn run(&self) -> Result<(), OperateError> {
-        operate::leave_as(&self.http, millis(self.timeout), format(), &mut io::stdout().lock())
+    /// Makes the node leave, and returns whether it has given up keys or messages.
+    pub(crate) fn run(&self) -> Result<bool, OperateError> {
+        let out = &mut io::stdout().lock();
+        operate::leave_and_report_losses(&self.http, millis(self.timeout), format(), out)
     }
 }
 

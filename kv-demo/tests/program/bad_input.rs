@@ -164,6 +164,18 @@ fn verifying_without_keys() {
 }
 
 #[test]
+fn a_leave_timeout_below_a_second() {
+    let node = ["node", "--check", "--bind", "127.0.0.1:0", "--leave-timeout"];
+    for (time, named) in [("3", "3ms"), ("999ms", "999ms")] {
+        let text = misuse(binary().args(node).arg(time));
+        assert!(text.contains(&format!("{named} is too short")), "{text}");
+        assert!(text.contains("at least 1s"), "{text}");
+    }
+    let output = binary().args(node).arg("1s").output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+#[test]
 fn switches_that_no_chosen_mode_obeys() {
     for (modes, switch, fix) in [
         ("classic", ["--prune", "off"], "mode matching: choose that mode, or leave --prune out"),

@@ -148,7 +148,8 @@ fn the_commands_for_nodes_speak_https() {
     let flags = format!("--http {} --ca-file ca.pem --token-file token", node.http);
     let mut get = pki.command(&format!("kv get color {flags}"));
     assert_eq!(output(get.env("KV_DEMO_CA_FILE", "other-ca.pem")), "green");
-    output(&mut pki.client(node.http, "leave"));
+    // The node has the only copy of its key.
+    assert_contains(&refusal(&mut pki.client(node.http, "leave")), "may be lost");
     assert!(node.wait_end().success());
 }
 

@@ -136,6 +136,18 @@ fn a_node_that_is_told_to_leave_is_seen_as_left_and_its_process_ends_well() {
 }
 
 #[test]
+fn a_leave_that_gives_up_keys_has_an_exit_code_of_its_own() {
+    let dir = Dir::new("leave-losses");
+    let mut a = Node::start(&dir, "a", &[]);
+    a.get("/add?key=k&val=v");
+    let output = run_at(&a, &["leave"]);
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let left = "a has left its cluster and ended; nobody is left who has what it wrote\n";
+    assert_eq!(String::from_utf8(output.stdout).unwrap(), left);
+    assert!(a.wait_end().success(), "{}", a.log());
+}
+
+#[test]
 fn a_member_that_is_gone_for_good_can_be_forgotten() {
     let dir = Dir::new("forget");
     let a = Node::start(&dir, "a", &[]);

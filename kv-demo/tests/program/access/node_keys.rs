@@ -319,5 +319,6 @@ fn our_commands_work_with_their_natural_rule() {
     let findings = command("metrics", "doctor").output().unwrap().stdout;
     assert!(String::from_utf8(findings).unwrap().contains("the node is alone"));
     assert!(refusal(&mut command("reader", "members")).contains("`metrics` or `operate`"));
-    assert!(command("operate", "leave").output().unwrap().status.success());
+    // The node leaves with the only copy of its key.
+    assert_eq!(command("operate", "leave").output().unwrap().status.code(), Some(3));
 }

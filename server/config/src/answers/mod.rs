@@ -13,7 +13,8 @@ pub use host_fault::{DISK_TIMEOUT, HostFault};
 pub use leader::{BasisView, KnownLeader, LeaderQuery, LeaderView};
 pub use members::{ExclusionView, Exclusions, MemberView, MembersBody, MembersView};
 pub use operate::{
-    AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, KeysView, OPERATOR, RttView, SeedView,
+    AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, KeysView, LEAVE_LOSSES, OPERATOR,
+    RttView, SeedView,
 };
 pub use services::{NameView, ServiceView};
 pub use status::{KeyView, StatusView, StoreView, WriteView};

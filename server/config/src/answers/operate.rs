@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 /// Header required by requests that change the node, against cross-site request forgery. A page in a browser
 /// cannot send the header to another site unless that site permits it, and a node never does.
 pub const OPERATOR: &str = "kv-demo-operator";
+
+/// Header of the response to `POST /leave`. It is `true` if the node has given up keys or messages, and `false` otherwise.
+pub const LEAVE_LOSSES: &str = "kv-demo-losses";
 /// Maximum time that `/join` waits for the seeds, in milliseconds.
 pub const JOIN_WAIT_MAX_MS: u64 = 60_000;
 

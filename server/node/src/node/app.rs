@@ -25,7 +25,7 @@ use super::election::Elector;
 use super::http::{HttpState, change_keys};
 use super::joins::Joins;
 use super::leader;
-use super::leave::Leave;
+use super::leave::{Leave, LeaveReport};
 use super::name_conflicts::{self, NameConflicts};
 use super::seeds::{self, SeedNames};
 use super::snapshot::NodeSnapshot;
@@ -394,7 +394,9 @@ impl KvApp {
         if !self.store_service.needs_handoff(ctl.now()) || !self.leave.take_due_search(ctl.now()) {
             return;
         }
-        // A successor whose name is still reserved repeats its claim too rarely for our time limit, so we fetch the claim.
+        // The reservation of a successor's name may outlast our time limit.
+        ctl.act(self.key, Node::admit_successors);
+        // Such a successor also repeats its claim too rarely, so we fetch the claim.
         let mut targets = self.name_conflicts.claimants();
         let node = ctl.node(self.key);
         if node.live_members() == 1 {
@@ -409,7 +411,7 @@ impl KvApp {
         }
     }
 
-    fn leave_and_reply(&mut self, ctl: &mut Ctl<'_>, reply: oneshot::Sender<String>) {
+    fn leave_and_reply(&mut self, ctl: &mut Ctl<'_>, reply: oneshot::Sender<LeaveReport>) {
         self.leave.add_reply(reply);
         if !self.leave.has_begun() {
             self.leave(ctl);

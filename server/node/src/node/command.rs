@@ -11,6 +11,7 @@ use rumormill::{AskId, Keyring};
 use tokio::sync::oneshot;
 
 use super::leader;
+use super::leave::LeaveReport;
 use super::snapshot::NodeSnapshot;
 use super::watchers::{self, VersionText};
 use super::write;
@@ -76,8 +77,8 @@ pub(crate) enum Command {
     Leave,
     /// Leaves the cluster gracefully and stops.
     LeaveAndReply {
-        /// Receives a one-line summary of the handoff once the leave message has been sent.
-        reply: oneshot::Sender<String>,
+        /// Receives the outcome once the leave message has been sent.
+        reply: oneshot::Sender<LeaveReport>,
     },
     /// Replaces the encryption keys.
     SetKeys {

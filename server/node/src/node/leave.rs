@@ -23,7 +23,7 @@ pub(super) struct Leave {
     step: Step,
     search_at: Instant,
     /// Requests that wait for the report.
-    replies: Vec<oneshot::Sender<String>>,
+    replies: Vec<oneshot::Sender<LeaveReport>>,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,7 +55,7 @@ impl Leave {
     }
 
     /// Registers a request that gets the report when the node has left.
-    pub(super) fn add_reply(&mut self, reply: oneshot::Sender<String>) {
+    pub(super) fn add_reply(&mut self, reply: oneshot::Sender<LeaveReport>) {
         self.replies.push(reply);
     }
 
@@ -112,14 +112,14 @@ impl Leave {
         }
         for reply in self.replies.drain(..) {
             // The receiver is gone if the client has given up.
-            let _ = reply.send(report.to_string());
+            let _ = reply.send(report);
         }
     }
 }
 
 /// The outcome of a leave, for the log and for `kv-demo leave`.
 #[derive(Clone, Copy, Debug)]
-struct LeaveReport {
+pub(crate) struct LeaveReport {
     handoff: HandoffOutcome,
     /// Number of acknowledged Pub/Sub messages that the gossip layer has not taken for all nodes.
     unsent: u64,
@@ -127,7 +127,8 @@ struct LeaveReport {
 }
 
 impl LeaveReport {
-    const fn has_losses(&self) -> bool {
+    /// Returns whether the node has given up keys or messages that it had acknowledged.
+    pub(crate) const fn has_losses(&self) -> bool {
         self.handoff.may_lose_keys || self.unsent > 0 || !self.gossip.is_empty()
     }
 }

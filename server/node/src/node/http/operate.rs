@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, StatusCode, header};
 use bytes::Bytes;
 use kv_config::Seed;
 use kv_config::answers::{
-    AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, OPERATOR, SeedView,
+    AddressView, JOIN_WAIT_MAX_MS, JoinOutcome, JoinView, LEAVE_LOSSES, OPERATOR, SeedView,
 };
 use kv_config::resolve::{Addresses, Found};
 use rumormill::SEEDS_MAX;
@@ -178,11 +178,12 @@ pub(super) async fn forget(
 pub(super) async fn leave(
     State(state): State<HttpState>,
     Operator(permit): Operator,
-) -> Result<String, HttpError> {
+) -> Result<([(&'static str, &'static str); 1], String), HttpError> {
     permit.record_change(None);
-    let handoff_summary =
-        send_command(&state.handle, |reply| Command::LeaveAndReply { reply }).await?;
-    Ok(format!("the node has left the cluster: {handoff_summary}\n"))
+    let report = send_command(&state.handle, |reply| Command::LeaveAndReply { reply }).await?;
+    // The status stays 200 despite losses, because the node has left and the request must not be repeated.
+    let losses = (LEAVE_LOSSES, if report.has_losses() { "true" } else { "false" });
+    Ok(([losses], format!("the node has left the cluster: {report}\n")))
 }
 
 #[cfg(test)]
