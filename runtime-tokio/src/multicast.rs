@@ -123,6 +123,8 @@ fn handle_event(
             // This API has no application state, so we send an empty one. If that fails, the new member asks again.
             Event::StateWanted(ticket) => drop(multicast.give_state(now, &ticket, Bytes::new())),
             Event::State { .. } => push_event(unread, GroupEvent::Missed),
+            // A leaving voter gives up its seat on purpose, which the application must not take for a lost majority.
+            Event::Serves(_) if multicast.leave_status().is_some() => {}
             Event::Serves(serves) => push_event(unread, GroupEvent::Serves(serves)),
             Event::OtherOrder(peer) => {
                 tracing::warn!(%peer, "a member of the group uses another order: its messages are ignored");

@@ -186,5 +186,6 @@ async fn all_members_of_a_group_receive_messages_in_one_order() {
     assert!(groups[0].send(vec![0; 2 << 20]).await.is_err(), "too long");
     timeout(TIMEOUT, groups[0].settled()).await.unwrap();
     clusters[0].leave().await;
-    assert!(groups[0].send("late").await.is_err() && groups[0].next().await.is_none());
+    assert!(groups[0].send("late").await.is_err());
+    assert_eq!(groups[0].next().await, None);
 }
