@@ -163,9 +163,10 @@ step_nat() {
     check tests/nat.sh "$KV" 200
 }
 
-# What the store acknowledged survives a leave, restarts and a partition.
+# What the store acknowledged survives a leave, restarts and a partition, and so do its deletes.
 step_store() {
     needs_program
+    check tests/convergence.py "$KV"
     check tests/store.py "$KV" --cut 10 --untimed
 }
 

@@ -58,8 +58,9 @@ pub(super) struct Fetch {
     retired: VersionVector,
     /// True if we lack writes of those entries, and have not requested the list of current writes since.
     lacks_retired: bool,
-    /// True if the store was empty when the fetch began, so that it cannot hold a key that the member has deleted.
-    was_empty: bool,
+    /// The member's floor in the last batch that found our store empty. The deletes below that floor came before every
+    /// key that we hold, so they need no list.
+    floor_when_empty: Option<VersionVector>,
     /// The cover of the first round, once the fetch has begun a second round.
     first_cover: Option<Vec<(OriginIndex, u64)>>,
     /// The tombstones that the member had dropped before we could receive them.
@@ -201,7 +202,7 @@ impl Replica {
             ledger: None,
             retired: VersionVector::default(),
             lacks_retired: false,
-            was_empty: self.store.table.len() == 0,
+            floor_when_empty: None,
             first_cover: None,
             missed: Floor::default(),
             missing: Vec::new(),
@@ -330,10 +331,15 @@ impl Replica {
         if !ledger.includes(batch.ledger) && fetch.ledger != Some(batch.ledger) {
             fetch.ledger = Some(batch.ledger);
             fetch.retired = VersionVector::default();
+            // The new ledger may stand for any number of further deletes.
+            fetch.floor_when_empty = None;
             fetch.stage = Stage::Ledger(OriginId(0));
             self.fetch = Some(fetch);
             self.send_next_request(now);
             return;
+        }
+        if self.store.table.len() == 0 {
+            fetch.floor_when_empty = Some(batch.floor.writes.clone());
         }
         fetch.want.sent = batch.sent;
         fetch.end = batch.cover.map(|cover| (cover, batch.floor));
@@ -417,7 +423,7 @@ impl Replica {
         } else if let Some((cover, floor)) = fetch.end.take() {
             if fetch.first_cover.is_none()
                 && fetch.note_missed(&floor, &self.store.origins.ledger)
-                && !fetch.was_empty
+                && !fetch.floor_when_empty.as_ref().is_some_and(|then| then.covers(&floor.writes))
             {
                 self.begin_second_round(now, fetch, cover);
                 return;

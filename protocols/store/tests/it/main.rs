@@ -10,7 +10,7 @@ mod fuzzed;
 mod hostile;
 mod latest;
 mod lifecycle;
-mod partitions;
+mod long_convergence;
 mod plain;
 mod retirement;
 mod saved;

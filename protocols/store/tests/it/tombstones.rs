@@ -228,3 +228,26 @@ fn a_deleted_value_whose_delete_an_older_release_has_dropped_is_no_key() {
     world.nodes[0].replica.receive(now, &news.into()).unwrap();
     assert_eq!((world.store(0).len(), world.store(0).deleted()), (0, 1));
 }
+
+#[test]
+fn a_member_that_was_suspended_in_its_first_load_resumes_it_and_drops_the_keys_deleted_meanwhile() {
+    let mut world = World::new(13, 2);
+    world.set_tombstone_time(1_000);
+    world.partition(&[0, 1]);
+    (0..1_000).for_each(|key| _ = world.set(0, &key.to_string(), &"v".repeat(1_000)));
+    world.reunite();
+    while world.store(1).is_empty() {
+        world.run(1);
+    }
+    // Only node 0 notices the absence, and drops its side of the fetch. Node 1 later repeats its request.
+    world.nodes[1].is_up = false;
+    let now = world.now(0);
+    world.nodes[0].replica.set_members(now, []);
+    (0..1_000).for_each(|key| _ = world.delete(0, &key.to_string()));
+    world.run(4_000);
+    assert_eq!(world.store(0).deleted(), 0);
+    world.nodes[1].is_up = true;
+    world.meet();
+    world.run(5_000);
+    assert_eq!((world.store(1).len(), world.repairs()), (0, 0));
+}
