@@ -10,14 +10,23 @@ use std::iter;
 use bytes::Bytes;
 
 use crate::floor::Floor;
+use crate::item::Expiry;
 use crate::log::RowId;
 use crate::origin::{Dot, OriginId};
 use crate::store::Store;
+use crate::vector::VersionVector;
 use crate::wire::{CurrentWrites, ORIGIN_LEN, WriteRange};
 
 impl Store {
-    /// Drops the writes that are missing from the list of a node with the given floor.
-    pub(crate) fn drop_missing(&mut self, missing: &[(RowId, Dot)], floor: &Floor) {
+    /// Drops the writes that are missing from another node's list.
+    ///
+    /// `received` is that node's version vector as the list has shown it, and `floor` is that node's floor.
+    pub(crate) fn drop_missing(
+        &mut self,
+        missing: &[(RowId, Dot)],
+        received: &VersionVector,
+        floor: &Floor,
+    ) {
         // That node has dropped the keys that expired up to this time. If such a key has not expired here, a wrong
         // clock may be the only reason why it is missing. It stays, and the self-check returns it to that node.
         let expired_early = self.now.wall_ms + 1..=floor.expired_until_ms;
@@ -27,7 +36,10 @@ impl Store {
             let Some(key) = key.map(Bytes::copy_from_slice) else { continue };
             self.settle(&key);
             let mut item = self.table.item(row).unwrap_or_default();
-            if !item.remove(dot, &expired_early) {
+            // That node may also have dropped a key at an expiry that a client has extended elsewhere.
+            let is_extended =
+                |end: Expiry| end.number > received.get(self.origins.get(end.stamp.writer).id);
+            if !item.remove(dot, |end| expired_early.contains(&end.expires) || is_extended(end)) {
                 continue;
             }
             if item.is_empty() {

@@ -10,7 +10,7 @@ use crate::vector::VersionVector;
 pub(crate) struct Floor {
     /// For each origin, the highest write in such a tombstone. A member with a lower vector may have missed a delete.
     pub(crate) writes: VersionVector,
-    /// Time of the latest delete whose tombstone is gone, in milliseconds since the Unix epoch.
+    /// Time of the latest write in such a tombstone, in milliseconds since the Unix epoch.
     pub(crate) deleted_until_ms: u64,
     /// Latest expiry of a key that was dropped because it had expired, in milliseconds since the Unix epoch.
     ///

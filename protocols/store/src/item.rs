@@ -13,7 +13,6 @@
 //! their *stamp*, which is a timestamp with the writer as the tie-breaker.
 
 use core::cmp::Ordering;
-use core::ops::RangeInclusive;
 
 use bytes::Bytes;
 
@@ -531,10 +530,10 @@ impl Item {
     /// garbage-collected the tombstone. Returns whether the item has changed.
     ///
     /// Deletes and deleted parts stay. They may still have to overrule a write that those nodes have never seen. A part
-    /// also stays if its expiry lies in the range `spared`.
-    pub(crate) fn remove(&mut self, dot: Dot, spared: &RangeInclusive<u64>) -> bool {
-        let must_go = |stamp: Stamp, number, end: Expiry| {
-            Dot { writer: stamp.writer, number } == dot && !spared.contains(&end.expires)
+    /// also stays if `is_spared` returns true for its expiry.
+    pub(crate) fn remove(&mut self, dot: Dot, is_spared: impl Fn(Expiry) -> bool) -> bool {
+        let must_go = |stamp: Stamp, number, end| {
+            Dot { writer: stamp.writer, number } == dot && !is_spared(end)
         };
         let set =
             self.set.take_if(|set| set.bytes.is_some() && must_go(set.stamp, set.number, set.end));

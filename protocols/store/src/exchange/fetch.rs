@@ -68,6 +68,8 @@ pub(super) struct Fetch {
     /// Local writes that are missing from the member's list of current writes. They are dropped at the end of the
     /// fetch.
     missing: Vec<(RowId, Dot)>,
+    /// The member's version vector, as far as its list has shown it, for the origins that we know.
+    listed: VersionVector,
     /// The list of current writes that is being compared with the store, if any.
     list: Option<ListComparison>,
     /// Records of the last batch that are still to be merged.
@@ -206,6 +208,7 @@ impl Replica {
             first_cover: None,
             missed: Floor::default(),
             missing: Vec::new(),
+            listed: VersionVector::default(),
             list: None,
             records: Vec::new(),
             end: None,
@@ -382,6 +385,11 @@ impl Replica {
             // The fetch continues, because the message may be a second copy of the previous list.
             return Err(WireError::Impossible("list"));
         }
+        for run in left.runs.iter().filter(|run| self.store.origins.find(run.origin).is_some()) {
+            if run.after <= fetch.listed.get(run.origin) {
+                fetch.listed.raise(run.origin, run.last);
+            }
+        }
         fetch.list = Some(ListComparison { left, run: 0, after: 0 });
         self.continue_fetch(now);
         Ok(())
@@ -429,7 +437,7 @@ impl Replica {
                 return;
             }
             let rest = fetch.missing.len().saturating_sub(DROPPED_MAX);
-            self.store.drop_missing(&fetch.missing.split_off(rest), &floor);
+            self.store.drop_missing(&fetch.missing.split_off(rest), &fetch.listed, &floor);
             if rest == 0 {
                 self.finish_fetch(now, fetch, cover, &floor);
                 return;

@@ -9,7 +9,6 @@
 //! the writes that A still holds (see [`crate::batch`]). Only a write that A has never received can outlive its delete.
 
 use super::{FullPolicy, Store};
-use crate::hlc::Hlc;
 use crate::log::RowId;
 use crate::state::collector::{Queue, Tombstone};
 
@@ -51,7 +50,7 @@ impl Store {
 
     /// Returns the time for which this store has the tombstones of all deletes, in milliseconds.
     ///
-    /// This is the tombstone time, unless the budget has forced tombstones out early. A member that has been absent for
+    /// This is the tombstone time, unless the budget has forced tombstones or expired keys out early. A member that has been absent for
     /// longer may bring back keys that it wrote in its absence, although they were deleted later.
     #[must_use]
     pub fn covered_time_ms(&self) -> u64 {
@@ -145,11 +144,12 @@ impl Store {
         }
         if queue == Queue::Expired {
             floor.expired_until_ms = floor.expired_until_ms.max(at);
-        } else {
-            // Timestamps follow the clock that is furthest ahead, but no delete is later than its arrival here.
-            let deleted_ms = Hlc::from_bits(at).ms().min(self.now.wall_ms.saturating_sub(held_ms));
-            floor.deleted_until_ms = floor.deleted_until_ms.max(deleted_ms);
         }
+        // An expired key counts here too, because its value may have replaced a tombstone. Timestamps follow the clock
+        // that is furthest ahead, but no write is later than its arrival here.
+        let written_ms = self.table.last_time(row, &self.origins).ms();
+        let written_ms = written_ms.min(self.now.wall_ms.saturating_sub(held_ms));
+        floor.deleted_until_ms = floor.deleted_until_ms.max(written_ms);
         self.forget(row);
     }
 }

@@ -104,7 +104,11 @@ fn short_lived_keys_stay_within_the_budget_and_push_out_no_delete() {
         world.run(1);
         assert!(world.store(0).bytes().max(world.store(1).bytes()) < 800_000);
     }
-    assert_eq!([0, 1].map(|node| world.store(node).covered_time_ms()), [TOMBSTONE_TIME_MS; 2]);
+    for store in [0, 1].map(|node| world.store(node)) {
+        assert!(store.plain(b"deleted-0").is_some(), "the oldest tombstone is still there");
+        // One of the dropped keys could have replaced a tombstone.
+        assert!(store.covered_time_ms() < 5_000);
+    }
 }
 
 #[test]
@@ -250,4 +254,47 @@ fn a_member_that_was_suspended_in_its_first_load_resumes_it_and_drops_the_keys_d
     world.meet();
     world.run(5_000);
     assert_eq!((world.store(1).len(), world.repairs()), (0, 0));
+}
+
+#[test]
+fn a_key_whose_expiry_was_extended_survives_a_member_that_has_dropped_it_at_the_old_expiry() {
+    // Either member may be the first to fetch.
+    for seed in 0..8 {
+        let mut world = World::new(seed, 3);
+        world.set_tombstone_budget(0);
+        world.set_until(1, "session", "v", Some(EPOCH_MS + MINUTE));
+        world.add(1, "count", 1).unwrap();
+        let expire = |world: &mut World, key: &str, expires| {
+            let now = world.now(1);
+            world.nodes[1].replica.store_mut().expire(now, key.as_bytes(), expires).unwrap();
+        };
+        expire(&mut world, "count", Some(EPOCH_MS + MINUTE));
+        world.run_until_equal(5_000).unwrap();
+        world.partition(&[0, 1, 1]);
+        expire(&mut world, "session", Some(EPOCH_MS + HOUR));
+        expire(&mut world, "count", None);
+        // The others never get this tombstone, so they must compare their keys with those of node 0.
+        set_and_delete(&mut world, 0, 0..1);
+        world.run(2 * MINUTE);
+        assert_eq!(world.store(0).bytes(), 0);
+        world.reunite();
+        world.run(5_000);
+        assert_eq!([0, 1, 2].map(|node| world.store(node).len()), [2; 3], "seed {seed}");
+    }
+}
+
+#[test]
+fn a_deleted_key_whose_expiry_was_changed_before_the_absence_does_not_return() {
+    let mut world = World::new(14, 2);
+    world.set_tombstone_budget(0);
+    world.set(0, "session", "v");
+    let now = world.now(0);
+    world.nodes[0].replica.store_mut().expire(now, b"session", Some(EPOCH_MS + HOUR)).unwrap();
+    world.run_until_equal(5_000).unwrap();
+    world.partition(&[0, 1]);
+    world.delete(0, "session").unwrap();
+    world.run(2_000);
+    world.reunite();
+    world.run(5_000);
+    assert_eq!([0, 1].map(|node| world.get(node, "session")), [None, None]);
 }
