@@ -36,23 +36,23 @@ def wrong_clock(context: Context) -> None:
     require(library, "HOSTS", "install faketime")
     a = context.node("a")
     b = context.node("b", join=[a])
-    # Without a budget worth the name, the wrong clock makes this node drop the keys for good.
-    c = context.node("c", "--tombstone-memory", "1kb", join=[a], data_dir=context.folder / "c")
+    # The sessions exceed this budget, so the wrong clock makes this node drop them for good.
+    c = context.node("c", "--tombstone-memory", "1mb", join=[a], data_dir=context.folder / "c")
     a.wait_ready()
-    call_all(a, [("SET", f"session-{number}", "value", "EX", "3600") for number in range(100)])
+    call_all(a, [("SET", f"session-{number}", bytes(20_000), "EX", "3600") for number in range(100)])
     wait_for_keys([a, b, c], 100)
     c.stop()
     c.env = {"LD_PRELOAD": str(library), "FAKETIME": "+2h", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
     c.start(*ALONE)
     wait_until(lambda: c.put("/kv/booted", "yes").ok, "c accepts a write")
-    # These tombstones go too, so the others must compare their keys with those of c.
-    call_all(c, [(verb, f"brief-{n}", *value) for n in range(20) for verb, *value in [("SET", "v"), ("DEL",)]])
-    wait_until(lambda: metric(c, "kv_keys") == 1 and metric(c, "kv_deleted") < 10, "c has dropped the sessions")
+    # These tombstones push out all sessions, and some of them go too. So the others must compare their keys with those of c.
+    call_all(c, [(verb, f"brief-{n}", *value) for n in range(8_000) for verb, *value in [("SET", "v"), ("DEL",)]])
+    wait_until(lambda: metric(c, "kv_keys") == 1 and metric(c, "kv_deleted") < 8_000, "c has dropped the sessions")
     c.stop()
     c.env = {}
     c.start()
     c.wait_listening()
-    wait_for_keys([a, b, c], 101, timeout=120)
+    wait_for_keys([a, b, c], 101, timeout=180)
     expect([metric(node, "kv_repairs_total") for node in (a, b, c)] == [0, 0, 100], "only c needs repairs")
     wait_until(lambda: "has been repaired" in c.log(), "c logs the repair")
 
