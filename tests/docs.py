@@ -450,6 +450,7 @@ def operating(m):
     m.type_each("how-to/nodes.md#behind-nat")
     m.type_each("how-to/nodes.md#say-what-runs-where")
     m.type_each("how-to/store.md#the-store")
+    m.type_each("how-to/store.md#how-long-deletes-are-remembered")
     m.run("kv-demo node --data-dir /var/lib/kv-demo &")
     m.run("curl 'http://127.0.0.1:30500/add?key=color&val=green'")
     m.type("how-to/store.md#back-up-the-store")

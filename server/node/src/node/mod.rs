@@ -132,7 +132,7 @@ pub fn run_with_extra(
         observer.on_start(wall(), node, setup.trace_name.as_ref().unwrap_or(&name));
     }
     let OpenedStore { mut store_service, members, ballot } = open_store(node, storage, &handle)?;
-    store_service.configure_tombstones(extra);
+    store_service.configure_tombstones(extra.tombstone_time, extra.tombstone_memory);
     let elector =
         setup.election.clone().map(|election| join_election(node, now, storage, election, &ballot));
     let elector = elector.transpose()?;

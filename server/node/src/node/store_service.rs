@@ -29,7 +29,6 @@ use handoff::Successor;
 
 use super::large_rumors::LargeRumorLimiter;
 use super::persistence::Persistence;
-use super::setup::ExtraSettings;
 use super::thesis_sync::{self, ThesisSync};
 use super::write::WriteRejection;
 use super::write_latency::WriteLatencies;
@@ -114,14 +113,14 @@ impl StoreService {
         })
     }
 
-    /// Applies the settings that decide how long tombstones stay.
-    pub(super) fn configure_tombstones(&mut self, extra: &ExtraSettings) {
+    /// Applies the settings that decide how long tombstones stay. `None` selects the default.
+    pub(super) fn configure_tombstones(&mut self, time: Option<Duration>, budget: Option<usize>) {
         let store = self.replica.store_mut();
-        if let Some(time) = extra.tombstone_time {
+        if let Some(time) = time {
             store.set_tombstone_time_ms(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
         }
         let thesis_budget = self.thesis_sync.as_ref().map(|_| THESIS_TOMBSTONE_BUDGET);
-        if let Some(bytes) = extra.tombstone_memory.or(thesis_budget) {
+        if let Some(bytes) = budget.or(thesis_budget) {
             store.set_tombstone_budget(bytes);
         }
     }
