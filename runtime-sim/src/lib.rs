@@ -114,7 +114,7 @@ pub use clock::Clock;
 pub use network::{Latency, Network, Streams};
 pub use process::{App, Ctl, ProcessId, Silent, Spawn};
 pub use trace::{Hash, Tracer};
-pub use world::{Bandwidth, Distortion, Link, Unwatched, Watch, World, WorldStats};
+pub use world::{Bandwidth, Distortion, LineId, Link, Unwatched, Watch, World, WorldStats};
 
 /// Compiles the README.
 #[cfg(doctest)]

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip128::{Hasher128 as _, SipHasher13};
 use thiserror::Error;
 
-use crate::contract::{Clause, Trial};
+use crate::contract::Trial;
 use crate::scenario::{Class, Classes, Outcome, Scenario};
 use crate::trace::{Hash, Tracer};
 
@@ -145,16 +145,28 @@ pub fn run_scenario(scenario: &Scenario, command: String) -> Result<Outcome, Fai
 ///
 /// [`Failure`] if the run panics or violates the contract.
 pub fn run_trial(seed: u64) -> Result<Hash, Failure> {
-    let (kind, rule, what) = match catch_unwind(|| Trial::draw(seed).run(Tracer::default())) {
+    run_drawn(seed, Trial::draw, "--trial")
+}
+
+/// Runs the [trial with sites](Trial::draw_sites) of a seed, and returns the hash of the run.
+///
+/// # Errors
+///
+/// [`Failure`] if the run panics or violates the contract.
+pub fn run_sites(seed: u64) -> Result<Hash, Failure> {
+    run_drawn(seed, Trial::draw_sites, "--trial --sites")
+}
+
+fn run_drawn(seed: u64, draw: fn(u64) -> Trial, flags: &str) -> Result<Hash, Failure> {
+    let (kind, rule, what) = match catch_unwind(|| draw(seed).run(Tracer::default())) {
         Ok((Ok(_), tracer)) => return Ok(tracer.hash()),
         Ok((Err(finding), _)) => {
-            let is_slow = finding.clause == Clause::Timeliness;
-            let kind = if is_slow { Kind::NoConvergence } else { Kind::Breach };
+            let kind = if finding.clause.is_safety() { Kind::Breach } else { Kind::NoConvergence };
             (kind, format!("{:?}", finding.clause), finding.what)
         }
         Err(panic) => describe_panic(&*panic),
     };
-    Err(Failure { seed, kind, rule, what, command: format!("sim run --trial --seed {seed}") })
+    Err(Failure { seed, kind, rule, what, command: format!("sim run {flags} --seed {seed}") })
 }
 
 /// Returns the kind, the rule and the description for the failure of a run that panicked.

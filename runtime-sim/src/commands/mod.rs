@@ -36,7 +36,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::{Args, Parser, Subcommand};
 
-use crate::contract::{Clause, Trial};
+use crate::contract::Trial;
 use crate::scenario::{BROADCASTS_MAX, CRASHES_MAX, Class, NODES_MAX, Scenario, Violation};
 use crate::{Ratio, Tracer};
 
@@ -146,6 +146,9 @@ struct RunArgs {
     /// Run the seed's trial of broadcasts on an ordinary network, instead of its scenario
     #[arg(long, conflicts_with_all = ["nodes", "loss", "duplication", "reordering", "crashes", "broadcasts", "no"])]
     trial: bool,
+    /// Run the seed's other trial, whose members are in sites behind shared lines
+    #[arg(long, requires = "trial")]
+    sites: bool,
     /// Number of nodes
     #[arg(long, value_name = "N", value_parser = nodes)]
     nodes: Option<usize>,
@@ -310,7 +313,8 @@ fn run(args: RunArgs) -> ExitCode {
         }
     };
     let (result, mut tracer) = if args.trial {
-        run_trial(args.seed, tracer)
+        let draw = if args.sites { Trial::draw_sites } else { Trial::draw };
+        run_trial(&draw(args.seed), tracer)
     } else {
         run_scenario(&args.scenario(), tracer)
     };
@@ -341,14 +345,13 @@ fn run_scenario(scenario: &Scenario, tracer: Tracer) -> (RunResult, Tracer) {
     (result.map(|it| it.to_string()).map_err(|it| (it.to_string(), exit_code(&it))), tracer)
 }
 
-fn run_trial(seed: u64, tracer: Tracer) -> (RunResult, Tracer) {
-    let trial = Trial::draw(seed);
+fn run_trial(trial: &Trial, tracer: Tracer) -> (RunResult, Tracer) {
     screen::print(&format!("{trial}\n"), VALUES_AT_SETTINGS);
     let (result, tracer) = trial.run(tracer);
     let result = match result {
         Ok(report) => Ok(format!("result          {report}\nhash            {}\n", tracer.hash())),
-        Err(it) if it.clause == Clause::Timeliness => Err((it.what, EXIT_NO_CONVERGENCE)),
-        Err(it) => Err((it.what, EXIT_BREACH)),
+        Err(it) if it.clause.is_safety() => Err((it.what, EXIT_BREACH)),
+        Err(it) => Err((it.what, EXIT_NO_CONVERGENCE)),
     };
     (result, tracer)
 }

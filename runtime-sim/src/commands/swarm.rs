@@ -14,7 +14,10 @@ use super::{
     EXIT_BREACH, EXIT_INTERRUPTED, EXIT_NO_CONVERGENCE, EXIT_USAGE, interruptions, screen,
 };
 use crate::scenario::Class;
-use crate::swarm::{Choice, Failure, Kind, SEEDS_MAX, Tally, run_seed, run_trial, shrink};
+use crate::swarm::{
+    Choice, Failure, Kind, SEEDS_MAX, Tally, run_seed, run_sites, run_trial, shrink,
+};
+use crate::trace::Hash;
 
 /// Exit code for a large run in which some kind of fault never occurred.
 const EXIT_VACUOUS: u8 = 5;
@@ -24,17 +27,40 @@ const EXIT_PANIC: u8 = 101;
 const VALUES_AT_TALLY: usize = 12;
 /// Maximum number of threads.
 const JOBS_MAX: usize = 1_024;
-/// By default, one in this many seeds also runs its trial, which takes longer than a scenario.
+/// By default, one in this many seeds also runs its trial, and another one its trial with sites. Both take longer than
+/// a scenario.
 const SEEDS_PER_TRIAL: u64 = 8;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Trials {
-    /// Every seed runs its scenario, and every eighth seed its trial too
+    /// Every seed runs its scenario, and two of eight seeds a trial too
     Some,
     /// Every seed runs only its trial
     Only,
+    /// Every seed runs only its trial with sites behind shared lines
+    Sites,
     /// Every seed runs only its scenario
     None,
+}
+
+type RunTrial = fn(u64) -> Result<Hash, Failure>;
+
+impl Trials {
+    fn instead_of_scenario(self) -> Option<RunTrial> {
+        match self {
+            Self::Only => Some(run_trial),
+            Self::Sites => Some(run_sites),
+            Self::Some | Self::None => None,
+        }
+    }
+
+    fn beside_scenario(self, seed: u64) -> Option<RunTrial> {
+        match (self, SEEDS_PER_TRIAL - seed % SEEDS_PER_TRIAL) {
+            (Self::Some, 1) => Some(run_trial),
+            (Self::Some, 2) => Some(run_sites),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -109,16 +135,16 @@ impl SwarmState<'_> {
                 return;
             }
             let seed = self.args.start.wrapping_add(index);
-            if self.args.trials == Trials::Only {
-                self.record(seed, run_trial(seed), Tally::add_trial);
+            if let Some(run) = self.args.trials.instead_of_scenario() {
+                self.record(seed, run(seed), Tally::add_trial);
                 continue;
             }
             let mut ran = run_seed(seed, &self.choice);
             if self.args.shrink {
                 ran = ran.map_err(|failure| shrink(failure, &self.choice));
             }
-            if self.args.trials == Trials::Some && seed % SEEDS_PER_TRIAL == SEEDS_PER_TRIAL - 1 {
-                ran = ran.and_then(|passed| run_trial(seed).map(|_| passed));
+            if let Some(run) = self.args.trials.beside_scenario(seed) {
+                ran = ran.and_then(|passed| run(seed).map(|_| passed));
             }
             self.record(seed, ran, Tally::add);
         }
@@ -145,7 +171,8 @@ pub(super) fn swarm(args: &SwarmArgs) -> ExitCode {
     }
     let is_over = interruptions();
     // Without scenarios none of their faults can occur, so the tally must not expect any.
-    let masked: &[Class] = if args.trials == Trials::Only { Class::ALL } else { &args.no };
+    let masked: &[Class] =
+        if args.trials.instead_of_scenario().is_some() { Class::ALL } else { &args.no };
     let choice = Choice { no: masked.iter().copied().collect() };
     let hunt = SwarmState {
         args,

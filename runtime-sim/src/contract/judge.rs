@@ -6,6 +6,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rumormill::Instant;
 
+/// Maximum bytes on the shared lines, in percent of the bytes of payloads that must cross them.
+const LINE_PERCENT_MAX: u64 = 150;
+
 /// A promise that a trial checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -20,6 +23,18 @@ pub enum Clause {
     ExactCount,
     /// Backpressure lets the writers finish, and the delay stays within its bound.
     Timeliness,
+    /// Broadcasts do not fill a shared line so far that a member is suspected.
+    NoSuspicion,
+    /// A large payload crosses to each other site about once.
+    OneCrossing,
+}
+
+impl Clause {
+    /// Returns whether a violation means that a broadcast or a member was lost, or that a report was wrong.
+    #[must_use]
+    pub const fn is_safety(self) -> bool {
+        !matches!(self, Self::Timeliness | Self::NoSuspicion | Self::OneCrossing)
+    }
 }
 
 /// A violation of the contract.
@@ -40,6 +55,8 @@ pub struct Report {
     pub delay: Duration,
     /// The limit for `delay`.
     pub bound: Duration,
+    /// The bytes on shared lines in percent of the bytes that had to cross, if the trial has lines and large payloads.
+    pub line_percent: Option<u64>,
 }
 
 impl fmt::Display for Report {
@@ -48,7 +65,10 @@ impl fmt::Display for Report {
             f,
             "the 95th percentile of the delays is {:?}, of {:?} allowed",
             self.delay, self.bound
-        )
+        )?;
+        self.line_percent.map_or(Ok(()), |percent| {
+            write!(f, ", and the lines carried {percent} % of the bytes that had to cross")
+        })
     }
 }
 
@@ -70,6 +90,8 @@ pub(super) struct Journal {
     pub(super) bad_deliveries: usize,
     /// The sum of all `RumorsMissed`.
     pub(super) missed: u64,
+    /// Number of times that any member was suspected.
+    pub(super) suspicions: usize,
     /// The members that were declared dead.
     pub(super) deaths: BTreeSet<usize>,
 }
@@ -97,9 +119,27 @@ pub(super) fn judge(
         .collect();
     delays.sort_unstable();
     let delay = delays.get(delays.len().saturating_sub(1) * 95 / 100);
-    let report = Report { delay: delay.copied().unwrap_or(Duration::MAX), bound };
+    let report =
+        Report { delay: delay.copied().unwrap_or(Duration::MAX), bound, line_percent: None };
     if report.delay > bound {
         return Err(Finding { clause: Clause::Timeliness, what: report.to_string() });
+    }
+    Ok(report)
+}
+
+/// Checks the further promises of a trial with shared lines.
+pub(super) fn judge_lines(
+    report: Report,
+    suspicions: usize,
+    line_percent: Option<u64>,
+) -> Result<Report, Finding> {
+    let report = Report { line_percent, ..report };
+    if suspicions > 0 {
+        let what = format!("members reported {suspicions} suspicions; {report}");
+        return Err(Finding { clause: Clause::NoSuspicion, what });
+    }
+    if line_percent > Some(LINE_PERCENT_MAX) {
+        return Err(Finding { clause: Clause::OneCrossing, what: report.to_string() });
     }
     Ok(report)
 }
@@ -164,6 +204,16 @@ mod tests {
         assert_eq!(violated(|it, all| (it.audience, all[2].missed) = (None, 0)), Some(Timeliness));
         let late = violated(|_, all| all[1].arrivals = [(0, Instant::from_micros(1_001))].into());
         assert_eq!(late, Some(Timeliness));
+    }
+
+    #[test]
+    fn suspicions_and_a_wasted_line_are_found() {
+        let report = Report { delay: Duration::ZERO, bound: Duration::ZERO, line_percent: None };
+        let clauses =
+            [(0, None), (0, Some(150)), (1, None), (0, Some(151))].map(|(suspicions, percent)| {
+                judge_lines(report, suspicions, percent).err().map(|it| it.clause)
+            });
+        assert_eq!(clauses, [None, None, Some(Clause::NoSuspicion), Some(Clause::OneCrossing)]);
     }
 
     #[test]

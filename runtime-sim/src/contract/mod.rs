@@ -7,11 +7,13 @@
 //! | file | contents |
 //! |---|---|
 //! | `trial` | the network and the load of a seed, and the bound on the delay that follows from them |
+//! | `sites` | sites behind shared lines, for the trials that have them |
 //! | `run` | the simulation of a trial |
 //! | `judge` | the record of a run, and the rules that it must obey |
 
 mod judge;
 mod run;
+mod sites;
 mod trial;
 
 pub use judge::{Clause, Finding, Report};

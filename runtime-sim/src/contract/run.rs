@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 
 use rumormill::{Channel, Event, EventKind, Instant, Node, Params};
 
-use super::judge::{Finding, Journal, Report, Scheduled, judge};
+use super::judge::{Finding, Journal, Report, Scheduled, judge, judge_lines};
 use super::trial::{TUNNEL_MTU, Trial, Trouble};
 use crate::chance::Ratio;
 use crate::network::Network;
@@ -24,6 +24,9 @@ const WRITING_MAX: Duration = Duration::from_secs(45);
 const OUTAGE: Duration = Duration::from_secs(3);
 /// Time after the writing, in which every broadcast must arrive or be reported as missed.
 const SETTLING: Duration = Duration::from_secs(90);
+
+/// Length from which the headers of a payload's pieces are a small part of its cost.
+const LARGE_PAYLOAD: usize = 10_000;
 
 type TrialWorld = World<Silent, Recorder>;
 
@@ -46,6 +49,7 @@ impl Watch for Recorder {
                 journal.bad_deliveries += usize::from(!is_good);
             }
             EventKind::RumorsMissed { count, .. } => journal.missed += count,
+            EventKind::Suspected { .. } => journal.suspicions += 1,
             EventKind::Failed { addr, .. } => {
                 journal.deaths.extend(self.addrs.iter().position(|it| it == addr));
             }
@@ -68,16 +72,36 @@ impl Trial {
     /// If a node that is not backlogged refuses a broadcast.
     pub fn run(&self, tracer: Tracer) -> (Result<Report, Finding>, Tracer) {
         let mut world = self.build_world(tracer);
+        let lines = self.sites.as_ref().map_or_else(Vec::new, |sites| sites.connect(&mut world));
+        let carried =
+            |world: &TrialWorld| lines.iter().map(|&it| world.line_bytes(it)).sum::<u64>();
         world.run_for(WARM_UP);
+        let before = carried(&world);
         let schedule = self.write(&mut world);
         world.run_for(SETTLING);
         let running = self.nodes - usize::from(self.trouble == Some(Trouble::Crashed));
         let journals = &world.watch().journals[..running];
-        (judge(&schedule, journals, self.healthy(), self.delay_bound()), world.into_tracer())
+        let mut result = judge(&schedule, journals, self.healthy(), self.delay_bound());
+        if let Some(sites) = &self.sites {
+            let suspicions = journals.iter().map(|journal| journal.suspicions).sum();
+            // Probes cross the lines too. An idle period of the same length is the control that tells their share.
+            let after = carried(&world);
+            world.run_for(WRITING_MAX + SETTLING);
+            let for_broadcasts = (after - before).saturating_sub(carried(&world) - after);
+            let needed = (schedule.len() * self.payload_len) as u64 * sites.crossings();
+            let percent =
+                (self.payload_len >= LARGE_PAYLOAD).then(|| for_broadcasts * 100 / needed);
+            result = result.and_then(|report| judge_lines(report, suspicions, percent));
+        }
+        (result, world.into_tracer())
     }
 
     fn build_world(&self, tracer: Tracer) -> TrialWorld {
-        let spawns = (0..self.nodes).map(|index| Spawn::numbered(index, Params::quick()));
+        let params_of = |index| {
+            let zone = self.sites.as_ref().and_then(|sites| sites.zone_of(index));
+            Params::quick().configure(|config| config.zone = zone).expect("any zone is valid")
+        };
+        let spawns = (0..self.nodes).map(|index| Spawn::numbered(index, params_of(index)));
         let recorder = Recorder {
             addrs: spawns.clone().map(|spawn| spawn.addr).collect(),
             payload_len: self.payload_len,
@@ -140,7 +164,10 @@ impl Trial {
         let last = ProcessId::new(self.nodes - 1);
         if is_due(self.detour_at) {
             // A path has the lags of both its ends.
-            world.ids().for_each(|id| world.set_lag(id, self.detour / 2));
+            match self.rerouted {
+                Some(index) => world.set_lag(ProcessId::new(index), self.detour),
+                None => world.ids().for_each(|id| world.set_lag(id, self.detour / 2)),
+            }
         }
         match self.trouble.filter(|_| is_due(self.trouble_at)) {
             Some(Trouble::SlowDownlink) => {

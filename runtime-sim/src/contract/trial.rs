@@ -3,6 +3,7 @@
 use core::fmt;
 use core::time::Duration;
 
+use super::sites::Sites;
 use crate::chance::{Chance, Part, Ratio};
 use crate::network::Latency;
 use crate::world::Bandwidth;
@@ -48,8 +49,11 @@ pub struct Trial {
     pub(super) bytes_per_second: u64,
     /// Time in milliseconds that a link needs to empty its full buffer.
     buffer_ms: u64,
-    /// Time by which a route change lengthens all paths.
+    pub(super) sites: Option<Sites>,
+    /// Time by which a route change lengthens the paths.
     pub(super) detour: Duration,
+    /// The only member whose paths become longer, or `None` if all paths do.
+    pub(super) rerouted: Option<usize>,
     pub(super) detour_at: Duration,
     pub(super) trouble: Option<Trouble>,
     pub(super) trouble_at: Duration,
@@ -90,13 +94,47 @@ impl Trial {
             tunnels: *rng.pick(&[0, 0, 0, 1, nodes]),
             bytes_per_second: 125_000 * *rng.pick(&[2, 5, 10, 20]),
             buffer_ms: *rng.pick(&[15, 100, 1_000]),
+            sites: None,
             detour: ms(*rng.pick(&[0, 0, 20, 50])),
+            rerouted: None,
             detour_at: rng.between(WRITING / 8, WRITING / 2),
             trouble,
             trouble_at: rng.between(WRITING / 8, WRITING / 2),
             payload_len: *rng.pick(&[64, 1_200, 15_000, 120_000]),
             writers,
             load_percent: *rng.pick(&[5, 15, 30]),
+        }
+    }
+
+    /// Draws a trial in which healthy members with fast links are in sites behind narrow lines.
+    #[must_use]
+    pub fn draw_sites(seed: u64) -> Self {
+        let (ms, rng) = (Duration::from_millis, &mut Chance::child(seed, Part::Scenario));
+        let sites = Sites::draw(rng);
+        let nodes = sites.members();
+        let first_writer = rng.index_below(nodes);
+        let writers = (0..*rng.pick(&[1, 1, 2, nodes])).map(|index| (first_writer + index) % nodes);
+        let writers = writers.collect();
+        Self {
+            seed,
+            nodes,
+            latency: Latency::Uniform(Duration::from_micros(250)),
+            jitter: ms(*rng.pick(&[0, 0, 0, 2])),
+            keeps_order: true,
+            loss: Ratio::per_million(*rng.pick(&[0, 0, 0, 2_000])),
+            burst: Duration::ZERO,
+            tunnels: 0,
+            bytes_per_second: 125_000 * *rng.pick(&[50, 100, 1_000]),
+            buffer_ms: 100,
+            sites: Some(sites),
+            detour: ms(*rng.pick(&[0, 0, 0, 40, 150])),
+            rerouted: Some(rng.index_below(nodes)),
+            detour_at: rng.between(WRITING / 8, WRITING / 2),
+            trouble: None,
+            trouble_at: Duration::ZERO,
+            payload_len: *rng.pick(&[500, 20_000, 20_000, 200_000, 1_000_000]),
+            writers,
+            load_percent: *rng.pick(&[15, 30, 50]),
         }
     }
 
@@ -111,11 +149,10 @@ impl Trial {
         Bandwidth { bytes_per_second, queue_bytes_max }
     }
 
-    /// Returns the time that a link needs for one copy of a broadcast.
-    const fn transmission(&self) -> Duration {
-        Duration::from_micros(
-            (self.payload_len as u64 + OVERHEAD) * 1_000_000 / self.bytes_per_second,
-        )
+    /// Returns the time that the narrowest link needs for a broadcast.
+    fn transmission(&self) -> Duration {
+        let rate = self.sites.as_ref().map_or(self.bytes_per_second, Sites::capacity);
+        Duration::from_micros((self.payload_len as u64 + OVERHEAD) * 1_000_000 / rate)
     }
 
     /// Returns the writer of each broadcast, and the time since the start at which the broadcast is due.
@@ -130,7 +167,8 @@ impl Trial {
     /// The bound allows for three hops and for two round trips of repair, for four transmissions of the payload, and
     /// for half a second of timers. The depth of the buffers does not count, because a modest load must not fill them.
     pub(super) fn delay_bound(&self) -> Duration {
-        let hop = self.latency.longest() + self.detour + self.jitter + self.burst;
+        let distance = self.sites.as_ref().map_or(Duration::ZERO, |sites| sites.distance);
+        let hop = self.latency.longest() + distance + self.detour + self.jitter + self.burst;
         7 * hop + 4 * self.transmission() + Duration::from_millis(500)
     }
 }
@@ -142,7 +180,9 @@ impl fmt::Display for Trial {
         writeln!(f, "seed        = {}", self.seed)?;
         writeln!(f, "nodes       = {}, {} with an MTU of {TUNNEL_MTU}", self.nodes, self.tunnels)?;
         writeln!(f, "latency     = {}", self.latency)?;
-        writeln!(f, "detour      = {:?} after {:?}", self.detour, self.detour_at)?;
+        self.sites.iter().try_for_each(|sites| sites.fmt(f))?;
+        let whose = self.rerouted.map_or("all nodes".into(), |index| format!("node {index}"));
+        writeln!(f, "detour      = {:?} for {whose} after {:?}", self.detour, self.detour_at)?;
         writeln!(f, "jitter      = {:?}, {order}", self.jitter)?;
         writeln!(f, "loss        = {}, and bursts of {:?}", self.loss, self.burst)?;
         writeln!(f, "links       = {mbit} Mbit/s, buffers of {} ms", self.buffer_ms)?;

@@ -1,4 +1,4 @@
-//! A queue of limited bandwidth, which the datagrams and the streams of one process share in one direction.
+//! A queue of limited bandwidth, which datagrams and streams share in one direction.
 //!
 //! A datagram enters the queue at once, and is lost if the queue is full. Streams behave like TCP in its steady state:
 //! they lose nothing, share the link equally, and keep the queue half full. Their other bytes wait outside the queue,
@@ -15,7 +15,7 @@ use super::queue::WorldEvent;
 /// Bytes that a stream may send before the next stream has its turn. This is TCP's usual segment size.
 const SEGMENT_LEN: usize = 1_448;
 
-/// A bandwidth limit that all traffic of a process in one direction shares.
+/// A bandwidth limit that all traffic of a process or of a line in one direction shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Bandwidth {
     /// Bytes per second, at least 1.
@@ -32,7 +32,7 @@ struct Flow {
     admitted: usize,
 }
 
-/// One direction of the link of a process that has, or once had, a limit.
+/// One direction of a link that has, or once had, a limit.
 #[derive(Debug)]
 pub(super) struct Bottleneck {
     pub(super) bandwidth: Option<Bandwidth>,

@@ -10,6 +10,7 @@
 //! | `dispatch` | execution of scheduled events |
 //! | `transport` | datagrams and streams in flight |
 //! | `bandwidth` | limits on the bandwidth at which a process sends and receives |
+//! | `lines` | limits that the processes of a site share |
 //! | `bottleneck` | the queue of one such limit, which datagrams and streams share |
 //! | `paths` | path MTUs, jitter that keeps the order, bursts of loss |
 //! | `known` | processes that share one table of members |
@@ -24,6 +25,7 @@ mod dispatch;
 mod faults;
 pub(crate) mod intercept;
 mod known;
+mod lines;
 mod paths;
 mod queue;
 mod transport;
@@ -38,8 +40,9 @@ use rumormill::{BootEpoch, Identity, Incarnation, Instant, Node, NodeName, Param
 use self::bottleneck::Bottleneck;
 use self::faults::{ClosedLink, ProcessFaults};
 use self::intercept::Interceptor;
+use self::lines::Line;
 use self::paths::Paths;
-use self::queue::{Direction, Queue, StreamEvent, WorldEvent};
+use self::queue::{Queue, StreamEvent, WorldEvent};
 use crate::chance::{Chance, Part, Ratio};
 use crate::network::Network;
 use crate::trace::{Hash, Step, Tracer};
@@ -49,6 +52,7 @@ pub use crate::clock::{Clock, DRIFT_MAX};
 pub use crate::process::{App, Ctl, ProcessId, Silent, Spawn};
 pub use bottleneck::Bandwidth;
 pub use faults::{Distortion, Link, PAUSED_MAX, WAITING_MAX};
+pub use lines::LineId;
 pub use watch::{Unwatched, Watch};
 
 /// Bytes of UDP and IPv4 headers around every datagram.
@@ -138,15 +142,6 @@ struct Process<A> {
     bytes_received: u64,
 }
 
-impl<A> Process<A> {
-    const fn bottleneck(&mut self, direction: Direction) -> &mut Option<Bottleneck> {
-        match direction {
-            Direction::Up => &mut self.uplink,
-            Direction::Down => &mut self.downlink,
-        }
-    }
-}
-
 #[derive(Debug)]
 struct Running<A> {
     node: Node,
@@ -196,6 +191,7 @@ pub struct World<A, W = Unwatched> {
     /// Maximum random delay that is added to a distance, as a fraction of that distance.
     distance_jitter: Ratio,
     paths: Paths,
+    lines: Vec<Line>,
     interceptor: Option<Interceptor<W>>,
     tracer: Tracer,
     watch: W,
@@ -233,6 +229,7 @@ impl<A: App, W: Watch> World<A, W> {
             distances: Vec::new(),
             distance_jitter: Ratio::ZERO,
             paths: Paths::default(),
+            lines: Vec::new(),
             interceptor: None,
             tracer: Tracer::default(),
             watch,

@@ -15,8 +15,8 @@ pub(super) enum WorldEvent {
     Packet { from: SocketAddr, to: ProcessId, bytes: Box<[u8]> },
     Dial { from: ProcessId, boot: u32, stream: StreamId, to: ProcessId },
     Stream { to: ProcessId, boot: u32, stream: StreamId, stream_event: StreamEvent },
-    // A limited link serves its streams. `new` is a stream event that has just reached the link.
-    Link { process: ProcessId, direction: Direction, new: Option<Box<Self>> },
+    // A limited link serves its streams. `new` is a datagram or a stream event that has just reached the link.
+    Link { hop: Hop, new: Option<Box<Self>> },
 }
 
 impl WorldEvent {
@@ -31,10 +31,20 @@ impl WorldEvent {
         }
     }
 
+    /// Returns the source, the recipient and the bytes of a datagram, even if the datagram has further hops to pass.
+    pub(super) fn packet(&self) -> Option<(SocketAddr, ProcessId, &[u8])> {
+        match self {
+            Self::Packet { from, to, bytes } => Some((*from, *to, bytes)),
+            Self::Link { new: Some(event), .. } => event.packet(),
+            _ => None,
+        }
+    }
+
     /// Returns the process, its boot and the stream that receive a stream event.
-    pub(super) const fn stream(&self) -> Option<(ProcessId, u32, StreamId)> {
-        match *self {
-            Self::Stream { to, boot, stream, .. } => Some((to, boot, stream)),
+    pub(super) fn stream(&self) -> Option<(ProcessId, u32, StreamId)> {
+        match self {
+            &Self::Stream { to, boot, stream, .. } => Some((to, boot, stream)),
+            Self::Link { new: Some(event), .. } => event.stream(),
             _ => None,
         }
     }
@@ -43,16 +53,19 @@ impl WorldEvent {
     pub(super) fn stream_len(&self) -> usize {
         match self {
             Self::Stream { stream_event: StreamEvent::Bytes(bytes), .. } => bytes.len(),
+            Self::Link { new: Some(event), .. } => event.stream_len(),
             _ => 0,
         }
     }
 }
 
-/// The direction of traffic, as seen from a process: it sends up, and receives down.
+/// A part of a path that can limit the bandwidth.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Direction {
-    Up,
-    Down,
+pub(super) enum Hop {
+    Uplink(ProcessId),
+    /// The shared line with this index.
+    Line(usize),
+    Downlink(ProcessId),
 }
 
 #[derive(Debug)]

@@ -7,7 +7,7 @@ use rumormill::StreamId;
 
 use super::faults::{DATA_RTO, HANDSHAKE_RTO};
 use super::intercept::StreamFault;
-use super::queue::Direction;
+use super::queue::Hop;
 use super::{Link, Pipe, PipeEnd, StreamEvent, Watch, World, WorldEvent};
 use crate::network::{Copies, PIECE_LEN, Path};
 use crate::process::{App, ProcessId};
@@ -40,7 +40,7 @@ impl<A: App, W: Watch> World<A, W> {
 
     fn launch(&mut self, from: ProcessId, to: ProcessId, bytes: &[u8]) -> Sent {
         let sender = self.source(from);
-        let Some(queued) = self.queue_datagram(from, Direction::Up, bytes.len()) else {
+        let Some(queued) = self.queue_datagram(Hop::Uplink(from), bytes.len()) else {
             return Sent::Overflowed;
         };
         if self.exceeds_mtu(from, to, bytes.len()) {
@@ -72,7 +72,8 @@ impl<A: App, W: Watch> World<A, W> {
             let bytes = world.maybe_corrupt(bytes);
             let at = leaves_at + path.delay;
             world.watch.travels(world.now, from, to, Some(at));
-            world.queue.plan(at, WorldEvent::Packet { from: sender, to, bytes });
+            let event = world.via_lines(from, to, WorldEvent::Packet { from: sender, to, bytes });
+            world.queue.plan(at, event);
         };
         match copies {
             Copies::One(path) => {
@@ -196,7 +197,7 @@ impl<A: App, W: Watch> World<A, W> {
         let is_handshake = matches!(stream_event, StreamEvent::Connected);
         let boot = self.processes[peer.index()].boot;
         let event = WorldEvent::Stream { to: peer, boot, stream: theirs, stream_event };
-        let event = self.via_uplink(end.0, event);
+        let event = self.via_uplink(end.0, self.via_lines(end.0, peer, event));
         if self.link(end.0, peer) != Link::Open {
             self.wait(end.0, peer, event);
             return;
