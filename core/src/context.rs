@@ -131,6 +131,14 @@ impl Context {
         self.packing.writer(&self.params, buf, checksum)
     }
 
+    /// Returns the checksum that protects a datagram for another Rumormill member. Encryption already detects any change.
+    pub(crate) fn needed_checksum(&self) -> Checksum {
+        match self.packing.seal_version(&self.params) {
+            Some(_) => Checksum::Absent,
+            None => Checksum::Present,
+        }
+    }
+
     /// Adds the label, compression and encryption to a request that is sent on a stream.
     pub(crate) fn frame_request(&mut self, message: Vec<u8>) -> Vec<u8> {
         self.packing.request(&self.params, message)

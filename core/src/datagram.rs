@@ -59,6 +59,7 @@ pub struct Datagram {
     rumors: SmallVec<[(ShortId, u32); 4]>,
     controls: SmallVec<[TreeControl; 4]>,
     pieces: u32,
+    pub(crate) is_retransmission: bool,
 }
 
 impl Datagram {
@@ -66,6 +67,14 @@ impl Datagram {
     #[must_use]
     pub const fn pieces(&self) -> u32 {
         self.pieces
+    }
+
+    /// Returns whether the datagram repeats a payload that was probably lost on its way to the same member.
+    ///
+    /// A runtime that passes datagrams to the system in batches can tell from this whether such batches arrive.
+    #[must_use]
+    pub const fn is_retransmission(&self) -> bool {
+        self.is_retransmission
     }
 
     /// Returns the rumours in the datagram, each with its number of copies. A rumour that is split into pieces counts
@@ -87,6 +96,7 @@ impl Datagram {
         self.rumors.clear();
         self.controls.clear();
         self.pieces = 0;
+        self.is_retransmission = false;
     }
 
     pub(crate) fn add_controls(&mut self, controls: impl IntoIterator<Item = TreeControl>) {

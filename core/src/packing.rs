@@ -70,7 +70,7 @@ impl Packing {
     }
 
     /// Encryption version of outgoing messages; `None` if they are not encrypted.
-    fn seal_version(&self, params: &Params) -> Option<Version> {
+    pub(crate) fn seal_version(&self, params: &Params) -> Option<Version> {
         let seals = params.verify_outgoing && !self.keyring.is_empty();
         seals.then(|| Version::for_protocol(params.protocol_version))
     }

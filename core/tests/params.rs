@@ -81,7 +81,8 @@ fn a_new_list_of_neighbours_changes_only_the_links_that_differ() {
 #[test]
 fn links_that_the_new_parameters_do_not_want_are_dropped() {
     let graph = ring(8);
-    let mut cluster = settled(&vec![Vec::new(); 8], |_, _| ());
+    // The last member does not relay, so the others search for near links.
+    let mut cluster = settled(&vec![Vec::new(); 8], |index, config| config.coordinates = index < 7);
     cluster.run_for(10 * SECOND);
     assert!(links(&cluster, 0).len() > 2, "the node has discovered links");
     for floor in [true, false] {

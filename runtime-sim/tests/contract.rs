@@ -1,7 +1,7 @@
 //! The contract of the relay route on ordinary networks.
 
 use rumormill_sim::contract::Trial;
-use rumormill_sim::swarm::run_trial;
+use rumormill_sim::swarm::{run_sites, run_trial};
 
 #[test]
 fn broadcasts_keep_their_contract_on_ordinary_networks() {
@@ -10,10 +10,18 @@ fn broadcasts_keep_their_contract_on_ordinary_networks() {
     assert!(failures.is_empty(), "{failures:#?}");
 }
 
+#[test]
+fn broadcasts_keep_their_contract_between_sites_that_share_lines() {
+    let seeds = if crate::is_whole() { 0..10 } else { 0..3 };
+    let failures: Vec<_> = seeds.filter_map(|seed| run_sites(seed).err()).collect();
+    assert!(failures.is_empty(), "{failures:#?}");
+}
+
 /// The healthy members must request what the writer has sent while it was offline, and then get its backlog at once.
+/// The first member that answers the writer again must not become its only relay.
 #[test]
 fn a_writer_that_returns_from_an_outage_does_not_delay_the_others() {
-    let seeds = if crate::is_whole() { &[55, 100, 137][..] } else { &[55] };
+    let seeds = if crate::is_whole() { &[55, 69, 100, 137][..] } else { &[69] };
     for &seed in seeds {
         assert!(Trial::draw(seed).to_string().contains("Offline"));
         run_trial(seed).unwrap();

@@ -97,6 +97,23 @@ fn a_stream_pays_for_its_bytes_and_leaves_half_of_the_queue_to_datagrams() {
 }
 
 #[test]
+fn a_stream_and_the_datagrams_of_another_process_share_a_line_in_one_direction() {
+    let mut world = trio();
+    world.set_bandwidth(id(0), Some(Bandwidth { bytes_per_second: 10_000_000, ..NARROW }));
+    let line = world.add_line(&[id(0), id(2)], &[id(1)], NARROW);
+    send(&mut world, 0, 1, 300_000, Delivery::Reliable);
+    world.run_for(SECOND);
+    send(&mut world, 2, 1, 100, Delivery::BestEffort);
+    send(&mut world, 1, 2, 100, Delivery::BestEffort);
+    world.run_for(3 * SECOND);
+    let [(100, datagram), (300_000, stream)] = *arrivals(&world, 1) else { panic!("lost") };
+    assert!((1_050 * MS..1_070 * MS).contains(&datagram), "{datagram:?}");
+    assert!((3_000 * MS..3_050 * MS).contains(&stream), "{stream:?}");
+    assert!(arrivals(&world, 2)[0].1 < 1_020 * MS, "the way back is free");
+    assert!((300_100..305_000).contains(&world.line_bytes(line)));
+}
+
+#[test]
 fn streams_share_an_uplink_equally() {
     let mut world = trio();
     world.set_bandwidth(id(0), Some(NARROW));

@@ -200,7 +200,7 @@ fn masking_one_kind_leaves_the_others_as_they_were() {
     assert_eq!(fired(&[Class::Partition]), [true, false]);
 }
 
-/// A corrupted offer claims billions of broadcasts. After the member has given those up, real broadcasts arrive out of order.
+/// The network corrupts probes. An offer in such a probe would claim broadcasts that its recipient then gives up too early.
 #[test]
 fn a_corrupted_offer_costs_no_later_broadcast() {
     run_seed(5, &Choice::default()).unwrap();

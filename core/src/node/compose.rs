@@ -201,7 +201,7 @@ impl Node {
         })
     }
 
-    /// Writes a message to a member, and piggybacks as much gossip as fits. As in memberlist, there is no checksum.
+    /// Writes a message to a member, and piggybacks as much gossip as fits.
     fn compose_to_member(
         &mut self,
         to: MemberId,
@@ -210,11 +210,20 @@ impl Node {
     ) -> Option<Output> {
         let record = self.membership.table().get(to)?;
         let (addr, form) = (record.addr.socket_addr(), Recipient::new(&self.cx.params, record));
-        let mut writer = self.cx.writer(buf, Checksum::Absent);
+        let is_probe = self.cx.datagram.cause == Cause::Probe;
+        // As in memberlist, there is no checksum, unless offers ride along. A corrupted offer would claim broadcasts that do
+        // not exist yet, and its recipient would give them up before they are sent.
+        let has_offers = is_probe && record.relays() && self.broadcast.has_offers(&self.cx);
+        let checksum = if has_offers { self.cx.needed_checksum() } else { Checksum::Absent };
+        let mut writer = self.cx.writer(buf, checksum);
         let written = writer.part(|out| message(self, record, out));
         self.cx.expect_fit(written)?;
+        if has_offers {
+            // Relays omit members mostly while the member list changes, which is when gossip would fill the whole probe.
+            self.broadcast.piggyback_offers(&self.cx, &mut writer);
+        }
         self.fill(&mut writer, self.piggyback(), form);
-        if self.cx.datagram.cause == Cause::Probe {
+        if is_probe {
             self.broadcast.piggyback_digest(&mut self.cx, &self.membership, to, &mut writer);
         }
         self.cx.finish(addr, &mut writer)

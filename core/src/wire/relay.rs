@@ -404,6 +404,11 @@ impl Offer {
     pub(crate) const fn end_of_answer(feed: u64) -> Self {
         Self { feed, first: 0, end: 0, age_tenths: 0 }
     }
+
+    /// Returns the empty offer by which a member says that it is itself fetching the requested broadcast from another region.
+    pub(crate) const fn fetching(feed: u64) -> Self {
+        Self { age_tenths: 1, ..Self::end_of_answer(feed) }
+    }
 }
 
 impl Entry for Offer {

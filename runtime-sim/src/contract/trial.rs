@@ -106,7 +106,7 @@ impl Trial {
         }
     }
 
-    /// Draws a trial in which healthy members with fast links are in sites behind narrow lines.
+    /// Draws a trial in which healthy members are in sites behind narrow lines.
     #[must_use]
     pub fn draw_sites(seed: u64) -> Self {
         let (ms, rng) = (Duration::from_millis, &mut Chance::child(seed, Part::Scenario));
@@ -124,7 +124,7 @@ impl Trial {
             loss: Ratio::per_million(*rng.pick(&[0, 0, 0, 2_000])),
             burst: Duration::ZERO,
             tunnels: 0,
-            bytes_per_second: 125_000 * *rng.pick(&[50, 100, 1_000]),
+            bytes_per_second: 125_000 * *rng.pick(&[10, 20, 100, 100, 1_000]),
             buffer_ms: 100,
             sites: Some(sites),
             detour: ms(*rng.pick(&[0, 0, 0, 40, 150])),
@@ -151,7 +151,9 @@ impl Trial {
 
     /// Returns the time that the narrowest link needs for a broadcast.
     fn transmission(&self) -> Duration {
-        let rate = self.sites.as_ref().map_or(self.bytes_per_second, Sites::capacity);
+        // The members of a small site cannot share the work of several lines well, so half of an uplink is left for that.
+        let of_sites = |sites: &Sites| sites.capacity().min(self.bytes_per_second / 2);
+        let rate = self.sites.as_ref().map_or(self.bytes_per_second, of_sites);
         Duration::from_micros((self.payload_len as u64 + OVERHEAD) * 1_000_000 / rate)
     }
 

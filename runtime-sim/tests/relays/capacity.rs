@@ -185,6 +185,13 @@ fn a_member_that_lost_datagrams_while_it_joined_gets_no_special_share() {
         cast.world.set_loss(id(FLAKY), Ratio::ZERO);
         assert!(cast.meet(60 * SECOND));
         cast.run(10 * SECOND);
+        // The steady view may have excluded the member for its losses, which rightly keeps it from relaying.
+        let is_steady = |cast: &Cast, index| cast.node(index).steady_members().count() == SIZE;
+        for _ in 0..30 {
+            if !(0..SIZE).all(|index| is_steady(&cast, index)) {
+                cast.run(10 * SECOND);
+            }
+        }
         let sent = shares_at_10_mbit(&mut cast, SIZE);
         let share = sent[FLAKY] / mean(&sent);
         assert!((0.5..1.5).contains(&share), "seed {seed}: {share:.2} times the mean");

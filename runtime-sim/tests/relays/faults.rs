@@ -7,7 +7,7 @@ use rumormill::{Config, MemberState, Node};
 use rumormill_sim::{Bandwidth, Link};
 
 use super::{assert_delivered, local, time_to_all};
-use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, id, seeds};
+use crate::trees::cast::{CHANNEL, Cast, MS, SECOND, addr, id, seeds};
 
 /// Indirect probes keep both members alive, so only the route can notice that the link is gone.
 #[test]
@@ -158,4 +158,31 @@ fn a_member_may_broadcast_and_leave_at_once() {
         cast.crash(0);
         assert_delivered(&mut cast, SECOND, 0..2);
     }
+}
+
+#[test]
+fn a_member_whose_route_gets_longer_soon_has_only_that_delay() {
+    for seed in seeds() {
+        let mut cast = local(seed, 4, |_, _| ());
+        let first = cast.talk(&[0], 2 * SECOND, 5 * MS).start;
+        cast.world.set_lag(id(3), 150 * MS);
+        let later = cast.talk(&[0], 12 * SECOND, 5 * MS);
+        assert_delivered(&mut cast, 3 * SECOND, first..later.end);
+        let delays: Vec<_> = later.map(|number| time_to_all(&cast, number)).collect();
+        let late = delays.iter().filter(|&&delay| delay > 200 * MS).count();
+        assert!(late * 4 < delays.len(), "seed {seed}: {late} of {}", delays.len());
+        assert!(delays.iter().all(|&delay| delay < 2 * SECOND), "seed {seed}");
+    }
+}
+
+/// Without a gossip key, the survivor declares the name dead and lists nobody, until the name may move.
+#[test]
+fn the_successor_of_the_only_other_member_is_heard_while_its_name_is_reserved() {
+    let mut cast = local(0, 2, |_, _| ());
+    cast.crash(1);
+    cast.restart_at(1, addr(5));
+    cast.run(100 * MS);
+    let said = cast.talk(&[1], 15 * SECOND, 100 * MS);
+    let slowest = said.map(|number| time_to_all(&cast, number)).max().unwrap();
+    assert!(slowest < SECOND, "{slowest:?}");
 }

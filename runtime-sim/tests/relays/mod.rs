@@ -7,6 +7,7 @@
 //! | `faults` | cut links, crashes, partitions, and members that join or leave |
 //! | `jitter` | jitter together with loss, where a relay easily takes a healthy member for a slow one |
 //! | `joining` | replays beside new broadcasts, and members that take over an address |
+//! | `lines` | sites that share one narrow line |
 //! | `payloads` | large payloads, their limits, and the order of delivery |
 //! | `regions` | direct paths between distant members, also after crashes, losses and partitions |
 //!
@@ -17,6 +18,7 @@ mod contract;
 mod faults;
 mod jitter;
 mod joining;
+mod lines;
 mod payloads;
 mod regions;
 

@@ -203,3 +203,13 @@ fn not_every_member_of_a_scattered_cluster_becomes_an_anchor() {
     cast.assert_heard(said.clone(), "from relays");
     assert!(said.into_iter().all(|number| cast.copies(number) == SIZE - 1));
 }
+
+#[test]
+fn members_search_for_near_links_only_while_broadcasts_take_trees() {
+    let mut cast = regions(0);
+    assert_eq!(cast.sum(|stats| stats.links_changed), 0);
+    cast.crash(0);
+    cast.restart_with(0, Config { coordinates: false, ..Config::quick() });
+    cast.run(ELECTION);
+    assert!(cast.sum(|stats| stats.links_changed) > SIZE as u64);
+}

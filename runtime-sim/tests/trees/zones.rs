@@ -16,9 +16,11 @@ fn members_link_with_others_of_their_zone_first() {
     for seed in seeds() {
         let mut cast = Cast::with(seed, vec![BTreeSet::new(); SIZE], |index, config| {
             config.zone = Some(Zone::named(["a", "b", "c"][index % ZONES]));
+            // A member without coordinates does not relay, which puts the cluster on trees.
+            config.coordinates = index > 0;
         });
         cast.run(120 * SECOND);
-        for index in 0..SIZE {
+        for index in 1..SIZE {
             let zone_of = |end: usize| end % ZONES;
             let ends = (0..SIZE).filter(|&end| cast.node(index).links().any(|at| at == addr(end)));
             let (own, others): (Vec<_>, Vec<_>) =

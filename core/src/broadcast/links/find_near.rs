@@ -6,6 +6,8 @@
 //!
 //! A few dozen queries thus find the nearest members in a cluster of any size. Each answer also measures a round-trip
 //! time. This file handles the messages, and [`vicinity`](super::vicinity) decides which members to link with.
+//!
+//! A node searches only while its broadcasts take trees. It always answers, because another member may still be searching.
 
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -14,6 +16,7 @@ use core::time::Duration;
 use super::Kind;
 use super::vicinity::Measured;
 use crate::broadcast::Broadcast;
+use crate::broadcast::relay::OtherMembers;
 use crate::context::Context;
 use crate::identity::SeqNo;
 use crate::membership::Membership;
@@ -213,7 +216,12 @@ impl Broadcast {
         let is_there = |id| membership.table().get(id).is_some_and(|record| record.state.is_live());
         self.overlay.vicinity.retain_members(cx.now, is_there);
         self.update_nearby_links(cx, membership);
-        if membership.table().live() > 1 {
+        // Relays need no links, and the rings suffice for the few broadcasts of members that run other programs or modes.
+        let uses_relays =
+            self.members_besides_relays(cx, membership).is_some_and(|it| it < OtherMembers::Linked);
+        if uses_relays {
+            self.overlay.vicinity.stop();
+        } else if membership.table().live() > 1 {
             let rng = &mut cx.rngs.gossip;
             self.overlay.vicinity.start(cx.now, |pause| rng.below_duration(pause));
         }

@@ -121,6 +121,12 @@ impl Vicinity {
         }
     }
 
+    /// Ends the rounds of discovery. After the next [`start`](Self::start), they are frequent again.
+    pub(super) const fn stop(&mut self) {
+        self.next_round_at = None;
+        self.quiet_rounds = 0;
+    }
+
     /// Returns whether a round is due, and if so schedules the next.
     pub(super) fn poll_round(&mut self, now: Instant) -> bool {
         if self.next_round_at.is_none_or(|at| at > now) {

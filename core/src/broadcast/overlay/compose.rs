@@ -100,6 +100,8 @@ impl Broadcast {
         buf: &mut [u8],
     ) -> Option<Output> {
         cx.datagram.begin(Cause::Repair);
+        // Trees have no acks, so a request is their only sign of a loss.
+        cx.datagram.is_retransmission = true;
         let sent = self.compose_copy(cx, membership, to, rumor, off_tree, buf)?;
         self.count_supplied(cx, off_tree);
         Some(sent)
@@ -170,8 +172,7 @@ impl Broadcast {
         }
     }
 
-    /// Adds summaries of the recent rumours to a probe, so that the target can detect rumours that it has missed. The
-    /// summaries are a digest for the trees, and offers for the relay route.
+    /// Adds a digest of the recent rumours to a probe, so that the target can detect rumours that it has missed on a tree.
     pub(crate) fn piggyback_digest(
         &mut self,
         cx: &mut Context,
@@ -188,9 +189,6 @@ impl Broadcast {
         let digest = self.overlay.digest_for_probe(cx, to, Digest::room(writer));
         if let Some(digest) = digest {
             digest.write(writer);
-        }
-        if let Some(route) = self.relay.as_mut().filter(|_| record.relays()) {
-            route.piggyback_offers(cx, writer);
         }
     }
 

@@ -15,7 +15,8 @@ use super::reassembly::NotStored;
 use super::{COPIES_MAX, RelayRoute, origin_name};
 use crate::broadcast::rumor::{Rumor, RumorKey};
 use crate::context::Context;
-use crate::membership::table::Table;
+use crate::membership::member::MemberState;
+use crate::membership::table::{Record, Table};
 use crate::time::Instant;
 use crate::wire::relay::{Piece, PieceAck, Position, Scope, Ticket};
 
@@ -102,9 +103,9 @@ impl RelayRoute {
     ) {
         let Reception { key, is_known, is_refused } = reception;
         let len = Fragment::wire_len_of(piece);
-        if self.forwarder.layout().len() == 0 && !matches!(piece.scope, Scope::Recipient) {
-            // A node that has just restarted lists nobody, so it cannot tell who is in the scope. An ack would claim that
-            // all those members have the piece. Without an ack, the parent gives the scope to another member.
+        if piece.scope != Scope::Recipient && self.is_blind(table, piece.data.origin) {
+            // An ack would claim that all members in the scope have the piece. Without an ack, the parent gives the scope to
+            // another member.
             cx.stats.pieces_abandoned += 1;
             return;
         }
@@ -135,6 +136,17 @@ impl RelayRoute {
         // If the duty has finished already, the immediate ack below says so, and no second ack is needed.
         self.forwarder.pop_finished();
         self.on_poll(cx.now, from, piece.ticket);
+    }
+
+    /// Returns whether this node lists no peer, although the cluster may have more members than the origin of a piece.
+    ///
+    /// That is the case after a restart, and after an outage of this node. It is not the case if only the origin is dead, and
+    /// has come back at another address. Nobody else could then take the scope, and the origin would stall.
+    fn is_blind(&self, table: &Table, origin: &[u8]) -> bool {
+        let is_lost =
+            |record: &Record| record.state == MemberState::Dead && record.name.as_bytes() != origin;
+        self.forwarder.layout().len() == 0
+            && (table.find(origin).is_none() || table.iter().any(|(_, record)| is_lost(record)))
     }
 
     /// Sends the parent an ack with the current state of a duty. This also answers a retransmitted piece.

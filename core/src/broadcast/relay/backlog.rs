@@ -123,9 +123,9 @@ impl Backlog {
         self.in_flight > 0
     }
 
-    /// Returns whether a piece waits, and the window has room for it.
-    pub(super) const fn has_sendable(&self) -> bool {
-        self.bytes > 0 && self.in_flight < self.window && !self.is_exhausted()
+    /// Returns whether a piece waits, and the window has room for it. `exempt` bytes in flight do not count.
+    pub(super) const fn has_sendable(&self, exempt: usize) -> bool {
+        self.bytes > 0 && self.in_flight < self.window + exempt && !self.is_exhausted()
     }
 
     /// Queues a broadcast. Returns `false` and drops the broadcast if the backlog would exceed `bytes_max`.
@@ -267,8 +267,7 @@ impl Backlog {
         if duty.is_congested {
             // A piece that was sent before the last reduction cannot show whether that reduction was enough.
             if self.cut_at.is_none_or(|at| duty.began_at >= at) {
-                // A writer that uses little of its window has hardly caused the congestion, and keeps more than it uses.
-                let used = self.in_flight.clamp(self.window / 4, self.window);
+                let used = self.in_flight.min(self.window);
                 self.window = (used / 4 * 3).max(WINDOW_MIN);
                 (self.cut_at, self.relaxed_at) = (Some(now), now);
             }
@@ -322,7 +321,7 @@ mod tests {
         while let Some(OwnPiece { fragment, position, completes }) = backlog.pop_piece(&cx) {
             let is_sending = completes.is_none();
             assert_eq!(
-                (backlog.is_sending(position), backlog.has_sendable()),
+                (backlog.is_sending(position), backlog.has_sendable(0)),
                 (is_sending, is_sending)
             );
             assert_eq!(backlog.len(), usize::from(is_sending));
@@ -364,7 +363,7 @@ mod tests {
         assert_eq!(backlog.take_position(), Position { feed: 1, serial: SERIALS_MAX - 1 });
         backlog.push(rumor(1, 10), usize::MAX);
         assert!(
-            !backlog.has_sendable() && backlog.renew_exhausted_feed() && backlog.has_sendable()
+            !backlog.has_sendable(0) && backlog.renew_exhausted_feed() && backlog.has_sendable(0)
         );
         assert_eq!(backlog.take_position(), Position { feed: mix(1), serial: 0 });
     }
@@ -382,16 +381,6 @@ mod tests {
         assert_eq!(backlog.window, 60_100, "growth is cautious after a cut");
         finish(&mut backlog, 80_000, [later, later + CAUTION_FOR], false);
         assert_eq!(backlog.window, 60_900);
-    }
-
-    #[test]
-    fn a_window_that_is_hardly_used_needs_several_cuts_to_reach_its_minimum() {
-        let mut backlog = Backlog::new(1, WINDOW_MAX);
-        let windows = [(); 4].map(|()| {
-            finish(&mut backlog, 800, [NOW, NOW], true);
-            backlog.window
-        });
-        assert_eq!(windows, [48 << 10, 9 << 10, 1_728, WINDOW_MIN]);
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Congestion control for this node's uplink, after BBR (Cardwell et al. 2016, and draft-ietf-ccwg-bbr).
+//! Congestion control for one bottleneck, after BBR (Cardwell et al. 2016, and draft-ietf-ccwg-bbr).
 //!
 //! BBR measures the highest recent delivery rate (the *bandwidth*), and the round-trip time without a queue of its own.
 //! Their product is the *bandwidth-delay product*, or BDP. BBR paces datagrams at about the bandwidth, and limits the
@@ -12,7 +12,7 @@
 //! 3. `Cruise` sends at 1 MB/s for a few rounds.
 //! 4. `ProbeUp` tries 1.25 MB/s. The delivery rate does not follow, so the cycle continues with `Drain`.
 //!
-//! All peers share one controller, because their datagrams leave through one uplink (RFC 3124). The departures from BBR
+//! One controller serves this node's uplink, and one each [line](super::lines) to another region. The departures from BBR
 //! are listed with their reasons in `docs/design/relay.md#congestion-control`.
 
 use alloc::collections::BinaryHeap;
@@ -44,6 +44,9 @@ const CRUISE_ROUNDS: u8 = 5;
 /// Allowance for coarse timers and batched acks. Sending may run ahead of the rate by this time.
 const GRANULARITY: Duration = Duration::from_millis(4);
 
+/// Maximum delay of a wake-up for which the pacer makes up. The window limits such a burst too.
+const LATENESS_MAX: Duration = Duration::from_millis(250);
+
 /// Maximum queue that the window allows. Probes wait in the same queue, and must not time out. `Startup` observes this
 /// limit only when acks have shown a longer queue, because its estimate of the bandwidth is usually far too low.
 const QUEUE_MAX: Duration = Duration::from_millis(100);
@@ -52,7 +55,7 @@ const QUEUE_MAX: Duration = Duration::from_millis(100);
 /// unreliable link exceeds without any congestion.
 const LOSS_SHARE: usize = 5;
 
-/// Time without a full uplink after which the bandwidth counts as unknown again.
+/// Time without a full bottleneck after which the bandwidth counts as unknown again.
 const VALID_FOR: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,14 +83,12 @@ struct Round {
     delivered: usize,
 }
 
-/// The model of the uplink, and the limits that follow from it.
+/// The model of a bottleneck, and the limits that follow from it.
 #[derive(Debug)]
 pub(super) struct Bbr {
     phase: Phase,
     /// Rounds since the phase began, or since the bandwidth last grew.
     phase_rounds: u8,
-    /// The bandwidth when the phase began.
-    phase_bandwidth: u64,
     /// The bandwidth when it last grew (`BBR.full_bw`).
     plateau: u64,
     /// The delivery rates of the last rounds in bytes per second, newest first.
@@ -101,9 +102,9 @@ pub(super) struct Bbr {
     /// Whether the last ack showed a queue of more than `QUEUE_MAX`, which jitter does not explain.
     has_long_queue: bool,
     round: Round,
-    /// Number of further rounds whose delivery rate shows a lack of data, and not the limit of the uplink.
+    /// Number of further rounds whose delivery rate shows a lack of data, and not the limit of the bottleneck.
     app_limited_rounds: u8,
-    /// The last time at which the uplink was full.
+    /// The last time at which the bottleneck was full.
     full_at: Option<Instant>,
     /// Bytes that were acknowledged or lost since the loss rate was last judged, and the lost part of them.
     settled: usize,
@@ -114,6 +115,10 @@ pub(super) struct Bbr {
     /// Bytes that were sent ahead of the rate, as of `paced_at`.
     debt: usize,
     paced_at: Instant,
+    /// Whether only the pacer has held the next datagram back since the last one, and neither the window nor a lack of data.
+    is_pacing: bool,
+    /// The recent delay between the time at which a datagram was due, and the time at which the runtime came to send it.
+    lateness: Duration,
     /// The pacing rate in bytes per second, and the window in bytes.
     rate: u64,
     window: usize,
@@ -124,7 +129,6 @@ impl Bbr {
         Self {
             phase: Phase::Startup,
             phase_rounds: 0,
-            phase_bandwidth: 0,
             plateau: 0,
             rates: [0; FILTER_ROUNDS],
             bandwidth: 0,
@@ -141,6 +145,8 @@ impl Bbr {
             datagrams: 0,
             debt: 0,
             paced_at: Instant::ZERO,
+            is_pacing: false,
+            lateness: Duration::ZERO,
             rate: rate_of(2 * INITIAL_WINDOW, GRANULARITY),
             window: INITIAL_WINDOW,
         }
@@ -151,7 +157,17 @@ impl Bbr {
         self.rate
     }
 
-    /// The bandwidth in bytes per second, if the uplink has recently been full.
+    /// The highest recent delivery rate in bytes per second. It is only a lower bound while data is lacking.
+    pub(super) const fn bandwidth(&self) -> u64 {
+        self.bandwidth
+    }
+
+    /// Returns whether the recent rounds were limited by this controller, and not by a lack of data.
+    pub(super) const fn is_full(&self) -> bool {
+        self.app_limited_rounds == 0
+    }
+
+    /// The bandwidth in bytes per second, if the bottleneck has recently been full.
     pub(super) fn known_bandwidth(&self) -> Option<u64> {
         (self.phase != Phase::Startup).then_some(self.bandwidth)
     }
@@ -168,19 +184,35 @@ impl Bbr {
 
     /// The earliest time for the next datagram, or `None` while the window is full.
     pub(super) fn ready_at(&self) -> Option<Instant> {
+        (self.in_flight < self.window).then(|| self.paced_at + self.pause())
+    }
+
+    /// The time for which the pacer waits after the last datagram.
+    fn pause(&self) -> Duration {
         let burst = if self.phase == Phase::Startup { INITIAL_WINDOW } else { MIN_WINDOW };
-        let ahead = self.debt.saturating_sub(burst.max(bytes_at(self.rate, GRANULARITY)));
-        (self.in_flight < self.window).then(|| self.paced_at + time_for(ahead, self.rate))
+        // A runtime that wakes up 30 times a second must send a thirtieth of the rate each time. With smaller bursts, the
+        // delivery rate would measure the pacer, and would shrink in every round.
+        let burst = burst.max(bytes_at(self.rate, GRANULARITY + self.lateness));
+        time_for(self.debt.saturating_sub(burst), self.rate)
     }
 
-    /// Records that the controller allowed a datagram, but that there was nothing to send.
+    /// Records that no datagram waits for this controller. With a full window, that is no lack of data, because the
+    /// controller would not have allowed a datagram anyway.
     pub(super) const fn on_app_limited(&mut self) {
-        // The pause shows in the acks of the next round too.
-        self.app_limited_rounds = 2;
+        self.is_pacing = false;
+        if self.in_flight < self.window {
+            // The pause shows in the acks of the next round too.
+            self.app_limited_rounds = 2;
+        }
     }
 
-    /// Begins a datagram to a peer with this shortest round trip. Pass the result to [`on_sent`](Self::on_sent).
-    pub(super) fn depart(&mut self, now: Instant, base_rtt: Option<Duration>) -> Departure {
+    /// Records a datagram of `len` bytes, to a peer with this shortest round trip.
+    pub(super) fn on_sent(
+        &mut self,
+        now: Instant,
+        base_rtt: Option<Duration>,
+        len: usize,
+    ) -> Departure {
         if self.in_flight == 0 && now > self.round.acked_at + self.round_time() {
             self.end_round(now);
             self.round = Round { began_at: now, acked_at: now, delivered: 0 };
@@ -195,25 +227,28 @@ impl Bbr {
             };
             self.base_rtt = smooth(self.base_rtt, base_rtt, weight);
         }
-        Departure {
+        let departure = Departure {
             ack_due_at: now + base_rtt.unwrap_or_default(),
             number: self.datagrams,
             is_unqueued: self.in_flight < self.drained(),
+        };
+        let elapsed = now.saturating_since(self.paced_at);
+        if self.is_pacing && !elapsed.is_zero() {
+            let late = elapsed.saturating_sub(self.pause()).min(LATENESS_MAX);
+            self.lateness = late.max(self.lateness - self.lateness / 4);
         }
-    }
-
-    pub(super) fn on_sent(&mut self, now: Instant, departure: Departure, len: usize) {
-        let paid = bytes_at(self.rate, now.saturating_since(self.paced_at));
-        self.debt = self.debt.saturating_sub(paid) + len;
+        self.debt = self.debt.saturating_sub(bytes_at(self.rate, elapsed)) + len;
         self.paced_at = now;
         self.in_flight += len;
         self.flight.push(Reverse((departure, len)));
+        self.is_pacing = self.in_flight < self.window;
+        departure
     }
 
     /// Takes a datagram out of flight, together with all datagrams whose acks were due earlier. Returns whether the
     /// datagram was still in flight.
     ///
-    /// The earlier datagrams have left the uplink too. If they still counted, one slow or dead peer could fill the
+    /// The earlier datagrams have passed the bottleneck too. If they still counted, one slow or dead peer could fill the
     /// window that all peers share.
     pub(super) fn release(&mut self, departure: Departure) -> bool {
         let before = self.in_flight;
@@ -329,9 +364,6 @@ impl Bbr {
             Phase::Cruise if is_app_limited || self.phase_rounds >= CRUISE_ROUNDS => {
                 self.enter(Phase::ProbeUp);
             }
-            Phase::ProbeUp if self.bandwidth / 2 > self.phase_bandwidth => {
-                self.enter(Phase::Startup);
-            }
             // The acks of the second round show what the first round has achieved.
             Phase::ProbeUp if self.phase_rounds >= 2 => self.enter(Phase::Drain),
             _ => {}
@@ -344,7 +376,6 @@ impl Bbr {
         }
         self.phase = phase;
         self.phase_rounds = 0;
-        self.phase_bandwidth = self.bandwidth;
         self.plateau = self.bandwidth;
         self.set_limits();
     }
@@ -430,8 +461,7 @@ mod tests {
                 bbr.on_ack(now, departure, LEN, Some(now.saturating_since(sent_at) - BASE));
             }
             while bbr.ready_at().is_some_and(|at| at <= now) {
-                let departure = bbr.depart(now, Some(BASE));
-                bbr.on_sent(now, departure, LEN);
+                let departure = bbr.on_sent(now, Some(BASE), LEN);
                 free_at = free_at.max(now) + time_for(LEN, link_rate);
                 acks.push_back((free_at + BASE + delay(ms), now, departure));
                 if ms >= 10_000 {
@@ -464,14 +494,28 @@ mod tests {
     }
 
     #[test]
+    fn a_sender_that_wakes_up_thirty_times_a_second_is_not_limited_by_its_pacer() {
+        // The path delivers at most 40 datagrams in each frame, and their acks are read in the next frame.
+        let (mut bbr, frame) = (Bbr::new(), 33 * MS);
+        let mut acks = VecDeque::new();
+        let mut delivered = 0;
+        for number in 0..600 {
+            let now = Instant::ZERO + frame * number;
+            for departure in acks.drain(..acks.len().min(40)) {
+                bbr.on_ack(now, departure, LEN, Some(Duration::ZERO));
+                delivered += 1;
+            }
+            while bbr.ready_at().is_some_and(|at| at <= now) {
+                acks.push_back(bbr.on_sent(now, Some(frame), LEN));
+            }
+        }
+        assert!(delivered > 600 * 40 * 3 / 4, "{delivered}");
+    }
+
+    #[test]
     fn a_very_slow_uplink_loses_the_initial_window_once_its_queue_shows() {
         let mut bbr = Bbr::new();
-        let mut send = || {
-            let departure = bbr.depart(Instant::ZERO, Some(BASE));
-            bbr.on_sent(Instant::ZERO, departure, LEN);
-            departure
-        };
-        let departures = [(); 10].map(|()| send());
+        let departures = [(); 10].map(|()| bbr.on_sent(Instant::ZERO, Some(BASE), LEN));
         let windows = [0, 1, 2, 3].map(|index: u8| {
             let excess = 50 * MS * index.into();
             bbr.on_ack(
@@ -490,8 +534,7 @@ mod tests {
         let mut bbr = Bbr::new();
         let mut last = None;
         while bbr.ready_at().is_some() {
-            let departure = *last.insert(bbr.depart(Instant::ZERO, Some(BASE)));
-            bbr.on_sent(Instant::ZERO, departure, LEN);
+            last = Some(bbr.on_sent(Instant::ZERO, Some(BASE), LEN));
         }
         assert_eq!(bbr.in_flight, INITIAL_WINDOW.next_multiple_of(LEN));
         bbr.on_ack(Instant::ZERO + BASE, last.unwrap(), LEN, None);

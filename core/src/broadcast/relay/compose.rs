@@ -13,7 +13,7 @@ use crate::membership::table::Table;
 use crate::output::Output;
 use crate::time::Instant;
 use crate::wire::message::MessageType;
-use crate::wire::packet::{Checksum, PacketWriter};
+use crate::wire::packet::PacketWriter;
 use crate::wire::relay::RelayControl;
 use crate::wire::speaker::Speaker;
 use crate::wire::{Full, Sink, SliceWriter};
@@ -37,7 +37,7 @@ impl RelayRoute {
         loop {
             let output = if let Some((to, message)) = self.controls.pop() {
                 cx.datagram.begin(Cause::Control);
-                let mut writer = cx.writer(buf, Checksum::Present);
+                let mut writer = cx.writer(buf, cx.needed_checksum());
                 let written = put_user_message(&mut writer, |out| out.put(&message));
                 cx.stats.packets_unfit += u64::from(written.is_none());
                 if cx.now < self.named_until {
@@ -70,7 +70,7 @@ impl RelayRoute {
         // If the member has left or died, its copies fail here, and the forwarder chooses other relays for them.
         let live = table.get(to).filter(|record| record.state.is_live());
         let addr = live.map(|record| record.addr.socket_addr());
-        let (now, mut writer) = (cx.now, cx.writer(buf, Checksum::Present));
+        let (now, mut writer) = (cx.now, cx.writer(buf, cx.needed_checksum()));
         let mut has_retransmission = false;
         self.forwarder.transport.fill(now, table, to, |transmission| {
             addr?;
@@ -95,6 +95,7 @@ impl RelayRoute {
             has_retransmission |= ticket.attempt > 0;
             Some(len)
         });
+        cx.datagram.is_retransmission = has_retransmission;
         if has_retransmission {
             // Behind NAT, the peer may mistake this node for another member and send the acks there. Adding our name
             // lets the peer identify us.

@@ -6,6 +6,7 @@ use hashbrown::HashTable;
 use super::bbr::Departure;
 use super::duties::Task;
 use super::lanes::Lane;
+use super::lines::LineId;
 use super::peers::WindowUse;
 use super::uplink::Burst;
 use crate::hash::mix;
@@ -25,7 +26,9 @@ pub(super) enum CopyState {
 pub(super) struct SentDatagram {
     pub(super) len: usize,
     pub(super) window_use: WindowUse,
+    /// The records of the uplink's controller, and of the line's controller if the peer is behind a line.
     pub(super) departure: Departure,
+    pub(super) on_line: Option<(LineId, Departure)>,
     pub(super) burst: Burst,
 }
 
@@ -40,6 +43,8 @@ pub(super) struct OutgoingCopy {
     pub(super) created_at: Instant,
     /// The times of the latest transmission and of the one before it.
     pub(super) sent_at: [Option<Instant>; 2],
+    /// The number of the latest transmission's datagram, among the datagrams for this peer.
+    pub(super) datagram_number: u64,
     pub(super) datagram: Option<SentDatagram>,
     /// Number of timeouts since the last ack of this copy.
     pub(super) timeouts: u8,
@@ -98,13 +103,13 @@ impl Copies {
         Some(entry.ok()?.remove().0)
     }
 
-    /// Returns the number and the send time of a lane's oldest unacknowledged transmission.
-    pub(super) fn oldest_sent(&self, lane: &mut Lane) -> Option<(u32, Instant)> {
+    /// Returns the copy of a lane's oldest unacknowledged transmission.
+    pub(super) fn oldest_sent(&self, lane: &mut Lane) -> Option<&OutgoingCopy> {
         loop {
             let ticket = *lane.sent.front()?;
             match self.get(ticket.number) {
                 Some(copy) if copy.state == CopyState::InFlight && copy.ticket == ticket => {
-                    return Some((ticket.number, copy.sent_at[0]?));
+                    return Some(copy);
                 }
                 _ => lane.sent.pop_front(),
             };

@@ -28,11 +28,15 @@ const GAPS_MAX: usize = 16_384;
 pub(super) const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
 /// The kinds of member that a node asks in turn for missing broadcasts.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum RepairSource {
     /// A nearby member, which spares the origin's uplink.
     #[default]
     Nearby,
+    /// The member that fetches the feed for this node's whole region. `tries` counts its empty answers.
+    Fetcher {
+        tries: u8,
+    },
     Origin,
     /// The member that last offered the feed.
     Holder,
@@ -41,7 +45,7 @@ pub(super) enum RepairSource {
 impl RepairSource {
     pub(super) const fn next(self) -> Self {
         match self {
-            Self::Nearby => Self::Origin,
+            Self::Nearby | Self::Fetcher { .. } => Self::Origin,
             Self::Origin => Self::Holder,
             Self::Holder => Self::Nearby,
         }
@@ -97,15 +101,6 @@ pub(super) struct Feed {
 impl Feed {
     pub(super) fn find_origin(&self, table: &Table) -> Option<MemberId> {
         table.find(self.origin.as_ref()?.as_bytes())
-    }
-
-    /// Returns the member to ask next, or `None` if any nearby member will do.
-    pub(super) fn preferred_source(&self, table: &Table) -> Option<MemberId> {
-        match self.source {
-            RepairSource::Nearby => None,
-            RepairSource::Origin => self.find_origin(table),
-            RepairSource::Holder => self.holder,
-        }
     }
 
     fn is_origin_running(&self, table: &Table) -> bool {

@@ -19,9 +19,6 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use smallvec::SmallVec;
-
-use super::anchors::RADIUS;
 use super::duties::{Duties, Duty, DutyId, Task};
 use super::fragment::{Fragment, message_room};
 use super::layout::{Layout, Spans};
@@ -51,7 +48,7 @@ const FANOUT_TIME: Duration = Duration::from_millis(16);
 const SLOW_BYTES: usize = 2_800;
 
 /// Maximum number of members to which a relay sends a piece directly, if its rate allows that many copies.
-pub(super) const FLAT_MAX: usize = 8;
+const FLAT_MAX: usize = 8;
 
 /// Maximum number of candidates that are compared when a relay is chosen.
 const CANDIDATES: usize = 16;
@@ -136,6 +133,10 @@ impl Forwarder {
         if let Some(record) = table.get(me) {
             (self.my_key, self.my_region) = (record.name_key, record.place().region);
         }
+        let remote = self.layout.regions().filter(|&(region, _)| region != self.my_region);
+        self.transport.lines.set_regions(remote);
+        self.transport.lines.has_nearer_members =
+            self.layout.whole_region(self.my_region, 0).is_some();
     }
 
     /// Sorts the regions by the given round-trip times. A region without a measurement sorts last.
@@ -155,20 +156,14 @@ impl Forwarder {
         self.finished.pop()
     }
 
-    /// Avoids the members of a small cluster as relays that are much farther away than most. A larger cluster has
-    /// regions for that purpose. Call this at each gossip tick.
-    pub(super) fn avoid_distant_members(&mut self, cx: &Context, table: &Table) {
-        if self.layout.len() > FLAT_MAX {
-            return;
-        }
-        let peers = &mut self.transport.peers;
-        let members = (0..self.layout.len()).filter_map(|index| self.layout.member_at(index));
-        let mut distances: SmallVec<[_; FLAT_MAX]> =
-            members.filter_map(|member| Some((peers.base_rtt(table, member)?, member))).collect();
-        distances.sort_unstable();
-        let Some(&(median, _)) = distances.get(distances.len() / 2) else { return };
-        for (_, member) in distances.into_iter().filter(|&(rtt, _)| rtt > (median + RADIUS) * 4) {
-            peers.mark_strained(cx.now, member);
+    /// Runs the work of a gossip tick.
+    pub(super) fn on_tick(&mut self, cx: &Context, table: &Table) {
+        self.duties.expire(cx.now);
+        for region in self.transport.on_tick(cx.now, table) {
+            let spans = self.layout.whole_region(region, 0).into_iter();
+            for member in spans.flat_map(|span| self.layout.members(span)) {
+                self.transport.skip(cx.now, table, member);
+            }
         }
     }
 
@@ -213,6 +208,20 @@ impl Forwarder {
     /// anyway. Such a split would make the member with the next key a relay for every piece.
     pub(super) fn plan_own(&mut self, len: usize) -> Plan {
         self.plan_without(Scope::Cluster, len, None)
+    }
+
+    /// Plans one copy of an own piece for each region, if this node should send all of those copies itself.
+    ///
+    /// It should if a line is narrower than its share of the uplink. Delegates would gain nothing then. They would only
+    /// compete for the line, each with a controller that knows nothing of the others.
+    pub(super) fn plan_crossings(&self) -> Option<Plan> {
+        let copies = self.regions.len();
+        if copies > FLAT_MAX || !self.transport.outruns_a_line(copies) {
+            return None;
+        }
+        let whole = |&(region, _): &(u8, _)| self.layout.whole_region(region, self.turn as usize);
+        let spans = self.regions.iter().rev().filter_map(whole).collect();
+        Some(Plan { spans, may_detour: true, skips_me: false })
     }
 
     fn plan_without(&mut self, scope: Scope, len: usize, my_key: Option<u32>) -> Plan {
@@ -283,13 +292,14 @@ impl Forwarder {
     pub(super) fn supply(
         &mut self,
         cx: &Context,
+        table: &Table,
         id: DutyId,
         to: MemberId,
         fragments: Vec<Fragment>,
     ) {
         self.duties.open(cx.now, id, fragments.iter().map(Fragment::wire_len).sum());
         for fragment in fragments {
-            self.send(cx, to, Task::new(id, Arc::new(fragment), Scope::Recipient));
+            self.send(cx, table, to, Task::new(id, Arc::new(fragment), Scope::Recipient));
         }
         self.end_task(cx, id);
     }
@@ -315,10 +325,12 @@ impl Forwarder {
             Scope::Span(span) | Scope::Detour(span) => self.dispatch_span(cx, table, task, span),
             Scope::Cluster => {
                 match self
-                    .choose_nearby_except(cx, table, task.relay)
+                    .choose_delegate(cx, table, task.relay)
                     .filter(|_| task.failures < FAILURES_MAX / 2)
                 {
-                    Some(relay) => self.send(cx, relay, Task { has_other_relays: true, ..task }),
+                    Some(relay) => {
+                        self.send(cx, table, relay, Task { has_other_relays: true, ..task })
+                    }
                     None => {
                         let plan = self.plan_own(task.fragment.wire_len());
                         self.dispatch_plan(cx, table, task.duty, &task.fragment, plan);
@@ -366,6 +378,7 @@ impl Forwarder {
                 });
             return self.send(
                 cx,
+                table,
                 member,
                 Task { scope: Scope::Span(span), has_other_relays, ..task },
             );
@@ -379,6 +392,7 @@ impl Forwarder {
         {
             return self.send(
                 cx,
+                table,
                 relay,
                 Task { scope: Scope::Detour(span), has_other_relays: false, ..task },
             );
@@ -429,18 +443,45 @@ impl Forwarder {
     fn choose_detour(&self, cx: &Context, table: &Table, region: u8) -> Option<MemberId> {
         let turn = self.turn as usize;
         let inside = self.layout.members(self.layout.whole_region(region, turn)?);
-        self.answering(cx, table, inside).or_else(|| self.choose_nearby(cx, table))
+        self.answering(cx, table, inside).or_else(|| self.choose_nearby(cx, table, FLAT_MAX, None))
     }
 
     /// Returns whether a piece that this node delegated now would have to wait for its relay's window.
     pub(super) fn are_relays_blocked(&self, cx: &Context, table: &Table) -> bool {
-        self.choose_nearby(cx, table).is_some_and(|relay| self.transport.is_blocked(relay))
+        self.choose_delegate(cx, table, None).is_some_and(|relay| self.transport.is_blocked(relay))
     }
 
-    /// Chooses another member from which to request missed broadcasts, if possible a nearby one.
+    /// Chooses another member from which to request missed broadcasts, if possible one of this node's region.
     pub(super) fn choose_source(&mut self, cx: &Context, table: &Table) -> Option<MemberId> {
         self.turn = self.turn.wrapping_add(1);
-        self.choose_nearby(cx, table).or_else(|| self.layout.member_at(self.turn as usize))
+        let turn = self.turn as usize;
+        // After a partition, all members of a site catch up and count as slow. They are still better sources than a member
+        // beyond the line.
+        let own = self.layout.whole_region(self.my_region, turn).map(|it| self.layout.members(it));
+        let local = own.and_then(|members| self.fittest(cx, table, members));
+        let local =
+            local.filter(|&(fitness, _)| fitness < Fitness::Silent).map(|(_, member)| member);
+        local
+            .or_else(|| self.choose_nearby(cx, table, FLAT_MAX, None))
+            .or_else(|| self.layout.member_at(turn))
+    }
+
+    /// Returns whether a member is outside this node's region, although that region has other members.
+    pub(super) fn is_beyond_line(&self, table: &Table, member: MemberId) -> bool {
+        self.transport.lines.has_nearer_members
+            && table.get(member).is_some_and(|record| record.place().region != self.my_region)
+    }
+
+    /// Returns the member that fetches a feed's missing broadcasts for this node's whole region, unless that is this node.
+    ///
+    /// The fetcher is the member whose key follows the feed's id, so all members of the region choose the same one.
+    pub(super) fn find_fetcher(&self, cx: &Context, table: &Table, feed: u64) -> Option<MemberId> {
+        let [a, b, c, d, ..] = feed.to_be_bytes();
+        let first = u32::from_be_bytes([a, b, c, d]);
+        let before_me = Span { region: self.my_region, first, last: self.my_key };
+        self.layout.members(before_me).find(|member| {
+            !self.excluded.contains(member) && self.fitness(cx, table, *member) < Fitness::Silent
+        })
     }
 
     /// Chooses a member that may reach `unreachable` for this node. Successive calls try different members.
@@ -451,25 +492,38 @@ impl Forwarder {
         unreachable: MemberId,
     ) -> Option<MemberId> {
         self.turn = self.turn.wrapping_add(1);
-        self.choose_nearby_except(cx, table, Some(unreachable))
+        self.choose_nearby(cx, table, FLAT_MAX, Some(unreachable))
     }
 
-    /// Chooses a nearby member, round-robin, to deliver a piece to the whole cluster.
-    ///
-    /// That member must send a copy to every region. To keep up with one origin, the rotation therefore includes at
-    /// least as many members as there are regions.
-    fn choose_nearby(&self, cx: &Context, table: &Table) -> Option<MemberId> {
-        self.choose_nearby_except(cx, table, None)
-    }
-
-    fn choose_nearby_except(
+    /// Chooses the *delegate* for a piece, which is a nearby member that delivers the piece to the whole cluster.
+    fn choose_delegate(
         &self,
         cx: &Context,
         table: &Table,
         failed: Option<MemberId>,
     ) -> Option<MemberId> {
+        let regions = self.region_count();
+        // A delegate in another region sends the piece back across the line, so the own region does the work while it can.
+        // With many regions it never could, and waiting for it to report that would delay the payload.
+        let is_free = |&member: &MemberId| {
+            self.fitness(cx, table, member) == Fitness::Good && !self.transport.is_blocked(member)
+        };
+        let may_stay_local = self.transport.lines.has_nearer_members && regions <= FLAT_MAX;
+        let local = may_stay_local.then(|| self.choose_nearby(cx, table, 1, failed));
+        // A delegate sends a copy to every region. To keep up with one origin, there must be as many delegates as regions.
+        let wider = || self.choose_nearby(cx, table, regions.max(FLAT_MAX), failed);
+        local.flatten().filter(is_free).or_else(wider)
+    }
+
+    /// Chooses a member, round-robin, from the nearest regions that together have at least `wanted` members.
+    fn choose_nearby(
+        &self,
+        cx: &Context,
+        table: &Table,
+        wanted: usize,
+        failed: Option<MemberId>,
+    ) -> Option<MemberId> {
         let turn = self.turn as usize;
-        let wanted = self.regions.len().max(FLAT_MAX);
         let (mut count, mut members) = (0, 0);
         while members < wanted
             && let Some(&(_, size)) = self.regions.get(count)
@@ -494,18 +548,18 @@ impl Forwarder {
 
     /// Queues a task for a member. Splits the piece if it exceeds this node's datagram size, which can happen if the
     /// previous sender uses larger datagrams.
-    fn send(&mut self, cx: &Context, to: MemberId, task: Task) {
+    fn send(&mut self, cx: &Context, table: &Table, to: MemberId, task: Task) {
         let task = Task { relay: Some(to), ..task };
         let len = task.fragment.bytes.len();
         let room = message_room(cx, task.fragment.overhead());
         if len <= room {
             self.duties.add_task(task.duty);
-            return self.transport.send(cx.now, to, task);
+            return self.transport.send(cx.now, table, to, task);
         }
         for start in (0..len).step_by(room) {
             let fragment = Arc::new(task.fragment.slice(start..len.min(start + room)));
             self.duties.add_task(task.duty);
-            self.transport.send(cx.now, to, Task { fragment, ..task.clone() });
+            self.transport.send(cx.now, table, to, Task { fragment, ..task.clone() });
         }
     }
 

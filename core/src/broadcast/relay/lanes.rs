@@ -2,9 +2,13 @@
 //!
 //! Each peer has a *lane*, which lists the tickets of its queued and unacknowledged copies. Lanes take turns, so a long
 //! queue for one peer does not delay the others. A lane whose window is full is *blocked*, and loses its turns.
+//!
+//! The lanes behind one [line](super::lines) form a *group*, and so do all lanes without a line. Groups take turns too, and
+//! a group whose line is full does not delay the others.
 
 use alloc::collections::{BTreeMap, VecDeque};
 
+use super::lines::LineId;
 use crate::membership::member::MemberId;
 use crate::time::Instant;
 use crate::wire::relay::Ticket;
@@ -19,7 +23,9 @@ pub(super) struct Lane {
     /// The unacknowledged transmissions, oldest first.
     pub(super) sent: VecDeque<Ticket>,
     /// Number of datagrams that have been sent.
-    pub(super) datagrams: u32,
+    pub(super) datagrams: u64,
+    /// The highest number of an acknowledged datagram. Earlier datagrams that are still in flight are probably lost.
+    pub(super) largest_acked: u64,
     /// Bytes of the queued pushes.
     pub(super) queued_bytes: usize,
     /// Estimated bytes that the unacknowledged datagrams occupy in the peer's receive buffer.
@@ -30,9 +36,10 @@ pub(super) struct Lane {
     pub(super) deadline: Option<Instant>,
     /// Whether the peer was unfit as a relay when it was last judged.
     pub(super) is_distrusted: bool,
+    line: Option<LineId>,
     is_ready: bool,
     is_blocked: bool,
-    /// The part of `Lanes::ready_bytes` that belongs to this lane.
+    /// The part of `Group::ready_bytes` that belongs to this lane.
     ready_bytes: usize,
 }
 
@@ -40,17 +47,30 @@ impl Lane {
     pub(super) const fn is_blocked(&self) -> bool {
         self.is_blocked
     }
+
+    pub(super) const fn line(&self) -> Option<LineId> {
+        self.line
+    }
+}
+
+/// The lanes behind one line that have queued copies and an open window. There is at least one.
+#[derive(Debug)]
+struct Group {
+    line: Option<LineId>,
+    /// The peers in the order in which they are served.
+    ready: VecDeque<MemberId>,
+    /// Bytes that the first peer has been sent in its present turn.
+    turn_bytes: usize,
+    /// Bytes of the queued pushes of these lanes.
+    ready_bytes: usize,
 }
 
 /// The lanes of all peers that have unfinished copies.
 #[derive(Debug, Default)]
 pub(super) struct Lanes {
     by_member: BTreeMap<MemberId, Lane>,
-    /// The peers with queued copies and an open window, in the order in which they are served.
-    ready: VecDeque<MemberId>,
-    /// Bytes that the first ready peer has been sent in its present turn.
-    turn_bytes: usize,
-    ready_bytes: usize,
+    /// The groups in the order in which they are served.
+    groups: VecDeque<Group>,
     blocked: usize,
 }
 
@@ -68,9 +88,14 @@ impl Lanes {
         self.by_member.iter().map(|(&member, lane)| (member, lane))
     }
 
-    /// Bytes of the pushes that wait only for this node's uplink.
-    pub(super) const fn ready_bytes(&self) -> usize {
-        self.ready_bytes
+    /// Iterates over the groups, each with its line and the bytes of the pushes that wait for congestion control.
+    pub(super) fn ready_bytes(&self) -> impl Iterator<Item = (Option<LineId>, usize)> {
+        self.groups.iter().map(|group| (group.line, group.ready_bytes))
+    }
+
+    /// Returns the bytes of the pushes that wait for a line, or `None` if no copy at all waits for that line.
+    pub(super) fn ready_bytes_for(&self, line: Option<LineId>) -> Option<usize> {
+        self.ready_bytes().find_map(|(other, bytes)| (other == line).then_some(bytes))
     }
 
     /// Number of blocked lanes.
@@ -78,17 +103,31 @@ impl Lanes {
         self.blocked
     }
 
-    /// The peer whose turn it is.
-    pub(super) fn current(&self) -> Option<MemberId> {
-        self.ready.front().copied()
+    /// Iterates over the groups in the order of their turns, each with its line and the peer whose turn it is.
+    pub(super) fn turns(&self) -> impl Iterator<Item = (Option<LineId>, MemberId)> {
+        self.groups.iter().filter_map(|group| Some((group.line, *group.ready.front()?)))
     }
 
-    /// Counts a datagram for the current peer, and ends that peer's turn once it has had `quantum` bytes.
-    pub(super) fn on_sent(&mut self, len: usize, quantum: usize) {
-        self.turn_bytes += len;
-        if self.turn_bytes + len > quantum && !self.ready.is_empty() {
-            self.turn_bytes = 0;
-            self.ready.rotate_left(1);
+    /// Counts a datagram for the current peer of a group. Once that peer has had `quantum` bytes, its turn ends, and so does
+    /// the turn of its group.
+    pub(super) fn on_sent(&mut self, line: Option<LineId>, len: usize, quantum: usize) {
+        let Some(index) = self.groups.iter().position(|group| group.line == line) else { return };
+        let group = &mut self.groups[index];
+        group.turn_bytes += len;
+        if group.turn_bytes + len > quantum {
+            group.turn_bytes = 0;
+            group.ready.rotate_left(1);
+            let group = self.groups.remove(index);
+            self.groups.extend(group);
+        }
+    }
+
+    /// Records the line behind which a peer is. Call [`update`](Self::update) afterwards.
+    pub(super) fn set_line(&mut self, member: MemberId, line: Option<LineId>) {
+        if self.entry(member).line != line {
+            // A closed window takes the lane out of its former group.
+            self.update(member, 0);
+            self.entry(member).line = line;
         }
     }
 
@@ -97,23 +136,39 @@ impl Lanes {
         let Some(lane) = self.by_member.get_mut(&member) else { return };
         let has_queue = !lane.pushes.is_empty() || !lane.answers.is_empty();
         let is_ready = has_queue && lane.in_flight < window;
-        if is_ready && !lane.is_ready {
-            self.ready.push_back(member);
-        } else if !is_ready && lane.is_ready {
-            if self.ready.front() == Some(&member) {
-                self.turn_bytes = 0;
-                self.ready.pop_front();
-            } else if let Some(index) = self.ready.iter().rposition(|&other| other == member) {
-                self.ready.remove(index);
-            }
-        }
-        self.ready_bytes -= lane.ready_bytes;
+        let was_ready = core::mem::replace(&mut lane.is_ready, is_ready);
         self.blocked -= usize::from(lane.is_blocked);
-        lane.is_ready = is_ready;
         lane.is_blocked = has_queue && !is_ready;
-        lane.ready_bytes = if is_ready { lane.queued_bytes } else { 0 };
-        self.ready_bytes += lane.ready_bytes;
         self.blocked += usize::from(lane.is_blocked);
+        if !is_ready && !was_ready {
+            return;
+        }
+        let index =
+            self.groups.iter().position(|group| group.line == lane.line).unwrap_or_else(|| {
+                let ready = VecDeque::new();
+                self.groups.push_back(Group {
+                    line: lane.line,
+                    ready,
+                    turn_bytes: 0,
+                    ready_bytes: 0,
+                });
+                self.groups.len() - 1
+            });
+        let group = &mut self.groups[index];
+        group.ready_bytes -= lane.ready_bytes;
+        lane.ready_bytes = if is_ready { lane.queued_bytes } else { 0 };
+        group.ready_bytes += lane.ready_bytes;
+        if !was_ready {
+            group.ready.push_back(member);
+        } else if !is_ready && group.ready.front() == Some(&member) {
+            group.turn_bytes = 0;
+            group.ready.pop_front();
+        } else if !is_ready && let Some(at) = group.ready.iter().rposition(|&it| it == member) {
+            group.ready.remove(at);
+        }
+        if group.ready.is_empty() {
+            self.groups.remove(index);
+        }
     }
 
     /// Frees the lanes that have nothing to do.

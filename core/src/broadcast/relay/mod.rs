@@ -15,7 +15,7 @@
 //! - A *feed* is the sequence of broadcasts from one boot of one origin. A *serial* is a broadcast's number in its
 //!   feed. Feed and serial together are the broadcast's *position*.
 //! - A *region* is a group of members that are close to each other. Members choose their region by their round-trip
-//!   time to landmark members, the *anchors*.
+//!   time to landmark members, the *anchors*. A *line* is the path that the members of another region share.
 //!
 //! # Files
 //!
@@ -32,7 +32,8 @@
 //! | `forwarder`, `duties` | the choice of relays, and the progress of each duty |
 //! | `transport`, `copies`, `lanes` | acks and retransmissions, the unfinished copies, and the send queues |
 //! | `peers` | the path to each peer, and the fitness of each peer as a relay |
-//! | `bbr`, `uplink` | congestion control, and the estimate of the uplink by which the fanout is chosen |
+//! | `bbr`, `lines` | congestion control for one bottleneck, and the controllers for other regions |
+//! | `uplink` | the estimate of the uplink by which the fanout is chosen |
 //! | `fragment` | a piece in memory |
 //! | `controls`, `compose` | queued acks and requests, and the writing of datagrams |
 //! | `reassembly`, `sequencer` | incomplete payloads, and the order of delivery |
@@ -56,6 +57,7 @@ mod fragment;
 mod history;
 mod lanes;
 mod layout;
+mod lines;
 mod origin;
 mod peers;
 mod reassembly;
@@ -317,6 +319,7 @@ impl RelayRoute {
         if ack.is_catching_up {
             transport.peers.mark_slow(cx.now, sender);
         }
+        transport.hasten_overtaken(table, sender);
         transport.fail_unwanted(cx.now, table, sender);
         self.settle(cx, table);
     }
@@ -386,10 +389,8 @@ impl RelayRoute {
 
     /// Runs the work of a gossip tick.
     pub(super) fn on_tick(&mut self, cx: &mut Context, table: &Table) {
-        self.forwarder.duties.expire(cx.now);
-        self.forwarder.transport.on_tick(cx.now, table);
+        self.forwarder.on_tick(cx, table);
         self.settle(cx, table);
-        self.forwarder.avoid_distant_members(cx, table);
         for peer in self.forwarder.transport.peers.poll_pings(cx.now, PINGS_PER_TICK) {
             self.ping(cx.now, table, peer);
         }

@@ -83,13 +83,12 @@ impl RelayRoute {
     /// If no own piece is in flight, one is sent even if the queues are long, so that relaying cannot starve local
     /// writers.
     pub(super) fn send_own_pieces(&mut self, cx: &mut Context, table: &Table) {
-        while self.backlog.has_sendable()
+        // Pieces that wait for the line of a few members do not count against the window, or they would delay all others.
+        while self.backlog.has_sendable(self.forwarder.transport.waiting_for_a_line())
             && !self.is_cut_off()
             && !self.audience.is_mostly_behind()
             && self.forwarder.transport.len() < COPIES_MAX
-            && !(self.backlog.has_in_flight()
-                && (self.forwarder.transport.has_queue_beyond(OWN_QUEUE_MAX)
-                    || self.forwarder.are_relays_blocked(cx, table)))
+            && !(self.backlog.has_in_flight() && self.must_hold_back(cx, table))
             && let Some(OwnPiece { mut fragment, position, completes }) = self.backlog.pop_piece(cx)
         {
             let Position { serial, .. } = position;
@@ -111,6 +110,8 @@ impl RelayRoute {
                     )
             {
                 self.forwarder.serve(cx, table, id, fragment, plan);
+            } else if let Some(plan) = self.forwarder.plan_crossings() {
+                self.forwarder.serve(cx, table, id, fragment, plan);
             } else {
                 self.forwarder.delegate(cx, table, id, fragment);
             }
@@ -120,6 +121,15 @@ impl RelayRoute {
             }
             self.settle(cx, table);
         }
+    }
+
+    /// Returns whether a further own piece would only wait in a send queue.
+    fn must_hold_back(&self, cx: &Context, table: &Table) -> bool {
+        let transport = &self.forwarder.transport;
+        transport.is_congested_beyond(OWN_QUEUE_MAX, table)
+            || self.forwarder.are_relays_blocked(cx, table)
+            // A copy for each region would be a costly plan if the uplink turned out to be slow.
+            || transport.is_gauging_uplink() && self.forwarder.plan_crossings().is_some()
     }
 
     /// Handles the last ack for one of this node's pieces. Call [`update_pin`](Self::update_pin) afterwards.

@@ -4,12 +4,15 @@
 //! A peer's *base* round-trip time is the shortest one measured recently. The *excess* of a measurement is the amount by
 //! which it exceeds the base. A peer is judged against the other peers, and not against fixed limits. If all peers are
 //! late or lose datagrams, the cause is the network or this node, and avoiding some of them would not help.
+//! Likewise, a peer behind a [line](super::lines) is not blamed for what all peers behind that line have in common.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::bbr::{bytes_at, smooth};
+use super::controls::ACK_DELAY;
+use super::lines::LineId;
 use crate::log::debug;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
@@ -51,6 +54,9 @@ const COMMON_LOSS_SAMPLES: u32 = 128;
 /// contain a queue.
 const RENEWAL_SAMPLES: u8 = 64;
 
+/// Number of acks that must stay late in spite of a smaller window, before their delay counts as a longer route.
+const ROUTE_PROOFS: u8 = 3;
+
 /// A member's suitability as a relay, ordered from best to worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Fitness {
@@ -63,7 +69,7 @@ pub(super) enum Fitness {
     /// The member loses many more datagrams than the others, or the steady view excludes it. As a relay it would lose
     /// the acks of healthy members too, and would skip those members.
     Unreliable,
-    /// The member is suspected, or has not answered since a timeout. Timeouts do not count if most members have them.
+    /// The member is suspected, or has not answered since a timeout.
     Doubtful,
     /// The member cannot keep up, and gets only the pieces that it requests.
     Slow,
@@ -89,6 +95,58 @@ impl Excess {
     }
 }
 
+/// The delay and the loss that several peers have in common, and against which each of them is judged.
+#[derive(Clone, Copy, Debug, Default)]
+struct Standard {
+    excess: Excess,
+    /// The smoothed share of lost datagrams, in 65 536ths.
+    loss: u32,
+    /// The peer of the last lost datagram.
+    last_lossy_peer: Option<MemberId>,
+    /// The peer of the last ack, and the usual excess before that peer's run of acks began.
+    ack_run: Option<(MemberId, Duration)>,
+}
+
+impl Standard {
+    /// Records an ack, and returns the excess that is usual. `is_comparable` says whether the datagram may have waited
+    /// behind others for the same peer.
+    fn on_ack(&mut self, member: MemberId, excess: Duration, is_comparable: bool) -> Duration {
+        // A peer must not set the standard by which it is judged. The last acks of a burst all come from the slowest peer,
+        // and the usual excess would follow that peer's growing queue.
+        let run = self.ack_run.filter(|&(peer, _)| peer == member && is_comparable);
+        let usual = run.map_or(self.excess.mean, |(_, usual)| usual);
+        self.ack_run = Some((member, usual));
+        self.excess.measure(excess.min(late_beyond(usual)));
+        self.loss -= self.loss / COMMON_LOSS_SAMPLES;
+        usual
+    }
+
+    /// Records a lost datagram, and returns the loss rate that is usual.
+    fn on_loss(&mut self, member: MemberId, is_new_loss: bool) -> u32 {
+        // Consecutive losses at one peer count once. In a small cluster, a single lossy peer would otherwise set the
+        // standard by which it is judged.
+        if self.last_lossy_peer.replace(member) != Some(member) && is_new_loss {
+            self.loss += ((1 << 16) - self.loss) / COMMON_LOSS_SAMPLES;
+        }
+        self.loss
+    }
+}
+
+/// Returns the excess beyond which an ack is much later than usual.
+fn late_beyond(usual: Duration) -> Duration {
+    usual * 2 + MARGIN
+}
+
+/// Consecutive late acks with about the same excess.
+#[derive(Clone, Copy, Debug)]
+struct LateRun {
+    least_excess: Duration,
+    /// The most bytes that were ahead of any of these datagrams.
+    most_ahead: usize,
+    /// Number of the datagrams that had at most half as many bytes ahead.
+    proofs: u8,
+}
+
 /// The measurements of the path to one member.
 #[derive(Debug, Default)]
 struct Peer {
@@ -103,10 +161,13 @@ struct Peer {
     recent_rtt: Option<Duration>,
     samples: u8,
     excess: Excess,
+    late_run: Option<LateRun>,
+    /// The line that the last datagram has crossed.
+    line: Option<LineId>,
     /// The smoothed share of lost datagrams, in 65 536ths.
     loss: u32,
     /// The number of the last lost datagram.
-    last_lost: Option<u32>,
+    last_lost: Option<u64>,
     answered_at: Option<Instant>,
     /// Number of timeouts since the last answer, and the time of the latest one.
     timeouts: u8,
@@ -120,13 +181,31 @@ struct Peer {
 }
 
 impl Peer {
-    fn end_silence(&mut self, now: Instant) {
-        // What is lost in an outage says nothing about the path afterwards, and would keep the window from growing.
-        if core::mem::take(&mut self.timeouts) >= SILENT_AFTER {
-            self.loss = 0;
-            self.unreliable_until = now;
-            self.strained_until = self.strained_until.max(now + AVOID_FOR);
+    fn new() -> Self {
+        Self { window: BUFFER_SHARE / 2, ..Self::default() }
+    }
+
+    /// Records a late ack. Returns whether the route has become longer, in which case the excess is now part of the base.
+    ///
+    /// Late acks shrink the window. A queue then drains, as in BBR's `ProbeRTT`, whereas a route stays as long as it is.
+    fn detect_longer_route(&mut self, excess: Duration, ahead: usize) -> bool {
+        let is_steady = |run: &LateRun| run.least_excess.abs_diff(excess) <= run.least_excess / 8;
+        let first = LateRun { least_excess: excess, most_ahead: ahead, proofs: 0 };
+        let run = self.late_run.filter(is_steady).unwrap_or(first);
+        let run = LateRun {
+            least_excess: run.least_excess.min(excess),
+            most_ahead: run.most_ahead.max(ahead),
+            proofs: run.proofs + u8::from(ahead * 2 <= run.most_ahead),
+        };
+        self.late_run = Some(run);
+        if run.proofs < ROUTE_PROOFS {
+            return false;
         }
+        // The timeouts of the change were no losses. The path starts afresh, as after a migration (RFC 9000, 9.4).
+        let base_rtt = self.base_rtt.map(|base| base + run.least_excess);
+        let Self { line, answered_at, timeouts, busy_until, used_at, .. } = *self;
+        *self = Self { base_rtt, line, answered_at, timeouts, busy_until, used_at, ..Self::new() };
+        true
     }
 
     /// Takes a lost datagram off the window. The losses of one flight at most halve the window, like those of one
@@ -149,7 +228,7 @@ pub(super) struct WindowUse {
     /// Bytes that were unacknowledged at the peer when the datagram was sent.
     pub(super) ahead: usize,
     /// The datagram's number among those for its peer.
-    pub(super) number: u32,
+    pub(super) number: u64,
     /// Whether the datagram repeats one that has timed out.
     pub(super) is_repeat: bool,
 }
@@ -170,7 +249,6 @@ impl WindowUse {
 pub(super) struct AckSample {
     pub(super) window_use: WindowUse,
     pub(super) excess: Duration,
-    pub(super) is_requested: bool,
 }
 
 /// The members to which this node has recently sent broadcast data.
@@ -178,14 +256,10 @@ pub(super) struct AckSample {
 pub(super) struct Peers {
     by_member: BTreeMap<MemberId, Peer>,
     silent: BTreeSet<MemberId>,
-    /// The excess and the loss rate of all peers together. In a large cluster, each peer is measured too rarely to
-    /// track changing queues.
-    excess: Excess,
-    loss: u32,
-    /// The peer of the last lost datagram.
-    last_lossy_peer: Option<MemberId>,
-    /// The peer of the last ack, and the usual excess before that peer's run of acks began.
-    ack_run: Option<(MemberId, Duration)>,
+    /// The standard of all peers together. In a large cluster, each peer is measured too rarely to track changing queues.
+    common: Standard,
+    /// The standard of the peers behind each line.
+    by_line: BTreeMap<LineId, Standard>,
     /// The highest base round-trip time of any peer. It is assumed for peers that have not been measured.
     farthest: Option<Duration>,
     period_began_at: Instant,
@@ -197,8 +271,7 @@ pub(super) struct Peers {
 
 impl Peers {
     fn entry(&mut self, now: Instant, member: MemberId) -> &mut Peer {
-        let new = || Peer { window: BUFFER_SHARE / 2, ..Peer::default() };
-        let peer = self.by_member.entry(member).or_insert_with(new);
+        let peer = self.by_member.entry(member).or_insert_with(Peer::new);
         peer.used_at = now;
         peer
     }
@@ -209,10 +282,7 @@ impl Peers {
             Some(peer) if peer.timeouts >= SILENT_AFTER => Fitness::Silent,
             Some(peer) if now < peer.slow_until => Fitness::Slow,
             _ if !is_alive => Fitness::Doubtful,
-            // If most peers time out, this node's own queue has overflowed. Avoiding them would overload the few others.
-            Some(peer) if peer.timeouts > 0 && self.silent.len() * 2 <= table.live() => {
-                Fitness::Doubtful
-            }
+            Some(peer) if peer.timeouts > 0 => Fitness::Doubtful,
             Some(peer) if now < peer.unreliable_until => Fitness::Unreliable,
             Some(peer) if now < peer.strained_until => Fitness::Strained,
             Some(peer) if Some(now) < peer.busy_until && !self.are_mostly_busy() => Fitness::Busy,
@@ -229,34 +299,50 @@ impl Peers {
         self.by_member.get(&member).and_then(|peer| peer.base_rtt).or_else(|| table.rtt(member))
     }
 
-    /// Returns the time within which a peer at this member's distance normally answers.
-    pub(super) fn usual_rtt(&self, table: &Table, member: MemberId) -> Duration {
-        self.base_rtt(table, member).or(self.farthest).unwrap_or(RTT_UNKNOWN) + self.excess.mean
+    /// Returns the standards that apply to a peer: the common one, and that of the peer's line.
+    fn standards(&self, peer: Option<&Peer>) -> impl Iterator<Item = &Standard> {
+        let of_line = peer.and_then(|peer| self.by_line.get(&peer.line?));
+        core::iter::once(&self.common).chain(of_line)
     }
 
-    /// Returns the retransmission timeout for a peer. The timeout grows with the queueing delay, so that a delayed
-    /// datagram is not mistaken for a lost one.
+    fn assumed_rtt(&self, table: &Table, member: MemberId) -> Duration {
+        self.base_rtt(table, member).or(self.farthest).unwrap_or(RTT_UNKNOWN)
+    }
+
+    /// Returns the time within which a peer at this member's distance normally answers.
+    pub(super) fn usual_rtt(&self, table: &Table, member: MemberId) -> Duration {
+        let usual = self.standards(self.by_member.get(&member)).map(|it| it.excess.mean).max();
+        self.assumed_rtt(table, member) + usual.unwrap_or_default()
+    }
+
+    /// Returns the time after which a datagram is lost, if the peer has acknowledged a later one.
+    ///
+    /// The time grows with the queueing delay and the jitter, so that a delayed datagram is not mistaken for a lost one.
+    pub(super) fn loss_delay(&self, table: &Table, member: MemberId) -> Duration {
+        let (base, peer) = (self.assumed_rtt(table, member), self.by_member.get(&member));
+        let excesses = self.standards(peer).map(|it| it.excess).chain(peer.map(|it| it.excess));
+        base + base / 8 + excesses.map(Excess::bound).max().unwrap_or_default() + ACK_DELAY
+    }
+
+    /// Returns the time after which a datagram is lost, if the peer has acknowledged no later one.
     pub(super) fn timeout(&self, table: &Table, member: MemberId) -> Duration {
-        let base = self.base_rtt(table, member).or(self.farthest).unwrap_or(RTT_UNKNOWN);
-        let peer = self.by_member.get(&member);
-        let excess = peer.map_or(Duration::ZERO, |peer| peer.excess.bound());
-        let backoff = 1 << peer.map_or(0, |peer| peer.timeouts);
-        base + base / 8 + excess.max(self.excess.bound()) + MARGIN * backoff
+        let backoff = 1 << self.by_member.get(&member).map_or(0, |peer| peer.timeouts);
+        self.loss_delay(table, member) - ACK_DELAY + MARGIN * backoff
     }
 
     /// Returns the time within which even the farthest peer should answer.
     pub(super) fn longest_timeout(&self) -> Duration {
-        self.farthest.unwrap_or(RTT_UNKNOWN) + self.excess.bound() + MARGIN
+        self.farthest.unwrap_or(RTT_UNKNOWN) + self.common.excess.bound() + MARGIN
     }
 
     /// Returns whether many datagrams to all peers are lost, which suggests a fault of this node's own link.
     pub(super) const fn are_lossy(&self) -> bool {
-        self.loss > HEAVY_LOSS
+        self.common.loss > HEAVY_LOSS
     }
 
     /// The longest queueing delay that recent acks make likely.
     pub(super) fn queueing_delay(&self) -> Duration {
-        self.excess.bound()
+        self.common.excess.bound()
     }
 
     /// Returns whether any peer has not answered since a timeout.
@@ -299,21 +385,32 @@ impl Peers {
         peer.strained_until = now + PERIOD;
     }
 
+    /// Records the line that a datagram for a member crosses, and returns the member's [`base_rtt`](Self::base_rtt).
+    pub(super) fn on_sent(
+        &mut self,
+        now: Instant,
+        table: &Table,
+        member: MemberId,
+        line: Option<LineId>,
+    ) -> Option<Duration> {
+        let peer = self.entry(now, member);
+        peer.line = line;
+        peer.base_rtt.or_else(|| table.rtt(member))
+    }
+
     /// Records an ack or a pong.
     pub(super) fn on_answer(&mut self, now: Instant, member: MemberId) {
-        // If no peer answered, the outage was this node's own. The first peer to answer must not get the work of all.
-        let was_silent = |peer: &Peer| peer.timeouts >= SILENT_AFTER;
+        // If all peers were silent, the outage was this node's own. The first peer to answer must not get the work of all.
         if self.silent.len() == self.by_member.len()
-            && self.by_member.get(&member).is_some_and(was_silent)
+            && self.by_member.get(&member).is_some_and(|peer| peer.timeouts >= SILENT_AFTER)
         {
-            self.by_member.values_mut().for_each(|peer| peer.end_silence(now));
+            self.by_member.values_mut().for_each(|peer| peer.timeouts = 0);
             self.silent.clear();
         }
         self.answered_at = Some(now);
         let peer = self.entry(now, member);
         peer.answered_at = Some(now);
-        if peer.timeouts > 0 {
-            peer.end_silence(now);
+        if core::mem::take(&mut peer.timeouts) > 0 {
             self.silent.remove(&member);
         }
     }
@@ -347,29 +444,26 @@ impl Peers {
         rate: u64,
     ) {
         let WindowUse { charge, ahead, .. } = ack.window_use;
-        // A peer must not set the standard by which it is judged. The last acks of a burst all come from the slowest peer,
-        // and the usual excess would follow that peer's growing queue.
         let is_comparable = ahead > 0 && self.by_member.len() > 1;
-        let run = self.ack_run.filter(|&(peer, _)| peer == member && is_comparable);
-        let usual = run.map_or(self.excess.mean, |(_, usual)| usual);
-        self.ack_run = Some((member, usual));
-        let late = usual * 2 + MARGIN;
-        // A long answer to a slow peer fills that peer's queue, which says nothing about the other peers.
-        if !ack.is_requested || ahead == 0 {
-            self.excess.measure(ack.excess.min(late));
+        let mut usual = self.common.on_ack(member, ack.excess, is_comparable);
+        if let Some(line) = self.by_member.get(&member).and_then(|peer| peer.line) {
+            let standard = self.by_line.entry(line).or_default();
+            usual = usual.max(standard.on_ack(member, ack.excess, is_comparable));
         }
-        self.loss -= self.loss / COMMON_LOSS_SAMPLES;
         let peer = self.entry(now, member);
         peer.loss -= peer.loss / ack.window_use.loss_weight();
-        if ack.excess > late && peer.excess.mean > late / 2 {
+        // A single late ack may be jitter. If the peer's acks are late on average too, its downlink has a queue.
+        let late = late_beyond(usual);
+        if ack.excess <= late || peer.excess.mean <= late / 2 {
+            peer.late_run = None;
+        } else if !peer.detect_longer_route(ack.excess, ahead) {
             peer.window = (peer.window.min(ahead + charge)).saturating_sub(charge / 2).max(1);
             return self.mark_strained(now, member);
         }
+        // A window that is not in use says nothing about the path, and must not grow (RFC 9002, 7.8).
         if peer.window < (ahead * 2).max(BUFFER_SHARE / 2) {
-            // As in TCP Veno, loss on a path without a queue is no congestion. The rule applies only to requested pieces,
-            // because an origin would have to wait while a pushed piece is retransmitted.
-            let has_room = peer.loss < HEAVY_LOSS || ack.is_requested && ack.excess <= usual;
-            let growth = if has_room { charge } else { charge / 4 };
+            // The window of a lossy peer stays small, so that the relays skip that peer before an origin has to wait for it.
+            let growth = if peer.loss < HEAVY_LOSS { charge } else { charge / 4 };
             let on_path = bytes_at(rate, peer.base_rtt.unwrap_or_default() + usual);
             peer.window = (peer.window + growth).min(BUFFER_SHARE + on_path);
         }
@@ -385,18 +479,16 @@ impl Peers {
     ) {
         // A short outage, a longer route or one lost message of acks makes a run of datagrams time out. That counts as one
         // loss, unless the retransmissions are lost too.
-        let previous = self.entry(now, member).last_lost.replace(window_use.number);
+        let peer = self.entry(now, member);
+        let previous = peer.last_lost.replace(window_use.number);
         let is_in_run = previous == Some(window_use.number.wrapping_sub(1));
-        let is_new_loss = u32::from(window_use.is_repeat || !is_in_run);
-        // Consecutive losses at one peer count once for the common rate. In a small cluster, a single lossy peer would
-        // otherwise set the standard by which it is judged.
-        if self.last_lossy_peer.replace(member) != Some(member) {
-            self.loss += is_new_loss * ((1 << 16) - self.loss) / COMMON_LOSS_SAMPLES;
-        }
-        let usual_loss = self.loss;
+        let is_new_loss = window_use.is_repeat || !is_in_run;
+        let of_line = peer.line.and_then(|line| self.by_line.get_mut(&line));
+        let on_line = of_line.map_or(0, |standard| standard.on_loss(member, is_new_loss));
+        let usual_loss = self.common.on_loss(member, is_new_loss).max(on_line);
         let peer = self.entry(now, member);
         peer.shrink_window(now, sent_at, window_use);
-        peer.loss += is_new_loss * ((1 << 16) - peer.loss) / window_use.loss_weight();
+        peer.loss += u32::from(is_new_loss) * ((1 << 16) - peer.loss) / window_use.loss_weight();
         if peer.loss > HEAVY_LOSS + 2 * usual_loss {
             peer.unreliable_until = now + PERIOD;
         }
@@ -449,6 +541,8 @@ impl Peers {
             now < peer.used_at + PERIOD * 6
         });
         self.retain_members(table);
+        let lines: BTreeSet<_> = self.by_member.values().filter_map(|peer| peer.line).collect();
+        self.by_line.retain(|line, _| lines.contains(line));
         let bases = self.by_member.values().filter_map(|peer| peer.base_rtt);
         self.farthest = bases.max().or(self.farthest);
     }
@@ -469,7 +563,12 @@ mod tests {
 
     /// Returns the datagram with this number, which is sent while a whole window is unacknowledged.
     const fn datagram(number: u32) -> WindowUse {
-        WindowUse { charge: 2_000, ahead: BUFFER_SHARE / 2, number, is_repeat: false }
+        WindowUse {
+            charge: 2_000,
+            ahead: BUFFER_SHARE / 2,
+            number: number as u64,
+            is_repeat: false,
+        }
     }
 
     #[test]
@@ -485,27 +584,7 @@ mod tests {
         let later = NOW + PERIOD;
         assert_eq!([(); 2].map(|()| peers.poll_pings(later, 8).len()), [1, 0]);
         peers.on_answer(later, a);
-        assert!(peers.fitness(later, &table, a) == Fitness::Strained && !peers.has_silent());
-    }
-
-    #[test]
-    fn the_losses_of_an_outage_do_not_count_once_the_peer_answers() {
-        let (table, [a, _]) = members();
-        let mut peers = Peers::default();
-        let window_use = datagram(0);
-        for flight in 1..=40 {
-            let sent_at = NOW + 50 * MS * flight;
-            peers.on_timeout(sent_at + MS, a, sent_at, datagram(2 * flight));
-        }
-        let back = NOW + 2_100 * MS;
-        peers.on_answer(back, a);
-        let verdicts = [back, back + AVOID_FOR].map(|now| peers.fitness(now, &table, a));
-        assert_eq!(verdicts, [Fitness::Strained, Fitness::Good]);
-        let closed = peers.window(a);
-        assert!(closed < window_use.charge);
-        peers.on_delivery(back, a, AckSample { window_use, excess: MS, is_requested: false }, 0);
-        let growth = peers.window(a) - closed;
-        assert_eq!(growth, window_use.charge, "the window doubles in each round trip");
+        assert!(peers.fitness(later, &table, a) < Fitness::Doubtful && !peers.has_silent());
     }
 
     #[test]
@@ -542,7 +621,7 @@ mod tests {
         let mut peers = Peers::default();
         let mut acknowledge = |peer, excess| {
             let excess = peers.measure(NOW, &table, peer, MS + excess).unwrap_or_default();
-            let sample = AckSample { window_use: datagram(0), excess, is_requested: false };
+            let sample = AckSample { window_use: datagram(0), excess };
             peers.on_delivery(NOW, peer, sample, 0);
         };
         acknowledge(healthy, Duration::ZERO);
@@ -564,23 +643,37 @@ mod tests {
     }
 
     #[test]
-    fn timeouts_of_all_peers_are_blamed_on_this_node() {
+    fn the_silence_of_all_peers_ends_with_the_first_answer() {
         let (table, [a, b]) = members();
         let mut peers = Peers::default();
-        let mut verdicts = Vec::new();
-        for flight in 1..=3 {
+        for (flight, peer) in (1..=3).flat_map(|flight| [(flight, a), (flight, b)]) {
             let sent_at = NOW + 50 * MS * flight;
-            for peer in [a, b] {
-                peers.on_timeout(sent_at + MS, peer, sent_at, datagram(flight));
-                verdicts.push(peers.fitness(sent_at, &table, b));
-            }
+            peers.on_timeout(sent_at + MS, peer, sent_at, datagram(flight));
         }
-        assert_eq!([verdicts[1], verdicts[5]], [Fitness::Good, Fitness::Silent]);
+        assert_eq!(peers.fitness(NOW + PERIOD, &table, b), Fitness::Silent);
         peers.on_answer(NOW + PERIOD, a);
-        assert_eq!(
-            [a, b].map(|it| peers.fitness(NOW + PERIOD, &table, it)),
-            [Fitness::Strained; 2]
-        );
+        assert!(peers.fitness(NOW + PERIOD, &table, b) < Fitness::Doubtful);
+    }
+
+    /// Returns a peer's base round trip and window after it has acknowledged lone datagrams with these round trips, in turn
+    /// with a peer that is 1 ms away.
+    fn acknowledge_lone(rtts: [u32; 12]) -> (Option<Duration>, usize) {
+        let (table, [far, near]) = members();
+        let mut peers = Peers::default();
+        let samples = rtts.into_iter().flat_map(|ms| [(far, ms), (near, 1), (near, 1)]);
+        for (peer, ms) in [(far, 1)].into_iter().chain(samples) {
+            let excess = peers.measure(NOW, &table, peer, ms * MS).unwrap_or_default();
+            let window_use = WindowUse { ahead: 0, ..datagram(0) };
+            peers.on_delivery(NOW, peer, AckSample { window_use, excess }, 0);
+        }
+        (peers.base_rtt(&table, far), peers.window(far))
+    }
+
+    #[test]
+    fn a_steady_delay_is_a_longer_route_and_a_changing_one_is_a_queue() {
+        assert_eq!(acknowledge_lone([300; 12]), (Some(300 * MS), BUFFER_SHARE / 2));
+        let changing = core::array::from_fn(|index| [300, 600, 450][index % 3]);
+        assert_eq!(acknowledge_lone(changing), (Some(MS), 1));
     }
 
     #[test]

@@ -14,7 +14,6 @@
 //! 5. If C dies, D becomes an anchor and keeps the number 7.
 
 use super::anchors::{Anchors, RADIUS};
-use super::forwarder::FLAT_MAX;
 use super::peers::Fitness;
 use super::transport::Transport;
 use crate::context::Context;
@@ -96,10 +95,9 @@ impl Regions {
         chosen.filter(|_| self.quiet_ticks >= TICKS_PER_ROUND).unwrap_or(place)
     }
 
-    /// Returns whether regions are useful. They are not if the cluster is in one location, or is so small that an
-    /// origin sends directly to every member.
+    /// Returns whether regions are useful. They are not if the cluster is in one location, or has only two members.
     fn needs_regions(&mut self, cx: &Context, table: &Table, transport: &Transport) -> bool {
-        if table.live() <= FLAT_MAX + 1 {
+        if table.live() <= 2 {
             return false;
         }
         if !self.anchors.is_empty() {
@@ -111,7 +109,9 @@ impl Regions {
             let is_distant = |(id, record): (MemberId, &Record)| {
                 // The answers of a slow member wait in that member's queue, which makes the member look far. So only the
                 // shortest round trip counts, and a member that is busy or late does not count at all.
-                let is_far = table.rtt(id).min(transport.peers.base_rtt(table, id)) > Some(radius)
+                // The probes of a very distant member are answered too late to be measured.
+                let measured = table.rtt(id).into_iter().chain(transport.peers.base_rtt(table, id));
+                let is_far = measured.min() > Some(radius)
                     && !matches!(
                         transport.peers.fitness(cx.now, table, id),
                         Fitness::Busy | Fitness::Strained | Fitness::Slow

@@ -9,11 +9,14 @@
 //! 3. B at once requests the rest, and reports its progress to A. If C has nothing more, B asks A itself.
 //! 4. If A no longer keeps 10 to 19, its heartbeat says so. B reports them as missed, and never delivers them.
 //!
+//! If A is in another region, B's whole region may lack the same broadcasts. Only one member of the region, the *fetcher* of
+//! that feed, then asks A. B asks the fetcher before it asks A, and waits for as long as the fetcher says that it is fetching
+//! what B needs. The broadcasts thus cross the line between the regions once.
+//!
 //! A broadcast that is not settled may only be delayed by congestion, which a request would make worse. It is therefore
 //! requested only when its feed has gone quiet, as it does if the origin dies.
 
-use alloc::collections::{BTreeMap, VecDeque};
-use alloc::vec::Vec;
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
 
 use super::audience::boot_of;
@@ -39,6 +42,10 @@ const STALLED_AFTER: Duration = Duration::from_millis(400);
 
 /// Number of kinds of source that are asked in turn: a nearby member, the origin, and the sender of an offer.
 const SOURCE_KINDS: u8 = 3;
+
+/// Number of gossip ticks at which the fetcher is asked, although it is not fetching. It may learn of the gap a little later
+/// than this node, or may first have to fetch earlier broadcasts within the region.
+const FETCHER_TRIES: u8 = 3;
 
 /// Pause between requests, once each kind of source has been asked in vain.
 const RETRY_AFTER: Duration = Duration::from_secs(2);
@@ -153,7 +160,13 @@ impl RelayRoute {
         offers: Entries<'_, Offer>,
     ) {
         for offer in offers.iter().take(ENTRIES_MAX) {
-            if offer == Offer::end_of_answer(offer.feed) {
+            if offer == Offer::fetching(offer.feed) {
+                if let Some(state) = self.feeds.get_mut(offer.feed)
+                    && let RepairSource::Fetcher { tries } = &mut state.source
+                {
+                    *tries = 0;
+                }
+            } else if offer == Offer::end_of_answer(offer.feed) {
                 // Addresses are compared, because `from` may be the predecessor of the member that has answered.
                 let addr_of = |member| table.get(member).map(|record| record.addr);
                 if self
@@ -285,20 +298,7 @@ impl RelayRoute {
             cx.stats.rumors_missed = cx.stats.rumors_missed.saturating_add(count);
             cx.emit(EventKind::RumorsMissed { origin, count });
         }
-        let peers = &self.forwarder.transport.peers;
-        let is_overdue = |(_, request): &(&u64, &OpenRequest)| {
-            let is_gone = table.get(request.to).is_none_or(|record| !record.state.is_live());
-            is_gone
-                || cx.now
-                    >= request.active_at
-                        + self.requests.late_after() / 2
-                        + peers.timeout(table, request.to)
-        };
-        for feed in
-            self.requests.open.iter().filter(is_overdue).map(|(&feed, _)| feed).collect::<Vec<_>>()
-        {
-            self.end_request(cx, table, feed);
-        }
+        self.time_out_requests(cx, table);
         self.send_requests(cx, table);
         if self.requests.due.is_empty() {
             self.requests.due.extend(self.feeds.with_gaps());
@@ -306,18 +306,60 @@ impl RelayRoute {
         }
     }
 
+    /// Ends the requests whose sources have sent nothing for too long.
+    fn time_out_requests(&mut self, cx: &Context, table: &Table) {
+        let mut doubted = BTreeSet::new();
+        for (feed, OpenRequest { to, active_at, .. }) in self.requests.open.clone() {
+            let peers = &self.forwarder.transport.peers;
+            let due_at = active_at + peers.timeout(table, to);
+            // A congested source needs long for its answer, but answers pings at once. A source that has crashed must not get
+            // the same time, because crashed relays are what makes pieces late during a deploy.
+            let has_answered = peers.has_answered_since(to, active_at);
+            let wait = if has_answered { self.requests.late_after() } else { LATE_MIN } / 2;
+            if cx.now >= due_at + wait || table.get(to).is_none_or(|it| !it.state.is_live()) {
+                self.end_request(cx, table, feed);
+            } else if cx.now >= due_at && !has_answered {
+                doubted.insert(to);
+            }
+        }
+        for source in doubted {
+            self.ping(cx.now, table, source);
+        }
+    }
+
     /// Closes a request that was answered or has timed out, and lets its feed wait for another turn.
     fn end_request(&mut self, cx: &Context, table: &Table, feed: u64) {
+        let has_fetcher = self.find_fetcher(cx, table, feed).is_some();
         let Some((request, state)) = self.requests.open.remove(&feed).zip(self.feeds.get_mut(feed))
         else {
             return;
         };
+        if request.kind == RequestKind::Owed && request.received.is_none() && has_fetcher {
+            match state.source {
+                RepairSource::Nearby => {
+                    state.source = RepairSource::Fetcher { tries: 0 };
+                    self.requests.source = None;
+                    return self.requests.due.push_back(feed);
+                }
+                // The feed gets its next turn at the next tick.
+                RepairSource::Fetcher { tries } if tries < FETCHER_TRIES => {
+                    state.source = RepairSource::Fetcher { tries: tries + 1 };
+                    return;
+                }
+                _ => {}
+            }
+        }
         let (failures, next_at) = match request.kind {
             RequestKind::Owed => (&mut state.failures, &mut state.next_request_at),
             _ => (&mut state.replay_failures, &mut state.next_replay_at),
         };
         if let Some(received) = request.received {
             *failures = 0;
+            // Another member of the region may have the next broadcasts by now, and asking it costs little time. Otherwise
+            // all members would stay with one source, and would share that source's uplink or line.
+            if self.forwarder.transport.lines.has_nearer_members {
+                state.source = RepairSource::Nearby;
+            }
             if request.kind != RequestKind::Owed {
                 // The usual round trip would include the very queue that replays must not build up.
                 let rtt =
@@ -350,6 +392,23 @@ impl RelayRoute {
         }
     }
 
+    /// Returns the other member that fetches a feed for this node's region, if the feed's origin is in another region.
+    fn find_fetcher(&self, cx: &Context, table: &Table, feed: u64) -> Option<MemberId> {
+        let origin = self.feeds.get(feed)?.find_origin(table)?;
+        let is_remote = self.forwarder.is_beyond_line(table, origin);
+        is_remote.then(|| self.forwarder.find_fetcher(cx, table, feed))?
+    }
+
+    /// Returns whether this node is waiting for this very broadcast from another region.
+    ///
+    /// A member that lacks earlier broadcasts too may be slow, and nobody must wait for it. Nor does a request within the
+    /// region count, or two members could wait for each other.
+    pub(super) fn is_fetching(&self, table: &Table, feed: u64, serial: u32) -> bool {
+        self.requests.open.get(&feed).is_some_and(|request| {
+            request.kind == RequestKind::Owed && self.forwarder.is_beyond_line(table, request.to)
+        }) && self.feeds.first_needed(feed) == serial
+    }
+
     fn send_requests(&mut self, cx: &mut Context, table: &Table) {
         while self.requests.open.len() < REQUESTS_MAX
             && let Some(feed) = self.requests.due.pop_front()
@@ -376,12 +435,14 @@ impl RelayRoute {
         if self.requests.source.filter(is_usable).is_none() {
             self.requests.source = self.forwarder.choose_source(cx, table);
         }
-        let to = self
-            .feeds
-            .get(feed)?
-            .preferred_source(table)
-            .filter(is_usable)
-            .or(self.requests.source)?;
+        let state = self.feeds.get(feed)?;
+        let preferred = match state.source {
+            RepairSource::Nearby => None,
+            RepairSource::Fetcher { .. } => self.find_fetcher(cx, table, feed),
+            RepairSource::Origin => state.find_origin(table),
+            RepairSource::Holder => state.holder,
+        };
+        let to = preferred.filter(is_usable).or(self.requests.source)?;
         // The pace of replays depends on the round trip, which a new member may not have measured yet.
         if kind != RequestKind::Owed && self.forwarder.transport.peers.base_rtt(table, to).is_none()
         {
@@ -426,6 +487,29 @@ mod tests {
             route.repair(&mut cx, &table);
             core::iter::from_fn(|| route.controls.pop()).count()
         })
+    }
+
+    #[test]
+    fn only_a_source_that_answers_pings_gets_the_time_of_a_congested_cluster() {
+        let are_open = [false, true].map(|has_answered| {
+            let (mut cx, (table, _)) = (Context::sample(), Table::sample(2));
+            let mut route = RelayRoute::new([1; 32], &cx.params);
+            let (to, kind) = (table.find(b"0").unwrap(), RequestKind::Owed);
+            let request =
+                OpenRequest { to, kind, sent_at: cx.now, active_at: cx.now, received: None };
+            route.requests.open.insert(1, request);
+            route.requests.lateness = LATE_MAX;
+            cx.now += LATE_MIN / 2;
+            route.time_out_requests(&cx, &table);
+            assert!(route.controls.pop().is_some(), "the source is pinged");
+            if has_answered {
+                route.forwarder.transport.peers.on_answer(cx.now, to);
+            }
+            cx.now += LATE_MIN;
+            route.time_out_requests(&cx, &table);
+            route.requests.open.contains_key(&1)
+        });
+        assert_eq!(are_open, [false, true]);
     }
 
     #[test]

@@ -24,10 +24,17 @@ use crate::wire::relay::{AnswerLimits, MissingRange, Offer, Position, RelayContr
 pub(super) const ENTRIES_MAX: usize = 128;
 
 impl RelayRoute {
+    fn has_own_offer(&self, now: Instant) -> bool {
+        self.started_at.is_some_and(|at| now < at + FORGOTTEN_AFTER)
+    }
+
+    pub(in crate::broadcast) fn has_offers(&self, cx: &Context) -> bool {
+        (!self.archive.is_empty() || self.has_own_offer(cx.now)) && cx.params.repair.is_some()
+    }
+
     /// Returns the offers that fit `room` bytes.
     fn offers(&mut self, cx: &Context, room: usize) -> Vec<Offer> {
-        let started_at = self.started_at.filter(|&at| cx.now < at + FORGOTTEN_AFTER);
-        if self.archive.is_empty() && started_at.is_none() || cx.params.repair.is_none() {
+        if !self.has_offers(cx) {
             return Vec::new();
         }
         let max = (room.saturating_sub(RelayControl::OVERHEAD) / Offer::LEN).min(ENTRIES_MAX);
@@ -36,7 +43,7 @@ impl RelayRoute {
         // An origin keeps advertising its last serial, with an empty range, after its broadcasts have expired.
         // Otherwise a member that returns from a long partition would never learn that it missed them.
         let feed = self.backlog.feed();
-        if started_at.is_some()
+        if self.has_own_offer(cx.now)
             && offers.len() < max
             && offers.iter().all(|offer| offer.feed != feed)
         {
@@ -50,14 +57,14 @@ impl RelayRoute {
         offers
     }
 
-    /// Adds offers to a probe. They never make the probe longer than the route's own datagrams.
+    /// Adds offers to a probe. They take at most half of the room that the route's own datagrams would have.
     pub(in crate::broadcast) fn piggyback_offers(
         &mut self,
         cx: &Context,
         writer: &mut PacketWriter<'_>,
     ) {
         let unused = cx.params.packet_size_max() - datagram_len_max(cx);
-        let offers = self.offers(cx, writer.budget().saturating_sub(unused + PART_OVERHEAD));
+        let offers = self.offers(cx, writer.budget().saturating_sub(unused + PART_OVERHEAD) / 2);
         if !offers.is_empty() {
             // The write cannot fail, because the number of offers was computed from the free space.
             let _ = writer.part(|out| {
@@ -129,7 +136,16 @@ impl RelayRoute {
             fragments.push(fragment);
         }
         cx.stats.pulls_unanswered += u64::from(fragments.is_empty());
-        self.forwarder.supply(cx, id, from, fragments);
+        if fragments.is_empty()
+            && ranges.iter().next().is_some_and(|it| self.is_fetching(table, feed, it.serial))
+        {
+            return self.send_mark(
+                table,
+                from,
+                &[Offer::fetching(feed), Offer::end_of_answer(feed)],
+            );
+        }
+        self.forwarder.supply(cx, table, id, from, fragments);
         if let Some(duty) = self.forwarder.duties.get_open(id) {
             duty.is_replay = is_replay;
         }
@@ -157,9 +173,13 @@ impl RelayRoute {
 
     /// Tells a member that the answer to its request is complete.
     pub(super) fn end_answer(&mut self, table: &Table, to: MemberId, feed: u64) {
+        self.send_mark(table, to, &[Offer::end_of_answer(feed)]);
+    }
+
+    fn send_mark(&mut self, table: &Table, to: MemberId, offers: &[Offer]) {
         if let Some(record) = table.get(to) {
             let head = RelayControl::Offers(Entries::none());
-            self.controls.send_with(record.addr.socket_addr(), head, &[Offer::end_of_answer(feed)]);
+            self.controls.send_with(record.addr.socket_addr(), head, offers);
         }
     }
 }

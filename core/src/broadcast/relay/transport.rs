@@ -7,7 +7,7 @@
 //! A copy passes through these states:
 //!
 //! 1. **Queued.** The copy waits for room in the peer's window, and for congestion control to allow another datagram.
-//! 2. **In flight.** The copy waits for an ack. After a timeout it is queued again, unless another relay can take over.
+//! 2. **In flight.** The copy waits for an ack. If it is lost, it is queued again, unless another relay can take over.
 //!    If the ack says that the peer has nothing left to forward, the copy is done.
 //! 3. **Delegated.** The peer has the piece and is forwarding it. The peer sends a second, *deferred* ack when it has
 //!    finished. If that ack is overdue, the transport *polls* the peer, which may have died or whose ack may be lost.
@@ -19,11 +19,12 @@ use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::bbr::{Bbr, bytes_at};
+use super::bbr::{Bbr, Departure, bytes_at};
 use super::copies::{Copies, CopyState, OutgoingCopy, SentDatagram};
 use super::duties::{DutyId, Task};
 use super::fragment::DATAGRAM_OVERHEAD;
 use super::lanes::{Lane, Lanes};
+use super::lines::{LineId, Lines};
 use super::peers::{AckSample, Fitness, Peers, WindowUse};
 use super::uplink::Uplink;
 use crate::log::debug;
@@ -46,6 +47,9 @@ const LIFETIME: Duration = Duration::from_secs(60);
 
 /// The wait in a queue from which that queue counts as too long.
 const LONG_WAIT: Duration = Duration::from_millis(250);
+
+/// Size of a burst that suffices for an estimate of the uplink.
+const GAUGING_BYTES: usize = 16 << 10;
 
 /// The result of sending a copy.
 #[derive(Debug)]
@@ -80,7 +84,9 @@ pub(super) struct Transport {
     next_ticket: u32,
     outcomes: VecDeque<Outcome>,
     pub(super) peers: Peers,
+    /// The controller of this node's uplink, through which all datagrams leave.
     bbr: Bbr,
+    pub(super) lines: Lines,
     uplink: Uplink,
 }
 
@@ -95,6 +101,7 @@ impl Transport {
             outcomes: VecDeque::new(),
             peers: Peers::default(),
             bbr: Bbr::new(),
+            lines: Lines::default(),
             uplink: Uplink::default(),
         }
     }
@@ -110,12 +117,47 @@ impl Transport {
 
     /// Returns the bytes that this node's uplink is thought to carry in `time`.
     pub(super) fn capacity_in(&self, time: Duration) -> usize {
-        bytes_at(self.bbr.known_bandwidth().unwrap_or(u64::MAX).min(self.uplink.capacity()), time)
+        bytes_at(self.capacity(), time)
+    }
+
+    fn capacity(&self) -> u64 {
+        self.bbr.known_bandwidth().unwrap_or(u64::MAX).min(self.uplink.capacity())
+    }
+
+    /// Returns whether some line is so narrow that this node's uplink could fill it, and send `copies` times as much in all.
+    pub(super) fn outruns_a_line(&self, copies: usize) -> bool {
+        // A line that gets all of its share of the uplink shows only that share, so the margin is a quarter.
+        let capacity = self.capacity().min(self.uplink.ceiling().unwrap_or(u64::MAX));
+        let share = capacity / copies.max(1) as u64;
+        self.lines.narrowest().is_some_and(|bandwidth| bandwidth <= share - share / 4)
+    }
+
+    /// Returns whether the uplink's capacity is unknown, and the burst that will show it is already queued.
+    pub(super) fn is_gauging_uplink(&self) -> bool {
+        self.uplink.estimate().is_none()
+            && self.lanes.ready_bytes().map(|(_, bytes)| bytes).sum::<usize>() > GAUGING_BYTES
     }
 
     /// Returns whether the pushes that wait for the uplink would take longer than `time` at the current rate.
     pub(super) fn has_queue_beyond(&self, time: Duration) -> bool {
-        self.lanes.ready_bytes() > bytes_at(self.bbr.rate(), time)
+        // Of the pushes for a line, only those wait for the uplink that the line would let pass in that time.
+        let waiting = self.lanes.ready_bytes().map(|(line, bytes)| {
+            self.lines.bbr(line).map_or(bytes, |bbr| bytes.min(bytes_at(bbr.rate(), time)))
+        });
+        waiting.sum::<usize>() > bytes_at(self.bbr.rate(), time)
+    }
+
+    /// Returns whether the pushes for at least half of the members would wait longer than `time`, be it for the uplink or
+    /// for their lines. A queue for fewer members is no congestion, because the origin must not slow down for them.
+    pub(super) fn is_congested_beyond(&self, time: Duration, table: &Table) -> bool {
+        self.has_queue_beyond(time)
+            || self.lines.members_waiting_beyond(time, &self.lanes) * 2 >= table.live()
+    }
+
+    /// Bytes of the pushes in the longest queue for a line.
+    pub(super) fn waiting_for_a_line(&self) -> usize {
+        let queues = self.lanes.ready_bytes().filter_map(|(line, bytes)| line.and(Some(bytes)));
+        queues.max().unwrap_or(0)
     }
 
     /// Returns whether pushes for a member wait for room in that member's window.
@@ -132,7 +174,8 @@ impl Transport {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let timer = self.timers.first().map(|&(at, _)| at);
-        Instant::first([timer, self.lanes.current().and_then(|_| self.bbr.ready_at())])
+        let on_line = self.lanes.turns().filter_map(|(line, _)| self.lines.ready_at(line)).min();
+        Instant::first([timer, on_line.and_then(|at| Some(self.bbr.ready_at()?.max(at)))])
     }
 
     pub(super) fn pop_outcome(&mut self) -> Option<Outcome> {
@@ -142,7 +185,8 @@ impl Transport {
     // ── Sending ─────────────────────────────────────────────────────────────────────────────────
 
     /// Queues a copy for a member.
-    pub(super) fn send(&mut self, now: Instant, to: MemberId, task: Task) {
+    pub(super) fn send(&mut self, now: Instant, table: &Table, to: MemberId, task: Task) {
+        self.lanes.set_line(to, self.lines.find(table, to));
         let number = self.next_ticket;
         self.next_ticket = number.wrapping_add(1);
         self.enqueue(OutgoingCopy {
@@ -152,6 +196,7 @@ impl Transport {
             state: CopyState::Queued,
             created_at: now,
             sent_at: [None; 2],
+            datagram_number: 0,
             datagram: None,
             timeouts: 0,
             delegations: 0,
@@ -180,11 +225,18 @@ impl Transport {
 
     /// Returns the peer that gets the next datagram, if congestion control allows one.
     pub(super) fn next_recipient(&mut self, now: Instant) -> Option<MemberId> {
-        let peer = self.lanes.current();
+        let is_open = |line| self.lines.ready_at(line).is_some_and(|at| at <= now);
+        let peer = self.lanes.turns().find_map(|(line, peer)| is_open(line).then_some(peer));
+        // Each controller sees a lack of data while the other one holds the datagrams back. Only the narrower of uplink
+        // and line thus takes the delivery rate for its own bandwidth.
         if peer.is_none() {
             self.bbr.on_app_limited();
         }
-        peer.filter(|_| self.bbr.ready_at().is_some_and(|at| at <= now))
+        let peer = peer.filter(|_| self.bbr.ready_at().is_some_and(|at| at <= now));
+        if peer.is_none() {
+            self.lines.on_pause(now, &self.lanes);
+        }
+        peer
     }
 
     /// Fills one datagram by passing the peer's queued copies to `write`. Pushes and answers are not mixed.
@@ -198,8 +250,8 @@ impl Transport {
         to: MemberId,
         mut write: impl FnMut(Transmission<'_>) -> Option<usize>,
     ) {
-        // A queue for a single slow peer is no congestion, because the origin must not slow down for that peer.
-        let is_congested = self.has_queue_beyond(LONG_WAIT / 2) || self.is_mostly_blocked(table);
+        let is_congested =
+            self.is_congested_beyond(LONG_WAIT / 2, table) || self.is_mostly_blocked(table);
         let lane = self.lanes.entry(to);
         let queue = if lane.pushes.is_empty() { &mut lane.answers } else { &mut lane.pushes };
         let mut first = None;
@@ -223,6 +275,7 @@ impl Transport {
                 copy.ticket = ticket;
                 copy.state = CopyState::InFlight;
                 copy.sent_at = [Some(now), copy.sent_at[0]];
+                copy.datagram_number = lane.datagrams + 1;
             }
             queue.pop_front();
         }
@@ -238,22 +291,40 @@ impl Transport {
     fn on_sent(&mut self, now: Instant, table: &Table, number: u32, len: usize) {
         let Some(copy) = self.copies.get_mut(number) else { return };
         let lane = self.lanes.entry(copy.to);
-        let departure = self.bbr.depart(now, self.peers.base_rtt(table, copy.to));
-        self.bbr.on_sent(now, departure, len);
+        let (to, line) = (copy.to, lane.line());
+        let base_rtt = self.peers.on_sent(now, table, to, line);
+        let departure = self.bbr.on_sent(now, base_rtt, len);
+        let on_line = line.zip(self.lines.bbr_mut(line).map(|bbr| bbr.on_sent(now, base_rtt, len)));
         let burst = self.uplink.on_sent(now, len);
-        lane.datagrams = lane.datagrams.wrapping_add(1);
+        lane.datagrams += 1;
         let charge = len + DATAGRAM_CHARGE;
         let is_repeat = copy.timeouts > 0;
         let window_use =
             WindowUse { charge, ahead: lane.in_flight, number: lane.datagrams, is_repeat };
-        copy.datagram = Some(SentDatagram { len, window_use, departure, burst });
+        copy.datagram = Some(SentDatagram { len, window_use, departure, on_line, burst });
         lane.in_flight += window_use.charge;
         if lane.deadline.is_none() {
-            let deadline = now + self.peers.timeout(table, copy.to);
-            lane.deadline = Some(deadline);
-            self.timers.insert((deadline, Timer::Retransmit(copy.to)));
+            self.set_deadline(to, now + self.peers.timeout(table, to));
         }
-        self.lanes.on_sent(len, self.bbr.quantum());
+        // A run at the speed of the uplink would fill the queue of a narrow line, and its recipient would seem to be slow.
+        self.lanes.on_sent(line, len, self.lines.bbr(line).unwrap_or(&self.bbr).quantum());
+    }
+
+    fn set_deadline(&mut self, to: MemberId, deadline: Instant) {
+        if let Some(earlier) = self.lanes.entry(to).deadline.replace(deadline) {
+            self.timers.remove(&(earlier, Timer::Retransmit(to)));
+        }
+        self.timers.insert((deadline, Timer::Retransmit(to)));
+    }
+
+    /// Calls `update` for each controller that a datagram has passed, with that controller's record of the datagram.
+    fn update_controllers(&mut self, datagram: SentDatagram, update: impl Fn(&mut Bbr, Departure)) {
+        update(&mut self.bbr, datagram.departure);
+        if let Some((line, departure)) = datagram.on_line
+            && let Some(bbr) = self.lines.bbr_mut(Some(line))
+        {
+            update(bbr, departure);
+        }
     }
 
     // ── Answers ─────────────────────────────────────────────────────────────────────────────────
@@ -299,20 +370,34 @@ impl Transport {
             copy.sent_at.get(attempts_ago).copied().flatten().filter(|_| !ack.is_deferred);
         let excess = sent_at
             .and_then(|at| self.peers.measure(now, table, copy.to, now.saturating_since(at)));
-        let overdue = core::mem::take(&mut self.lanes.entry(copy.to).overdue_bytes);
-        let Some(SentDatagram { len, window_use, departure, burst }) = copy.datagram else {
-            return;
-        };
+        let lane = self.lanes.entry(copy.to);
         // An ack for an earlier attempt shows that the timeout was too short, and that nothing was lost.
-        if attempts_ago == 0 {
-            self.bbr.on_loss(overdue);
+        let lost = core::mem::take(&mut lane.overdue_bytes) * usize::from(attempts_ago == 0);
+        let Some(datagram) = copy.datagram else { return };
+        if attempts_ago == 0 && !ack.is_deferred {
+            lane.largest_acked = lane.largest_acked.max(copy.datagram_number);
         }
-        self.bbr.on_ack(now, departure, len, excess);
-        if let Some(excess) = excess {
-            self.uplink.on_ack(now, burst, excess);
-            let is_requested = copy.task.fragment.is_requested;
-            let sample = AckSample { window_use, excess, is_requested };
-            self.peers.on_delivery(now, copy.to, sample, self.bbr.rate());
+        self.update_controllers(datagram, |bbr, departure| {
+            bbr.on_loss(lost);
+            bbr.on_ack(now, departure, datagram.len, excess);
+        });
+        let Some(excess) = excess else { return };
+        // The queue of a line would make the uplink seem as narrow as that line.
+        if datagram.on_line.is_none() || !self.lines.has_nearer_members {
+            self.uplink.on_ack(now, datagram.burst, excess);
+            self.uplink.watch_queue(now, excess, self.bbr.bandwidth());
+        }
+        let sample = AckSample { window_use: datagram.window_use, excess };
+        self.peers.on_delivery(now, copy.to, sample, self.bbr.rate());
+    }
+
+    /// Brings a lane's timer forward if its oldest datagram has been overtaken. Call this after each message of acks.
+    pub(super) fn hasten_overtaken(&mut self, table: &Table, to: MemberId) {
+        let lane = self.lanes.entry(to);
+        if self.copies.oldest_sent(lane).is_some_and(|it| it.datagram_number < lane.largest_acked)
+            && let Some((_, lost_at)) = self.next_loss(table, to)
+        {
+            self.set_deadline(to, lost_at);
         }
     }
 
@@ -336,27 +421,37 @@ impl Transport {
         }
     }
 
-    /// Retransmits or fails a peer's overdue copies. The timeout is computed anew, because queues may have grown.
+    /// Returns the number of a peer's oldest unacknowledged copy, and the time at which that copy counts as lost.
+    ///
+    /// The time is computed anew at each call, because queues may have grown since the copy was sent.
+    fn next_loss(&mut self, table: &Table, to: MemberId) -> Option<(u32, Instant)> {
+        let lane = self.lanes.entry(to);
+        let copy = self.copies.oldest_sent(lane)?;
+        // The ack of a later datagram shows that the peer is not merely slow to answer (RFC 9002, 6.1).
+        let wait = match copy.datagram_number < lane.largest_acked {
+            true => self.peers.loss_delay(table, to),
+            false => self.peers.timeout(table, to),
+        };
+        Some((copy.ticket.number, copy.sent_at[0]? + wait))
+    }
+
+    /// Retransmits or fails a peer's lost copies.
     fn time_out_lane(&mut self, now: Instant, table: &Table, to: MemberId) {
-        let timeout = self.peers.timeout(table, to);
         self.lanes.entry(to).deadline = None;
-        while let Some((number, sent_at)) = self.copies.oldest_sent(self.lanes.entry(to)) {
-            if now < sent_at + timeout {
-                self.lanes.entry(to).deadline = Some(sent_at + timeout);
-                self.timers.insert((sent_at + timeout, Timer::Retransmit(to)));
+        let mut lost = Vec::new();
+        while let Some((number, lost_at)) = self.next_loss(table, to) {
+            if now < lost_at {
+                self.set_deadline(to, lost_at);
                 break;
             }
-            let Some(mut copy) = self.take(number) else { break };
+            lost.extend(self.take(number));
+        }
+        for mut copy in lost {
+            let sent_at = copy.sent_at[0].unwrap_or(now);
             if let Some(datagram) = copy.datagram {
-                self.bbr.release(datagram.departure);
+                self.update_controllers(datagram, |bbr, departure| _ = bbr.release(departure));
                 self.peers.on_timeout(now, to, sent_at, datagram.window_use);
-                let is_fault_of_peer = matches!(
-                    self.peers.fitness(now, table, to),
-                    Fitness::Strained | Fitness::Unreliable | Fitness::Slow
-                );
-                if !is_fault_of_peer {
-                    self.lanes.entry(to).overdue_bytes += datagram.len;
-                }
+                self.lanes.entry(to).overdue_bytes += datagram.len;
             }
             // A peer that answers may have lost only its ack, so it gets a second attempt. Another relay would send the
             // piece to the whole scope again.
@@ -380,7 +475,9 @@ impl Transport {
     }
 
     /// Runs the periodic work of a gossip tick, and gives up on peers that are much slower than the others.
-    pub(super) fn on_tick(&mut self, now: Instant, table: &Table) {
+    ///
+    /// Returns the lines that are much slower than the other paths. The caller must [`skip`](Self::skip) their members.
+    pub(super) fn on_tick(&mut self, now: Instant, table: &Table) -> Vec<LineId> {
         self.bbr.expire(now);
         self.uplink.expire(now);
         self.peers.expire(now, table);
@@ -388,23 +485,35 @@ impl Transport {
             // A window that is still growing needs a few round trips.
             let then = now.before(LONG_WAIT + self.peers.usual_rtt(table, peer) * 4);
             let mut queued = lane.pushes.iter().filter_map(|&number| self.copies.get(number));
+            // Behind a full line, a copy has waited for that line, whatever the peer's window is now.
             lane.is_blocked()
+                && !self.lines.bbr(lane.line()).is_some_and(Bbr::is_full)
                 && queued
                     .find(|copy| copy.delegations == 0)
                     .is_some_and(|copy| copy.created_at < then)
         };
-        if !self.is_mostly_blocked(table) && !self.has_queue_beyond(LONG_WAIT / 2) {
-            for peer in self.lanes.iter().filter(is_slow).map(|(peer, _)| peer).collect::<Vec<_>>()
-            {
-                debug!(?peer, "a relay peer is too slow, and is skipped");
-                self.peers.mark_slow(now, peer);
-                self.fail_unwanted(now, table, peer);
-            }
+        let mut peers: Vec<_> = self.lanes.iter().filter(is_slow).map(|(peer, _)| peer).collect();
+        let mut lines: Vec<_> = self.lines.on_tick(now, &self.lanes).collect();
+        // If most copies wait, no peer is slower than the others, and the origin has to slow down instead.
+        if self.is_mostly_blocked(table) || self.is_congested_beyond(LONG_WAIT / 2, table) {
+            peers.clear();
+            lines.clear();
+        }
+        for peer in peers {
+            self.skip(now, table, peer);
         }
         self.lanes.expire();
         if self.copies.len() == 0 {
             self.copies = Copies::default();
         }
+        lines
+    }
+
+    /// Gives up the queued pushes of a peer that cannot keep up, and sends it no further ones for a while.
+    pub(super) fn skip(&mut self, now: Instant, table: &Table, peer: MemberId) {
+        debug!(?peer, "a relay peer is too slow, and is skipped");
+        self.peers.mark_slow(now, peer);
+        self.fail_unwanted(now, table, peer);
     }
 
     /// Fails the queued pushes of a slow peer, and all queued copies of a silent one. A peer that has just become unfit
@@ -456,7 +565,7 @@ impl Transport {
     fn fail(&mut self, number: u32) {
         if let Some(copy) = self.take(number) {
             if let Some(datagram) = copy.datagram {
-                self.bbr.release(datagram.departure);
+                self.update_controllers(datagram, |bbr, departure| _ = bbr.release(departure));
             }
             self.outcomes.push_back(Outcome::Failed(copy.task));
         }
@@ -524,7 +633,7 @@ mod tests {
             let duty = DutyId::Own { serial: 0, offset: 0 };
             let task = Task { has_other_relays, ..Task::new(duty, fragment, Scope::Cluster) };
             let mut transport = Transport::new(7);
-            transport.send(now, peer, task);
+            transport.send(now, &table, peer, task);
             Self { transport, table, peer, now }
         }
 
@@ -632,6 +741,21 @@ mod tests {
             is_congested
         });
         assert_eq!(reports, [false, false, true]);
+    }
+
+    #[test]
+    fn the_ack_of_a_later_datagram_reveals_a_loss_long_before_the_timeout() {
+        let mut sender = Sender::new(false);
+        let (first, _) = sender.transmit().unwrap();
+        let task = sender.transport.copies.get(first.number).unwrap().task.clone();
+        sender.transport.send(sender.now, &sender.table, sender.peer, task);
+        let (second, _) = sender.transmit().unwrap();
+        let began_at = sender.now;
+        sender.now += Duration::from_millis(1);
+        sender.acknowledge(second, true, false);
+        sender.transport.hasten_overtaken(&sender.table, sender.peer);
+        assert_eq!(sender.transmit(), Some((Ticket { attempt: 1, ..first }, false)));
+        assert!(sender.now < began_at + Duration::from_millis(5), "{:?}", sender.now);
     }
 
     #[test]

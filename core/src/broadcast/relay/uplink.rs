@@ -5,6 +5,9 @@
 //! the capacity, and the highest recent bound is a good estimate.
 //!
 //! One burst is enough for an estimate, so it is available long before [congestion control](super::bbr) fills the link.
+//! A shaper with a token bucket lets short bursts pass at any speed, however. So once the uplink has had a standing queue,
+//! the delivery rate at that time is a *ceiling* on what it can carry for longer.
+//!
 //! The estimate only determines to how many relays this node sends a broadcast. It never delays a datagram.
 
 use core::time::Duration;
@@ -32,6 +35,13 @@ const CAPACITY_UNKNOWN: u64 = 16_000_000;
 /// Time within which datagrams count as one burst.
 const BURST_TIME: Duration = Duration::from_millis(4);
 
+/// The uplink has a standing queue if all acks within `QUEUE_TIME` are late by more than `QUEUE_MIN`, as in CoDel (RFC 8289).
+const QUEUE_MIN: Duration = Duration::from_millis(10);
+const QUEUE_TIME: Duration = Duration::from_millis(100);
+
+/// Time for which a ceiling is kept. Finding it again delays one large payload by a few round trips.
+const CEILING_KEPT_FOR: Duration = Duration::from_secs(300);
+
 /// A burst, up to and including one of its datagrams.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Burst {
@@ -50,6 +60,10 @@ pub(super) struct Uplink {
     sampled_at: Instant,
     burst_began_at: Instant,
     burst_bytes: usize,
+    /// The times of the first and of the latest ack in the present run of late acks.
+    late_acks: Option<(Instant, Instant)>,
+    /// The delivery rate during the last standing queue, and the time of that queue.
+    ceiling: Option<(u64, Instant)>,
 }
 
 impl Uplink {
@@ -61,6 +75,21 @@ impl Uplink {
         }
         self.burst_bytes += len;
         Burst { bytes: self.burst_bytes, duration: now.saturating_since(self.burst_began_at) }
+    }
+
+    /// Records an ack's `excess` over the shortest round trip, and the present delivery `rate` in bytes per second.
+    pub(super) fn watch_queue(&mut self, now: Instant, excess: Duration, rate: u64) {
+        let run = self.late_acks.filter(|&(_, latest)| now < latest + QUEUE_TIME);
+        let first = run.map_or(now, |(first, _)| first);
+        self.late_acks = (excess > QUEUE_MIN).then_some((first, now));
+        if self.late_acks.is_some() && now >= first + QUEUE_TIME {
+            self.ceiling = Some((rate, now));
+        }
+    }
+
+    /// The delivery rate in bytes per second at which the uplink has recently had a standing queue.
+    pub(super) fn ceiling(&self) -> Option<u64> {
+        self.ceiling.map(|(rate, _)| rate)
     }
 
     /// Records that the round trip of a burst's last datagram took `excess` longer than the shortest one.
@@ -80,15 +109,21 @@ impl Uplink {
     }
 
     pub(super) fn expire(&mut self, now: Instant) {
+        self.ceiling.take_if(|(_, at)| now >= *at + CEILING_KEPT_FOR);
         if now >= self.sampled_at + KEPT_FOR {
-            *self = Self::default();
+            *self = Self { late_acks: self.late_acks, ceiling: self.ceiling, ..Self::default() };
         }
     }
 
-    /// The capacity in bytes per second.
-    pub(super) fn capacity(&self) -> u64 {
+    /// The capacity in bytes per second, or `None` until a burst has shown it.
+    pub(super) fn estimate(&self) -> Option<u64> {
         let young = Some(self.young).filter(|_| self.old.is_some() || self.samples >= SAMPLES_MIN);
-        young.max(self.old).map_or(CAPACITY_UNKNOWN, |capacity| capacity.min(CAPACITY_UNKNOWN))
+        young.max(self.old)
+    }
+
+    /// The estimated or the assumed capacity in bytes per second.
+    pub(super) fn capacity(&self) -> u64 {
+        self.estimate().map_or(CAPACITY_UNKNOWN, |capacity| capacity.min(CAPACITY_UNKNOWN))
     }
 }
 
@@ -111,6 +146,21 @@ mod tests {
         assert_eq!(uplink.capacity(), 125_000);
         uplink.expire(Instant::ZERO + KEPT_FOR);
         assert_eq!(uplink.capacity(), CAPACITY_UNKNOWN);
+    }
+
+    #[test]
+    fn only_a_queue_that_stands_sets_a_ceiling() {
+        let ceiling_after = |times_ms: &[u64], prompt_at: u64| {
+            let mut uplink = Uplink::default();
+            for &ms in times_ms {
+                let excess = if ms == prompt_at { Duration::ZERO } else { 2 * QUEUE_MIN };
+                uplink.watch_queue(Instant::from_micros(ms * 1_000), excess, 7);
+            }
+            uplink.ceiling()
+        };
+        assert_eq!(ceiling_after(&[0, 60, 120], 1), Some(7));
+        assert_eq!(ceiling_after(&[0, 60, 120], 60), None, "the queue has drained");
+        assert_eq!(ceiling_after(&[0, 0, 0, 500], 1), None, "two stalls are no queue");
     }
 
     #[test]

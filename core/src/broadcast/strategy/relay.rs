@@ -31,6 +31,7 @@ use crate::identity::Channel;
 use crate::membership::Membership;
 use crate::output::Output;
 use crate::streams::Streams;
+use crate::wire::packet::PacketWriter;
 use crate::wire::relay::{Piece, RelayControl};
 use crate::wire::tags::Place;
 
@@ -142,6 +143,18 @@ impl Broadcast {
             route.report_next(cx);
         }
         output
+    }
+
+    /// Returns whether this node has recent broadcasts of the relay route to offer.
+    pub(crate) fn has_offers(&self, cx: &Context) -> bool {
+        self.relay.as_ref().is_some_and(|route| route.has_offers(cx))
+    }
+
+    /// Adds offers to a probe, so that the target can detect relayed broadcasts that it has missed.
+    pub(crate) fn piggyback_offers(&mut self, cx: &Context, writer: &mut PacketWriter<'_>) {
+        if let Some(route) = &mut self.relay {
+            route.piggyback_offers(cx, writer);
+        }
     }
 
     /// Handles the timeouts of the relay route.
