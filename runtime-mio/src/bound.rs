@@ -25,6 +25,8 @@ pub struct Bound {
     /// Whether the advertised address was chosen by this crate rather than configured. If so, pass the local address of
     /// each dialled stream to [`address_by`](crate::address_by) to find a better address.
     pub is_addr_guessed: bool,
+    /// The value of [`ExtraOptions::udp_offload`].
+    pub udp_offload: bool,
     identity: Identity,
     params: Params,
     seed: [u8; 32],
@@ -47,14 +49,14 @@ impl NodeOptions {
     /// Returns the same errors as [`bind`](Self::bind).
     pub fn bind_with(self, extra: &ExtraOptions) -> Result<Bound, StartError> {
         // The pattern names every field, so that the compiler reports a new setting that is not applied.
-        let ExtraOptions {} = extra;
+        let &ExtraOptions { udp_offload } = extra;
         let socket::Sockets { udp, tcp, local } = socket::bind(self.bind)?;
         let advertised = socket::advertise(self.advertise, local)?;
         let is_addr_guessed = matches!(advertised, AdvertisedAddr::Guessed(_));
         let (identity, params, seed) = self.identify(advertised.addr())?;
         let (name, addr) = (escape_name(&identity.name), identity.addr);
         tracing::info!(%name, bound = %local, advertised = %addr, "node starts");
-        Ok(Bound { udp, tcp, local, is_addr_guessed, identity, params, seed })
+        Ok(Bound { udp, tcp, local, is_addr_guessed, udp_offload, identity, params, seed })
     }
 
     /// Creates a node without binding any socket, for a runtime with its own transport.

@@ -86,6 +86,7 @@ mod neighbors;
 mod node_io;
 mod nodes;
 mod offload;
+mod offload_monitor;
 mod options;
 mod poller;
 mod receive_queue;

@@ -58,16 +58,19 @@ impl NodeIo {
         bound: crate::Bound,
         common: &mut Common,
     ) -> Result<Self, StartError> {
-        let (local, is_addr_guessed) = (bound.local, bound.is_addr_guessed);
+        let crate::Bound { local, is_addr_guessed, udp_offload, .. } = bound;
         let (node, udp, listener) = bound.into_node(common.clock.now());
         let (mut udp, mut listener) = (UdpSocket::from_std(udp), TcpListener::from_std(listener));
-        enable_receive_offload(&udp);
+        if udp_offload {
+            enable_receive_offload(&udp);
+        }
         let poller = &mut common.poller;
         poller
             .add(&mut udp, Target::Udp(key), Interest::READABLE)
             .and_then(|_| poller.add(&mut listener, Target::Listener(key), Interest::READABLE))
             .map_err(StartError::system("watch a socket"))?;
-        Ok(Self { is_addr_guessed, ..Self::new(key, node, UdpPort::new(udp, local), listener) })
+        let udp = UdpPort::new(udp, local, udp_offload);
+        Ok(Self { is_addr_guessed, ..Self::new(key, node, udp, listener) })
     }
 
     /// Registers the UDP socket for writable events, but only while a datagram is retained. A permanent registration
@@ -199,7 +202,14 @@ impl<S: DatagramSocket> NodeIo<S> {
     /// Queues the first `len` bytes of the send buffer, or delays them.
     fn send(&mut self, common: &mut Common, to: SocketAddr, len: usize) {
         if !self.delayed.has_delay(to) {
-            self.udp.push(&common.clock, &mut common.stats, to, &common.send_buffer[..len]);
+            let (bytes, datagram) = (&common.send_buffer[..len], self.node.last_datagram());
+            self.udp.push(
+                &common.clock,
+                &mut common.stats,
+                to,
+                bytes,
+                datagram.is_retransmission(),
+            );
             return;
         }
         if !self.delayed.push(common.clock.now(), to, &common.send_buffer[..len]) {
@@ -223,7 +233,7 @@ impl<S: DatagramSocket> NodeIo<S> {
         while !self.udp.is_blocked()
             && let Some((to, bytes)) = self.delayed.pop_due(now)
         {
-            self.udp.push(&common.clock, &mut common.stats, to, &bytes);
+            self.udp.push(&common.clock, &mut common.stats, to, &bytes, false);
             self.flush(common);
         }
     }
@@ -385,7 +395,7 @@ mod tests {
         }
         let narrow = FullSocket { room: Cell::new(room), ..FullSocket::default() };
         let listener = TcpListener::bind(addr(0)).unwrap();
-        NodeIo::new(NodeKey(0), node, UdpPort::new(narrow, addr(1)), listener)
+        NodeIo::new(NodeKey(0), node, UdpPort::new(narrow, addr(1), true), listener)
     }
 
     fn alive(port: u16) -> Vec<u8> {

@@ -27,12 +27,37 @@ pub struct NodeOptions {
 ///
 /// Programs construct [`NodeOptions`] as a struct literal, so adding a field there would break them.
 ///
-/// All settings of sockets and runtimes that are added from now on go here; there are none yet. Start from
+/// All settings of sockets and runtimes that are added from now on go here. Start from
 /// [`default`](Self::default), assign the fields that you need, and pass the value to
 /// [`Runtime::add_with`](crate::Runtime::add_with), or to `Cluster::start_with` of `rumormill_tokio`.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 #[non_exhaustive]
-pub struct ExtraOptions {}
+pub struct ExtraOptions {
+    /// Whether one system call may carry several datagrams, with Linux's UDP segmentation and receive offload.
+    ///
+    /// If such batches are lost on the way to a member, the runtime notices that and sends single datagrams to that member.
+    /// Turn offload off on a host that is known to have this defect. The default is `true`, unless the environment variable
+    /// `RUMORMILL_UDP_OFFLOAD` is `off`, so that an operator can do that without changing the program.
+    pub udp_offload: bool,
+}
+
+impl Default for ExtraOptions {
+    fn default() -> Self {
+        let value = std::env::var("RUMORMILL_UDP_OFFLOAD").unwrap_or_default();
+        Self { udp_offload: parse_offload(&value) }
+    }
+}
+
+fn parse_offload(value: &str) -> bool {
+    match value.trim().trim_matches(['"', '\'']).to_ascii_lowercase().as_str() {
+        "off" | "false" | "no" | "0" => false,
+        "on" | "true" | "yes" | "1" | "" => true,
+        _ => {
+            tracing::warn!(value, "RUMORMILL_UDP_OFFLOAD must be `on` or `off`, and is ignored");
+            true
+        }
+    }
+}
 
 impl NodeOptions {
     /// Options of a node that advertises the address that it binds.

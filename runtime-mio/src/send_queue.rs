@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use rumormill::Instant;
 use socket2::SockRef;
 
+use crate::offload_monitor::OffloadMonitor;
 use crate::send_guard::{SendGuard, SendOutcome, SendSocket};
 
 /// Maximum number of datagrams in a run. Older versions of Linux accept no more.
@@ -29,11 +30,13 @@ struct Run {
     bytes: Vec<u8>,
     /// Length of each datagram but the last, which may be shorter.
     segment_len: usize,
+    /// Whether further datagrams may join.
+    is_open: bool,
 }
 
 impl Run {
     fn new(to: SocketAddr, datagram: &[u8]) -> Self {
-        Self { to, bytes: datagram.to_vec(), segment_len: datagram.len().max(1) }
+        Self { to, bytes: datagram.to_vec(), segment_len: datagram.len().max(1), is_open: true }
     }
 
     fn datagrams(&self) -> usize {
@@ -41,7 +44,8 @@ impl Run {
     }
 
     fn can_append(&self, len: usize) -> bool {
-        (1..=self.segment_len).contains(&len)
+        self.is_open
+            && (1..=self.segment_len).contains(&len)
             && self.bytes.len() == self.datagrams() * self.segment_len
             && self.datagrams() < RUN_DATAGRAMS_MAX
             && self.bytes.len() + len <= RUN_BYTES_MAX
@@ -56,11 +60,24 @@ pub struct SendQueue {
     is_blocked: bool,
     /// Whether the system can send runs. We ask when the first run is due.
     has_offload: Option<bool>,
+    monitor: OffloadMonitor,
 }
 
 impl SendQueue {
+    /// Creates a queue. Unless `may_offload` is true, each datagram gets a system call of its own.
+    #[must_use]
+    pub fn new(may_offload: bool) -> Self {
+        Self { has_offload: (!may_offload).then_some(false), ..Self::default() }
+    }
+
     /// Adds a datagram. `to` must have the address family of the socket.
-    pub fn push(&mut self, to: SocketAddr, datagram: &[u8]) {
+    ///
+    /// A [retransmission](rumormill::Datagram::is_retransmission) is sent singly, because runs may be what gets lost.
+    pub fn push(&mut self, to: SocketAddr, datagram: &[u8], is_retransmission: bool) {
+        if is_retransmission {
+            self.monitor.on_retransmission(to);
+            return self.runs.push_back(Run { is_open: false, ..Run::new(to, datagram) });
+        }
         match self.runs.iter_mut().rfind(|run| run.to == to) {
             Some(run) if run.can_append(datagram.len()) => run.bytes.extend_from_slice(datagram),
             _ => self.runs.push_back(Run::new(to, datagram)),
@@ -113,6 +130,7 @@ impl SendQueue {
                     self.is_blocked = true;
                 }
             } else if *self.has_offload.get_or_insert_with(|| socket.can_send_runs())
+                && self.monitor.admit_run(now, run.to, run.datagrams())
                 && self.guard.try_send_run(socket, run.to, &run.bytes, run.segment_len)
             {
                 (0..run.datagrams()).for_each(|_| count(SendOutcome::Sent));
@@ -183,7 +201,7 @@ mod tests {
         datagrams: &[(u16, usize)],
     ) -> Vec<(u16, usize)> {
         for &(port, len) in datagrams {
-            queue.push(([127, 0, 0, 1], port).into(), &vec![0; len]);
+            queue.push(([127, 0, 0, 1], port).into(), &vec![0; len], false);
         }
         queue.flush_through(socket, Instant::ZERO, |_| ());
         socket.calls.take()
@@ -213,6 +231,19 @@ mod tests {
     }
 
     #[test]
+    fn lost_runs_end_the_offload_for_their_destination_and_so_does_the_switch() {
+        let (queue, socket) = (&mut SendQueue::default(), &RecordingSocket::default());
+        for _ in 0..3 {
+            assert_eq!(send(queue, socket, &[(1, 9); 2]), [(1, 18)]);
+            (0..2).for_each(|_| queue.push(([127, 0, 0, 1], 1).into(), &[0; 9], true));
+            assert_eq!(send(queue, socket, &[(1, 9)]), [(1, 9); 3]);
+        }
+        let datagrams = [(1, 9), (1, 9), (2, 9), (2, 9)];
+        assert_eq!(send(queue, socket, &datagrams), [(1, 9), (1, 9), (2, 18)]);
+        assert_eq!(send(&mut SendQueue::new(false), socket, &datagrams), datagrams);
+    }
+
+    #[test]
     fn datagrams_wait_while_a_slow_link_carries_an_earlier_run() {
         let (queue, socket) = (&mut SendQueue::default(), &RecordingSocket::default());
         send(queue, socket, &[(1, 1_400); 40]);
@@ -238,7 +269,7 @@ mod tests {
             let datagrams: Vec<_> = (0..).zip(lengths).map(|(byte, len)| vec![byte; len]).collect();
             let (mut outgoing, mut incoming) = (SendQueue::default(), ReceiveQueue::default());
             for datagram in &datagrams {
-                outgoing.push(receiver.local_addr().unwrap(), datagram);
+                outgoing.push(receiver.local_addr().unwrap(), datagram, false);
             }
             outgoing
                 .flush(&sender, Instant::ZERO, |outcome| assert_eq!(outcome, SendOutcome::Sent));

@@ -60,11 +60,11 @@ pub(crate) struct UdpPort<S> {
 }
 
 impl<S: DatagramSocket> UdpPort<S> {
-    pub(crate) fn new(socket: S, local: SocketAddr) -> Self {
+    pub(crate) fn new(socket: S, local: SocketAddr, may_offload: bool) -> Self {
         Self {
             socket,
             local,
-            outgoing: SendQueue::default(),
+            outgoing: SendQueue::new(may_offload),
             incoming: ReceiveQueue::default(),
             is_readable: false,
         }
@@ -97,9 +97,10 @@ impl<S: DatagramSocket> UdpPort<S> {
         stats: &mut RuntimeStats,
         to: SocketAddr,
         bytes: &[u8],
+        is_retransmission: bool,
     ) {
         debug_assert!(!self.is_blocked(), "a blocked queue must not grow");
-        self.outgoing.push(for_family(to, self.local), bytes);
+        self.outgoing.push(for_family(to, self.local), bytes, is_retransmission);
         if self.outgoing.is_full() {
             self.flush(clock, stats);
         }

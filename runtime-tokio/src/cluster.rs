@@ -67,13 +67,15 @@ impl Cluster {
             return world.start_member(options).await;
         }
         let bound = options.bind_with(extra)?;
-        let (local, is_addr_guessed) = (bound.local, bound.is_addr_guessed);
+        let rumormill_mio::Bound { local, is_addr_guessed, udp_offload, .. } = bound;
         let (node, udp, tcp) = bound.into_node(Instant::ZERO);
         let system = |source| StartError::System { what: "watch a socket", source };
         let socket = UdpSocket::from_std(udp).map_err(system)?;
         let tcp = TcpListener::from_std(tcp).map_err(system)?;
-        rumormill_mio::enable_receive_offload(&socket);
-        let port = Port::Udp { socket, local, is_addr_guessed };
+        if udp_offload {
+            rumormill_mio::enable_receive_offload(&socket);
+        }
+        let port = Port::Udp { socket, local, is_addr_guessed, udp_offload };
         Ok(Self::spawn(node, local, port, |shared| {
             Box::pin(async move { streams::accept(&shared, &tcp).await })
         }))

@@ -83,7 +83,7 @@ impl Driver {
     async fn drive(self) {
         let mut driver_loop = DriverLoop {
             driver: &self,
-            outgoing: SendQueue::default(),
+            outgoing: self.port.new_queue(),
             incoming: ReceiveQueue::default(),
             wake_at: None,
             members_version: 0,
@@ -179,8 +179,9 @@ impl DriverLoop<'_> {
             let state = &mut *locked;
             match output {
                 Output::Send { to, len } => {
+                    let is_retransmission = state.node.last_datagram().is_retransmission();
                     drop(locked);
-                    self.send(to, len);
+                    self.send(to, len, is_retransmission);
                 }
                 Output::Connect { stream, to } => {
                     let chunks = state.open(stream);
@@ -245,8 +246,9 @@ impl DriverLoop<'_> {
     }
 
     /// Sends the first `len` bytes of the output buffer, at the latest with the next [`flush`](Self::flush).
-    fn send(&mut self, to: SocketAddr, len: usize) {
-        if let Some(outcome) = self.driver.port.push(&mut self.outgoing, to, &self.out[..len]) {
+    fn send(&mut self, to: SocketAddr, len: usize, is_retransmission: bool) {
+        let (port, datagram) = (&self.driver.port, &self.out[..len]);
+        if let Some(outcome) = port.push(&mut self.outgoing, to, datagram, is_retransmission) {
             self.driver.shared.count_datagram(outcome);
             self.unyielded_work += 1;
         } else if self.outgoing.is_full() {
@@ -300,7 +302,7 @@ impl Drop for DriverLoop<'_> {
             let output = state.node.poll_output(&mut self.out);
             drop(state);
             match output {
-                Output::Send { to, len } => self.send(to, len),
+                Output::Send { to, len } => self.send(to, len, false),
                 Output::Timer(_) => break,
                 _ => {}
             }

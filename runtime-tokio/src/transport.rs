@@ -57,6 +57,7 @@ pub(crate) enum Port {
         /// Whether the advertised address was guessed. If so, the local address of an outgoing connection may replace
         /// it.
         is_addr_guessed: bool,
+        udp_offload: bool,
     },
     Other(Box<dyn TransportSender>),
 }
@@ -152,6 +153,11 @@ impl Port {
         }
     }
 
+    /// Creates the queue for [`push`](Self::push).
+    pub(crate) fn new_queue(&self) -> SendQueue {
+        SendQueue::new(matches!(self, Self::Udp { udp_offload: true, .. }))
+    }
+
     /// Adds a datagram to `queue` for the next [`flush`](Self::flush). A custom transport gets the datagram at once
     /// instead, and only then is there an outcome.
     pub(crate) fn push(
@@ -159,10 +165,11 @@ impl Port {
         queue: &mut SendQueue,
         to: SocketAddr,
         datagram: &[u8],
+        is_retransmission: bool,
     ) -> Option<SendOutcome> {
         match self {
             Self::Udp { local, .. } => {
-                queue.push(for_family(to, *local), datagram);
+                queue.push(for_family(to, *local), datagram, is_retransmission);
                 None
             }
             Self::Other(sender) => Some(sender.send(to, datagram)),
@@ -279,7 +286,7 @@ mod tests {
         let (port, mut queue) = (Port::new(&Arc::new(HangingTransport)), SendQueue::default());
         let mut is_sent = |member: u16| {
             let to = SocketAddr::from(([192, 0, 2, 1], member));
-            port.push(&mut queue, to, b"news") == Some(SendOutcome::Sent)
+            port.push(&mut queue, to, b"news", false) == Some(SendOutcome::Sent)
         };
         assert_eq!((0..5_000).filter(|_| is_sent(1)).count(), SHARED_IN_FLIGHT);
         assert_eq!((0..5_000).filter(|_| is_sent(2)).count(), RESERVED_IN_FLIGHT);

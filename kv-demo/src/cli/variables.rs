@@ -12,6 +12,9 @@ use super::{help, import};
 /// Variables that hold a secret. They have no flag, because every user of a machine can see command lines.
 pub(super) const SECRETS: [&str; 3] = [HTTP_TOKEN, RESP_PASSWORD, import::PASSWORD];
 
+/// The variable that the runtimes read themselves, in any program.
+const UDP_OFFLOAD: &str = "RUMORMILL_UDP_OFFLOAD";
+
 /// Returns a warning for each variable of this process that has one of our prefixes and is ignored.
 pub(crate) fn variable_warnings() -> Vec<String> {
     let text = |text: std::ffi::OsString| text.to_string_lossy().into_owned();
@@ -41,7 +44,8 @@ fn warnings_about(variables: &[(String, String)]) -> Vec<String> {
                 format!("the variable {name} overrides the same variable with the prefix {VARIABLE_PREFIX}")
             });
         }
-        if is_of_kubernetes(name, variables)
+        if name == UDP_OFFLOAD
+            || is_of_kubernetes(name, variables)
             || prefix == PREFERRED_PREFIX && is_of_tests(rest, value)
         {
             return None;
