@@ -8,6 +8,8 @@
 //   delay FROM TO US               sets the one-way delay between two hosts
 //   up HOST BYTES_PER_S QUEUE_US   limits a host's uplink with a drop-tail queue
 //   down HOST BYTES_PER_S QUEUE_US limits a host's downlink in the same way
+//   site HOST SITE                 puts a host into a site; all hosts begin in site 0
+//   line SITE BYTES_PER_S QUEUE_US limits the way out of a site, which its hosts share
 //   loss PPM                       drops this many of a million packets
 //   hostloss HOST PPM              drops packets from and to one host
 //   jitter US REORDERS             adds a random delay of up to US, which reorders packets only if REORDERS is 1
@@ -59,12 +61,14 @@ struct link {
 };
 
 static struct host {
-    int device;
+    int device, site;
     struct link up, down;
     long long loss_ppm;
     nanos delay_to[HOSTS_MAX], last_due_at[HOSTS_MAX];
 } hosts[HOSTS_MAX];
 static int host_count;
+// The way out of each site. There are at most as many sites as hosts.
+static struct link lines[HOSTS_MAX];
 
 static long long loss_ppm, jitter_us, delivered, delivered_late;
 static bool reorders, drops_fragments;
@@ -124,6 +128,7 @@ static void route_packet(struct host *from, const unsigned char *bytes, int len)
     int to = bytes[19] - 1;
     nanos due = read_clock();
     if (to < 0 || to >= host_count || !cross_link(&from->up, &due, len)) return;
+    if (from->site != hosts[to].site && !cross_link(&lines[from->site], &due, len)) return;
 
     bool is_fragment = (bytes[6] & 0x3f) || bytes[7];
     if (drops_fragments && is_fragment) return;
@@ -179,6 +184,8 @@ static void execute_command(const char *line) {
     if (!strcmp(name, "delay")) hosts[check_host(first)].delay_to[check_host(second)] = third * MICROSECOND;
     else if (!strcmp(name, "up")) hosts[check_host(first)].up = link;
     else if (!strcmp(name, "down")) hosts[check_host(first)].down = link;
+    else if (!strcmp(name, "site")) hosts[check_host(first)].site = check_host(second);
+    else if (!strcmp(name, "line")) lines[check_host(first)] = link;
     else if (!strcmp(name, "loss")) loss_ppm = first;
     else if (!strcmp(name, "hostloss")) hosts[check_host(first)].loss_ppm = second;
     else if (!strcmp(name, "jitter")) jitter_us = first, reorders = second;

@@ -47,8 +47,13 @@ def measure_ordinary(bench: Bench) -> list[str]:
     return [format_table(["Network", *names], delays), format_table(["Traffic", *names], traffic)]
 
 
-def format_throughput(result: dict[str, Any]) -> str:
-    return note_missed(format_number(result["mb_per_s"], 1), result["delivered_share"])
+def format_median(result: dict[str, Any]) -> str:
+    median = "not all arrive" if math.isinf(result["median_ms"]) else format_number(result["median_ms"])
+    return note_missed(median, result["delivered_share"])
+
+
+def format_throughput(result: dict[str, Any], digits: int = 1) -> str:
+    return note_missed(format_number(result["mb_per_s"], digits), result["delivered_share"])
 
 
 def measure_harder(bench: Bench) -> list[str]:
@@ -62,8 +67,21 @@ def measure_harder(bench: Bench) -> list[str]:
     return [format_table(["Case", *LIBRARIES.values()], rows)]
 
 
+def measure_lines(bench: Bench) -> list[str]:
+    small = measure_scenario(bench, "line-small")["20kB 50%"]
+    large = measure_scenario(bench, "line-1MB")["1MB"]
+    flood = measure_scenario(bench, "line-load")["20kB flood"]
+    rows = [
+        ["4 and 4 members, at half of 4 Mbit/s: median / p99, ms", *map(format_delays, small)],
+        ["12 and 12 members, one message of 1 MB at 2 Mbit/s: ms", *map(format_median, large)],
+        ["8 and 8 members, a flood at 4 Mbit/s: MB/s delivered", *(format_throughput(it, 2) for it in flood)],
+    ]
+    return [format_table(["Case", *LIBRARIES.values()], rows)]
+
+
 NEEDS = [ROOT_USER, IP, GO, require_program("cc", "gcc")]
 SECTIONS = [
     Section("networks", measure_ordinary, minutes=4, builds="lab/networks", needs=NEEDS),
+    Section("shared-lines", measure_lines, minutes=10, builds="lab/networks", needs=NEEDS),
     Section("harder-networks", measure_harder, minutes=4, builds="lab/networks", needs=NEEDS),
 ]

@@ -64,7 +64,8 @@ class Cluster:
         before, start = self._upload_receiver.request_numbers("count")[0], time.monotonic()
         load.write()
         rate = (self._upload_receiver.request_numbers("count")[0] - before) / (time.monotonic() - start)
-        return rate / (self._network.topology.mbit * BYTES_PER_MBIT)
+        topology = self._network.topology
+        return rate / ((topology.line_mbit or topology.mbit) * BYTES_PER_MBIT)
 
     def run_phase(self, phase: Phase) -> Result:
         network = self._network

@@ -87,9 +87,13 @@ class Network:
     def _connect_switch(self, hub: Namespace, program: Path) -> None:
         tuns = [host.create_tun() for host in self.hosts]
         self._switch = hub.start(program, *map(str, tuns), files=tuns)
-        topology, sites = self.topology, len(self.topology.delays_ms)
+        topology, sites = self.topology, self.topology.list_sites()
         for source, target in product(range(topology.hosts), repeat=2):
-            self.configure(f"delay {source} {target} {topology.delays_ms[source % sites][target % sites] * 1000}")
+            self.configure(f"delay {source} {target} {int(topology.delays_ms[sites[source]][sites[target]] * 1000)}")
+        if topology.line_mbit:
+            line = f"{int(topology.line_mbit * BYTES_PER_MBIT)} {topology.queue_ms * 1000}"
+            for host, site in enumerate(sites):
+                self.configure(f"site {host} {site}", f"line {site} {line}")
         if topology.has_router:
             for host in range(topology.hosts):
                 self.configure(f"up {host} {int(topology.mbit * BYTES_PER_MBIT)} {topology.queue_ms * 1000}")

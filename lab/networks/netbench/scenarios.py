@@ -14,8 +14,12 @@ class Topology:
     hosts: int
     # The rate of each uplink in Mbit/s, or 0 for no limit.
     mbit: float = 0
-    # The one-way delays between sites, to which the hosts belong in turn. Without sites, a bridge replaces the switch.
-    delays_ms: Sequence[Sequence[int]] = ()
+    # The one-way delays between sites. Without sites, a bridge replaces the switch.
+    delays_ms: Sequence[Sequence[float]] = ()
+    # The number of hosts in each site. Without sizes, the hosts belong to the sites in turn.
+    site_sizes: Sequence[int] = ()
+    # The rate in Mbit/s of the way out of each site, which the site's hosts share, or 0 for no limit.
+    line_mbit: float = 0
     queue_ms: int = 100
     # Whether the uplink's queue is in a router. A queue in the host itself also holds back the host's sockets.
     has_router: bool = False
@@ -24,6 +28,12 @@ class Topology:
     switch: Sequence[str] = ()
     # The time for which the members may build their overlay after joining.
     settle_s: float = 6
+
+    def list_sites(self) -> list[int]:
+        """Returns the site of each host."""
+        if self.site_sizes:
+            return [site for site, size in enumerate(self.site_sizes) for _ in range(size)]
+        return [host % len(self.delays_ms) for host in range(self.hosts)]
 
 
 @dataclass(frozen=True)
@@ -88,6 +98,15 @@ def vary_router(queue_ms: int) -> Scenario:
     )
 
 
+def join_sites(near: int, far: int, line_mbit: float) -> Topology:
+    """Returns two sites 10 ms apart, whose hosts have 100 Mbit/s. The writer is in the near site."""
+    return Topology(near + far, 100, [[0.25, 10], [10, 0.25]], [near, far], line_mbit, settle_s=20)
+
+
+HALF_LINE = Phase("20kB 50%", SIZES["20kB"], 12, 12.5, drain_s=30)
+FULL_LINE = Phase("20kB flood", SIZES["20kB"], 15, drain_s=40)
+ONE_MEGABYTE = Phase("1MB", SIZES["1MB"], 1, 1, drain_s=60)
+ONE_LONGER_ROUTE = [f"delay {ends} 150000" for host in range(3) for ends in (f"{host} 3", f"3 {host}")]
 LONGER_ROUTES = [f"delay {source} {target} 40000" for source in range(CLEAN.hosts) for target in range(CLEAN.hosts)]
 LOSSES = [
     replace(phase, name=f"{phase.name} {percent}%", seconds=10, switch=[f"loss {percent * 10_000}"])
@@ -143,6 +162,20 @@ SCENARIOS = {
         [Phase("20kB x 2/s", 20_000, 15, 2), STEADY],
         has_upload=True,
     ),
+    "one-rerouted": Scenario(
+        "Of 4 members that are 1 ms apart, one becomes 150 ms away.",
+        Topology(4, 10, [[1]], settle_s=5),
+        [Phase("before", 1000, 5, 100), Phase("1 -> 150 ms", 1000, 40, 100, switch=ONE_LONGER_ROUTE)],
+    ),
+    "line-small": Scenario("Two sites of 4 members share a line of 4 Mbit/s.", join_sites(4, 4, 4), [HALF_LINE]),
+    "line-load": Scenario("Two sites of 8 members share a line of 4 Mbit/s.", join_sites(8, 8, 4), [HALF_LINE, FULL_LINE]),
+    "line-upload": Scenario(
+        "Like line-load, but a TCP upload shares the line.", join_sites(8, 8, 4), [FULL_LINE], has_upload=True
+    ),
+    "line-1MB": Scenario("Two sites of 12 members share a line of 2 Mbit/s.", join_sites(12, 12, 2), [ONE_MEGABYTE]),
+    "line-1MB-alone": Scenario(
+        "Like line-1MB, but the writer is alone in its site, as a control.", join_sites(1, 12, 2), [ONE_MEGABYTE]
+    ),
     "bloat": vary_router(2000),
     "shallow": vary_router(20),
     **{
@@ -162,4 +195,4 @@ SCENARIOS = {
     },
 }
 
-HEADLINE = ["clean", "wan-writers", "load60-1kB", "jitter30", "slow-member", "upload", "flood3"]
+HEADLINE = ["clean", "wan-writers", "load60-1kB", "jitter30", "slow-member", "upload", "line-load", "flood3"]
