@@ -82,11 +82,17 @@ impl Fleet {
 
     /// Starts a process, without waiting until it is ready.
     pub(super) async fn start(&mut self) -> Arc<Process> {
-        let number = u8::try_from(self.history.lock().processes.len()).unwrap();
         let name = self
             .names
             .take(&self.sim, &mut self.free_names)
-            .unwrap_or_else(|| format!("m{number}"));
+            .unwrap_or_else(|| format!("m{}", self.history.lock().processes.len()));
+        self.start_as(name).await
+    }
+
+    /// Like [`start`](Self::start), but draws only the address.
+    pub(super) async fn start_as(&mut self, name: String) -> Arc<Process> {
+        self.free_names.retain(|free| *free != name);
+        let number = u8::try_from(self.history.lock().processes.len()).unwrap();
         let addr = self
             .addresses
             .take(&self.sim, &mut self.free_addresses)
@@ -103,10 +109,11 @@ impl Fleet {
         process
     }
 
-    /// Lets the oldest `count` processes leave at the same time.
-    pub(super) async fn stop(&mut self, count: usize) {
+    /// Lets the oldest `count` processes leave at the same time; see [`Process::leave`].
+    pub(super) async fn stop(&mut self, count: usize, last_broadcast_len: Option<usize>) {
         let leaving: Vec<_> = self.running.drain(..count).collect();
-        let tasks: Vec<_> = leaving.iter().map(|it| tokio::spawn(Arc::clone(it).leave())).collect();
+        let leave = |it: &Arc<Process>| tokio::spawn(Arc::clone(it).leave(last_broadcast_len));
+        let tasks: Vec<_> = leaving.iter().map(leave).collect();
         for (process, task) in leaving.iter().zip(tasks) {
             task.await.unwrap();
             self.release(process);
@@ -133,7 +140,7 @@ impl Fleet {
 
     /// Starts or stops processes all at once, and waits until those that run are ready.
     pub(super) async fn scale_to(&mut self, size: usize) {
-        self.stop(self.running.len().saturating_sub(size)).await;
+        self.stop(self.running.len().saturating_sub(size), None).await;
         while self.running.len() < size {
             self.start().await;
         }

@@ -208,11 +208,16 @@ impl Process {
     }
 
     /// Handles the supervisor's signal to stop, which may come right after a burst of work.
-    pub(super) async fn leave(self: Arc<Self>) {
+    ///
+    /// If `last_broadcast_len` is given, that burst ends with a broadcast of this many bytes.
+    pub(super) async fn leave(self: Arc<Self>, last_broadcast_len: Option<usize>) {
         self.record(|record, now| record.stopped_at = Some(now));
         let len = draw(&self.sim, &[8, 8, 2_000, 20_000]);
         for _ in 0..self.sim.random(5) {
             self.operate(draw(&self.sim, &KINDS[..3]), len).await;
+        }
+        if let Some(len) = last_broadcast_len {
+            self.operate(OperationKind::Broadcast, len).await;
         }
         self.history.print(&format!("process {} leaves", self.id));
         let start = Instant::now();

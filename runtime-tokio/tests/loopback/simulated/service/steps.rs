@@ -21,6 +21,8 @@ pub(super) enum Step {
     },
     /// The oldest process is replaced, and must drain over a link of 1 Mbit/s.
     SlowDrain,
+    /// Like `SlowDrain`, but the last broadcast needs 8 s on that link, and so outlasts the work of all other layers.
+    LongDrain,
     /// The service shrinks to one process, which is told to leave as soon as its successor has found it.
     HastyHandover,
     Fault(Fault),
@@ -36,14 +38,17 @@ pub(super) enum Fault {
     NewcomerDies { after: Duration },
     /// A new process is cut off as soon as a seed has answered.
     NewcomerCutOff,
+    /// A process is killed, and a hasty handover follows, to a successor with the name of the killed process.
+    HandoverAfterKill,
 }
 
 impl Step {
     pub(super) fn draw_orderly(sim: &Simulation) -> Self {
-        match sim.random(6) {
+        match sim.random(7) {
             0 | 1 => Self::Deploy { has_surge: sim.random(3) == 0 },
             2 | 3 => Self::Scale { size: 1 + sim.random(MEMBERS_MAX) },
             4 => Self::SlowDrain,
+            5 => Self::LongDrain,
             _ => Self::HastyHandover,
         }
     }
@@ -62,11 +67,18 @@ impl Step {
                 replace_oldest(fleet, false).await;
                 fleet.sim.heal();
             }
+            Self::LongDrain => {
+                let size = fleet.running.len();
+                fleet.scale_to(size.max(2)).await;
+                fleet.sim.set_bandwidth(&fleet.running[0].name, 1_000_000);
+                fleet.stop(1, Some(1_000_000)).await;
+                fleet.sim.heal();
+                fleet.scale_to(size).await;
+            }
             Self::HastyHandover => {
                 fleet.scale_to(1).await;
-                start_newcomer(fleet).await;
-                sleep(SECOND / 10).await;
-                fleet.scale_to(1).await;
+                let successor = fleet.start().await;
+                hand_over_hastily(fleet, &successor).await;
                 fleet.sim.heal();
             }
             Self::Fault(fault) => {
@@ -86,21 +98,21 @@ impl Step {
 
 impl Fault {
     pub(super) fn draw(sim: &Simulation) -> Self {
-        match sim.random(6) {
+        match sim.random(8) {
             0 | 1 => Self::Kill { pause: SECOND * draw(sim, &[0, 2, 15]) },
             2 | 3 => {
                 Self::Partition { size: 1 + sim.random(2), lasts: SECOND * draw(sim, &[3, 12, 45]) }
             }
             4 => Self::NewcomerDies { after: Duration::from_millis(sim.random(200) as u64) },
-            _ => Self::NewcomerCutOff,
+            5 => Self::NewcomerCutOff,
+            _ => Self::HandoverAfterKill,
         }
     }
 
     async fn inject(self, fleet: &mut Fleet) {
         match self {
             Self::Kill { pause } => {
-                let victim = Arc::clone(&fleet.running[fleet.sim.random(fleet.running.len())]);
-                fleet.kill(&victim).await;
+                kill_any(fleet).await;
                 sleep(pause).await;
                 fleet.start().await;
             }
@@ -121,6 +133,12 @@ impl Fault {
                 fleet.sim.partition(&[&newcomer.name]);
                 sleep(15 * SECOND).await;
             }
+            Self::HandoverAfterKill => {
+                let name = kill_any(fleet).await;
+                fleet.scale_to(1).await;
+                let successor = fleet.start_as(name).await;
+                hand_over_hastily(fleet, &successor).await;
+            }
         }
     }
 }
@@ -132,10 +150,29 @@ async fn replace_oldest(fleet: &mut Fleet, prefers_surge: bool) {
     fleet.scale_to(size).await;
 }
 
-/// Starts a process, and returns when it has found another member. Its link has a delay, so it has loaded nothing yet.
+/// Kills a random process, and returns its name.
+async fn kill_any(fleet: &mut Fleet) -> String {
+    let victim = Arc::clone(&fleet.running[fleet.sim.random(fleet.running.len())]);
+    fleet.kill(&victim).await;
+    victim.name.clone()
+}
+
+/// Tells the only old process to leave as soon as a successor that has just started has found it.
+async fn hand_over_hastily(fleet: &mut Fleet, successor: &Process) {
+    wait_for_first_contact(fleet, successor).await;
+    sleep(SECOND / 10).await;
+    fleet.scale_to(1).await;
+}
+
+/// Starts a process, and returns when it has found another member.
 async fn start_newcomer(fleet: &mut Fleet) -> Arc<Process> {
     let newcomer = fleet.start().await;
+    wait_for_first_contact(fleet, &newcomer).await;
+    newcomer
+}
+
+/// Waits until a new process has found another member. Its link gets a delay, so it has loaded nothing by then.
+async fn wait_for_first_contact(fleet: &Fleet, newcomer: &Process) {
     fleet.sim.set_delay(&newcomer.name, SECOND / 50);
     fleet.sim.wait_until(MINUTE, || newcomer.cluster.members().len() > 1).await;
-    newcomer
 }
