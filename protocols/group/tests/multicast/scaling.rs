@@ -185,6 +185,18 @@ fn a_voter_that_leaves_beside_a_crashed_one_leaves_a_working_group() {
     }
 }
 
+/// The first leave makes all voters report, so the crashed voter's last report is still fresh at the second leave.
+#[test]
+fn a_report_from_before_a_leave_does_not_pass_a_crashed_voter_for_a_running_one() {
+    for (crashed, order) in (0..3).flat_map(|crashed| TOTAL.map(|order| (crashed, order))) {
+        let mut world = found(1, order, 4);
+        leave_all(&mut world, &[3]);
+        world.crash(crashed);
+        let accepted = leave_all(&mut world, &[(crashed + 1) % 3]);
+        check_delivery(&mut world, accepted);
+    }
+}
+
 #[test]
 fn no_leaving_voter_waits_for_an_election_timeout() {
     for (leaver, order) in (0..3).flat_map(|leaver| TOTAL.map(|order| (leaver, order))) {

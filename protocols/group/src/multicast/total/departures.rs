@@ -34,6 +34,8 @@ pub(super) struct Departures {
     /// The latest report of each live member, with the time of its arrival.
     reports: BTreeMap<Peer, (MemberReport, Instant)>,
     poll_at: Option<Instant>,
+    /// The time at which this member last learnt that a member has begun to leave. That member may be this one.
+    last_leave_at: Instant,
 }
 
 impl Departures {
@@ -44,8 +46,16 @@ impl Departures {
     pub(super) fn on_report(&mut self, now: Instant, from: &Peer, report: MemberReport) {
         // A leave cannot be undone, so a report with an earlier stage was overtaken on its way.
         if report.stage >= self.stage_of(from) {
+            if report.stage == Stage::Leaving && !self.is_leaving(from) {
+                self.last_leave_at = now;
+            }
             self.reports.insert(from.clone(), (report, now));
         }
+    }
+
+    pub(super) const fn begin_leave(&mut self, now: Instant) {
+        self.stage = Stage::Leaving;
+        self.last_leave_at = now;
     }
 
     /// Returns the stage that another member has reported.
@@ -64,6 +74,11 @@ impl Departures {
 
     pub(super) fn has_fresh_report(&self, now: Instant, peer: &Peer) -> bool {
         self.reports.get(peer).is_some_and(|(_, at)| now < *at + FRESH_FOR)
+    }
+
+    /// Returns whether a member has shown that it was still running when the last leave began.
+    pub(super) fn has_outlived_last_leave(&self, peer: &Peer) -> bool {
+        self.reports.get(peer).is_some_and(|(_, at)| *at >= self.last_leave_at)
     }
 
     /// Returns whether a majority of a view's seats has released this member.

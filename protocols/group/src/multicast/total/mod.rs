@@ -211,7 +211,7 @@ impl Total {
     /// [`has_left`](Self::has_left) returns true.
     pub fn leave(&mut self, now: Instant) {
         if self.consensus.stage() == Stage::Staying {
-            self.consensus.leave();
+            self.consensus.leave(now);
             self.make_progress(now);
         }
     }

@@ -63,8 +63,11 @@ impl Consensus {
         };
         let others = seats.iter().filter(|peer| **peer != self.own);
         let (lost, running): (Vec<_>, Vec<_>) = others.partition(is_lost);
-        // A voter without a report has either just crashed, or runs a release that would never refill the seat.
-        if !running.iter().all(|peer| has_report(peer)) || running.len() < seats.len() / 2 {
+        // A voter without a report has either just crashed, or runs a release that would never refill the seat. A report
+        // from before the leave proves nothing, because a crash is a common reason for the leave of other members.
+        let is_running =
+            |peer: &&Peer| has_report(peer) && self.departures.has_outlived_last_leave(peer);
+        if !running.iter().all(is_running) || running.len() < seats.len() / 2 {
             return None;
         }
         // Lost voters go first. If B left A, B and a dead C, then A would be no majority of the remaining seats.
@@ -105,8 +108,8 @@ impl Consensus {
         self.departures.has_absent_member = has_absent_member;
     }
 
-    pub(crate) fn leave(&mut self) {
-        self.departures.stage = Stage::Leaving;
+    pub(crate) fn leave(&mut self, now: Instant) {
+        self.departures.begin_leave(now);
         // The leader adds only a member that has reported the delivery of the view with the vacancy, and a leaving
         // member reports no deliveries. So a member that has seen no vacancy yet cannot be added any more.
         let is_vacant = |seats: &BTreeSet<Peer>| seats.len() < self.expect.max(2);
