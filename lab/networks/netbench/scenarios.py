@@ -168,7 +168,9 @@ SCENARIOS = {
         [Phase("before", 1000, 5, 100), Phase("1 -> 150 ms", 1000, 40, 100, switch=ONE_LONGER_ROUTE)],
     ),
     "line-small": Scenario("Two sites of 4 members share a line of 4 Mbit/s.", join_sites(4, 4, 4), [HALF_LINE]),
-    "line-load": Scenario("Two sites of 8 members share a line of 4 Mbit/s.", join_sites(8, 8, 4), [HALF_LINE, FULL_LINE]),
+    "line-load": Scenario(
+        "Two sites of 8 members share a line of 4 Mbit/s.", join_sites(8, 8, 4), [HALF_LINE, FULL_LINE]
+    ),
     "line-upload": Scenario(
         "Like line-load, but a TCP upload shares the line.", join_sites(8, 8, 4), [FULL_LINE], has_upload=True
     ),

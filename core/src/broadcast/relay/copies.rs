@@ -5,8 +5,7 @@ use hashbrown::HashTable;
 
 use super::bbr::Departure;
 use super::duties::Task;
-use super::lanes::Lane;
-use super::lines::LineId;
+use super::lanes::{Lane, LineId};
 use super::peers::WindowUse;
 use super::uplink::Burst;
 use crate::hash::mix;

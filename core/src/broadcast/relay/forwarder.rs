@@ -329,7 +329,7 @@ impl Forwarder {
                     .filter(|_| task.failures < FAILURES_MAX / 2)
                 {
                     Some(relay) => {
-                        self.send(cx, table, relay, Task { has_other_relays: true, ..task })
+                        self.send(cx, table, relay, Task { has_other_relays: true, ..task });
                     }
                     None => {
                         let plan = self.plan_own(task.fragment.wire_len());

@@ -8,10 +8,12 @@
 
 use alloc::collections::{BTreeMap, VecDeque};
 
-use super::lines::LineId;
 use crate::membership::member::MemberId;
 use crate::time::Instant;
 use crate::wire::relay::Ticket;
+
+/// The number of the region to which a line leads.
+pub(super) type LineId = u8;
 
 /// The copies for one peer. The lists may contain tickets of copies that have moved on, which readers skip.
 #[derive(Debug, Default)]

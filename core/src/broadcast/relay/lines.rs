@@ -11,7 +11,7 @@ use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 use super::bbr::{Bbr, bytes_at};
-use super::lanes::Lanes;
+use super::lanes::{Lanes, LineId};
 use crate::membership::member::MemberId;
 use crate::membership::table::Table;
 use crate::time::Instant;
@@ -27,9 +27,6 @@ const OVERLOAD_TIME: Duration = Duration::from_secs(1);
 /// The least bandwidth that is assumed of a line that has never been full, in bytes per second: 3 Mbit/s. With a lower
 /// value, an origin with a slow uplink would send its first payloads to each region itself, only to find that out.
 const BANDWIDTH_ASSUMED: u64 = 375_000;
-
-/// The number of the region to which a line leads.
-pub(super) type LineId = u8;
 
 #[derive(Debug)]
 struct Line {

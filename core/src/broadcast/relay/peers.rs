@@ -12,7 +12,7 @@ use core::time::Duration;
 
 use super::bbr::{bytes_at, smooth};
 use super::controls::ACK_DELAY;
-use super::lines::LineId;
+use super::lanes::LineId;
 use crate::log::debug;
 use crate::membership::member::{MemberId, MemberState};
 use crate::membership::table::Table;
@@ -181,7 +181,7 @@ struct Peer {
 }
 
 impl Peer {
-    fn new() -> Self {
+    fn unmeasured() -> Self {
         Self { window: BUFFER_SHARE / 2, ..Self::default() }
     }
 
@@ -204,7 +204,15 @@ impl Peer {
         // The timeouts of the change were no losses. The path starts afresh, as after a migration (RFC 9000, 9.4).
         let base_rtt = self.base_rtt.map(|base| base + run.least_excess);
         let Self { line, answered_at, timeouts, busy_until, used_at, .. } = *self;
-        *self = Self { base_rtt, line, answered_at, timeouts, busy_until, used_at, ..Self::new() };
+        *self = Self {
+            base_rtt,
+            line,
+            answered_at,
+            timeouts,
+            busy_until,
+            used_at,
+            ..Self::unmeasured()
+        };
         true
     }
 
@@ -271,7 +279,7 @@ pub(super) struct Peers {
 
 impl Peers {
     fn entry(&mut self, now: Instant, member: MemberId) -> &mut Peer {
-        let peer = self.by_member.entry(member).or_insert_with(Peer::new);
+        let peer = self.by_member.entry(member).or_insert_with(Peer::unmeasured);
         peer.used_at = now;
         peer
     }
