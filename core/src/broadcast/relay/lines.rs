@@ -24,7 +24,7 @@ const QUEUE_BYTES_MAX: usize = 4 << 20;
 /// Time for which a queue may exceed its limit. A new controller needs that time to discover the rate of a wide line.
 const OVERLOAD_TIME: Duration = Duration::from_secs(1);
 
-/// The least bandwidth that is assumed of a line that has never been full, in bytes per second: 3 Mbit/s. With a lower
+/// The least bandwidth that is assumed of a line that was not recently full, in bytes per second: 3 Mbit/s. With a lower
 /// value, an origin with a slow uplink would send its first payloads to each region itself, only to find that out.
 const BANDWIDTH_ASSUMED: u64 = 375_000;
 

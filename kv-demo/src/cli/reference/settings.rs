@@ -40,7 +40,7 @@ const SECRET_TEXTS: [&str; SECRETS.len()] = [
 
 const FOREIGN_VARIABLES: &str = "\
 | `RUST_LOG` | A filter for the log, such as `info,rumormill=debug`. `--log` overrides the filter. |
-| `RUMORMILL_UDP_OFFLOAD` | `off` makes the host send and receive each datagram with a system call of its own. This variable has only one prefix. |
+| `RUMORMILL_UDP_OFFLOAD` | `off` makes the process send and receive each datagram with a system call of its own. `KV_DEMO_UDP_OFFLOAD` is not read. |
 | `CONSUL_HTTP_TOKEN` | The token that client commands send if you give no other token. |
 | `CONSUL_HTTP_ADDR`, `CONSUL_HTTP_SSL` | Without TLS, client commands send Consul's token only to this address. These variables never choose the server. |
 ";
