@@ -212,7 +212,7 @@ impl Forwarder {
 
     /// Plans one copy of an own piece for each region, if this node should send all of those copies itself.
     ///
-    /// It should if a line is narrower than its share of the uplink. Delegates would gain nothing then. They would only
+    /// The node sends the copies itself if a line is narrower than its share of the uplink. Delegates would then only
     /// compete for the line, each with a controller that knows nothing of the others.
     pub(super) fn plan_crossings(&self) -> Option<Plan> {
         let copies = self.regions.len();
