@@ -663,8 +663,8 @@ mod tests {
         assert!(peers.fitness(NOW + PERIOD, &table, b) < Fitness::Doubtful);
     }
 
-    /// Returns a peer's base round trip and window after it has acknowledged lone datagrams with these round trips, in turn
-    /// with a peer that is 1 ms away.
+    /// Returns a far peer's base round trip and window after that peer has acknowledged lone datagrams with these round trips.
+    /// The far peer takes turns with a near peer, which is 1 ms away.
     fn acknowledge_lone(rtts: [u32; 12]) -> (Option<Duration>, usize) {
         let (table, [far, near]) = members();
         let mut peers = Peers::default();

@@ -9,9 +9,9 @@
 //! 3. B at once requests the rest, and reports its progress to A. If C has nothing more, B asks A itself.
 //! 4. If A no longer keeps 10 to 19, its heartbeat says so. B reports them as missed, and never delivers them.
 //!
-//! If A is in another region, B's whole region may lack the same broadcasts. Only one member of the region, the *fetcher* of
-//! that feed, then asks A. B asks the fetcher before it asks A, and waits for as long as the fetcher says that it is fetching
-//! what B needs. The broadcasts thus cross the line between the regions once.
+//! If A is in another region, B's whole region may lack the same broadcasts. One member of the region is therefore the
+//! *fetcher* of A's feed, and requests the broadcasts from A. B asks the fetcher first, and waits while the fetcher reports
+//! that it is fetching what B needs. The broadcasts thus cross the line between the regions once.
 //!
 //! A broadcast that is not settled may only be delayed by congestion, which a request would make worse. It is therefore
 //! requested only when its feed has gone quiet, as it does if the origin dies.
