@@ -191,7 +191,8 @@ pub struct Config {
     /// Interval between two attempts to heal a partition. `None` disables healing.
     ///
     /// An attempt contacts a seed that is not a member, a peer that died recently, and one that died earlier. In a large
-    /// cluster, each node skips most of its attempts. A node that is alone tries several seeds at every attempt.
+    /// cluster, each node skips most of its attempts. A node that is alone tries several seeds at every attempt. A node
+    /// that has just lost its last peer begins with an attempt every second, and then slows down to this interval.
     #[cfg_attr(feature = "serde", serde(with = "duration::optional"))]
     pub heal_interval: Option<Duration>,
     /// Time for which the node keeps trying to reach a peer that was declared dead.

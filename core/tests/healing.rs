@@ -38,6 +38,19 @@ fn a_partition_heals_however_long_it_lasted() {
 }
 
 #[test]
+fn two_members_meet_again_soon_after_a_short_partition() {
+    for seconds in [10, 15, 20, 25] {
+        let mut cluster = Cluster::joined(2, &Config::lan());
+        part(&mut cluster, 2, 1);
+        cluster.run_for(seconds * SECOND);
+        assert!(!all_see(&cluster, 2));
+        cluster.heal();
+        let limit = seconds * SECOND / 2;
+        assert!(cluster.run_until(limit, |cluster| all_see(cluster, 2)), "after {seconds} s");
+    }
+}
+
+#[test]
 fn without_healing_a_long_partition_stays() {
     let config = Config { heal_interval: None, ..Config::lan() };
     let mut cluster = Cluster::joined(4, &config);

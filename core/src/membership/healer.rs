@@ -30,6 +30,9 @@ const SEARCHERS: usize = 3;
 /// Number of the latest losses that are drawn separately from the older ones.
 const RECENT_LOSSES: usize = 4;
 
+/// The first pause between the searches of a node that has lost its last peer.
+const FIRST_PAUSE_ALONE: Duration = Duration::from_secs(1);
+
 /// A peer that was believed dead.
 #[derive(Clone, Debug)]
 pub(super) struct LostPeer {
@@ -89,6 +92,15 @@ impl Healer {
     /// Stops searching altogether.
     pub(crate) fn clear(&mut self) {
         *self = Self::default();
+    }
+
+    /// Returns the pause before the next search, if this node has lost all its peers. The pause grows with the silence.
+    ///
+    /// In a larger cluster, the gossip of many members soon crosses a partition that has ended. Two members have nothing
+    /// left to gossip, and would stay apart for up to a whole healing interval.
+    pub(super) fn pause_alone(&self, now: Instant, table: &Table) -> Option<Duration> {
+        let latest = self.lost.last().filter(|_| table.live() == 1)?;
+        Some((now.saturating_since(latest.since) / 2).max(FIRST_PAUSE_ALONE))
     }
 
     /// Picks seeds and lost peers that are not live members, and forgets peers that were lost more than `keep` ago.

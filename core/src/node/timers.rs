@@ -180,6 +180,9 @@ impl Node {
 
     fn on_probe_tick(&mut self) {
         advance(&mut self.ticks.probe, self.cx.params.probe_interval, self.cx.now);
+        if let Some(at) = self.membership.early_healing_at(&self.cx) {
+            self.ticks.heal = self.ticks.heal.map(|due| due.min(at));
+        }
         self.membership.review_steady_view(&mut self.cx);
         self.membership.probe_next_member(&mut self.cx, &mut self.streams);
     }

@@ -28,6 +28,7 @@ use crate::context::Context;
 use crate::event::{EventKind, StreamFailure};
 use crate::identity::{Channel, NodeName, SeqNo, StreamId};
 use crate::streams::{Ending, ExchangePurpose, FailedStream, Role, Streams, UserState};
+use crate::time::Instant;
 use crate::wire::encoded;
 use crate::wire::message::Ping;
 use crate::wire::stream::StreamMessage;
@@ -122,6 +123,11 @@ impl Membership {
     /// Number of seeds that have not answered yet.
     pub(crate) fn seeds_waiting(&self) -> usize {
         self.seeds.len()
+    }
+
+    /// Returns the time for the next attempt to heal a partition, if this node should not wait for the usual interval.
+    pub(crate) fn early_healing_at(&self, cx: &Context) -> Option<Instant> {
+        Some(cx.now + self.healer.pause_alone(cx.now, &self.table)?)
     }
 
     /// Tries to heal a partition by contacting missing seeds and dead members.
