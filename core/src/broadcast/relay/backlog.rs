@@ -78,6 +78,8 @@ pub(super) struct Backlog {
     /// Upper limit of the window. It ensures that other members have enough memory for all bytes in flight.
     window_max: usize,
     in_flight: usize,
+    /// The most bytes that were in flight since the flight began, or since the window was last reduced.
+    flight_peak: usize,
     cut_at: Option<Instant>,
     relaxed_at: Instant,
     /// The token bucket for direct copies: the available bytes, and the time of the last refill.
@@ -94,6 +96,7 @@ impl Backlog {
             window: WINDOW_INITIAL.min(window_max),
             window_max: WINDOW_MAX.min(window_max),
             in_flight: 0,
+            flight_peak: 0,
             cut_at: None,
             relaxed_at: Instant::ZERO,
             direct: (DIRECT_BYTES_MAX, Instant::ZERO),
@@ -232,7 +235,9 @@ impl Backlog {
         let end = sent + rest.div_ceil(pieces.max(1));
         let fragment =
             if end - sent == rumor.payload.len() { whole } else { whole.slice(sent..end) };
+        let earlier_peak = if self.in_flight == 0 { 0 } else { self.flight_peak };
         self.in_flight += fragment.wire_len();
+        self.flight_peak = earlier_peak.max(self.in_flight);
         if end < rumor.payload.len() {
             self.current = Some(Current { rumor, position, sent: end });
             return Some(OwnPiece { fragment, position, completes: None });
@@ -267,7 +272,10 @@ impl Backlog {
         if duty.is_congested {
             // A piece that was sent before the last reduction cannot show whether that reduction was enough.
             if self.cut_at.is_none_or(|at| duty.began_at >= at) {
-                let used = self.in_flight.min(self.window);
+                // A congested piece is often the last of its payload to finish. The few bytes that are then in flight
+                // have not caused the congestion, and would close the window for the next payload.
+                let used = self.flight_peak.min(self.window);
+                self.flight_peak = self.in_flight;
                 self.window = (used / 4 * 3).max(WINDOW_MIN);
                 (self.cut_at, self.relaxed_at) = (Some(now), now);
             }
@@ -309,6 +317,7 @@ mod tests {
         duty.began_at = began_at;
         duty.is_congested = is_congested;
         backlog.in_flight = in_flight;
+        backlog.flight_peak = in_flight;
         backlog.on_done(now, &duty);
         assert_eq!(backlog.in_flight, in_flight - 800);
     }
@@ -381,6 +390,21 @@ mod tests {
         assert_eq!(backlog.window, 60_100, "growth is cautious after a cut");
         finish(&mut backlog, 80_000, [later, later + CAUTION_FOR], false);
         assert_eq!(backlog.window, 60_900);
+    }
+
+    #[test]
+    fn the_last_piece_of_a_payload_does_not_close_the_window() {
+        let (mut backlog, cx) = (Backlog::new(1, WINDOW_MAX), Context::sample());
+        backlog.push(rumor(1, 100_000), usize::MAX);
+        let pieces = core::iter::from_fn(|| backlog.pop_piece(&cx));
+        let lens: Vec<_> = pieces.map(|piece| piece.fragment.wire_len()).collect();
+        for (index, &len) in lens.iter().enumerate() {
+            let mut duty = Duty::default();
+            duty.len = len;
+            duty.is_congested = index == lens.len() - 1;
+            backlog.on_done(NOW, &duty);
+        }
+        assert_eq!(backlog.window, lens.iter().sum::<usize>() / 4 * 3);
     }
 
     #[test]

@@ -55,6 +55,9 @@ const QUEUE_MAX: Duration = Duration::from_millis(100);
 /// unreliable link exceeds without any congestion.
 const LOSS_SHARE: usize = 5;
 
+/// The smallest buffer in bytes that a bottleneck is assumed to have.
+const SHALLOW_BUFFER: usize = 16 << 10;
+
 /// Time without a full bottleneck after which the bandwidth counts as unknown again.
 const VALID_FOR: Duration = Duration::from_secs(10);
 
@@ -73,6 +76,8 @@ pub(super) struct Departure {
     number: u64,
     /// Whether so little was in flight that the datagram met no queue of this node's making.
     is_unqueued: bool,
+    /// Whether so much was in flight that the datagram may have met a full buffer. Only then its loss means congestion.
+    may_overflow: bool,
 }
 
 /// The interval over which one delivery rate is measured.
@@ -91,6 +96,8 @@ pub(super) struct Bbr {
     phase_rounds: u8,
     /// The bandwidth when it last grew (`BBR.full_bw`).
     plateau: u64,
+    /// The delivery rates of the last two rounds, even if they lacked data.
+    last_rates: [u64; 2],
     /// The delivery rates of the last rounds in bytes per second, newest first.
     rates: [u64; FILTER_ROUNDS],
     /// The highest of `rates`.
@@ -106,7 +113,8 @@ pub(super) struct Bbr {
     app_limited_rounds: u8,
     /// The last time at which the bottleneck was full.
     full_at: Option<Instant>,
-    /// Bytes that were acknowledged or lost since the loss rate was last judged, and the lost part of them.
+    /// Bytes that were acknowledged or lost since the loss rate was last judged, and the lost part of them. Only the
+    /// datagrams count that may have met a full buffer.
     settled: usize,
     lost: usize,
     flight: BinaryHeap<Reverse<(Departure, usize)>>,
@@ -130,6 +138,7 @@ impl Bbr {
             phase: Phase::Startup,
             phase_rounds: 0,
             plateau: 0,
+            last_rates: [0; 2],
             rates: [0; FILTER_ROUNDS],
             bandwidth: 0,
             base_rtt: Duration::ZERO,
@@ -231,6 +240,7 @@ impl Bbr {
             ack_due_at: now + base_rtt.unwrap_or_default(),
             number: self.datagrams,
             is_unqueued: self.in_flight < self.drained(),
+            may_overflow: self.in_flight >= (2 * self.drained()).min(SHALLOW_BUFFER),
         };
         let elapsed = now.saturating_since(self.paced_at);
         if self.is_pacing && !elapsed.is_zero() {
@@ -281,7 +291,7 @@ impl Bbr {
         }
         self.round.acked_at = now;
         self.round.delivered += len;
-        self.settled += len;
+        self.settled += if departure.may_overflow { len } else { 0 };
         if is_news {
             self.judge_losses(now);
             self.set_limits();
@@ -289,9 +299,12 @@ impl Bbr {
     }
 
     /// Records that `len` bytes were lost on the way to a peer that is otherwise well.
-    pub(super) const fn on_loss(&mut self, len: usize) {
-        self.settled += len;
-        self.lost += len;
+    pub(super) const fn on_loss(&mut self, departure: Departure, len: usize) {
+        // A shallow buffer drops only the ends of bursts. Among all datagrams, those losses would stay below the threshold.
+        if departure.may_overflow {
+            self.settled += len;
+            self.lost += len;
+        }
     }
 
     /// Lowers the bandwidth by `BBR.Beta` if a fifth of the bytes is lost, as happens at a shallow buffer.
@@ -301,7 +314,9 @@ impl Bbr {
         }
         if self.lost * LOSS_SHARE > self.settled {
             if self.phase != Phase::Startup {
-                self.bandwidth = (self.bandwidth / 10 * 7).max(self.rates[0]).max(self.rates[1]);
+                // While data is lacking, the highest rate never ages, so only the last rounds show what gets through.
+                let delivered = self.last_rates[0].max(self.last_rates[1]);
+                self.bandwidth = delivered.clamp(self.bandwidth / 10 * 7, self.bandwidth);
                 self.rates = self.rates.map(|rate| rate.min(self.bandwidth));
             }
             self.full_at = Some(now);
@@ -350,6 +365,7 @@ impl Bbr {
             self.phase_rounds = self.phase_rounds.saturating_add(1);
             self.full_at = Some(now);
         }
+        self.last_rates = [rate, self.last_rates[0]];
         self.rates[0] = self.rates[0].max(rate);
         self.bandwidth = self.rates.into_iter().max().unwrap_or_default();
         if self.bandwidth > self.plateau + self.plateau / 8 {
@@ -510,6 +526,29 @@ mod tests {
             }
         }
         assert!(delivered > 600 * 40 * 3 / 4, "{delivered}");
+    }
+
+    #[test]
+    fn bursts_that_overflow_a_shallow_buffer_end_the_startup() {
+        // Each second, a sixth of the datagrams is lost: either the end of a burst, or every sixth one.
+        let is_starting = |is_lost: fn(usize) -> bool| {
+            let mut bbr = Bbr::new();
+            for second in 0..8 {
+                let now = Instant::ZERO + second * 1_000 * MS;
+                let burst = [(); 24].map(|()| bbr.on_sent(now, Some(BASE), LEN));
+                for (index, departure) in burst.into_iter().enumerate() {
+                    match is_lost(index) {
+                        true => bbr.on_loss(departure, LEN),
+                        false => bbr.on_ack(now + BASE, departure, LEN, Some(Duration::ZERO)),
+                    }
+                }
+                bbr.release(burst[23]);
+                bbr.on_app_limited();
+            }
+            bbr.phase == Phase::Startup
+        };
+        assert!(!is_starting(|index| index >= 20));
+        assert!(is_starting(|index| index % 6 == 0));
     }
 
     #[test]

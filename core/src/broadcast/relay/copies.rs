@@ -3,9 +3,8 @@
 
 use hashbrown::HashTable;
 
-use super::bbr::Departure;
 use super::duties::Task;
-use super::lanes::{Lane, LineId};
+use super::lanes::{Lane, Passage};
 use super::peers::WindowUse;
 use super::uplink::Burst;
 use crate::hash::mix;
@@ -23,11 +22,8 @@ pub(super) enum CopyState {
 /// One transmission of a datagram. The first copy in the datagram keeps this record on behalf of all its copies.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SentDatagram {
-    pub(super) len: usize,
+    pub(super) passage: Passage,
     pub(super) window_use: WindowUse,
-    /// The records of the uplink's controller, and of the line's controller if the peer is behind a line.
-    pub(super) departure: Departure,
-    pub(super) on_line: Option<(LineId, Departure)>,
     pub(super) burst: Burst,
 }
 

@@ -368,7 +368,10 @@ impl Forwarder {
         else {
             return;
         };
-        let may_retry = task.failures < FAILURES_MAX;
+        let is_alive = table.get(member).is_some_and(|record| record.state == MemberState::Alive);
+        // If only suspects are left, the whole span has probably crashed. Trying each of them would keep the broadcast
+        // unsettled for seconds, and the members that lack it request it only once it is settled.
+        let may_retry = task.failures < if is_alive { FAILURES_MAX } else { 1 };
         if may_retry && fitness < Fitness::Slow {
             let has_other_relays = task.failures < FAILURES_MAX / 2
                 && self.layout.members(span).any(|other| {
@@ -383,7 +386,6 @@ impl Forwarder {
                 Task { scope: Scope::Span(span), has_other_relays, ..task },
             );
         }
-        let is_alive = table.get(member).is_some_and(|record| record.state == MemberState::Alive);
         if may_retry
             && fitness == Fitness::Silent
             && is_alive
@@ -591,5 +593,36 @@ impl Forwarder {
 
     fn end_task(&mut self, cx: &Context, id: DutyId) {
         self.finished.extend(self.duties.end_task(cx.now, id).map(|duty| (id, duty)));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::broadcast::rumor::Rumor;
+    use crate::identity::Channel;
+    use crate::wire::relay::Position;
+
+    #[test]
+    fn a_span_of_suspects_is_skipped_once_one_of_them_has_failed() {
+        let copies_sent = |state: MemberState, failures: u8| {
+            let (mut cx, (mut table, _)) = (Context::sample(), Table::sample(4));
+            let mut forwarder = Forwarder::new(0, 0);
+            forwarder.layout = Layout::new(&table, table.find(b"0").unwrap());
+            let span = forwarder.layout.whole_region(0, 0).unwrap();
+            for member in forwarder.layout.members(span) {
+                table.get_mut(member).unwrap().state = state;
+            }
+            let position = Position { feed: 1, serial: 0 };
+            let fragment = Fragment::whole(&Rumor::sample(Channel(1)), position, cx.now).unwrap();
+            let duty = DutyId::Own { serial: 0, offset: 0 };
+            forwarder.duties.open(cx.now, duty, fragment.wire_len());
+            let task = Task::new(duty, Arc::new(fragment), Scope::Span(span));
+            forwarder.dispatch(&mut cx, &table, Task { failures, ..task });
+            forwarder.transport.len()
+        };
+        assert_eq!(copies_sent(MemberState::Alive, 1), 1);
+        assert_eq!(copies_sent(MemberState::Suspect, 0), 1);
+        assert_eq!(copies_sent(MemberState::Suspect, 1), 0);
     }
 }

@@ -7,13 +7,25 @@
 //! a group whose line is full does not delay the others.
 
 use alloc::collections::{BTreeMap, VecDeque};
+use alloc::vec::Vec;
 
+use super::bbr::Departure;
 use crate::membership::member::MemberId;
 use crate::time::Instant;
 use crate::wire::relay::Ticket;
 
 /// The number of the region to which a line leads.
 pub(super) type LineId = u8;
+
+/// What the congestion controllers have recorded of one datagram.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Passage {
+    pub(super) len: usize,
+    /// The record of the uplink's controller.
+    pub(super) departure: Departure,
+    /// The record of the line's controller, if the peer is behind a line.
+    pub(super) on_line: Option<(LineId, Departure)>,
+}
 
 /// The copies for one peer. The lists may contain tickets of copies that have moved on, which readers skip.
 #[derive(Debug, Default)]
@@ -32,8 +44,8 @@ pub(super) struct Lane {
     pub(super) queued_bytes: usize,
     /// Estimated bytes that the unacknowledged datagrams occupy in the peer's receive buffer.
     pub(super) in_flight: usize,
-    /// Bytes that have timed out since the peer last answered. The next ack shows whether they were lost or late.
-    pub(super) overdue_bytes: usize,
+    /// The datagrams that have timed out since the peer last answered. The next ack shows whether they were lost or late.
+    pub(super) overdue: Vec<Passage>,
     /// The time at which the oldest transmission is checked for a timeout.
     pub(super) deadline: Option<Instant>,
     /// Whether the peer was unfit as a relay when it was last judged.

@@ -23,7 +23,7 @@ use super::bbr::{Bbr, Departure, bytes_at};
 use super::copies::{Copies, CopyState, OutgoingCopy, SentDatagram};
 use super::duties::{DutyId, Task};
 use super::fragment::DATAGRAM_OVERHEAD;
-use super::lanes::{Lane, Lanes, LineId};
+use super::lanes::{Lane, Lanes, LineId, Passage};
 use super::lines::Lines;
 use super::peers::{AckSample, Fitness, Peers, WindowUse};
 use super::uplink::Uplink;
@@ -301,7 +301,8 @@ impl Transport {
         let is_repeat = copy.timeouts > 0;
         let window_use =
             WindowUse { charge, ahead: lane.in_flight, number: lane.datagrams, is_repeat };
-        copy.datagram = Some(SentDatagram { len, window_use, departure, on_line, burst });
+        let passage = Passage { len, departure, on_line };
+        copy.datagram = Some(SentDatagram { passage, window_use, burst });
         lane.in_flight += window_use.charge;
         if lane.deadline.is_none() {
             self.set_deadline(to, now + self.peers.timeout(table, to));
@@ -318,9 +319,9 @@ impl Transport {
     }
 
     /// Calls `update` for each controller that a datagram has passed, with that controller's record of the datagram.
-    fn update_controllers(&mut self, datagram: SentDatagram, update: impl Fn(&mut Bbr, Departure)) {
-        update(&mut self.bbr, datagram.departure);
-        if let Some((line, departure)) = datagram.on_line
+    fn update_controllers(&mut self, passage: Passage, update: impl Fn(&mut Bbr, Departure)) {
+        update(&mut self.bbr, passage.departure);
+        if let Some((line, departure)) = passage.on_line
             && let Some(bbr) = self.lines.bbr_mut(Some(line))
         {
             update(bbr, departure);
@@ -371,19 +372,21 @@ impl Transport {
         let excess = sent_at
             .and_then(|at| self.peers.measure(now, table, copy.to, now.saturating_since(at)));
         let lane = self.lanes.entry(copy.to);
-        // An ack for an earlier attempt shows that the timeout was too short, and that nothing was lost.
-        let lost = core::mem::take(&mut lane.overdue_bytes) * usize::from(attempts_ago == 0);
+        let overdue = core::mem::take(&mut lane.overdue);
         let Some(datagram) = copy.datagram else { return };
         if attempts_ago == 0 && !ack.is_deferred {
             lane.largest_acked = lane.largest_acked.max(copy.datagram_number);
         }
-        self.update_controllers(datagram, |bbr, departure| {
-            bbr.on_loss(lost);
-            bbr.on_ack(now, departure, datagram.len, excess);
+        // An ack for an earlier attempt shows that the timeout was too short, and that nothing was lost.
+        for lost in overdue.into_iter().filter(|_| attempts_ago == 0) {
+            self.update_controllers(lost, |bbr, departure| bbr.on_loss(departure, lost.len));
+        }
+        self.update_controllers(datagram.passage, |bbr, departure| {
+            bbr.on_ack(now, departure, datagram.passage.len, excess);
         });
         let Some(excess) = excess else { return };
         // The queue of a line would make the uplink seem as narrow as that line.
-        if datagram.on_line.is_none() || !self.lines.has_nearer_members {
+        if datagram.passage.on_line.is_none() || !self.lines.has_nearer_members {
             self.uplink.on_ack(now, datagram.burst, excess);
             self.uplink.watch_queue(now, excess, self.bbr.bandwidth());
         }
@@ -449,9 +452,11 @@ impl Transport {
         for mut copy in lost {
             let sent_at = copy.sent_at[0].unwrap_or(now);
             if let Some(datagram) = copy.datagram {
-                self.update_controllers(datagram, |bbr, departure| _ = bbr.release(departure));
+                self.update_controllers(datagram.passage, |bbr, departure| {
+                    _ = bbr.release(departure)
+                });
                 self.peers.on_timeout(now, to, sent_at, datagram.window_use);
-                self.lanes.entry(to).overdue_bytes += datagram.len;
+                self.lanes.entry(to).overdue.push(datagram.passage);
             }
             // A peer that answers may have lost only its ack, so it gets a second attempt. Another relay would send the
             // piece to the whole scope again.
@@ -535,7 +540,7 @@ impl Transport {
         }
         let mut unwanted = VecDeque::new();
         if fitness >= Fitness::Slow {
-            lane.overdue_bytes = 0;
+            lane.overdue.clear();
             unwanted.append(&mut lane.pushes);
         }
         if fitness == Fitness::Silent {
@@ -565,7 +570,9 @@ impl Transport {
     fn fail(&mut self, number: u32) {
         if let Some(copy) = self.take(number) {
             if let Some(datagram) = copy.datagram {
-                self.update_controllers(datagram, |bbr, departure| _ = bbr.release(departure));
+                self.update_controllers(datagram.passage, |bbr, departure| {
+                    _ = bbr.release(departure)
+                });
             }
             self.outcomes.push_back(Outcome::Failed(copy.task));
         }
