@@ -121,5 +121,38 @@ def former_seed(context: Context) -> None:
         wait_until(is_left_alone, "the node stops dialling the address", timeout=15)
 
 
+def vanished_cell_name(context: Context) -> None:
+    """A node keeps using its cell after the server in --cell has stopped, and the name of that server has gone."""
+    enter_namespaces(network=True, mount=True)
+    hosts = context.folder / "hosts"
+    hosts.write_text("127.0.0.1 server-a\n")
+    run("mount", "--bind", hosts, "/etc/hosts")
+    cell = context.cell(["a", "b", "c"])
+    cell.start()
+    node = context.node("node", "--cell", f"server-a:{cell['a'].http_port}", join=list(cell))
+    node.wait_ready()
+    # The node knows the other servers of the cell from its catalog.
+    wait_until(lambda: len(node.get("/v1/catalog/nodes").json()) == 4, "the node lists all servers")
+    expect(node.put("/v1/kv/job", "before").ok, "the first write is refused")
+    hosts.write_text("")
+    cell["a"].stop()
+
+    def has_noticed() -> bool:
+        node.get("/v1/status/leader")
+        return "was not resolved" in node.log()
+
+    wait_until(has_noticed, "the node looks the name up again")
+    answer = node.put("/v1/kv/job", "after", timeout=20)
+    expect(answer.ok, "the write is refused although two servers run:", answer)
+
+
 if __name__ == "__main__":
-    main(silent_node_at_start, silent_heir, late_successor, stranger_at_old_address, time_limit, former_seed)
+    main(
+        silent_node_at_start,
+        silent_heir,
+        late_successor,
+        stranger_at_old_address,
+        time_limit,
+        former_seed,
+        vanished_cell_name,
+    )

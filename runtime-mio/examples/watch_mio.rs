@@ -6,12 +6,11 @@
 use std::{env, error::Error, io, thread};
 
 use rumormill_mio::rumormill::{Channel, Event, EventKind, Watch};
-use rumormill_mio::{Ctl, NodeKey, NodeOptions, Runtime, resolve};
+use rumormill_mio::{Ctl, NodeKey, NodeOptions, Runtime};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = env::args().skip(1);
     let (name, addr) = args.next().zip(args.next()).ok_or("usage: NAME ADDR [SEED]...")?;
-    let seeds = resolve(args)?;
     let on_event = |ctl: &mut Ctl<'_>, me: NodeKey, event: Event| match event.fact {
         EventKind::SeedReached { .. } => {
             let sent = ctl.call(me, |node, now| node.broadcast(now, Channel(1), b"hello"));
@@ -27,7 +26,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     let (mut runtime, handle) = Runtime::new(on_event)?;
     let me = runtime.add(NodeOptions::quick(name, &addr)?)?;
     runtime.call(me, |node, now| node.set_tags(now, [("role", "web")]))?;
-    runtime.call(me, |node, now| node.join(now, &seeds));
+    runtime.join_hosts(me, args)?;
     thread::spawn(move || {
         let _ = io::stdin().read_line(&mut String::new());
         handle.leave_and_stop();

@@ -4,6 +4,7 @@
 //! *drains* them: it polls their outputs, sends their datagrams, and passes their events to the application. Each kind
 //! of work is limited per turn, so that nothing starves.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -17,10 +18,12 @@ use crate::common::{Common, RuntimeStats};
 use crate::error::StartError;
 use crate::handle::{Handle, Inbox, Request};
 use crate::loop_status::TurnGuard;
+use crate::names::{HostName, LookupJob, SeedNames, spawn_lookup};
 use crate::node_io::NodeIo;
 use crate::nodes::Nodes;
 use crate::options::{ExtraOptions, NodeOptions};
 use crate::poller::{NodeKey, Target};
+use crate::resolve::host_name;
 
 /// Maximum number of readiness events per turn.
 const EVENTS_MAX: usize = 1_024;
@@ -43,6 +46,8 @@ pub struct Runtime<A: App> {
     nodes: Nodes,
     inbox: Inbox<A::Command>,
     events: Events,
+    /// The seeds from [`join_hosts`](Self::join_hosts), by the index of their node.
+    seed_names: BTreeMap<usize, SeedNames>,
 }
 
 impl<A: App> Runtime<A> {
@@ -79,7 +84,7 @@ impl<A: App> Runtime<A> {
         let events = Events::with_capacity(EVENTS_MAX);
         let mut nodes = Nodes::new(common);
         let app = app(&mut nodes)?;
-        Ok((Self { app, nodes, inbox, events }, handle))
+        Ok((Self { app, nodes, inbox, events, seed_names: BTreeMap::new() }, handle))
     }
 
     /// Adds a node to this loop and binds the node's port.
@@ -102,6 +107,42 @@ impl<A: App> Runtime<A> {
         extra: &ExtraOptions,
     ) -> Result<NodeKey, StartError> {
         self.nodes.add(options.bind_with(extra)?)
+    }
+
+    /// Makes a node join the cluster through seeds such as `192.0.2.7:7946` or `seeds.example:7946`. Returns at once.
+    ///
+    /// A host name stands for all of its addresses. The loop has the names resolved on other threads for as long as the
+    /// node runs, and joins any new address. So a name may appear late or change its addresses, as in Kubernetes. The
+    /// loop looks a name up at least once per [`join_retry_max`](rumormill::Config::join_retry_max), and at once when a
+    /// member behind the name has gone. An address that disappears from its name is [forgotten](Node::forget_seeds). A
+    /// name that fails to resolve keeps its addresses, and the failure is logged.
+    ///
+    /// The node reports [`SeedReached`](EventKind::SeedReached) and [`SeedFailed`](EventKind::SeedFailed), as it does
+    /// after [`Node::join`]. The addresses from an earlier call stay seeds for as long as their name resolves to them,
+    /// but the node joins no new address of such a name.
+    ///
+    /// # Errors
+    ///
+    /// [`StartError::BadAddress`] if a seed is not of the form `HOST:PORT`. The call then changes nothing.
+    ///
+    /// # Panics
+    ///
+    /// If the key belongs to another runtime.
+    pub fn join_hosts<T: AsRef<str>>(
+        &mut self,
+        key: NodeKey,
+        hosts: impl IntoIterator<Item = T>,
+    ) -> Result<(), StartError> {
+        let own = self.node(key).local().addr;
+        let names = hosts.into_iter().map(|host| host_name(own, host.as_ref()));
+        self.follow_seeds(key, names.collect::<Result<_, _>>()?);
+        Ok(())
+    }
+
+    /// Like [`join_hosts`](Self::join_hosts), for names that have a resolver of their own.
+    #[doc(hidden)]
+    pub fn follow_seeds(&mut self, key: NodeKey, names: Vec<HostName>) {
+        self.seed_names.entry(key.0).or_default().replace(names);
     }
 
     /// Runs until the application calls [`Ctl::stop`], or until all nodes have left their clusters after
@@ -161,7 +202,8 @@ impl<A: App> Runtime<A> {
     fn take_turn(&mut self, wait: Option<Duration>) -> io::Result<()> {
         self.drain_dirty();
         self.nodes.update_write_interest();
-        let timeout = self.nodes.timeout(self.app.wake_at(), wait);
+        let lookups = self.seed_names.values().filter_map(SeedNames::wake_at);
+        let timeout = self.nodes.timeout(lookups.chain(self.app.wake_at()).min(), wait);
         self.nodes.common.poller.wait(&mut self.events, timeout)?;
         self.nodes.common.stats.turns += 1;
         self.dispatch();
@@ -175,6 +217,7 @@ impl<A: App> Runtime<A> {
             node_io.tick(common);
         }
         self.drain_dirty();
+        self.poll_seed_names();
         self.app.on_turn(&mut Ctl(&mut self.nodes));
         self.drain_dirty();
         self.app.on_sent(&mut Ctl(&mut self.nodes));
@@ -290,6 +333,23 @@ impl<A: App> Runtime<A> {
         self.nodes.has_leftover_work = true;
     }
 
+    /// Starts the lookups that are due, and passes the results of finished lookups to their nodes.
+    fn poll_seed_names(&mut self) {
+        let Self { seed_names, nodes, inbox, .. } = self;
+        let spawn = |job: LookupJob| {
+            let waker = Arc::clone(&inbox.waker);
+            // A failed wake-up only delays the result until the node's next timer.
+            spawn_lookup(job, move || waker.wake().unwrap_or_default());
+        };
+        seed_names.retain(|&index, names| {
+            let key = NodeKey(index);
+            if let Some(changes) = names.poll(nodes.node(key), nodes.common.clock.now(), &spawn) {
+                nodes.call(key, |node, now| changes.apply(node, now));
+            }
+            !nodes.all[index].has_left
+        });
+    }
+
     /// Reads a bounded number of datagrams, and sends the answers to each batch before reading the next.
     fn receive_datagrams(&mut self, key: NodeKey) {
         let mut reads = 0;
@@ -321,13 +381,16 @@ impl<A: App> Runtime<A> {
 
     fn drain(&mut self, key: NodeKey) {
         for outputs in 1..=OUTPUTS_MAX {
-            let Self { app, nodes, .. } = self;
+            let Self { app, nodes, seed_names, .. } = self;
             let on_datagram =
                 |to, len, datagram: &Datagram| app.on_datagram(key, to, len, datagram);
             match nodes.all[key.0].next_output(&mut nodes.common, on_datagram) {
                 None | Some(Output::Timer(_)) => break,
                 Some(Output::Event(event)) => {
                     nodes.all[key.0].has_left |= matches!(event.fact, EventKind::LeaveDone);
+                    if let Some(names) = seed_names.get_mut(&key.0) {
+                        names.on_event(&event.fact);
+                    }
                     app.on_event(&mut Ctl(nodes), key, event);
                 }
                 Some(_) if outputs == OUTPUTS_MAX => nodes.all[key.0].flush(&mut nodes.common),

@@ -53,9 +53,9 @@ pub(crate) enum Request<C> {
 pub(crate) struct Inbox<C> {
     pub(crate) requests: Receiver<Request<C>>,
     pub(crate) status: Arc<LoopStatus>,
-    /// Keeps the waker alive. The system discards a pending wake-up when the waker is dropped, and the last handle may
-    /// be dropped right after it has sent a command.
-    _waker: Arc<Waker>,
+    /// Wakes the loop after a lookup. This copy also keeps the waker alive: the system discards a pending wake-up when
+    /// the waker is dropped, and the last handle may be dropped right after it has sent a command.
+    pub(crate) waker: Arc<Waker>,
 }
 
 impl<C> Clone for Handle<C> {
@@ -113,7 +113,7 @@ impl<C> Handle<C> {
     pub(crate) fn new(waker: Arc<Waker>) -> (Self, Inbox<C>) {
         let (sender, requests) = sync_channel(COMMANDS_MAX);
         let status = Arc::<LoopStatus>::default();
-        let inbox = Inbox { requests, status: Arc::clone(&status), _waker: Arc::clone(&waker) };
+        let inbox = Inbox { requests, status: Arc::clone(&status), waker: Arc::clone(&waker) };
         (Self { requests: sender, waker, status, idle_checks_max: IDLE_CHECKS_MAX }, inbox)
     }
 

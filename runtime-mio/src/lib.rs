@@ -22,7 +22,7 @@
 //! other threads, or to poll your own sockets on the same loop. One iteration of the loop is called a *turn*. Call
 //! [`Runtime::turn`] to run a single turn, or [`Runtime::run`] to run the loop until it stops.
 //!
-//! `join` returns at once, and the member is alone until it reports [`SeedReached`](rumormill::EventKind::SeedReached).
+//! [`Runtime::join_hosts`] returns at once, and the member is alone until it reports [`SeedReached`](rumormill::EventKind::SeedReached).
 //! A broadcast before that event reaches nobody, unless [`Mode::Matching`](rumormill::Mode::Matching) delivers it
 //! later.
 //!
@@ -81,6 +81,7 @@ mod driver;
 mod error;
 mod handle;
 mod loop_status;
+mod names;
 #[cfg(target_os = "linux")]
 mod neighbors;
 mod node_io;
@@ -108,9 +109,10 @@ pub use options::{ExtraOptions, NodeOptions};
 pub use poller::NodeKey;
 pub use resolve::{resolve, resolve_for};
 pub use rumormill;
-// For the other runtime and the DNS server of this project.
+// For the other runtime, the programs and the DNS server of this project.
 #[doc(hidden)]
 pub use self::{
+    names::{Addresses, HostName, LookupJob, SeedChanges, SeedNames, spawn_lookup},
     offload::{ReceivedRun, enable_receive_offload, receive_run},
     receive_queue::{RECEIVE_BATCH_MAX, ReceiveQueue, has_room_for_input},
     send_guard::{RETRY_AFTER, SendGuard, SendOutcome},

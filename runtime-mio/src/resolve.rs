@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 
 use crate::error::StartError;
+use crate::names::HostName;
 
 /// Placeholder for the member's own address when that is unknown. It makes lookups prefer IPv4.
 const ANY_IPV4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
@@ -12,8 +13,9 @@ const ANY_IPV4: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 
 ///
 /// A name resolves to all of its IPv4 addresses. If it has none, it resolves to all of its IPv6 addresses.
 ///
-/// Looks names up once and blocks until the answer arrives. `Cluster::join_hosts` of `rumormill-tokio` does not block,
-/// and looks names up again while the member runs.
+/// Looks names up once and blocks until the answer arrives. For seeds, prefer
+/// [`Runtime::join_hosts`](crate::Runtime::join_hosts), which does not block, and looks names up again while the member
+/// runs.
 ///
 /// # Errors
 ///
@@ -53,6 +55,21 @@ fn of_one_family(own: SocketAddr, found: impl Iterator<Item = SocketAddr>) -> Ve
     let found = found.filter(|addr| seen.insert(*addr));
     let (same, other): (Vec<_>, _) = found.partition(|addr| addr.is_ipv4() == own.is_ipv4());
     if same.is_empty() { other } else { same }
+}
+
+/// Checks the form of a seed without a lookup, and returns a name that the system's resolver will resolve.
+pub(crate) fn host_name(own: SocketAddr, address: &str) -> Result<HostName, StartError> {
+    if let Ok(addr) = address.parse() {
+        return Ok(HostName::fixed(addr));
+    }
+    let address = address.to_owned();
+    let is_valid = |(host, port): (&str, &str)| !host.is_empty() && port.parse::<u16>().is_ok();
+    if !address.rsplit_once(':').is_some_and(is_valid) {
+        return Err(StartError::BadAddress { address });
+    }
+    Ok(HostName::new(address.clone(), move || {
+        resolve_for(own, &address).map(Into::into).map_err(|error| error.to_string())
+    }))
 }
 
 /// Returns the first address of a name, to bind.

@@ -480,3 +480,55 @@ fn a_writer_that_pauses_for_backlogs_is_told_when_to_go_on_and_loses_nothing() {
     run_until(&mut runtime, &|runtime| runtime.app().received == 500);
     assert!(runtime.app().pauses > 0);
 }
+
+#[test]
+fn join_hosts_joins_names_and_addresses_and_rejects_a_malformed_seed() {
+    let mut world = world();
+    let [a, b, c] = ["a", "b", "c"].map(|name| add(&mut world, name, "127.0.0.1:0"));
+    for bad in ["localhost", ":7946", "localhost:70000"] {
+        let error = world.join_hosts(a, [bad]).unwrap_err();
+        assert!(matches!(error, StartError::BadAddress { address } if address == bad));
+    }
+    let name = format!("localhost:{}", world.local_addr(b).port());
+    world.join_hosts(a, [name, world.local_addr(c).to_string()]).unwrap();
+    wait(&mut world, "all have met", |world| world.node(a).live_members() == 3);
+}
+
+/// The seed is reached at an address that it does not advertise, as if through a load balancer.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_hanging_lookup_delays_no_other_name_and_a_name_that_has_answered_is_not_joined_again() {
+    use std::sync::atomic::{AtomicU32, Ordering};
+    use std::sync::{Arc, Barrier};
+
+    use rumormill_mio::HostName;
+
+    let mut world = world();
+    let (join_retry, join_retry_max) = (Duration::from_millis(5), Duration::from_millis(10));
+    let a = world.add(options("a", "127.0.0.1:0", Config { join_retry, join_retry_max, ..fast() }));
+    let advertise = Some("127.0.0.1:0".parse().unwrap());
+    let b = world.add(NodeOptions { advertise, ..options("b", "0.0.0.0:0", fast()) });
+    let (a, b) = (a.unwrap(), b.unwrap());
+    let alias = SocketAddr::from(([127, 0, 0, 2], world.local_addr(b).port()));
+    let (lookups, release) = (Arc::new(AtomicU32::new(0)), Arc::new(Barrier::new(2)));
+    let (counter, barrier) = (Arc::clone(&lookups), Arc::clone(&release));
+    let hanging = HostName::new("hanging".to_owned(), move || {
+        barrier.wait();
+        Err("timed out".to_owned())
+    });
+    let balancer = HostName::new("balancer".to_owned(), move || {
+        counter.fetch_add(1, Ordering::Relaxed);
+        Ok(vec![alias].into())
+    });
+    world.follow_seeds(a, vec![hanging, balancer]);
+    let answers = |world: &World| {
+        let is_answer =
+            |(_, fact): &&(NodeKey, EventKind)| matches!(fact, EventKind::SeedReached { .. });
+        world.app().facts.iter().filter(is_answer).count()
+    };
+    wait(&mut world, "the seed answers", |world| answers(world) > 0);
+    let goal = lookups.load(Ordering::Relaxed) + 10;
+    wait(&mut world, "the lookups go on", |_| lookups.load(Ordering::Relaxed) >= goal);
+    assert_eq!(answers(&world), 1);
+    release.wait();
+}

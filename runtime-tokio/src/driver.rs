@@ -196,6 +196,7 @@ impl DriverLoop<'_> {
                 Output::Event(event) => {
                     let now = self.driver.shared.now();
                     state.receipts.on_event(&event.fact);
+                    state.seeds.names.on_event(&event.fact);
                     if state.requests.on_event(&mut state.node, now, &event) {
                         self.unyielded_work += 1;
                     } else if !state.machines.on_event(&mut state.node, now, &event)
@@ -212,9 +213,10 @@ impl DriverLoop<'_> {
                     }
                 }
                 Output::Timer(wake_at) => {
-                    let now = self.driver.shared.now();
-                    if state.machines.turn(&mut state.node, now, &self.driver.shared)
+                    let (shared, now) = (&self.driver.shared, self.driver.shared.now());
+                    if state.machines.turn(&mut state.node, now, shared)
                         || state.requests.retry_answers(&mut state.node, now)
+                        || state.seeds.poll(&mut state.node, now, &|job| shared.spawn_lookup(job))
                     {
                         continue;
                     }
@@ -234,7 +236,7 @@ impl DriverLoop<'_> {
         state.batch_bytes = 0;
         let deadlines =
             [node_wakes_at, state.machines.wake_at(), recheck_at, state.admit_broadcast(now)];
-        self.wake_at = deadlines.into_iter().flatten().min();
+        self.wake_at = deadlines.into_iter().flatten().chain(state.seeds.names.wake_at()).min();
         shared.polled.notify_waiters();
         if state.receipts.settle(&state.node) {
             shared.dequeued.notify_waiters();

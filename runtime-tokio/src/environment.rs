@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use rumormill_mio::{Clock, StartError};
+use rumormill_mio::{Clock, LookupJob, StartError};
 use tokio::task::JoinHandle;
 
 /// Returns early with the given expression if this thread runs a simulation. Otherwise does nothing.
@@ -74,6 +74,17 @@ pub(crate) fn spawn_blocking<R: Send + 'static>(
 ) -> JoinHandle<R> {
     return_if_simulated!(|_| tokio::spawn(async move { job() }));
     tokio::task::spawn_blocking(job)
+}
+
+/// Runs the lookup of a host name on a thread, and then calls `wake`. A simulation uses a task instead.
+///
+/// Tokio's pool of blocking threads would make the shutdown of the runtime wait for a silent DNS server.
+pub(crate) fn spawn_lookup(job: LookupJob, wake: impl FnOnce() + Send + 'static) {
+    return_if_simulated!(|_| drop(tokio::spawn(async move {
+        job();
+        wake();
+    })));
+    rumormill_mio::spawn_lookup(job, wake);
 }
 
 /// Resolves the `HOST:PORT` of a seed, preferring the address family of `own`. Blocks.

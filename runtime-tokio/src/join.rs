@@ -1,20 +1,18 @@
 //! Joining a cluster through seeds, which are the addresses of known members.
 //!
-//! A seed can also be a host name. A background task then resolves the name periodically, and joins any new address.
+//! A seed can also be a host name. The member's driver then has the name resolved again and again, and joins any new
+//! address.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rumormill::{EventKind, NodeName, SEEDS_MAX, StreamError, StreamFailure};
-use rumormill_mio::StartError;
+use rumormill_mio::{HostName, StartError};
 use thiserror::Error;
-use tokio::time::sleep;
 
 use crate::Cluster;
 use crate::environment::{resolve, spawn_blocking};
-use crate::seeds::{HostAddresses, addresses_of};
-use crate::shared::{Shared, State};
 
 /// Reason why [`Cluster::join`] or [`Cluster::join_hosts`] reached no seed.
 #[derive(Clone, PartialEq, Eq, Error)]
@@ -133,8 +131,8 @@ impl Cluster {
     /// A host name stands for all of its addresses. DNS lookups do not block the runtime.
     ///
     /// The member keeps resolving the names of the most recent call, and joins any new address. So a name may appear
-    /// late or change its addresses, as in Kubernetes. The interval between lookups grows from
-    /// [`join_retry`](rumormill::Config::join_retry) to [`join_retry_max`](rumormill::Config::join_retry_max). The
+    /// late or change its addresses, as in Kubernetes. The member looks a name up at least once per
+    /// [`join_retry_max`](rumormill::Config::join_retry_max), and at once when a member behind the name has gone. The
     /// result of this call reflects only the first lookup. An address that disappears from its name is
     /// [forgotten](rumormill::Node::forget_seeds), but a name that fails to resolve keeps its addresses.
     ///
@@ -160,24 +158,47 @@ impl Cluster {
     ) -> Result<(), JoinError> {
         let hosts = hosts.into_iter().map(Into::into).collect();
         let own = self.check_running()?;
-        self.join_resolved(Hosts { hosts, resolve: Arc::new(move |host| resolve(own, host)) }).await
+        self.join_resolved(hosts, Arc::new(move |host| resolve(own, host))).await
     }
 
-    async fn join_resolved(&self, hosts: Hosts) -> Result<(), JoinError> {
-        let (found, unknown) = hosts.look_up().await?;
-        let seeds = addresses_of(&found);
-        self.shared().call(|state, _| state.seeds.on_lookup(&mut state.node, found));
-        let lookups = follow_hosts(Arc::clone(self.shared()), hosts);
-        let ended = self.ended();
-        let task = tokio::spawn(async move {
-            crate::environment::select! {
-                () = lookups => {}
-                () = ended => {}
+    /// Follows names that have a resolver of their own, as [`join_hosts`](Self::join_hosts) does, and returns at once.
+    #[doc(hidden)]
+    pub fn follow_seeds(&self, names: Vec<HostName>) {
+        self.shared().call(|state, _| state.seeds.names.replace(names));
+    }
+
+    /// Returns whether one of the names that the member follows lists this address.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn follows_seed(&self, addr: SocketAddr) -> bool {
+        self.shared().lock().seeds.names.contains(addr)
+    }
+
+    async fn join_resolved(
+        &self,
+        hosts: Vec<String>,
+        resolve: Arc<Resolve>,
+    ) -> Result<(), JoinError> {
+        let (mut names, mut seeds, mut unknown) = (Vec::new(), BTreeSet::new(), None);
+        for host in hosts {
+            let (text, resolve, fixed) = (host.clone(), Arc::clone(&resolve), host.parse());
+            let look_up = move || resolve(&host);
+            // The task fails only while the runtime shuts down.
+            let answer = match spawn_blocking(look_up.clone()).await.map_err(|_| JoinError::Left)? {
+                Err(StartError::BadAddress { address }) => {
+                    return Err(JoinError::BadAddress { address });
+                }
+                answer => answer.map_err(|error| error.to_string()),
+            };
+            match &answer {
+                Ok(addresses) => seeds.extend(addresses.iter().copied()),
+                Err(reason) => unknown = Some(JoinError::UnknownHost { reason: reason.clone() }),
             }
-        });
-        if let Some(earlier) = self.shared().lock().lookups.replace(task.abort_handle()) {
-            earlier.abort();
+            let look_up = move || look_up().map(Into::into).map_err(|error| error.to_string());
+            let name = fixed.map_or_else(|_| HostName::new(text, look_up), HostName::fixed);
+            names.push(name.with_answer(self.shared().now(), answer));
         }
+        self.follow_seeds(names);
         match unknown {
             Some(error) if seeds.is_empty() => return Err(error),
             Some(error) => tracing::warn!(%error, "a seed has no address"),
@@ -238,58 +259,6 @@ impl Cluster {
 /// Blocking lookup of a seed's addresses.
 type Resolve = dyn Fn(&str) -> Result<Vec<SocketAddr>, StartError> + Send + Sync;
 
-/// Seeds as text, and the resolver for them.
-struct Hosts {
-    hosts: Vec<String>,
-    resolve: Arc<Resolve>,
-}
-
-impl Hosts {
-    /// Resolves all hosts. Returns their addresses, and the error of the last host that could not be resolved.
-    async fn look_up(&self) -> Result<(HostAddresses, Option<JoinError>), JoinError> {
-        let (mut found, mut unknown) = (HostAddresses::new(), None);
-        for host in &self.hosts {
-            let entry = found.entry(host.clone()).or_default();
-            let (host, resolve) = (host.clone(), Arc::clone(&self.resolve));
-            // The task fails only while the runtime shuts down.
-            match spawn_blocking(move || resolve(&host)).await.map_err(|_| JoinError::Left)? {
-                Ok(addresses) => *entry = Some(addresses),
-                Err(StartError::BadAddress { address }) => {
-                    return Err(JoinError::BadAddress { address });
-                }
-                Err(error) => unknown = Some(JoinError::UnknownHost { reason: error.to_string() }),
-            }
-        }
-        Ok((found, unknown))
-    }
-}
-
-/// Resolves the hosts periodically. Joins new addresses, and forgets addresses that have disappeared from DNS.
-async fn follow_hosts(shared: Arc<Shared>, hosts: Hosts) {
-    let (mut pause, pause_max) = shared
-        .call(|state, _| (state.node.params().join_retry, state.node.params().join_retry_max));
-    loop {
-        let former = shared.lock().seeds.former_hosts();
-        if hosts.hosts.iter().chain(&former).all(|host| host.parse::<SocketAddr>().is_ok()) {
-            return;
-        }
-        sleep(pause).await;
-        pause = pause_max.min(pause * 2);
-        let former = Hosts { hosts: former, resolve: Arc::clone(&hosts.resolve) };
-        let Ok((former, _)) = former.look_up().await else { continue };
-        let Ok((found, _)) = hosts.look_up().await else { continue };
-        shared.call(|state, now| {
-            let State { node, seeds, .. } = state;
-            seeds.on_former_lookup(&former);
-            let members = node.members().live().map(|member| member.addr).collect();
-            let new = &seeds.on_lookup(node, found) - &members;
-            for seed in new.into_iter().take(SEEDS_MAX) {
-                seeds.add(node, now, seed);
-            }
-        });
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::io;
@@ -297,7 +266,7 @@ mod tests {
     use std::time::Duration;
 
     use rumormill_mio::NodeOptions;
-    use tokio::time::timeout;
+    use tokio::time::{sleep, timeout};
 
     use super::*;
     use crate::sync::lock;
@@ -320,8 +289,7 @@ mod tests {
             let source = io::Error::other("no such name");
             found.ok_or(StartError::UnknownHost { address: host.to_owned(), source })
         });
-        let hosts = Hosts { hosts: vec!["seeds.test:1".to_owned()], resolve };
-        let error = ada.join_resolved(hosts).await.unwrap_err();
+        let error = ada.join_resolved(vec!["seeds.test:1".to_owned()], resolve).await.unwrap_err();
         assert!(error.is_retried() && error.to_string().contains("seeds.test:1"), "{error}");
 
         for (other, members) in [(&bob, 2), (&eve, 3)] {
@@ -343,14 +311,14 @@ mod tests {
         let resolve = Arc::new(move |_: &str| {
             Ok(Vec::from_iter(lock(&answered).recv_timeout(Duration::from_secs(30))))
         });
-        let hosts = Hosts { hosts: vec!["seeds.test:1".to_owned()], resolve };
+        let hosts = vec!["seeds.test:1".to_owned()];
         // The runtime has one thread, which must be free to give the answer.
         let give_answer = async move {
             sleep(Duration::from_millis(10)).await;
             answer.send(bob.local_addr()).unwrap();
             bob
         };
-        let (joined, _bob) = tokio::join!(ada.join_resolved(hosts), give_answer);
+        let (joined, _bob) = tokio::join!(ada.join_resolved(hosts, resolve), give_answer);
         assert_eq!((joined, ada.members().len()), (Ok(()), 2));
     }
 }

@@ -13,12 +13,11 @@ use std::thread::{self, ThreadId};
 use std::time::Duration;
 
 use rumormill::{Instant, Node, StreamId};
-use rumormill_mio::SendOutcome;
+use rumormill_mio::{LookupJob, SendOutcome};
 use tokio::sync::{Notify, mpsc};
-use tokio::task::AbortHandle;
 use tokio::time::Instant as Clock;
 
-use crate::environment::start_host_clock;
+use crate::environment::{spawn_lookup, start_host_clock};
 use crate::events::EventQueues;
 use crate::receipts::Receipts;
 use crate::request::exchange::Exchange;
@@ -63,8 +62,6 @@ pub(crate) struct State {
     pub(crate) batch_bytes: usize,
     /// Calls of `broadcast` that wait for room in the node.
     pub(crate) broadcasters: Waitlist,
-    /// Task that looks up the host names of the seeds again.
-    pub(crate) lookups: Option<AbortHandle>,
     pub(crate) seeds: Seeds,
     /// Whether the application has begun to leave. The node learns of that only after the layers above it have drained.
     pub(crate) is_leaving: bool,
@@ -97,7 +94,6 @@ impl Shared {
             machines: Machines::default(),
             batch_bytes: 0,
             broadcasters: Waitlist::default(),
-            lookups: None,
             seeds: Seeds::default(),
             is_leaving: false,
         };
@@ -141,6 +137,12 @@ impl Shared {
         };
         self.called.notify_one();
         result
+    }
+
+    /// Runs the lookup of a host name in the background, and then wakes the driver to take the result.
+    pub(crate) fn spawn_lookup(self: &Arc<Self>, job: LookupJob) {
+        let shared = Arc::clone(self);
+        spawn_lookup(job, move || shared.called.notify_one());
     }
 
     /// Updates the counters after an attempt to send a datagram.

@@ -38,7 +38,7 @@ use tokio::sync::mpsc;
 use self::encryption_keys::EncryptionKeys;
 use self::membership::Membership;
 use self::redis_port::BoundRedisPort;
-use self::seeds::{SeedTracker, initial_seeds};
+use self::seeds::{follow_names, forget_start_addresses, initial_seeds};
 
 /// Interval at which changes are logged.
 const STATUS_INTERVAL: Duration = Duration::from_millis(200);
@@ -290,9 +290,9 @@ async fn serve(
     let (gossip, peers, clients) =
         (server.cluster().local_addr(), server.peer_addr(), http_port.addr());
     tracing::info!(%gossip, %peers, %clients, "the server runs; it serves when the cell has a leader");
-    let is_found = |cluster: &Cluster| cluster.act(|node, _| node.live_members()) > 1;
-    let seeds = SeedTracker::new(server.cluster(), &setup.resolver, &setup.seeds);
-    tokio::spawn(seeds.with_remembered(&server).run(is_found));
+    follow_names(server.cluster(), &setup.resolver, &setup.seeds);
+    let called = server.called().to_vec();
+    tokio::spawn(forget_start_addresses(server.handle(), server.cluster().clone(), called));
     let (signal, mut signals) = mpsc::unbounded_channel();
     let system = |source| CellError::System { what: "handle signals", source };
     // An error means that the server has already stopped.
@@ -387,13 +387,11 @@ async fn join_wan(setup: &CellSetup, wan: &WanSetup, server: &Server) -> Result<
     let seeds = wan.seeds.iter().filter_map(Seed::socket_addr).collect();
     let options = WanOptions { node, seeds, peers: wan.peers };
     let wan_server = Wan::start(server, setup.datacenter.clone(), options).await?;
-    let pool = wan_server.pool().clone();
+    let pool = wan_server.pool();
     let (datacenter, gossip) = (&setup.datacenter, pool.cluster().local_addr());
     let peers = wan_server.peer_addr();
     tracing::info!(%datacenter, %gossip, %peers, "the server has opened its ports for the WAN pool");
-    let is_found = move |_: &Cluster| pool.has_others();
-    let seeds = SeedTracker::new(wan_server.pool().cluster(), &setup.resolver, &wan.seeds);
-    tokio::spawn(seeds.run(is_found));
+    follow_names(pool.cluster(), &setup.resolver, &wan.seeds);
     Ok(wan_server)
 }
 

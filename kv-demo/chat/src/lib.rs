@@ -26,7 +26,6 @@ mod member;
 mod prompt;
 mod quorum_loss;
 pub mod run;
-mod seeds;
 mod tags;
 
 pub use link_faults as rough;

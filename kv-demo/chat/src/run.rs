@@ -4,7 +4,7 @@ use std::io::{self, IsTerminal as _};
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use kv_config::resolve::Resolver;
+use kv_config::resolve::{LookupResult, Resolver, host_names};
 use kv_config::settings::Settings;
 use kv_config::{Seed, greeting, signals};
 use rumormill::{Channel, Member, NodeName};
@@ -17,15 +17,12 @@ use crate::lines::{Input, LinePrinter};
 use crate::link_faults::{FaultyMulticast, LinkFaults};
 use crate::member::{Chat, ChatMember, Command, MemberOptions};
 use crate::prompt::{self, print_notice};
-use crate::seeds::SeedAddresses;
 use crate::tags::Tags;
 
 /// Channel number of chats.
 const CHANNEL: Channel = Channel(4);
 /// Exit code after an interrupt.
 pub(crate) const EXIT_INTERRUPTED: i32 = 130;
-/// Interval between DNS lookups of seeds.
-const RESOLVE_EVERY: Duration = Duration::from_secs(5);
 
 /// Options of a chat member.
 #[derive(Clone, Debug)]
@@ -110,7 +107,7 @@ pub fn run_as_guest(setup: &ChatSetup, forwards_foreign: bool) -> Result<(), Cha
         let addr = runtime.node(node).local().addr;
         greeting::lines(addr, &setup.settings.wire, invitation).iter().for_each(print_notice);
     }
-    join_seeds(setup, node, handle).map_err(system("start a thread"))?;
+    join_seeds(&mut runtime, node, setup, handle);
     runtime.run().map_err(system("wait for events"))?;
     runtime.app_mut().0.take().map_or(Ok(()), ChatMember::close)
 }
@@ -134,60 +131,37 @@ fn join_group(
     }))
 }
 
-/// Resolves the seeds and joins through them until another member is found. The node itself retries known addresses.
-///
-/// The lookups continue afterwards, so that the node forgets the addresses that disappear from their names.
-fn join_seeds(setup: &ChatSetup, node: NodeKey, handle: Handle<Command>) -> io::Result<()> {
-    let seeds = setup.seeds.clone();
-    let has_fixed_port = setup.bind.port() != 0;
-    if seeds.is_empty() {
-        return Ok(());
-    }
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let search = async move {
-        let own = handle.call(node, |node, _| node.local().addr)?;
-        let resolver = Resolver::new(None).of_node(own);
-        let mut known = SeedAddresses::default();
-        let forget = |gone: Vec<_>| handle.call(node, move |node, _| node.forget_seeds(&gone));
-        while handle.call(node, |node, _| node.live_members())? < 2 {
-            for (index, seed) in seeds.iter().enumerate() {
-                match resolver.resolve(seed).await {
-                    Ok(found) => {
-                        // A seed without a port is first tried at our own port, which may be a random one.
-                        let likely = if found.otherwise.is_empty() || has_fixed_port {
-                            &found.first
-                        } else {
-                            &found.otherwise
-                        };
-                        for &addr in likely.iter().filter(|&&addr| addr != own) {
-                            // A full queue only costs a warning.
-                            handle.send(Command::Joining(addr)).unwrap_or_default();
-                        }
-                        let all: Vec<_> = found.first.into_iter().chain(found.otherwise).collect();
-                        forget(known.take_unlisted(index, &all))?;
-                        known.add(index, &all);
-                        handle.call(node, move |node, now| node.join(now, &all))?;
-                    }
-                    Err(error) => print_notice(format!("{seed}: no address found: {error}")),
-                }
-            }
-            tokio::time::sleep(RESOLVE_EVERY).await;
+/// Joins through the seeds, and follows their names for as long as the chat runs.
+fn join_seeds(
+    runtime: &mut Runtime<Chat>,
+    node: NodeKey,
+    setup: &ChatSetup,
+    handle: Handle<Command>,
+) {
+    let (own, has_fixed_port) = (runtime.node(node).local().addr, setup.bind.port() != 0);
+    let await_answer = move |handle: &Handle<Command>, addr| {
+        if addr != own {
+            // A full queue only costs a warning.
+            handle.send(Command::Joining(addr)).unwrap_or_default();
         }
-        let mut names: Vec<_> = seeds.iter().enumerate().collect();
-        names.retain(|(_, seed)| seed.socket_addr().is_none());
-        while !names.is_empty() {
-            for &(index, seed) in &names {
-                // A failed lookup does not tell which addresses are gone, and is not worth a line in a running chat.
-                if let Ok(found) = resolver.resolve(seed).await {
-                    forget(known.take_unlisted(index, &Vec::from_iter(found.all())))?;
-                }
-            }
-            names.retain(|&(index, _)| known.has_any(index));
-            tokio::time::sleep(RESOLVE_EVERY).await;
-        }
-        Ok::<(), rumormill_mio::Stopped>(())
     };
-    // The search ends with the event loop.
-    let search = move || runtime.block_on(search).unwrap_or_default();
-    std::thread::Builder::new().name("resolver".to_owned()).spawn(search).map(drop)
+    setup.seeds.iter().filter_map(Seed::socket_addr).for_each(|addr| await_answer(&handle, addr));
+    let on_lookup = move |seed: &Seed, mut found: LookupResult| {
+        // A running chat is not interrupted with notices about its seeds.
+        let is_alone = handle.call(node, |node, _| node.live_members()) == Ok(1);
+        match &mut found {
+            Ok(found) => {
+                // A seed without a port is first tried at our own port, which is pointless if that port is a random one.
+                if !has_fixed_port && !found.otherwise.is_empty() {
+                    std::mem::swap(&mut found.first, &mut found.otherwise);
+                }
+                found.first.iter().filter(|_| is_alone).for_each(|&it| await_answer(&handle, it));
+            }
+            Err(error) if is_alone => print_notice(format!("{seed}: no address found: {error}")),
+            Err(_) => {}
+        }
+        found
+    };
+    let resolver = Resolver::new(None).of_node(own);
+    runtime.follow_seeds(node, host_names(&setup.seeds, &resolver, on_lookup));
 }

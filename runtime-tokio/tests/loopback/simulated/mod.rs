@@ -10,6 +10,7 @@ mod former_seeds;
 mod futures;
 mod groups;
 mod harness;
+mod host_names;
 mod joining;
 mod leaving;
 mod map_discovery;

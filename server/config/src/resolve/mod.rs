@@ -1,6 +1,7 @@
 //! Resolves seeds to addresses: host names through the system's resolver, services through SRV records.
 //!
-//! All lookups wait for the network, so they run beside the node's event loop, never in it.
+//! All lookups wait for the network, so they run beside the node's event loop, never in it. This module makes a single
+//! lookup. The module `names` of `rumormill-mio` decides when to repeat a lookup, and what to do with its result.
 
 mod dns;
 pub mod exchange;
@@ -13,11 +14,13 @@ use std::time::Duration;
 use std::{fs, io};
 
 use resolv_conf::ScopedIp;
+use rumormill_mio::HostName;
 use thiserror::Error;
 
 use crate::{DNS_PORT, SEED_PORT, Seed, SeedAddr, SeedPlace};
 use dns::{Record, RecordType, Service};
 pub use lan::Lan;
+pub use rumormill_mio::Addresses;
 
 // Names in released versions.
 #[doc(hidden)]
@@ -73,28 +76,6 @@ pub enum ResolveError {
 
 /// Addresses of a seed, or the reason why there are none now.
 pub type LookupResult = Result<Addresses, String>;
-
-/// Addresses of a seed without duplicates, at most [`ADDRESSES_MAX`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Addresses {
-    /// Addresses to try first; never empty.
-    pub first: Vec<SocketAddr>,
-    /// Addresses to try if the first ones do not answer: the same hosts with another port.
-    pub otherwise: Vec<SocketAddr>,
-}
-
-impl Addresses {
-    /// Iterates over all addresses in the order in which they should be tried.
-    pub fn all(&self) -> impl Iterator<Item = SocketAddr> + '_ {
-        self.first.iter().chain(&self.otherwise).copied()
-    }
-
-    /// Whether `addr` is among the addresses.
-    #[must_use]
-    pub fn include(&self, addr: SocketAddr) -> bool {
-        self.all().any(|found| found == addr)
-    }
-}
 
 /// Resolves seeds to addresses.
 #[derive(Clone, Debug, Default)]
@@ -285,6 +266,29 @@ impl Resolver {
         let read = tokio::task::spawn_blocking(|| read_resolv_conf(Path::new(RESOLV_CONF))).await;
         read.unwrap_or_else(|error| Err(ResolveError::NoServer { reason: error.to_string() }))
     }
+}
+
+/// Returns the seeds as names for a runtime to follow. `adjust` can change the result of each lookup.
+pub fn host_names(
+    seeds: &[Seed],
+    resolver: &Resolver,
+    adjust: impl Fn(&Seed, LookupResult) -> LookupResult + Clone + Send + Sync + 'static,
+) -> Vec<HostName> {
+    let host_name = |seed: &Seed| {
+        if let Some(addr) = seed.socket_addr() {
+            return HostName::fixed(addr);
+        }
+        let (seed, resolver, adjust) = (seed.clone(), resolver.clone(), adjust.clone());
+        HostName::new(seed.to_string(), move || adjust(&seed, resolve_blocking(&resolver, &seed)))
+    };
+    seeds.iter().map(host_name).collect()
+}
+
+/// Resolves a seed on a thread that has no async runtime.
+fn resolve_blocking(resolver: &Resolver, seed: &Seed) -> LookupResult {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("the lookup cannot be started: {error}"))?;
+    runtime.block_on(resolver.resolve(seed)).map_err(|error| error.to_string())
 }
 
 /// Host and port of an SRV record. Names in records are fully qualified. The final dot keeps the system's

@@ -1,6 +1,5 @@
 //! The application on the node's event loop: dispatches events, commands and loop iterations to the node's parts.
 
-use std::collections::HashSet;
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -10,13 +9,12 @@ use kv_config::member_role::is_node;
 use kv_config::membership::{ChangeLog, subject};
 use kv_config::names;
 use kv_config::port_diagnosis::{CELL_JOINED, is_cell_at, why_not_joined};
-use kv_config::resolve::Addresses;
 use kv_config::terminal::escape;
 use kv_node_shared::{Arrival, Observer, wall, wall_before};
 use rumormill::wire::stream::StreamError;
 use rumormill::{Event, Fact, Instant, Member, Node, SEEDS_MAX};
 use rumormill_host::throttle::Throttle;
-use rumormill_mio::{Ctl, NodeKey};
+use rumormill_mio::{Ctl, LookupJob, NodeKey, SeedChanges, SeedNames, spawn_lookup};
 use tokio::sync::oneshot;
 
 use super::command::Command;
@@ -27,9 +25,9 @@ use super::joins::Joins;
 use super::leader;
 use super::leave::{Leave, LeaveReport};
 use super::name_conflicts::{self, NameConflicts};
-use super::seeds::{self, SeedNames};
+use super::seeds;
 use super::snapshot::NodeSnapshot;
-use super::startup::Startup;
+use super::startup::{Resolution, Startup};
 use super::store_service::StoreService;
 use super::watchers::{Watchers, version_text};
 use super::write::{PendingWrites, ThrottledWrites, WriteRejection, WriteRequest};
@@ -62,6 +60,8 @@ pub(crate) struct KvApp {
     watchers: Watchers,
     changes: ChangeLog,
     seed_names: SeedNames,
+    /// True if a seed has answered in this turn, so that the other addresses of its name may need no further attempts.
+    has_seed_answered: bool,
     /// Seeds that were given as addresses; they are retried indefinitely.
     pub(super) seeds: Vec<SocketAddr>,
     silent_seeds: SilentSeeds,
@@ -98,6 +98,7 @@ impl KvApp {
             watchers: Watchers::default(),
             changes: ChangeLog::default(),
             seed_names,
+            has_seed_answered: false,
             seeds: Vec::new(),
             silent_seeds: SilentSeeds::default(),
             joins: Joins::default(),
@@ -266,28 +267,31 @@ impl KvApp {
         }
     }
 
-    fn on_resolved(&mut self, ctl: &mut Ctl<'_>, mut names: Vec<Addresses>) {
-        let node = ctl.node(self.key);
-        let own = node.local().addr;
-        seeds::remove_unreachable(own, &mut names);
-        let are_resolved = names.iter().all(|name| !name.first.is_empty());
-        let live = node.members().filter(|member| member.state.is_live());
-        let others: HashSet<SocketAddr> =
-            live.map(|member| member.addr).filter(|&addr| addr != own).collect();
-        let is_known = |addr| others.contains(&addr);
-        let plan = self.seed_names.on_resolved(names, is_known, others.is_empty());
-        let contacted: Vec<_> = plan.join.iter().copied().filter(|&seed| seed != own).collect();
-        self.startup.on_resolved(are_resolved, &contacted);
-        contacted.iter().for_each(|&seed| self.silent_seeds.on_join(ctl.now(), seed));
-        // An address that is still listed needs no further attempt now, but may have to heal a partition later.
-        let (listed, unlisted): (Vec<_>, Vec<_>) =
-            plan.forget.iter().partition(|&&seed| self.is_seed(seed));
+    /// Starts the lookups of seeds that are due, and joins or forgets addresses according to the finished lookups.
+    fn poll_seed_names(&mut self, ctl: &mut Ctl<'_>) {
+        let spawn = |job: LookupJob| {
+            let handle = self.http_state.handle.clone();
+            // A full queue wakes the loop anyway.
+            spawn_lookup(job, move || handle.send(Command::LookupFinished).unwrap_or_default());
+        };
+        let (node, now) = (ctl.node(self.key), ctl.now());
+        let changes = self.seed_names.poll(node, now, &spawn);
+        let has_answer = core::mem::take(&mut self.has_seed_answered);
+        let Some(mut changes) = changes.or_else(|| has_answer.then(SeedChanges::default)) else {
+            return;
+        };
+        changes.forget.retain(|seed| !self.seeds.contains(seed));
+        // One answer per name is enough for a node, because a name in a large cluster always lists some hosts that are
+        // down. A new address of such a name is thus tried once, and is then left to the healer.
+        let reached = self.seed_names.reached_addresses();
+        let spare: Vec<_> = reached.filter(|seed| !self.seeds.contains(seed)).collect();
+        let mut awaited = changes.join.clone();
+        awaited.retain(|seed| *seed != node.local().addr && !spare.contains(seed));
+        self.startup.on_lookup(Resolution::of(&self.seed_names), &awaited);
+        awaited.iter().for_each(|&seed| self.silent_seeds.on_join(now, seed));
         ctl.act(self.key, |node, now| {
-            node.stop_joining(&listed);
-            node.forget_seeds(&unlisted);
-            node.join(now, &plan.join);
-            node.join(now, &plan.try_once);
-            node.stop_joining(&plan.try_once);
+            changes.apply(node, now);
+            node.stop_joining(&spare);
         });
     }
 
@@ -439,8 +443,7 @@ impl KvApp {
             tracing::warn!(%seed, "{CELL_JOINED}");
         }
         self.on_conflict_answer(ctl, seed);
-        let others = self.seed_names.on_answered(seed);
-        ctl.act(self.key, |node, _| node.stop_joining(&others));
+        self.has_seed_answered = true;
     }
 
     /// Returns whether an address is a configured seed, which is retried indefinitely.
@@ -459,6 +462,7 @@ impl KvApp {
             return;
         }
         self.silent_seeds.on_event(&event.fact);
+        self.seed_names.on_event(&event.fact);
         self.on_change(ctl, &event.fact);
         if let Some(elector) = &mut self.elector
             && elector.on_event(ctl.now(), &event)
@@ -501,9 +505,6 @@ impl KvApp {
             Fact::SeedFailed { seed, reason, .. } => {
                 self.joins.record(seed, &JoinOutcome::Failed(why_not_joined(&reason)));
                 self.on_attempt_finished(ctl, seed);
-            }
-            Fact::Left { name, .. } | Fact::Failed { name, .. } => {
-                self.seed_names.on_departure(ctl.node(self.key), &name);
             }
             Fact::Joined { addr, .. } => self.name_conflicts.on_accepted(addr),
             Fact::NameTaken { by } => self.name_conflicts.on_taken(ctl.now(), by),
@@ -552,7 +553,8 @@ impl KvApp {
             Command::Changes { after, waits, reply } => {
                 self.on_changes_request(after, waits, reply);
             }
-            Command::SeedsResolved(names) => self.on_resolved(ctl, names),
+            // `on_turn` takes the result.
+            Command::LookupFinished => {}
             Command::JoinOnce { seeds, within, reply } => {
                 self.join_once(ctl, &seeds, within, reply);
             }
@@ -578,6 +580,7 @@ impl KvApp {
     }
 
     pub(super) fn on_turn(&mut self, ctl: &mut Ctl<'_>) {
+        self.poll_seed_names(ctl);
         self.settle_joins(ctl);
         self.check_name_conflicts(ctl);
         self.resume_writes(ctl);
@@ -600,6 +603,7 @@ impl KvApp {
         let store = self.store_service.wake_at().into_iter().chain(clients).chain(elector);
         let waits = self.joins.deadline().into_iter().chain(self.watchers.wake_at());
         let waits = waits.chain(self.silent_seeds.wake_at()).chain(self.leave.drain_deadline());
+        let waits = waits.chain(self.seed_names.wake_at());
         let resumable = self.has_resumable_writes.then_some(Instant::ZERO);
         let writes = resumable.or(self.throttled_writes.deadline());
         store.chain(waits).chain(writes).chain(self.directory.wake_at()).min()

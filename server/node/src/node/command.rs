@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use kv_catalog::Record;
 use kv_config::answers::{Change, HostFault, JoinOutcome, KnownLeader, LeaderQuery};
-use kv_config::resolve::Addresses;
 use rumormill::{AskId, Keyring};
 use tokio::sync::oneshot;
 
@@ -55,8 +54,8 @@ pub(crate) enum Command {
         /// Receives the later changes.
         reply: oneshot::Sender<Vec<Change>>,
     },
-    /// Current addresses of the seeds that were given as names, in the order of those seeds.
-    SeedsResolved(Vec<Addresses>),
+    /// Wakes the loop, because the lookup of a seed's name has finished.
+    LookupFinished,
     /// Tries once to join each address, and reports the outcomes.
     JoinOnce {
         /// Addresses to join, without duplicates.

@@ -15,6 +15,7 @@ mod leader;
 mod leave;
 mod metrics;
 mod name_conflicts;
+mod named_cell;
 mod persistence;
 mod seeds;
 mod setup;
@@ -50,6 +51,7 @@ use directory::Directory;
 use election::Elector;
 use http::{EventLoop, HttpServer, HttpState, NodeTls};
 use leave::Leave;
+use named_cell::NamedCell;
 use persistence::Persistence;
 use startup::Startup;
 use store_service::StoreService;
@@ -150,7 +152,7 @@ pub fn run_with_extra(
         catalog: directory.watch(),
         agent: start_agent(&handle, initial_services, storage, extra)?,
         name: names::text(runtime.node(key).local().name).into(),
-        cell: storage.offer.cell.clone(),
+        cell: storage.offer.cell.clone().map(NamedCell::start),
         tls: NodeTls::new(extra),
         upstreams: Arc::default(),
     };
@@ -173,7 +175,7 @@ pub fn run_with_extra(
     let mut startup = Startup::new(now, contacted, !names.is_empty());
     // A request may arrive before the first turn.
     startup.on_turn(now, runtime.node(key), store_service.replica_mut());
-    let seed_names = seeds::spawn_resolver(names, state.resolver.clone(), state.handle.clone());
+    let seed_names = seeds::follow_names(addr, &names, &state.resolver);
     let leave = Leave::new(extra.leave_timeout);
     let mut app = KvApp::new(key, store_service, directory, state, seed_names, startup, leave);
     (app.elector, app.clients, app.observer, app.seeds) = (elector, clients, observer, seeds);

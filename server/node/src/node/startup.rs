@@ -10,6 +10,7 @@ use std::time::Duration;
 use kv_config::greeting::NO_SEED_REACHED;
 use kv_store::Replica;
 use rumormill::{Instant, Node};
+use rumormill_mio::SeedNames;
 
 /// Time for which reads wait for seeds to answer. Seeds that answer later may still hold keys.
 const SEED_TIMEOUT: Duration = Duration::from_secs(10);
@@ -24,14 +25,27 @@ const UNANSWERED: &str = "not all other nodes have accepted this node and answer
 
 /// Progress of resolving the seeds that were given as names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Resolution {
+pub(super) enum Resolution {
     /// Every name has an address, or there are no names.
     #[default]
     Resolved,
-    /// The first lookup is in progress.
+    /// The first lookup of at least one name is in progress.
     Pending,
     /// At least one name has no address yet.
     Unresolved,
+}
+
+impl Resolution {
+    pub(super) fn of(names: &SeedNames) -> Self {
+        let unresolved = || names.hosts().filter(|host| host.addresses().first.is_empty());
+        if unresolved().any(|host| host.error().is_none()) {
+            Self::Pending
+        } else if unresolved().next().is_some() {
+            Self::Unresolved
+        } else {
+            Self::Resolved
+        }
+    }
 }
 
 #[derive(Debug, Default)]
@@ -78,12 +92,12 @@ impl Startup {
         self.resolution != Resolution::Resolved
     }
 
-    /// Handles the result of a lookup. `pending_seeds` are the addresses that are being joined.
-    pub(super) fn on_resolved(&mut self, are_resolved: bool, pending_seeds: &[SocketAddr]) {
+    /// Handles the end of a lookup. `pending_seeds` are the addresses that are being joined as a result.
+    pub(super) fn on_lookup(&mut self, resolution: Resolution, pending_seeds: &[SocketAddr]) {
         if self.resolution == Resolution::Pending {
             self.pending_seeds.extend(pending_seeds);
         }
-        self.resolution = if are_resolved { Resolution::Resolved } else { Resolution::Unresolved };
+        self.resolution = resolution;
     }
 
     /// Records that a join attempt succeeded or failed. Returns whether it was the first attempt for this seed.
@@ -229,7 +243,7 @@ mod tests {
             [(true, true), (true, true), (false, true), (false, true)]
         );
         let mut start = Startup::new(Instant::ZERO, [], true);
-        start.on_resolved(false, &[]);
+        start.on_lookup(Resolution::Unresolved, &[]);
         let states = alone(start, &node(), [0, 10, 29, 30]);
         assert_eq!(states, [(false, true), (false, true), (false, true), (false, false)]);
     }

@@ -6,7 +6,6 @@ use std::time::Duration;
 use axum::extract::FromRef;
 use axum::http::StatusCode;
 use kv_catalog::Catalog;
-use kv_config::SeedAddr;
 use kv_config::keys::{KeyHolder, KeyManager, KeyStatus, RotationError};
 use kv_config::resolve::Resolver;
 use rumormill::Keyring;
@@ -18,6 +17,7 @@ use tokio::time::timeout;
 
 use super::tls::NodeTls;
 use crate::node::command::Command;
+use crate::node::named_cell::NamedCell;
 use crate::node::snapshot::NodeSnapshot;
 use crate::node::store_service::StoreService;
 use crate::services::Agent;
@@ -56,7 +56,7 @@ pub(crate) struct HttpState {
     /// Name of the node, as in the catalog.
     pub(crate) name: Arc<str>,
     /// Server of a cell, if `--cell` names one.
-    pub(crate) cell: Option<SeedAddr>,
+    pub(crate) cell: Option<Arc<NamedCell>>,
     /// TLS of the HTTP port and of the connections to the cell.
     pub(crate) tls: Arc<NodeTls>,
     /// Idle connections to the servers of the cell.
