@@ -177,6 +177,23 @@ impl CellAccess {
         Self { choice: Arc::clone(choice), is_authenticated: is_authenticated(node) }
     }
 
+    /// Removes the addresses at which gossip shows a server of another cell than the chosen one.
+    ///
+    /// A name that no longer resolves keeps its last addresses, and another cell may have got one of them since.
+    pub(crate) fn remove_other_cells(
+        &self,
+        catalog: &Catalog,
+        own: &str,
+        addrs: &mut Vec<SocketAddr>,
+    ) {
+        let Some(chosen) = self.choice.lock().cell.clone() else { return };
+        let own = catalog.node(own).and_then(|own| own.host.addr.ip());
+        let known = catalog.nodes.values().filter_map(|node| Server::new(&node.host, own));
+        for other in known.filter(|server| server.cell != chosen) {
+            addrs.retain(|addr| *addr != other.addr);
+        }
+    }
+
     /// Servers for a request, in the order of attempts. `named` are the addresses of the server that the operator has
     /// named, if any; `own` is this node.
     pub(crate) fn servers(
@@ -327,6 +344,18 @@ mod tests {
                 assert_eq!(ports(access.servers(builder.catalog(), "n", named, false)), [2, 1]);
             }
         }
+    }
+
+    #[test]
+    fn a_stale_address_that_another_cell_has_got_is_not_used() {
+        let (access, mut named) = (access(true), vec![addr(1)]);
+        let before = catalog(&[("a", 1, "x", ""), ("b", 2, "x", "")]);
+        assert_eq!(ports(access.servers(&before, "n", Some(&named), false)), [1, 2]);
+        access.remove_other_cells(&before, "n", &mut named);
+        assert_eq!(named, [addr(1)]);
+        let after = catalog(&[("z", 1, "y", ""), ("b", 2, "x", "")]);
+        access.remove_other_cells(&after, "n", &mut named);
+        assert_eq!(ports(access.servers(&after, "n", Some(&named), false)), [2]);
     }
 
     #[test]

@@ -29,7 +29,7 @@ use rumormill_host::refusal_code::RefusalCode;
 use rumormill_host::socket;
 use rumormill_lock::Tls;
 use rumormill_lock::tls::explain_failure;
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::node::directory::cells::{
@@ -98,10 +98,13 @@ async fn servers<'a>(
 ) -> Result<Vec<CellServer<'a>>, HttpError> {
     let named = match &state.cell {
         // A name may resolve to several servers.
-        Some(named) => match lookup_host((&*named.host, named.port)).await {
-            Ok(found) => Some(found.collect::<Vec<_>>()),
-            Err(error) => return Err(HttpError::internal(format!("{named}: {error}"))),
-        },
+        Some(named) => {
+            let (mut addrs, is_stale) = named.addresses().await.map_err(HttpError::internal)?;
+            if is_stale {
+                access.remove_other_cells(&state.catalog.borrow(), &state.name, &mut addrs);
+            }
+            Some(addrs)
+        }
         None => None,
     };
     let catalog = state.catalog.borrow();
