@@ -1,6 +1,7 @@
 //! Restarts of a cell's servers.
 
 mod one_cell;
+mod retries;
 
 use std::fs::{self, File};
 use std::net::SocketAddr;

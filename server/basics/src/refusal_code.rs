@@ -24,6 +24,12 @@ pub enum RefusalCode {
     TlsRequired,
     /// The port requires a client certificate.
     CertificateRequired,
+    /// A cell's server cannot serve the request, but another server might.
+    ServerUnable,
+    /// A cell's server has not learned whether the cell has applied the request.
+    OutcomeUnknown,
+    /// A cell has not applied this copy of a request, and no longer knows the reply to an earlier copy.
+    TicketUsedUp,
 }
 
 impl RefusalCode {
@@ -41,6 +47,9 @@ impl RefusalCode {
             Self::UnknownToken => "unknown-token",
             Self::TlsRequired => "tls-required",
             Self::CertificateRequired => "certificate-required",
+            Self::ServerUnable => "server-unable",
+            Self::OutcomeUnknown => "outcome-unknown",
+            Self::TicketUsedUp => "ticket-used-up",
         }
     }
 
@@ -63,6 +72,8 @@ impl RefusalCode {
             Self::UnknownToken => &["by its address", "token of this server"],
             Self::TlsRequired => &["requires TLS"],
             Self::CertificateRequired => &["requires a client certificate"],
+            // Only nodes act on these codes, and only if the server has shown that it sends them.
+            Self::ServerUnable | Self::OutcomeUnknown | Self::TicketUsedUp => &[],
         }
     }
 }

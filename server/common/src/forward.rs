@@ -37,8 +37,8 @@ pub const AGENT: HeaderName = HeaderName::from_static("rumormill-node");
 /// Maximum number of connections in a [`Pool`].
 const POOLED_MAX: usize = 64;
 /// Maximum age at which a connection in a [`Pool`] is reused, however busy it is. Only a new handshake notices that a
-/// certificate has expired or an authority was removed. Also, a server closes an idle connection after a minute, and a
-/// write that met the closing could not be repeated.
+/// certificate has expired or an authority was removed. Also, a server closes an idle connection after a minute, and not
+/// every write that meets the closing can be repeated.
 const POOLED_FOR: Duration = Duration::from_secs(30);
 
 /// Removes the headers that concern a single connection.

@@ -13,6 +13,7 @@
 //! | [`http_error`] | error responses |
 //! | [`consul`] | responses and headers of Consul's API |
 //! | [`forward`] | forwarding of requests to another server |
+//! | [`tickets`] | request IDs, by which a cell deduplicates retries |
 //! | [`throttle`], [`log_output`] | rate limit of log messages; output that a stalled reader cannot block |
 //! | [`strangers`] | the budget of a port for connections that have not authenticated |
 //! | [`tls`] | certificates, reloaded when they are renewed |
@@ -38,6 +39,7 @@ pub mod socket;
 pub mod storage;
 pub mod strangers;
 pub mod throttle;
+pub mod tickets;
 pub mod tls;
 pub mod watermark;
 

@@ -3,7 +3,7 @@
 use raft::eraftpb::EntryType;
 
 use super::message::MessageBody;
-use super::request::ClientResponse;
+use super::request::{ClientResponse, RequestError};
 use super::saves::AfterSave;
 use super::{Cell, Output, storage};
 use crate::codec::Malformed;
@@ -19,6 +19,7 @@ impl Cell {
             self.time_received_at = self.now;
             (self.bytes_since_snapshot, self.bytes_since_disk_snapshot) = (0, 0);
             self.disk_snapshot_bytes = self.state.bytes();
+            self.writes.on_snapshot();
             let finished = self.reads.end_all_watches();
             finished.into_iter().for_each(|id| self.reply(id, Ok(ClientResponse::ReadAllowed)));
         }
@@ -94,8 +95,17 @@ impl Cell {
             let finished = self.reads.on_events(&events);
             finished.into_iter().for_each(|id| self.reply(id, Ok(ClientResponse::ReadAllowed)));
             if let Some(ticket) = entry.ticket {
+                // If the only copy of a dated request is refused as too old, the node sends the request again with a
+                // new ticket. So we must not report that refusal if we may have missed an earlier copy.
+                let is_unknown = outcome == Outcome::Forgotten
+                    && matches!(entry.command, Command::Dated { .. })
+                    && self.writes.may_be_in_snapshot(ticket.id());
                 for caller in self.writes.settle(ticket.id()) {
-                    self.reply(caller.id, Ok(ClientResponse::Changed(outcome.clone())));
+                    let result = match is_unknown {
+                        true => Err(RequestError::NoMajority),
+                        false => Ok(ClientResponse::Changed(outcome.clone())),
+                    };
+                    self.reply(caller.id, result);
                 }
             }
         }

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use rumormill::Instant;
+use rumormill_host::tickets::RequestNumbers;
 
 use super::request::{CallId, Caller};
-use crate::command::request_numbers::RequestNumbers;
 use crate::command::{Batch, BatchRequest, BlockedState, End, RequestId};
 
 /// Maximum number of blocked clients of this server.
@@ -77,7 +77,7 @@ impl BlockingCommands {
         if self.commands.len() >= COMMANDS_MAX || self.by_client.contains_key(&client) {
             return false;
         }
-        let ticket = self.numbers.next();
+        let ticket = self.numbers.allocate();
         let id = ticket.id();
         let request = BatchRequest {
             ticket,

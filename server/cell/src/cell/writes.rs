@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use rumormill::Instant;
+use rumormill_host::tickets::{RequestNumbers, WINDOW};
 
 use super::request::{CallId, Caller};
-use crate::command::request_numbers::{RequestNumbers, WINDOW};
 use crate::command::{Batch, BatchRequest, Command, Entry, RequestId, Ticket};
 
 /// Maximum number of writes that this server has accepted from its clients and has not answered yet.
@@ -36,6 +36,8 @@ struct PendingWrite {
     sent: Instant,
     /// Term of the last leader that received the change.
     term: u64,
+    /// Set once a snapshot has replaced entries that this server has not applied, which may include this write.
+    may_be_in_snapshot: bool,
 }
 
 #[derive(Debug)]
@@ -79,7 +81,7 @@ impl PendingWrites {
             return true;
         }
         self.has_room() && {
-            let ticket = ticket.unwrap_or_else(|| self.numbers.next());
+            let ticket = ticket.unwrap_or_else(|| self.numbers.allocate());
             let mut entry = Vec::new();
             Entry { ticket: Some(ticket), command }.encode(&mut entry);
             // Boxing drops the spare capacity. It can be as large as the entry, and the log would keep it in memory.
@@ -91,7 +93,7 @@ impl PendingWrites {
     /// Adds a batch of Redis commands. Returns `false` if there are too many.
     pub(super) fn add_batch(&mut self, now: Instant, caller: Caller, batch: Arc<Batch>) -> bool {
         self.has_room() && {
-            let ticket = self.numbers.next();
+            let ticket = self.numbers.allocate();
             self.insert(
                 now,
                 caller,
@@ -111,7 +113,13 @@ impl PendingWrites {
     }
 
     fn insert(&mut self, now: Instant, caller: Caller, ticket: Ticket, payload: WritePayload) {
-        let write = PendingWrite { callers: vec![caller], payload, sent: now, term: 0 };
+        let write = PendingWrite {
+            callers: vec![caller],
+            payload,
+            sent: now,
+            term: 0,
+            may_be_in_snapshot: false,
+        };
         self.pending.insert(ticket.id(), write);
         self.unsent.insert(ticket.id());
     }
@@ -129,6 +137,16 @@ impl PendingWrites {
     pub(super) fn settle(&mut self, id: RequestId) -> Vec<Caller> {
         self.numbers.settle(id);
         self.pending.remove(&id).map(|write| write.callers).unwrap_or_default()
+    }
+
+    /// Notes that a snapshot from the leader has replaced the state.
+    pub(super) fn on_snapshot(&mut self) {
+        self.pending.values_mut().for_each(|write| write.may_be_in_snapshot = true);
+    }
+
+    /// Returns whether a copy of a pending write may have been applied without this server seeing the entry.
+    pub(super) fn may_be_in_snapshot(&self, id: RequestId) -> bool {
+        self.pending.get(&id).is_some_and(|write| write.may_be_in_snapshot)
     }
 
     /// Abandons all changes, and returns their callers.

@@ -6,8 +6,8 @@
 use bytes::Bytes;
 
 use super::{
-    Command, KEY_MAX, LOCK_DELAY_MAX, NAME_MAX, OPS_MAX, Op, REDIS_LEVEL, Refusal, SCRIPT_MAX,
-    SessionSpec, TTL_MAX, TXN_BYTES_MAX, Timer, VALUE_MAX,
+    Command, DATED_LEVEL, KEY_MAX, LOCK_DELAY_MAX, NAME_MAX, OPS_MAX, Op, REDIS_LEVEL, Refusal,
+    SCRIPT_MAX, SessionSpec, TTL_MAX, TXN_BYTES_MAX, Timer, VALUE_MAX,
 };
 
 /// All messages of [`Refusal::TooMuch`]. Snapshots store a message as its index in this list, so only append to it.
@@ -64,6 +64,7 @@ impl Command {
             // No client may submit this command. The leader creates it, and checks the version itself.
             Self::RedisWrites(_) => usize::MAX,
             Self::StoreScript(_) => REDIS_LEVEL,
+            Self::Dated { .. } => DATED_LEVEL,
             Self::Txn(ops) => usize::from(check_txn(ops, &LIMITS_FIRST).is_err()),
             Self::OpenSession(..)
             | Self::EndSession(..)
@@ -81,6 +82,10 @@ impl Command {
         match self {
             Self::Txn(ops) => check_txn(ops, &LIMITS_NOW),
             Self::OpenSession(_, spec) => check_spec(spec),
+            Self::Dated { command, .. } => match **command {
+                Self::Txn(_) | Self::OpenSession(..) => command.check(),
+                _ => Err(Refusal::TooMuch(OTHER)),
+            },
             Self::StoreScript(script) => {
                 within(script.as_ref().map_or(0, Bytes::len), SCRIPT_MAX, OTHER)
             }

@@ -11,7 +11,7 @@ use super::{
     SessionSpec, Ticket, Timer, VALUE_MAX, check,
 };
 use crate::codec::{Malformed, Reader};
-use crate::form::{Count, Form, List, Read, UpTo, form};
+use crate::form::{Count, Form, List, Read, UpTo, ensure, form};
 
 /// First byte of each entry.
 const VERSION: u8 = 1;
@@ -68,7 +68,23 @@ form!(impl enum Command {
     5 => RaiseVersion(level: Count<LEVEL>),
     6 => RedisWrites(wrote: RedisWrites),
     7 => StoreScript(script: Option<Script>),
+    8 => Dated { after: u64, command: DatedCommand },
 });
+
+/// The command inside [`Command::Dated`].
+struct DatedCommand;
+
+impl Form<Box<Command>> for DatedCommand {
+    fn write(value: &Box<Command>, out: &mut Vec<u8>) {
+        <Command as Form>::write(value, out);
+    }
+
+    fn read(reader: &mut Reader<'_>, what: &'static str) -> Read<Box<Command>> {
+        // Only `Txn` and `OpenSession` may follow. Deeply nested commands would otherwise overflow the stack.
+        ensure(matches!(reader.clone().u8(what)?, 0 | 1), what)?;
+        <Command as Form>::read(reader, what).map(Box::new)
+    }
+}
 
 form!(impl enum Op {
     0 => Get(key: Key),

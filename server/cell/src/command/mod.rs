@@ -5,13 +5,14 @@
 mod batch;
 pub(crate) mod check;
 pub(crate) mod encoding;
-pub(crate) mod request_numbers;
 mod runner;
 mod session_id;
 
 use core::time::Duration;
 
 use bytes::Bytes;
+pub(crate) use rumormill_host::tickets::RequestId;
+pub use rumormill_host::tickets::Ticket;
 use thiserror::Error;
 
 pub(crate) use self::batch::{
@@ -29,12 +30,14 @@ pub(crate) use self::runner::{APPLY_WRITES, COUNT_SUBSCRIBERS, LIST_BLOCKED, RUN
 ///
 /// Servers announce their supported level by gossip. When all servers support a higher level, the leader raises the
 /// cell's level with a log entry.
-pub const LEVEL: usize = 3;
+pub const LEVEL: usize = 4;
 /// Lowest level at which a cell serves Redis clients.
 pub const REDIS_LEVEL: usize = 2;
 /// Level at which the leader [upgrades](rumormill_redis::data::upgrade) the Redis data to the format that supports
 /// function libraries.
 pub const FUNCTIONS_LEVEL: usize = 3;
+/// Lowest level that allows [`Command::Dated`], and thus lets nodes retry writes.
+pub const DATED_LEVEL: usize = 4;
 
 /// Maximum length of a key in bytes.
 pub const KEY_MAX: usize = 1_024;
@@ -68,30 +71,6 @@ pub struct Entry {
     pub command: Command,
 }
 
-/// The identity of a request, which lets the state machine deduplicate retries.
-///
-/// The state machine stores each reply, including refusals, until the client acknowledges it. A client may have 64
-/// unacknowledged replies, and further requests are refused. Replies to clients without a session are kept only for the
-/// 4096 most recently active clients.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ticket {
-    /// ID of the client. This is a session ID, or an ID that a server uses on behalf of clients without a session.
-    pub asker: u128,
-    /// Request number, incremented with each request of the client.
-    pub number: u64,
-    /// The client acknowledges the replies to all requests up to this number, which can then be deleted.
-    pub done: u64,
-}
-
-/// Client ID and request number.
-pub(crate) type RequestId = (u128, u64);
-
-impl Ticket {
-    pub(crate) const fn id(&self) -> RequestId {
-        (self.asker, self.number)
-    }
-}
-
 /// A change of the state.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
@@ -117,6 +96,14 @@ pub enum Command {
     RedisWrites(RedisWrites),
     /// Stores a Lua script, so that future leaders can run it. `None` deletes all scripts.
     StoreScript(Option<Bytes>),
+    /// Applies a command, unless the state may have applied the entry's ticket before and has forgotten the reply. The
+    /// outcome is then [`Outcome::Forgotten`]. A copy of this entry is therefore harmless, however late it arrives.
+    Dated {
+        /// An index that was committed before the first copy of the request was sent.
+        after: u64,
+        /// A transaction, or the opening of a session.
+        command: Box<Self>,
+    },
 }
 
 /// Writes to the Redis data. Large writes are split over several entries and applied with the last entry.
@@ -302,7 +289,8 @@ pub enum Outcome {
     /// The command failed and changed nothing. Lists the position of each failed step with the reason.
     Refused(Vec<(usize, Refusal)>),
     /// The request is a stale duplicate and was ignored. It may have been applied earlier, but its reply is gone,
-    /// because the client has acknowledged it or the client's session has ended.
+    /// because the client has acknowledged it or the client's session has ended. A [dated](Command::Dated) request also
+    /// gets this outcome if it is older than a reply that the state has evicted.
     Forgotten,
     /// Reply to Redis commands, which were executed.
     BatchReply(BatchReply),

@@ -14,6 +14,7 @@ use super::params;
 use super::request::ApiRequest;
 use super::response::{boolean, granted, ticket_used_up};
 use super::shared_response::{PreparedResponse, ReadQuery};
+use super::tickets::WriteTicket;
 use super::topic_read::TopicData;
 use crate::cell::request::Topic;
 use crate::command::{
@@ -377,12 +378,13 @@ pub(super) async fn delete(request: ApiRequest<'_>) -> Result<Response, HttpErro
 async fn write(request: ApiRequest<'_>, write: KeyWrite) -> Result<Response, HttpError> {
     let (api, client, key) = (request.api, request.client, &request.argument);
     let KeyWrite { steps, ticket, waits, releases } = write;
+    let ticket = WriteTicket::read(&request, ticket)?;
     client.require_sessions(&api.handle, &steps).await?;
     let is_recursive = steps.iter().any(|step| matches!(step, Op::DeleteTree(_)));
     let command = Command::Txn(steps);
     command.check()?;
     client.record_key_change(key, is_recursive);
-    let outcome = api.handle.write(command, ticket.map(|it| client.scope_ticket(it))).await?;
+    let outcome = api.handle.write(ticket.date(command), ticket.ticket).await?;
     let write_result = match (write_result(&outcome)?, waits, releases) {
         (WriteResult::Queued, Some(wait), _) => {
             let _permit = api.queries.wait_permit()?;

@@ -16,6 +16,7 @@
 // | `response`, `kv_pair` | common responses; keys as JSON |
 // | `blocking`, `topic_read` | blocking queries, and the index of a response |
 // | `shared_response` | long responses, encoded once for all identical requests |
+// | `tickets` | the tickets with which clients and nodes retry writes |
 // | `lock_queue` | waiting for a lock |
 // | `index_ages`, `list_ages` | estimates of the age of locks and of list elements |
 // | `datacenter_proxy` | forwarding to other datacentres |
@@ -50,6 +51,7 @@ mod routes;
 mod session_access;
 mod sessions;
 mod shared_response;
+mod tickets;
 mod topic_read;
 mod txn;
 
@@ -296,6 +298,7 @@ pub fn serve_with(
     let limits =
         PortLimits::new(file_limit::Share::CELL_HTTP.files(), CLIENTS_MAX, requires_secret);
     let [wan_routes, routes] = [None, extra.local_routes].map(|local| routes(&api, local));
+    let routes = tickets::report_log_position(routes, server, &api.datacenter);
     let clients = PortSettings { tls: extra.tls, tokens, limits, routes };
     let thread = std::thread::Builder::new().name("http".to_owned()).spawn(move || {
         runtime.block_on(async {

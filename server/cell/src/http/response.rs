@@ -6,6 +6,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use rumormill_host::consul::json_text;
 use rumormill_host::http_error::HttpError;
+use rumormill_host::refusal_code::RefusalCode;
 
 use crate::cell::request::RequestError;
 use crate::command::{Refusal, Token};
@@ -15,7 +16,15 @@ pub const FENCING_TOKEN: HeaderName = HeaderName::from_static("x-fencing-token")
 
 impl From<RequestError> for HttpError {
     fn from(error: RequestError) -> Self {
-        Self::internal(error.to_string())
+        let code = match error {
+            RequestError::NoMajority | RequestError::LeftBehind | RequestError::Stopped => {
+                RefusalCode::OutcomeUnknown
+            }
+            RequestError::Busy | RequestError::NotFounded | RequestError::Refused(_) => {
+                RefusalCode::ServerUnable
+            }
+        };
+        Self::internal(error.to_string()).with_refusal_code(code)
     }
 }
 
@@ -35,7 +44,7 @@ impl From<Refusal> for HttpError {
 /// Returns the error for a retry whose stored response has been discarded.
 pub(super) fn ticket_used_up() -> HttpError {
     let why = "this ticket was used and its response acknowledged, or its session has expired: take the next number";
-    HttpError::new(StatusCode::CONFLICT, why)
+    HttpError::new(StatusCode::CONFLICT, why).with_refusal_code(RefusalCode::TicketUsedUp)
 }
 
 /// Responds with `true` or `false`.

@@ -50,6 +50,12 @@ fn mark_creator(SessionId(id): SessionId, name: &str) -> SessionId {
     SessionId(random | (hash_with_name(b's', random, name) & CREATOR_BITS))
 }
 
+/// Derives the ID of a new session from the ticket of its request. The hash keeps a client from choosing the ID, and
+/// keeps those who see the session from learning the ticket.
+pub(super) fn session_id_of_ticket(ticket: Ticket) -> SessionId {
+    SessionId(hash_with_name(b'n', ticket.asker, &ticket.number.to_string()))
+}
+
 fn is_creator(id: SessionId, name: &str) -> bool {
     mark_creator(id, name) == id
 }

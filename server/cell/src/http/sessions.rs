@@ -14,6 +14,7 @@ use rumormill_host::consul::json;
 use rumormill_host::duration;
 use rumormill_host::forward::AGENT;
 use rumormill_host::http_error::HttpError;
+use rumormill_host::refusal_code::RefusalCode;
 use rumormill_mio::entropy;
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -23,9 +24,10 @@ use super::json_body::{self, OnlyDefault};
 use super::params::{READ_PARAMS, parse_session_id};
 use super::permissions::Permissions;
 use super::request::{ApiRequest, ApiState};
-use super::response::boolean;
-use super::session_access::session_keys;
+use super::response::{boolean, ticket_used_up};
+use super::session_access::{session_id_of_ticket, session_keys};
 use super::shared_response::{PreparedResponse, ReadQuery};
+use super::tickets::WriteTicket;
 use super::topic_read::TopicData;
 use crate::cell::Cell;
 use crate::cell::request::{Freshness, Topic};
@@ -253,7 +255,7 @@ pub(super) async fn create(mut request: ApiRequest<'_>) -> Result<Response, Http
         while spec.ends_with_node && !is_live() {
             if Instant::now() >= deadline {
                 let why = "gossip does not list the session's node as alive: ask again, or give the session a TTL";
-                return Err(HttpError::internal(why));
+                return Err(HttpError::internal(why).with_refusal_code(RefusalCode::ServerUnable));
             }
             sleep(AGENT_POLL_INTERVAL).await;
         }
@@ -262,18 +264,25 @@ pub(super) async fn create(mut request: ApiRequest<'_>) -> Result<Response, Http
                    that you ask";
         return Err(HttpError::bad_request(why));
     }
-    let random = entropy().map_err(|error| HttpError::internal(error.to_string()))?;
-    let id = request.client.new_session_id(SessionId(u128::from_be_bytes(random)));
+    let ticket = WriteTicket::read(&request, None)?;
+    let random = match ticket.ticket {
+        // The stored reply does not contain the ID, so every copy of the request must choose the same ID.
+        Some(ticket) => session_id_of_ticket(ticket),
+        None => {
+            let bytes = entropy().map_err(|error| HttpError::internal(error.to_string()))?;
+            SessionId(u128::from_be_bytes(bytes))
+        }
+    };
+    let id = request.client.new_session_id(random);
     let command = Command::OpenSession(id, spec);
     command.check()?;
     request.client.record_change(&[]);
-    match handle.write(command, None).await? {
+    match handle.write(ticket.date(command), ticket.ticket).await? {
         Outcome::Refused(refusals) => {
             Err(refusals.first().map_or(Refusal::NoSession, |&(_, refusal)| refusal).into())
         }
-        Outcome::Done(_) | Outcome::Forgotten | Outcome::BatchReply(_) => {
-            Ok(json(&CreateResponse { id: id.to_string() }))
-        }
+        Outcome::Done(_) => Ok(json(&CreateResponse { id: id.to_string() })),
+        Outcome::Forgotten | Outcome::BatchReply(_) => Err(ticket_used_up()),
     }
 }
 

@@ -20,6 +20,7 @@ use super::params::{self, parse_session_id};
 use super::permissions::Permissions;
 use super::request::ApiRequest;
 use super::response::ticket_used_up;
+use super::tickets::WriteTicket;
 use super::topic_read::staleness;
 use crate::cell::Cell;
 use crate::command::{Answer, Command, Condition, LockMode, Op, Outcome, Refusal, TXN_BYTES_MAX};
@@ -309,7 +310,7 @@ pub(super) async fn handle(mut request: ApiRequest<'_>) -> Result<Response, Http
     let plan = TxnPlan::parse(&request.read_body(BODY_MAX).await?)?.restrict(client)?;
     let command = Command::Txn(plan.ops.clone());
     command.check()?;
-    let ticket = params::ticket(&params)?;
+    let ticket = WriteTicket::read(&request, params::ticket(&params)?)?;
     if plan.is_read_only() {
         let freshness = params::freshness(&params)?;
         let ops = plan.ops.clone();
@@ -326,8 +327,8 @@ pub(super) async fn handle(mut request: ApiRequest<'_>) -> Result<Response, Http
     }
     client.require_sessions(handle, &plan.ops).await?;
     plan.record_changes(client);
-    let mut outcome = handle.write(command, ticket.map(|it| client.scope_ticket(it))).await?;
-    if ticket.is_some() {
+    let mut outcome = handle.write(ticket.date(command), ticket.ticket).await?;
+    if ticket.ticket.is_some() {
         hide_unreadable(&mut outcome, client);
     }
     respond(&plan, &outcome)

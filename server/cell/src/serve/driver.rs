@@ -7,6 +7,7 @@
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use rumormill::Instant;
 use tokio::sync::mpsc;
@@ -18,6 +19,7 @@ use super::peers::Peers;
 use super::pubsub::PubSub;
 use crate::cell::request::{CallId, Caller, ClientRequest};
 use crate::cell::{Cell, Output};
+use crate::command::DATED_LEVEL;
 use crate::consensus::CONTRADICTS;
 use crate::disk::Disk;
 
@@ -46,6 +48,8 @@ pub(super) struct Driver {
     pub(super) peers: Peers,
     pub(super) pubsub: Arc<PubSub>,
     pub(super) metrics: Arc<WriteMetrics>,
+    /// See [`Server::ticket_index`](super::Server::ticket_index).
+    pub(super) ticket_index: Arc<AtomicU64>,
     pub(super) started_at: tokio::time::Instant,
     pub(super) replies: BTreeMap<CallId, OpenCall>,
     pub(super) last_call: u64,
@@ -135,6 +139,9 @@ impl Driver {
                     if let Some(began_at) = call.write_began_at {
                         let duration = self.now().saturating_since(began_at);
                         self.metrics.record_write(duration, response.is_err());
+                    }
+                    if self.cell.state().level() >= DATED_LEVEL {
+                        self.ticket_index.store(self.cell.applied(), Ordering::Relaxed);
                     }
                     (call.reply)(response, &self.cell);
                 }

@@ -43,6 +43,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use rumormill::{Instant, NameError};
 use rumormill_mio::{entropy, wall_clock};
@@ -276,6 +277,9 @@ pub struct Server {
     pubsub: Arc<PubSub>,
     stats: Arc<CommandStats>,
     pub(crate) write_metrics: Arc<WriteMetrics>,
+    /// The applied index at the time of the last reply, with which nodes date their tickets. It is 0 while the cell's
+    /// level does not allow dated tickets.
+    pub(crate) ticket_index: Arc<AtomicU64>,
     pub(crate) fsync: Fsync,
     driver_task: JoinHandle<Result<(), ServeError>>,
 }
@@ -315,7 +319,7 @@ impl Server {
         let (disk, saved) = open_disk(&options, sender.downgrade(), Arc::clone(&write_metrics))?;
         let (seeds, stats) = (seeds::read(&options.folder), Arc::new(CommandStats::new(memory)));
         let (id, mut cell) = open_cell(&options, &disk, saved, &stats)?;
-        let pubsub = Arc::new(PubSub::new());
+        let (pubsub, ticket_index) = (Arc::new(PubSub::new()), Arc::default());
         cell.set_audience(Arc::<PubSub>::clone(&pubsub));
         let gossip_port = options.node.bind.port();
         let cluster = Cluster::start(options.node).await?;
@@ -351,6 +355,7 @@ impl Server {
             peers: Peers::new(cluster.clone(), sender.downgrade()),
             pubsub: Arc::clone(&pubsub),
             metrics: Arc::clone(&write_metrics),
+            ticket_index: Arc::clone(&ticket_index),
             inputs,
             started_at: tokio::time::Instant::now(),
             replies: BTreeMap::new(),
@@ -371,6 +376,7 @@ impl Server {
             handle,
             stats,
             write_metrics,
+            ticket_index,
             pubsub,
             fsync,
             driver_task,

@@ -43,7 +43,7 @@ use self::records::KeyNode;
 use self::replies::Replies;
 pub use self::sessions::Session;
 pub(crate) use self::snapshot::NEWER;
-use crate::command::{Answer, Command, Ending, Entry, Event, Outcome, SessionId, Timer};
+use crate::command::{Answer, Command, Ending, Entry, Event, Outcome, SessionId, Ticket, Timer};
 
 /// Maximum number of ended sessions that the state remembers.
 const ENDED_MAX: usize = 65_536;
@@ -101,23 +101,34 @@ impl State {
         }
         self.applied = index;
         let Some(ticket) = &entry.ticket else {
-            return self.execute(entry, events);
+            return self.execute(&entry.command, None, events);
         };
         if let Some(outcome) = self.find_reply(ticket) {
             return outcome;
         }
-        let outcome = self.execute(entry, events);
+        if let Command::Dated { after, .. } = entry.command
+            && !self.remembers_replies_after(after)
+        {
+            return Outcome::Forgotten;
+        }
+        let outcome = self.execute(&entry.command, Some(ticket), events);
         self.store_reply(ticket, &outcome);
         outcome
     }
 
-    fn execute(&mut self, entry: &Entry, events: &mut Vec<Event>) -> Outcome {
-        if let Err(refusal) = entry.command.check() {
+    fn execute(
+        &mut self,
+        command: &Command,
+        ticket: Option<&Ticket>,
+        events: &mut Vec<Event>,
+    ) -> Outcome {
+        if let Err(refusal) = command.check() {
             return Outcome::Refused(vec![(0, refusal)]);
         }
-        let (index, reply_budget) = (self.applied, self.reply_budget(entry.ticket.as_ref()));
+        let (index, reply_budget) = (self.applied, self.reply_budget(ticket));
         let mut change = EntryUpdate::new(self, index, reply_budget);
-        let outcome = match &entry.command {
+        let outcome = match command {
+            Command::Dated { command, .. } => return self.execute(command, ticket, events),
             Command::Txn(ops) => {
                 let outcome = change.txn(ops);
                 if !matches!(outcome, Outcome::Done(_)) {

@@ -87,6 +87,13 @@ impl State {
         known.or_else(|| is_full.then(too_many))
     }
 
+    /// Returns whether no client was evicted whose last request came after the entry at `index`. A request that was
+    /// first sent after that entry, and that has no stored reply, has then never been applied.
+    pub(super) fn remembers_replies_after(&self, index: u64) -> bool {
+        // An index that the log has not reached comes from another cell, and proves nothing.
+        (self.replies.sessionless.forgotten_until()..self.applied).contains(&index)
+    }
+
     /// Returns how many bytes of records a reply may contain, given the replies already stored for this client.
     pub(super) fn reply_budget(&self, ticket: Option<&Ticket>) -> usize {
         let Some(ticket) = ticket else {

@@ -102,6 +102,7 @@ impl Model {
                 }
             }
             Command::RaiseVersion(_) | Command::RedisWrites(_) | Command::StoreScript(_) => {}
+            Command::Dated { .. } => unreachable!("the model draws no dated commands"),
         }
         self.let_in();
         Outcome::Done(answers)

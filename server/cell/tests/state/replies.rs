@@ -2,7 +2,7 @@
 
 use rumormill_coord::command::LockMode::Write;
 use rumormill_coord::command::{
-    Answer, Command, Condition, Ending, Op, Outcome, Refusal, SessionId, Ticket,
+    Answer, Command, Condition, Ending, Entry, Op, Outcome, Refusal, SessionId, Ticket,
 };
 
 use super::cell::{Cell, bytes, get, lock, only, release, set, set_if, try_lock};
@@ -88,6 +88,54 @@ fn the_least_recent_of_many_clients_is_forgotten() {
     assert!(is_remembered(SERVER + 2));
     assert!(is_remembered(1) && is_remembered(SERVER) && is_remembered(SERVER - 1));
     assert!(!is_remembered(SERVER + 1));
+}
+
+fn dated(after: u64, command: Command) -> Command {
+    Command::Dated { after, command: Box::new(command) }
+}
+
+#[test]
+fn a_dated_request_is_applied_once_even_after_its_client_was_evicted() {
+    let mut cell = Cell::default();
+    let first = || dated(0, txn(set("n", "first")));
+    let reply = cell.ask(ticket(1, 1, 0), first());
+    for asker in SERVER..SERVER + 4_095 {
+        cell.ask(ticket(asker, 1, 0), txn(set("n", "later")));
+    }
+    assert!(matches!(reply, Outcome::Done(_)));
+    assert_eq!(cell.ask(ticket(1, 1, 0), first()), reply);
+    cell.ask(ticket(2, 1, 0), txn(set("n", "later")));
+    assert_eq!(cell.ask(ticket(1, 1, 0), first()), Outcome::Forgotten);
+
+    // The client goes on with a new date, which does not revive its first request. Nor does a restart.
+    let fresh = dated(cell.state.applied(), txn(set("n", "fresh")));
+    assert!(only(cell.ask(ticket(1, 2, 0), fresh)).is_ok());
+    let mut snapshot = Vec::new();
+    cell.state.encode(&mut snapshot);
+    cell.state = rumormill_coord::state::State::decode(&snapshot).unwrap();
+    assert_eq!(cell.ask(ticket(1, 1, 0), first()), Outcome::Forgotten);
+    assert_eq!(cell.value("n"), Some(bytes("fresh")));
+}
+
+#[test]
+fn a_date_that_the_log_has_not_reached_is_refused() {
+    let mut cell = Cell::default();
+    assert_eq!(cell.ask(ticket(1, 1, 0), dated(1, txn(set("n", "")))), Outcome::Forgotten);
+    assert_eq!(cell.value("n"), None);
+}
+
+#[test]
+fn a_dated_entry_keeps_its_format_and_cannot_be_nested() {
+    let encode = |command| {
+        let mut bytes = Vec::new();
+        Entry { ticket: None, command }.encode(&mut bytes);
+        bytes
+    };
+    let (plain, once) = (Command::Txn(Vec::new()), dated(7, Command::Txn(Vec::new())));
+    let stored = [&[1, 0, 8, 0, 0, 0, 0, 0, 0, 0, 7], &encode(plain)[2..]].concat();
+    assert_eq!(Entry::decode(&stored).unwrap().command, once);
+    assert_eq!(once.level(), 4);
+    assert!(Entry::decode(&encode(dated(7, once))).is_err());
 }
 
 #[test]

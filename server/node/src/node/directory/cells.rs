@@ -5,6 +5,9 @@
 //! that server's cell is used. Otherwise the gossip cluster must have a single cell, and the first choice holds for as
 //! long as the node runs. A cell created by `kv-demo cell recover` replaces its predecessor.
 
+mod contact;
+mod tickets;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,6 +18,10 @@ use kv_config::member_role::{DAMAGE, LOST_CELL, SERVED_CELL, cells, name_cells};
 use rumormill::Node;
 use thiserror::Error;
 use tokio::time::Instant;
+
+use self::contact::Contact;
+pub(crate) use self::tickets::IssuedTicket;
+use self::tickets::Tickets;
 
 /// Tag with the HTTP address of a cell's server, after [`HTTPS`] if the server has TLS.
 const HTTP: &str = "coord-http";
@@ -51,7 +58,11 @@ struct ChoiceState {
 
 /// The cell for this node's programs, once known. Shared by all requests.
 #[derive(Debug, Default)]
-pub(crate) struct CellChoice(Mutex<ChoiceState>);
+pub(crate) struct CellChoice {
+    state: Mutex<ChoiceState>,
+    pub(crate) contact: Contact,
+    pub(crate) tickets: Tickets,
+}
 
 /// Data for finding a server.
 #[derive(Clone, Debug)]
@@ -134,7 +145,7 @@ pub(crate) fn is_announced(catalog: &Catalog, own: &str, addr: SocketAddr) -> bo
 
 impl CellChoice {
     fn lock(&self) -> MutexGuard<'_, ChoiceState> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes that a server has served a request that needs a leader.

@@ -2,23 +2,30 @@
 //! everything, so a node gets such requests, too.
 //!
 //! A running server may be unable to answer: not joined yet, partitioned, or hung. So a server that answers late gets a
-//! health check, and other servers are tried. A write goes only to a server that knows a leader. A write that the first
-//! server may have received is never sent to a second server, because the write may have been applied.
+//! health check, and other servers are tried. A write goes only to a server that knows a leader.
+//!
+//! A write that a server may have received goes to a second server only with a *ticket*, by which the cell applies the
+//! write once. Suppose that server A commits a write and stops before it responds. The node sends the same ticket to B,
+//! which responds with the stored reply. A cell that still has a server of release 0.1.5 accepts no tickets from nodes,
+//! so its client gets an error in that case.
 //!
 //! A blocking query moves to another server when its server stops, however long the query has waited by then. Consul's
 //! clients give up a lock at the first error of such a query, so a rolling restart of the servers must cause none.
 
+mod retry;
+
 use std::io;
 use std::net::SocketAddr;
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::body::{Body, HttpBody};
+use axum::body::Body;
 use axum::http::request::Parts;
-use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
+use axum::http::{HeaderValue, Method, Request, StatusCode, Uri, header};
 use axum::response::Response;
 use http_body_util::{BodyExt as _, Limited};
-use rumormill_host::blocking::BlockingParams;
+use rumormill_host::blocking::{BlockingParams, WAIT_MAX};
 use rumormill_host::forward::{AGENT, Pool, RULES_REQUIRED, SendError, Upstream};
 use rumormill_host::guard::{
     CONSUL_TOKEN, WRONG_PASSWORD_DELAY, client_addr, is_asked_by_address, is_cross_site,
@@ -27,11 +34,13 @@ use rumormill_host::guard::{
 use rumormill_host::query::{QueryParams, replace_param};
 use rumormill_host::refusal_code::RefusalCode;
 use rumormill_host::socket;
+use rumormill_host::tickets::LogPosition;
 use rumormill_lock::Tls;
 use rumormill_lock::tls::explain_failure;
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
+use self::retry::{Retry, WriteVerdict};
 use crate::node::directory::cells::{
     CellAccess, CellChoice, NoServerError, ServerStatus, is_announced, servers_with_tls,
 };
@@ -50,6 +59,9 @@ const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_FOR: Duration = Duration::from_secs(10);
 /// Pause after no server could answer, and while a request waits for the result of another request's health check.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// Time for which a request waits for a probe while the node is cut off. If the network has recovered, a nearby server
+/// responds within this time, and the request is served.
+const PROBE_WAIT: Duration = Duration::from_millis(300);
 /// Maximum length of a server's answer about its leader, in bytes.
 const LEADER_LEN_MAX: usize = 1_024;
 
@@ -82,7 +94,7 @@ pub(super) async fn forward(
         (CellAccess::new(snapshot.cells, snapshot.node), agent)
     });
     let (access, agent) = read.await?;
-    match ForwardedRequest::new(head, body, agent).send_to_cell(state, &access).await {
+    match ForwardedRequest::new(head, body, agent).await?.send_to_cell(state, &access).await {
         Err(refusal) if needs_none && refusal.status == StatusCode::INTERNAL_SERVER_ERROR => {
             Ok(rumormill_host::consul::json(&serde_json::json!("")))
         }
@@ -210,21 +222,20 @@ enum Attempt {
     Answered(Response),
     /// The server has answered with an error that another server may not have.
     Unable(Response),
-    /// The server has not received the request, or cannot serve, for this reason.
+    /// The server has not served the request, for this reason, and another server may get it.
     Unserved(String),
     /// The server has not received the request, because TLS has failed for this reason, which no retry repairs.
     TlsFailed(String),
-    /// The server has received the request and does not answer.
-    Lost,
+    /// The write may have been applied, and must not be sent again, for this reason.
+    Lost(&'static str),
 }
 
 /// A request that is forwarded to a cell.
 struct ForwardedRequest {
     head: Parts,
-    /// Body of the request. Empty once sent.
-    body: Body,
-    /// True if the request changes nothing, and so may be sent to several servers.
-    is_read: bool,
+    retry: Retry,
+    /// Time from which a server may have applied the write without the node having learned the result.
+    doubted_at: Option<Instant>,
     /// Whether the request asks for the leader. The answer does not wait for an election.
     is_status: bool,
     /// Whether a server without a leader may answer.
@@ -233,33 +244,43 @@ struct ForwardedRequest {
     is_for_datacenter: bool,
     /// Name of this node, if the request creates a session.
     agent: Option<HeaderValue>,
-    /// Time at which the wait of a blocking query is over. `None` for other requests.
-    waits_until: Option<Instant>,
-    /// Time of the request, or the last time at which a serving server held the blocking query.
+    /// The parameter that limits the wait for a change or for a lock, and the time at which that wait is over.
+    waits_until: Option<(&'static str, Instant)>,
+    /// Time of the request, or the last time at which a serving server held the waiting request.
     served_at: Instant,
 }
 
 impl ForwardedRequest {
-    fn new(head: Parts, body: Body, agent: Option<HeaderValue>) -> Self {
-        let is_read =
-            matches!(head.method, Method::GET | Method::HEAD) && HttpBody::is_end_stream(&body);
-        let params = QueryParams::pick(head.uri.query(), &["stale", "dc", "index", "wait"]);
+    async fn new(
+        mut head: Parts,
+        body: Body,
+        agent: Option<HeaderValue>,
+    ) -> Result<Self, HttpError> {
+        let retry = Retry::new(&mut head, body).await?;
+        head.headers.insert(LogPosition::HEADER, HeaderValue::from_static("1"));
+        let names = ["stale", "dc", "index", "wait", "wait-in-line"];
+        let (params, is_read) = (QueryParams::pick(head.uri.query(), &names), retry.is_read());
         // The server reports invalid parameters.
-        let blocking = BlockingParams::read(&params).ok().flatten().filter(|_| is_read);
+        let wait = if is_read {
+            BlockingParams::read(&params).ok().flatten().map(|blocking| ("wait", blocking.wait))
+        } else {
+            let wait = params.duration("wait-in-line").ok().flatten();
+            wait.map(|wait| ("wait-in-line", wait.min(WAIT_MAX)))
+        };
         let now = Instant::now();
         let (is_stale, is_for_datacenter) = (params.has("stale"), params.has("dc"));
         let is_status = head.uri.path().starts_with("/v1/status/");
-        Self {
-            is_read,
+        Ok(Self {
+            doubted_at: None,
             is_status: is_read && is_status,
             allows_stale: is_read && (is_stale || is_status),
             is_for_datacenter,
             agent,
-            waits_until: blocking.map(|blocking| now + blocking.wait),
+            waits_until: wait.map(|(name, wait)| (name, now + wait)),
             served_at: now,
             head,
-            body,
-        }
+            retry,
+        })
     }
 
     fn has_token(&self) -> bool {
@@ -272,40 +293,63 @@ impl ForwardedRequest {
         state: &HttpState,
         access: &CellAccess,
     ) -> Result<Response, HttpError> {
+        self.try_servers(state, access).await.map_err(|error| match self.doubted_at.is_some() {
+            true => HttpError::internal(format!(
+                "{}. The change may still happen: look before you ask again",
+                error.text
+            )),
+            false => error,
+        })
+    }
+
+    async fn try_servers(
+        &mut self,
+        state: &HttpState,
+        access: &CellAccess,
+    ) -> Result<Response, HttpError> {
+        let contact = &access.choice.contact;
+        let mut unable = None;
         loop {
             let servers = servers(state, access, self.has_token()).await?;
             let mut why = "none of its servers is there".to_owned();
-            let mut unable = None;
-            let mut tls_failures = 0;
+            let (mut unable_servers, mut tls_failures) = (0, 0);
+            if servers.is_empty() {
+                contact.note_failure(Instant::now(), self.served_at);
+                require_contact(state, access, &servers).await?;
+            }
             for target in &servers {
+                require_contact(state, access, &servers).await?;
                 let server = target.addr;
                 match self.try_server(target, &access.choice).await {
                     Attempt::Answered(answer) => return Ok(answer),
-                    Attempt::Unable(answer) => unable = Some(answer),
-                    Attempt::Unserved(reason) => why = format!("{server}: {reason}"),
+                    Attempt::Unable(answer) => {
+                        (unable, why) = (Some(answer), format!("{server}: it refuses the request"));
+                        unable_servers += 1;
+                    }
+                    Attempt::Unserved(reason) => {
+                        contact.note_failure(Instant::now(), self.served_at);
+                        why = format!("{server}: {reason}");
+                    }
                     Attempt::TlsFailed(reason) => {
                         why = format!("{server}: {reason}");
                         tls_failures += 1;
                     }
-                    Attempt::Lost => {
-                        return Err(HttpError::internal(format!(
-                            "the server {server} of the cell has not answered. The change may still happen: look before you \
-                             ask again"
-                        )));
+                    Attempt::Lost(reason) => {
+                        contact.note_failure(Instant::now(), self.served_at);
+                        let why = format!("the server {server} of the cell {reason}");
+                        return Err(HttpError::internal(why));
                     }
                 }
             }
-            let is_late = self.served_at.elapsed() >= RETRY_FOR;
-            // A blocking query outlasts an election, during which all servers may answer with an error.
-            let is_final = |answer: &Response| {
-                is_late
-                    || self.waits_until.is_none()
-                    || self.is_for_datacenter
-                    || answer.status() != StatusCode::INTERNAL_SERVER_ERROR
-            };
-            if let Some(answer) = unable.filter(is_final) {
+            // The first server may have held a write for long, and the other servers still need time for an election.
+            let since = self.doubted_at.map_or(self.served_at, |at| at.max(self.served_at));
+            let is_late = since.elapsed() >= RETRY_FOR;
+            let are_all_unable = unable_servers == servers.len();
+            if let Some(answer) = unable.take_if(|it| self.is_final(it, is_late, are_all_unable)) {
                 return Ok(answer);
             }
+            // A blocking query may run for minutes yet, and must not end with this round's error.
+            unable = unable.filter(|_| !self.retry.is_read());
             if tls_failures > 0 && tls_failures == servers.len() {
                 // Another status than 500 keeps clients from retrying, and from taking this for a cell without a leader.
                 let why = format!(
@@ -320,11 +364,25 @@ impl ForwardedRequest {
         }
     }
 
+    /// Returns whether the client gets a server's error, after a round in which no server has served the request.
+    fn is_final(&self, error: &Response, is_late: bool, are_all_unable: bool) -> bool {
+        if !self.retry.is_read() {
+            // The error would hide that another server may have applied the write. And a server that was skipped may
+            // serve the write after an election.
+            return self.doubted_at.is_none() && (is_late || are_all_unable);
+        }
+        // A blocking query outlasts an election, during which all servers may answer with an error.
+        is_late
+            || self.waits_until.is_none()
+            || self.is_for_datacenter
+            || error.status() != StatusCode::INTERNAL_SERVER_ERROR
+    }
+
     /// Tries one server.
     async fn try_server(&mut self, target: &CellServer<'_>, choice: &CellChoice) -> Attempt {
         let server = target.addr;
         let mut status = choice.status(server);
-        if status.is_none() && !self.is_read {
+        if status.is_none() && !self.retry.is_read() {
             let (given, refusal) = match check_server(&self.head, target, choice).await {
                 Ok(checked) => checked,
                 Err(why) => return Attempt::TlsFailed(why),
@@ -334,8 +392,8 @@ impl ForwardedRequest {
             }
             status = Some(given);
         }
-        if let Some(unserved) = self.obstacle(status) {
-            return unserved;
+        if let Some(why) = self.obstacle(status) {
+            return Attempt::Unserved(why.to_owned());
         }
         let upstream = match timeout(CONNECT_TIMEOUT, target.reuse_or_connect()).await {
             Ok(Ok(upstream)) => upstream,
@@ -343,44 +401,72 @@ impl ForwardedRequest {
             Ok(Err(ConnectError::Other(why))) => return Attempt::Unserved(why),
             Err(_) => return Attempt::Unserved("it cannot be reached in time".to_owned()),
         };
-        let body = core::mem::take(&mut self.body);
+        let Some(body) = self.retry.begin_attempt(&mut self.head, server, choice) else {
+            return Attempt::Unserved("it cannot recognise a repeated write".to_owned());
+        };
         self.prepare_head(target);
+        match self.await_answer(target, choice, upstream, body).await {
+            Ok(Ok(mut answer)) => {
+                note_response(choice, server, &mut answer);
+                self.judge(server, choice, answer)
+            }
+            Ok(Err(error)) if self.retry.is_read() && error.is_tls_failure => {
+                Attempt::TlsFailed(error.reason)
+            }
+            Ok(Err(SendError { reason, unsent: Some(body), .. })) => {
+                self.retry.cancel_attempt(body);
+                Attempt::Unserved(reason)
+            }
+            Ok(Err(SendError { reason, .. })) => self.on_unanswered(reason),
+            Err(why) => self.on_unanswered(why.to_owned()),
+        }
+    }
+
+    /// Sends the request, and waits for the result while checking the server's health. The error says why the server is
+    /// not worth waiting for.
+    async fn await_answer(
+        &mut self,
+        target: &CellServer<'_>,
+        choice: &CellChoice,
+        upstream: Upstream,
+        body: Body,
+    ) -> Result<Result<Response, SendError>, &'static str> {
         let mut answer = pin!(target.send(upstream, &self.head, body));
         let mut pause = CHECK_AFTER;
-        let answered = loop {
+        loop {
             if let Ok(answered) = timeout(pause, &mut answer).await {
-                break answered;
+                return Ok(answered);
             }
-            if choice.is_check_due(server) {
+            if choice.is_check_due(target.addr) {
                 let _ = check_server(&self.head, target, choice).await;
             }
-            let status = choice.status(server);
+            let status = choice.status(target.addr);
             // Without a status, the check of another request is under way. Requests whose timers expire together would
             // never see the result of a check, unless they look again before that result is too old.
             pause = if status.is_some() { CHECK_AFTER } else { RETRY_PAUSE };
-            let is_waiting = self.waits_until.is_some_and(|until| Instant::now() < until);
+            let is_waiting = self.waits_until.is_some_and(|(_, until)| Instant::now() < until);
             if is_waiting && status == Some(ServerStatus::Serving) {
                 self.served_at = Instant::now();
             }
-            if self.is_read
-                && let Some(unserved) = self.obstacle(status)
+            // A write that cannot be repeated stays with a server that has no leader. That server applies the write
+            // once there is a leader.
+            if let Some(why) = self.obstacle(status)
+                && (self.retry.is_safe() || status == Some(ServerStatus::Unresponsive))
             {
-                return unserved;
+                return Err(why);
             }
-            // A write that the server has received is applied once there is a leader.
-            if status == Some(ServerStatus::Unresponsive) {
-                return Attempt::Lost;
-            }
-        };
-        match answered {
-            Ok(answer) => self.judge(server, choice, answer),
-            Err(error) if self.is_read && error.is_tls_failure => Attempt::TlsFailed(error.reason),
-            Err(SendError { reason, unsent: Some(body), .. }) => {
-                self.body = body;
-                Attempt::Unserved(reason)
-            }
-            Err(SendError { reason, .. }) if self.is_read => Attempt::Unserved(reason),
-            Err(_) => Attempt::Lost,
+        }
+    }
+
+    /// Handles an attempt that a server may have received, and whose result is unknown.
+    fn on_unanswered(&mut self, reason: String) -> Attempt {
+        if !self.retry.is_read() && self.doubted_at.is_none() {
+            self.doubted_at = Some(Instant::now());
+        }
+        if self.retry.is_safe() {
+            Attempt::Unserved(reason)
+        } else {
+            Attempt::Lost("has not answered")
         }
     }
 
@@ -390,25 +476,24 @@ impl ForwardedRequest {
             Some(agent) => self.head.headers.insert(AGENT, agent),
             None => self.head.headers.remove(AGENT),
         };
-        if let Some(until) = self.waits_until {
+        if let Some((name, until)) = self.waits_until {
             // The client's own timeout counts from its request. A wait of 0 would mean the default of minutes.
             let left = until.saturating_duration_since(Instant::now()).as_millis() + 1;
-            self.head.uri = replace_param(&self.head.uri, "wait", Some(&format!("{left}ms")));
+            self.head.uri = replace_param(&self.head.uri, name, Some(&format!("{left}ms")));
         }
     }
 
     /// Reason to skip a server with this status, if any.
-    fn obstacle(&self, status: Option<ServerStatus>) -> Option<Attempt> {
-        let why = match status? {
-            ServerStatus::Unresponsive => "it does not answer",
-            ServerStatus::Leaderless if !self.allows_stale => "it knows no leader",
-            _ => return None,
-        };
-        Some(Attempt::Unserved(why.to_owned()))
+    fn obstacle(&self, status: Option<ServerStatus>) -> Option<&'static str> {
+        match status? {
+            ServerStatus::Unresponsive => Some("it does not answer"),
+            ServerStatus::Leaderless if !self.allows_stale => Some("it knows no leader"),
+            _ => None,
+        }
     }
 
     /// Classifies an answer, and updates the server's status.
-    fn judge(&self, server: SocketAddr, choice: &CellChoice, answer: Response) -> Attempt {
+    fn judge(&mut self, server: SocketAddr, choice: &CellChoice, answer: Response) -> Attempt {
         let status = answer.status();
         // This node has verified a named token, so the cell's refusal is no sign of guessing.
         let is_named = self.head.headers.get(header::HOST).is_some_and(|it| it == RULES_REQUIRED);
@@ -420,13 +505,92 @@ impl ForwardedRequest {
         if status.is_success() && !self.allows_stale && !self.is_for_datacenter {
             choice.note_served(server);
         }
-        if status == StatusCode::INTERNAL_SERVER_ERROR && self.is_read && !self.is_for_datacenter {
+        if !self.retry.is_read() {
+            return match self.retry.judge_write(&answer) {
+                WriteVerdict::Final => Attempt::Answered(answer),
+                WriteVerdict::Unable => Attempt::Unable(answer),
+                WriteVerdict::Unknown => {
+                    self.on_unanswered("it has no quorum, or has stopped".into())
+                }
+                WriteVerdict::Redated { is_first } => {
+                    // However long the refusal took, the write gets another attempt.
+                    if is_first {
+                        self.served_at = Instant::now();
+                    }
+                    Attempt::Unserved("it has too many clients".to_owned())
+                }
+                WriteVerdict::Forgotten => {
+                    self.doubted_at.get_or_insert_with(Instant::now);
+                    Attempt::Lost("no longer knows whether an earlier attempt has succeeded")
+                }
+            };
+        }
+        if status == StatusCode::INTERNAL_SERVER_ERROR && !self.is_for_datacenter {
             choice.note_status(server, ServerStatus::Leaderless);
         }
         let is_unable =
             matches!(status, StatusCode::INTERNAL_SERVER_ERROR | StatusCode::TOO_MANY_REQUESTS);
-        if is_unable && self.is_read { Attempt::Unable(answer) } else { Attempt::Answered(answer) }
+        if is_unable { Attempt::Unable(answer) } else { Attempt::Answered(answer) }
     }
+}
+
+/// Notes that a server is reachable, and takes the server's log position out of its response.
+fn note_response(choice: &CellChoice, server: SocketAddr, response: &mut Response) {
+    choice.contact.note_reached(Instant::now());
+    let header = response.headers_mut().remove(LogPosition::HEADER);
+    let position = header.as_ref().and_then(LogPosition::from_header);
+    // An error may lack the position although the server accepts tickets.
+    if position.is_some() || response.status().is_success() {
+        choice.tickets.note_position(server, position);
+    }
+}
+
+/// Fails if the node is cut off from its cell, unless a server responds to a probe within [`PROBE_WAIT`].
+async fn require_contact(
+    state: &HttpState,
+    access: &CellAccess,
+    servers: &[CellServer<'_>],
+) -> Result<(), HttpError> {
+    let (contact, began_at) = (&access.choice.contact, Instant::now());
+    while contact.is_cut_off(Instant::now()) {
+        if servers.is_empty() || began_at.elapsed() >= PROBE_WAIT {
+            contact.note_failure(Instant::now(), began_at);
+            return Err(HttpError::internal(
+                "no server of the cell serves: this node has reached none for 10 s, so check that the servers run, and \
+                 that the network leads to them",
+            ));
+        }
+        if contact.is_probe_due(Instant::now()) {
+            servers.iter().for_each(|server| spawn_probe(state, access, server));
+        }
+        sleep(RETRY_PAUSE).await;
+    }
+    Ok(())
+}
+
+/// Finds out whether a server is reachable. The probe outlives the request that has started it, because a distant server
+/// needs longer than [`PROBE_WAIT`] to respond. It carries no token, as any response will do.
+fn spawn_probe(state: &HttpState, access: &CellAccess, server: &CellServer<'_>) {
+    let (addr, host) = (server.addr, server.tls.as_ref().map(|(_, host)| host.clone()));
+    let (tls, pool) = (Arc::clone(&state.tls), Arc::clone(&state.upstreams));
+    let choice = Arc::clone(&access.choice);
+    tokio::spawn(timeout(CHECK_TIMEOUT, async move {
+        let tls = host.map(|host| (&tls.cell, host));
+        let server = CellServer { addr, tls, is_member: false, pool: &pool };
+        let (mut head, ()) = Request::new(()).into_parts();
+        head.uri = Uri::from_static("/healthz");
+        // A failure of TLS counts as a response, so that the next request reports that failure.
+        let is_reached = match server.connect().await {
+            Ok(mut upstream) => {
+                let response = upstream.send(&head, Body::empty()).await;
+                response.err().is_none_or(|error| error.is_tls_failure)
+            }
+            Err(error) => matches!(error, ConnectError::Tls(_)),
+        };
+        if is_reached {
+            choice.contact.note_reached(Instant::now());
+        }
+    }));
 }
 
 const fn is_refusal(status: StatusCode) -> bool {
@@ -455,7 +619,10 @@ async fn check_server(
             Err(ConnectError::Other(_)) => return Ok(None),
         };
         let (head, body) = match answer {
-            Ok(answer) => answer.into_parts(),
+            Ok(mut answer) => {
+                note_response(choice, server.addr, &mut answer);
+                answer.into_parts()
+            }
             Err(error) if error.is_tls_failure => return Err(error.reason),
             Err(_) => return Ok(None),
         };
