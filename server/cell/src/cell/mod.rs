@@ -142,6 +142,8 @@ pub struct Cell {
     nodes: BTreeSet<Bytes>,
     /// Gossip members that have sessions bound to them but are no longer alive, with the time when that was noticed.
     missing_nodes: BTreeMap<Bytes, Instant>,
+    /// Gossip members with sessions that this server has seen alive and then gone, whether or not it was leading.
+    departed_nodes: BTreeSet<Bytes>,
     writes: PendingWrites,
     blocking_commands: BlockingCommands,
     reads: PendingReads,
@@ -228,6 +230,7 @@ impl Cell {
             roster,
             nodes: BTreeSet::new(),
             missing_nodes: BTreeMap::new(),
+            departed_nodes: BTreeSet::new(),
             writes: PendingWrites::new(first_client),
             blocking_commands: BlockingCommands::new(first_client | 0x8000),
             reads: PendingReads::new(first_number),
@@ -284,7 +287,7 @@ impl Cell {
     ) {
         self.now = self.now.max(now);
         self.roster.discovered = servers;
-        self.nodes = nodes;
+        self.set_live_nodes(nodes);
     }
 
     /// Handles timeouts. Call this when the time returned by [`deadline`](Self::deadline) is reached.

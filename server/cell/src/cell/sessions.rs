@@ -6,6 +6,7 @@
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use rumormill::Instant;
 
 use super::message::MessageBody;
@@ -17,6 +18,11 @@ use crate::consensus::ServerId;
 
 /// Time for which the gossip member that a session is bound to may be missing before the session is invalidated.
 const NODE_MISSING_FOR: Duration = Duration::from_secs(5);
+/// Time for which a leader waits for such a member if it has not seen the member since its own start.
+///
+/// A server that has restarted cannot tell a dead node from a node that has not found the server yet. If all servers
+/// return at new addresses, a node finds them only when DNS has the new addresses, which caches can delay.
+const NODE_UNMET_FOR: Duration = Duration::from_secs(90);
 /// Interval between transmissions of a renewal until the leader responds.
 const RESEND_AFTER: Duration = Duration::from_millis(250);
 
@@ -104,6 +110,19 @@ impl Cell {
         }
     }
 
+    /// Replaces the names of the live gossip members, and remembers the departed members that have sessions.
+    pub(super) fn set_live_nodes(&mut self, nodes: BTreeSet<Bytes>) {
+        let before = core::mem::replace(&mut self.nodes, nodes);
+        if before.is_subset(&self.nodes) {
+            return;
+        }
+        // Names without a session are dropped, so the number of sessions limits the set.
+        let owners = self.state.sessions().map(|(_, session)| &session.spec.node);
+        let met =
+            owners.filter(|&node| before.contains(node) || self.departed_nodes.contains(node));
+        self.departed_nodes = met.filter(|&node| !self.nodes.contains(node)).cloned().collect();
+    }
+
     /// Invalidates the sessions that are bound to a gossip member that has died or left.
     pub(super) fn end_orphaned_sessions(&mut self) {
         let bound = self.state.sessions().filter(|(_, session)| session.spec.ends_with_node);
@@ -113,8 +132,10 @@ impl Cell {
         let gone: BTreeSet<_> = orphans.iter().map(|(_, node)| node).collect();
         self.missing_nodes.retain(|name, _| gone.contains(name));
         for (id, node) in orphans {
+            let has_met = self.departed_nodes.contains(&node);
+            let timeout = if has_met { NODE_MISSING_FOR } else { NODE_UNMET_FOR };
             let since = *self.missing_nodes.entry(node).or_insert(self.now);
-            if since + NODE_MISSING_FOR <= self.now {
+            if since + timeout <= self.now {
                 // If the proposal is rejected, the next check finds the session again.
                 self.consensus
                     .propose(vec![encode_entry(Command::EndSession(id, Ending::NodeGone))]);

@@ -13,6 +13,7 @@ mod levels;
 mod lock_user;
 mod old_copies;
 mod operator;
+mod orphans;
 mod redis;
 mod redis_line;
 mod redis_raft;
@@ -42,8 +43,8 @@ use world::{World, WorldEvent};
 const MENDED_WITHIN: Time = 15 * SECOND;
 /// Time for which clients continue after that.
 const CALM: Time = 5 * SECOND;
-/// Time within which the last sessions must expire.
-const LAST_SESSIONS_END: Time = 30 * SECOND;
+/// Time within which the last sessions must expire. A restarted leader waits 90 s for a node that it has not met.
+const LAST_SESSIONS_END: Time = (90 + 30) * SECOND;
 
 /// Number of failed worlds after which the run stops.
 const ENOUGH: usize = 10;
