@@ -116,6 +116,16 @@ fn a_pipeline_is_answered_in_its_order() {
     assert_eq!(a.ask("select 0\nwatch n", 2), "+OK +OK ");
     assert_eq!(b.ask("incr n", 1), ":4 ");
     assert_eq!(a.ask("multi\nset n 9\nexec\nget n", 5), "+OK +QUEUED *-1 $1 4 ");
+    // A key that has come and gone aborts a transaction that writes, and one that only reads.
+    for (command, other, reply) in [
+        ("set n 9", "set free 1\ndel free", "*-1"),
+        ("exists n", "set free 1\ndel free", "*-1"),
+        ("del free", "set other 1\ndel other", "*1 :0"),
+    ] {
+        assert_eq!((a.ask("watch free", 1), b.ask(other, 2)), ("+OK ".into(), "+OK :1 ".into()));
+        let said = a.ask(&format!("multi\n{command}\nexec"), 2 + reply.split(' ').count());
+        assert_eq!(said, format!("+OK +QUEUED {reply} "));
+    }
     assert_eq!(a.ask("multi\nset n\nexec", 3).matches("EXECABORT").count(), 1);
     assert_eq!(a.ask("multi\nset n 9\nshutdown\nexec", 4).matches("EXECABORT").count(), 1);
     assert_eq!(a.ask("watch n\nmulti\nexec now", 3).matches("EXECABORT").count(), 1);

@@ -12,6 +12,7 @@ use rumormill_redis::data::{Context, Dataset, PREFETCHED_MAX, Wait, parse_wait};
 use rumormill_redis::reply::{Fault, Protocol, Reply};
 use rumormill_redis::request::{COMMAND_LEN_MAX, WORDS_MAX};
 
+use super::watched::has_any_changed;
 use super::{LIST_BLOCKED, RedisWrites, Runner, Ticket};
 use crate::codec::Reader;
 use crate::consensus::ServerId;
@@ -117,7 +118,7 @@ pub struct Watched {
     pub db: u8,
     /// The key.
     pub key: Bytes,
-    /// Version of the key: the sequence number of its last change.
+    /// Version of the key: the sequence number of its last change, or 0 if the key was missing.
     pub changed: u64,
 }
 
@@ -209,16 +210,13 @@ impl Batch {
                     reply.encode(self.protocol, &mut out);
                 }
                 BatchStep::Exec { watched, len } => {
-                    let is_same = |one: &Watched| {
-                        dataset.changed(one.db, &one.key, ctx.now_ms) == one.changed
-                    };
-                    if watched.iter().all(is_same) {
+                    if has_any_changed(watched, dataset, ctx.now_ms) {
+                        Reply::NoList.encode(self.protocol, &mut out);
+                        steps.by_ref().take(*len).for_each(drop);
+                    } else {
                         // The next replies are the elements of this array. Writing to a vector cannot fail.
                         let _ = write!(out, "*{len}\r\n");
                         to_come = *len;
-                    } else {
-                        Reply::NoList.encode(self.protocol, &mut out);
-                        steps.by_ref().take(*len).for_each(drop);
                     }
                 }
             }

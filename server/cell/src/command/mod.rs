@@ -8,6 +8,7 @@ pub(crate) mod encoding;
 pub(crate) mod request_numbers;
 mod runner;
 mod session_id;
+mod watched;
 
 use core::time::Duration;
 
@@ -21,6 +22,7 @@ pub(crate) use self::batch::{
 pub use self::batch::{Batch, BatchReply, BatchStep, End, STEPS_MAX, WATCHED_MAX, Watched};
 pub use self::runner::Runner;
 pub(crate) use self::runner::{APPLY_WRITES, COUNT_SUBSCRIBERS, LIST_BLOCKED, RUN_RESTRICTED};
+pub(crate) use self::watched::encode_watched;
 
 /// Highest *level* (version of the log format) that this program supports.
 ///

@@ -16,7 +16,6 @@ use rumormill_redis::reply::{self, OK, Reply};
 use rumormill_redis::request::WORDS_MAX;
 use rumormill_redis::session::Session;
 use rumormill_redis::session::commands::{Server, SessionCommand};
-use rumormill_redis::transaction::WatchedKey;
 
 use super::commands::{self, Handler};
 use super::connection::Connection;
@@ -25,7 +24,9 @@ use super::introspection::CellView;
 use super::{Outcome, SharedState};
 use crate::cell::Cell;
 use crate::cell::request::{Freshness, RequestError};
-use crate::command::{Batch, BatchReply, BatchStep, RUN_RESTRICTED, Runner, STEPS_MAX, Watched};
+use crate::command::{
+    Batch, BatchReply, BatchStep, RUN_RESTRICTED, Runner, STEPS_MAX, encode_watched,
+};
 use crate::serve::wall_ms;
 
 /// Size in bytes at which a batch is executed. The command that crosses this limit is still part of the batch.
@@ -279,10 +280,7 @@ impl<'a> Client<'a> {
             return self.reply(Err(reason.into()));
         }
         self.needs_data |= !watched.is_empty();
-        let watched = watched.into_iter();
-        let watched = watched
-            .map(|WatchedKey { db, key, version }| Watched { db, key, changed: version })
-            .collect();
+        let watched = encode_watched(watched);
         self.steps.push(BatchStep::Exec { watched, len: commands.len() });
         for words in commands {
             let found = self.find_command(&words);
@@ -316,7 +314,7 @@ impl<'a> Client<'a> {
     async fn watch(&mut self, words: &[Bytes]) -> Outcome {
         let (data, db) = (self.read_dataset().await.map_err(read_error), self.session.db);
         let version =
-            data.map(|(dataset, now_ms)| move |key: &Bytes| dataset.changed(db, key, now_ms));
+            data.map(|(dataset, now_ms)| move |key: &Bytes| dataset.watch_version(db, key, now_ms));
         self.session.watch(words, version)
     }
 

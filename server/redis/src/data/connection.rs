@@ -131,7 +131,7 @@ impl Connection {
                 self.watched.extend(words[1..].iter().map(|key| WatchedKey {
                     db: ctx.db,
                     key: Bytes::copy_from_slice(key),
-                    version: dataset.changed(ctx.db, key, ctx.now_ms),
+                    version: dataset.watch_version(ctx.db, key, ctx.now_ms),
                 }));
             }
             ConnectionCommand::Unwatch => self.watched.clear(),
@@ -149,9 +149,8 @@ impl Connection {
         let transaction = self.transaction.take().ok_or("EXEC without MULTI")?;
         let watched = core::mem::take(&mut self.watched);
         let commands = transaction.commands()?;
-        let has_changed =
-            |one: &WatchedKey| dataset.changed(one.db, &one.key, ctx.now_ms) != one.version;
-        if watched.iter().any(has_changed) {
+        let watched = watched.iter().map(|one| (one.db, &one.key[..], one.version));
+        if dataset.has_any_changed(watched, ctx.now_ms) {
             return Ok(Reply::NoList);
         }
         let replies = commands.iter().map(|words| {

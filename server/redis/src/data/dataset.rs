@@ -10,6 +10,7 @@ use super::fields;
 use super::text::{Text, name_hash};
 use super::tree::{Item, Tree};
 use super::value::{self, Field, Member, Named, Type, Value, bytes_of, get, put, remove};
+use super::watch::Tombstones;
 use super::write::{Change, LIBRARIES, Write};
 
 /// Maximum number of keys that [`Dataset::prefetch`] loads: about as many as a processor can wait for at once.
@@ -22,18 +23,20 @@ const PREFETCHED_FROM: usize = 1_000;
 pub struct Dataset {
     pub(super) dbs: Arc<[Database; LIBRARIES as usize + 1]>,
     /// Number of writes so far, from which changed keys take a new version.
-    write_count: u64,
+    pub(super) write_count: u64,
     /// Whether the dataset has the [second format](super::upgrade). The default is the first, with which a log begins.
     pub(super) is_upgraded: bool,
     /// Sum of the sizes of `dbs`, which each command compares with the memory limit.
     bytes: usize,
+    /// Recently removed keys, for `WATCH`. Equal datasets may differ in them, and they do not count in `bytes`.
+    pub(super) tombstones: Tombstones,
 }
 
 impl Default for Dataset {
     fn default() -> Self {
         let dbs = Arc::<[Database; LIBRARIES as usize + 1]>::default();
         let bytes = dbs.iter().map(Database::bytes).sum();
-        Self { dbs, write_count: 0, is_upgraded: false, bytes }
+        Self { dbs, write_count: 0, is_upgraded: false, bytes, tombstones: Tombstones::default() }
     }
 }
 
@@ -158,17 +161,30 @@ impl Dataset {
                 dbs[usize::from(*db)].set(&entry);
             }
             Write::Key { db, key, change } => {
-                let db = &mut dbs[usize::from(*db)];
-                db.change(key, change, self.write_count);
+                if let Some(version) = dbs[usize::from(*db)].change(key, change, self.write_count) {
+                    self.tombstones.record(*db, key, version);
+                }
                 if !self.is_upgraded && matches!(change, Change::Fields(_)) {
-                    db.forget_field_order(key);
+                    dbs[usize::from(*db)].forget_field_order(key);
                 }
             }
-            Write::Flush { db } => dbs[usize::from(*db)] = Database::default(),
+            Write::Flush { db } => {
+                let flushed = core::mem::take(&mut dbs[usize::from(*db)]);
+                self.tombstones.record_all(*db, &flushed, self.write_count);
+            }
             Write::Publish { .. } => {}
-            Write::Swap { a, b } => dbs.swap(usize::from(*a), usize::from(*b)),
+            &Write::Swap { a, b } => {
+                // The keys of both databases leave one database and appear in the other.
+                for (db, keys) in [(a, a), (a, b), (b, a), (b, b)] {
+                    self.tombstones.record_all(db, &dbs[usize::from(keys)], self.write_count);
+                }
+                dbs.swap(usize::from(a), usize::from(b));
+            }
             &Write::UPGRADE => self.is_upgraded = true,
-            Write::Count(count) => self.write_count = *count,
+            Write::Count(count) => {
+                // This write ends a snapshot, which has no tombstones.
+                (self.write_count, self.tombstones) = (*count, Tombstones::starting_at(*count));
+            }
         }
     }
 
@@ -178,8 +194,8 @@ impl Dataset {
         Some(entry).filter(|entry| !entry.is_expired(now_ms))
     }
 
-    /// Version of a key; 0: the key does not exist or has expired. Each change gives a new version, so that `WATCH` can
-    /// compare versions.
+    /// Version of a key; 0: the key does not exist or has expired. Each change gives a new version. `WATCH` needs
+    /// [`watch_version`](Self::watch_version), which also covers missing keys.
     #[must_use]
     pub fn changed(&self, db: u8, key: &[u8], now_ms: u64) -> u64 {
         self.entry(db, key, now_ms).map_or(0, |entry| entry.version)
@@ -294,13 +310,14 @@ impl Database {
         found.unwrap_or_else(|index| index)
     }
 
-    fn change(&mut self, key: &[u8], change: &Change, number: u64) {
+    /// Changes a key. If the change removes the key, returns the version that the key had.
+    fn change(&mut self, key: &[u8], change: &Change, number: u64) -> Option<u64> {
         let changed = value::change(&mut self.keys, key, |entry| {
-            let old_expiry = entry.expires_at;
+            let (old_expiry, old_version) = (entry.expires_at, entry.version);
             entry.change(change, number);
-            (old_expiry, entry.expires_at, entry.value.is_empty_collection())
+            (old_expiry, entry.expires_at, entry.value.is_empty_collection().then_some(old_version))
         });
-        let Some((old_expiry, expiry, is_empty_collection)) = changed else {
+        let Some((old_expiry, expiry, removed)) = changed else {
             let mut entry = KeyEntry {
                 key: Text::name(key),
                 expires_at: 0,
@@ -311,9 +328,9 @@ impl Database {
             if !entry.value.is_empty_collection() {
                 self.set(&entry);
             }
-            return;
+            return None;
         };
-        if is_empty_collection {
+        if removed.is_some() {
             self.remove_expiry(old_expiry, key);
             remove(&mut self.keys, key);
         } else if old_expiry != expiry
@@ -321,6 +338,7 @@ impl Database {
         {
             self.update_expiry(old_expiry, &entry);
         }
+        removed
     }
 
     /// Sorts the fields of a hash as all replicas of the first format do.

@@ -16,6 +16,7 @@
 //! | `call`, `connection` | execution of a command, and the state of a connection |
 //! | `strings`, `bits`, `bitfield`, `hashes`, `lists`, `sets`, `sorted`, `geo`, `hyperloglog`, `streams`, `keys`, `scan`, `sort`, `messages` | the commands |
 //! | `waiting` | commands that wait for elements |
+//! | `watch` | whether a watched key has changed, and tombstones of removed keys |
 
 mod audience;
 mod backup;
@@ -56,6 +57,7 @@ mod text;
 mod tree;
 mod value;
 mod waiting;
+mod watch;
 mod write;
 mod write_set;
 
@@ -86,6 +88,8 @@ pub use stream::{Delivery, Id, StreamChange};
 pub use table::{COMMANDS, DataHandler, handlers};
 pub use value::Type;
 pub use waiting::{AwaitedItem, Wait, parse_wait, resolve_last_ids};
+#[doc(hidden)]
+pub use watch::MISSING_SINCE;
 pub use write::{Change, DATABASES, Write};
 pub use write_set::{KeyWrite, WriteSet};
 
