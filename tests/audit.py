@@ -44,8 +44,9 @@ def cell_and_node(context: Context) -> None:
     wait_for_line(node, "allowed", 'token="admin"', "GET /backup")
     backup = leader.cli("cell", "backup", context.folder / "backup", "--token-file", access.token_file("admin"))
     expect(backup.ok, "the cell makes no backup:", backup.text)
-    for operation in ("GET /v1/kv (recursive)", "GET /v1/redis/data"):
-        wait_for_line(leader, "allowed", 'token="admin"', operation)
+    wait_for_line(leader, "allowed", 'token="admin"', "GET /v1/redis/data")
+    expect(node.get("/v1/kv/?recurse").ok, "the cell does not list its keys")
+    wait_for_line(leader, "allowed", 'token="admin"', "GET /v1/kv (recursive)")
 
 
 def missing_certificate(context: Context) -> None:

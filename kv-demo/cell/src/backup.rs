@@ -1,19 +1,20 @@
-//! `kv-demo cell backup` and `restore`: the keys of a cell in a file with the format of `consul kv export`,
-//! and the data of Redis' clients, if there is any.
+//! `kv-demo cell backup` and `restore`. [`rumormill_coord::backup`] describes the file.
 //!
-//! An ephemeral key has an additional field, `ephemeral`, with the id of its session. Consul ignores this
-//! field.
+//! A server writes the file from one snapshot, and the command only copies it.
 
 mod destination;
+mod older_server;
+mod progress;
 
 use std::collections::BTreeMap;
-use std::io::{self, IsTerminal as _, Read as _, Write};
+use std::io::{self, IsTerminal as _, Read, Write};
 use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use kv_config::terminal::{escape, escape_json};
 use kv_config::text_file::{self, BadText};
+use rumormill_coord::backup::{ESTIMATE_HEADER, KEYS_HEADER, REDIS_KEYS_HEADER, VERSION, ending};
 use rumormill_coord::command::SessionId;
 use rumormill_coord::restore::{self, DataRestore, KeyContent, RestoreError, Restored};
 use rumormill_lock::ClientError;
@@ -23,12 +24,16 @@ use serde_json::{Value, json};
 use thiserror::Error;
 
 pub use self::destination::{is_standard_stream, save_download};
-use crate::keys::{self, KeyRestorer};
+use self::progress::Progress;
+pub(crate) use self::progress::RestoreProgress;
+use crate::keys::KeyRestorer;
 use crate::operate::is_without_leader;
-use crate::redis_data::{self, DataSnapshot};
+use crate::redis_data::{self, DataRestorer, DataSnapshot};
 
-/// Maximum size of a backup that can be restored, in bytes.
-const BACKUP_LEN_MAX: u64 = 4 << 30;
+/// Maximum size in bytes of a backup that is restored from a pipe or a device, which might never end.
+const PIPED_LEN_MAX: u64 = 4 << 30;
+/// Size in bytes of the buffer through which a backup is copied.
+const BUFFER_LEN: usize = 256 << 10;
 
 /// Reason why a backup or restore failed: one line that names the fix.
 #[derive(Debug, Error)]
@@ -65,20 +70,27 @@ pub enum BackupError {
     /// The backup was written by a newer version of the program.
     #[error("{}: a newer program wrote this backup: restore it with that one", .0.display())]
     Newer(PathBuf),
-    /// The keys exceed the maximum size of a consistent response.
+    /// A server of an earlier release can send the keys only in parts, between which the keys have changed.
     #[error(
-        "the cell has more than 64 MiB of values, and shows no more as of one moment: save one part after the other with \
-         `consul kv export PREFIX`, or add --stale"
+        "no backup was written: the keys keep changing, and a server older than 0.1.6 cannot send more than 64 MiB of \
+         values as of one moment. Pause the writers, or upgrade one server and give its address"
     )]
-    TooLarge,
+    KeepsChanging,
+    /// The termination signals cannot be handled.
+    #[error("the system refused to handle signals: {0}")]
+    Signals(io::Error),
     /// The output cannot be written.
     #[error("the output cannot be written: {0}")]
     Output(#[from] io::Error),
 }
 
-/// Format version of backups with data of Redis' clients. Without such data, a backup is a list of keys, as
-/// written by Consul.
-const VERSION: u64 = 2;
+/// Summary of a backup that was saved.
+struct Saved {
+    keys: u64,
+    redis_keys: u64,
+    /// Whether the keys and the Redis data are known to be from the same moment.
+    is_one_moment: bool,
+}
 
 /// Contents of a backup.
 #[derive(Debug)]
@@ -90,9 +102,23 @@ struct Backup<'a> {
 /// File format of a backup with data of Redis' clients.
 #[derive(Deserialize)]
 struct BackupFile<'a> {
-    keys: Vec<Value>,
+    keys: Vec<Entry>,
     #[serde(borrow)]
     redis: DataSnapshot<'a>,
+}
+
+/// A key of a backup, which is decoded at once so that its text is not copied a second time.
+#[derive(Deserialize)]
+#[serde(from = "Value")]
+struct Entry {
+    key: Option<String>,
+    content: Result<KeyContent, &'static str>,
+}
+
+impl From<Value> for Entry {
+    fn from(entry: Value) -> Self {
+        Self { key: field(&entry, "key").as_str().map(str::to_owned), content: parse_entry(&entry) }
+    }
 }
 
 #[derive(Deserialize)]
@@ -115,47 +141,67 @@ pub fn backup(
 ) -> Result<(), BackupError> {
     let is_without_leader = !is_stale && is_without_leader(client);
     let is_stale = is_stale || is_without_leader;
-    let keys = keys::fetch_all(client, is_stale).map_err(|error| match error {
-        ClientError::Refused { status: 413, .. } => BackupError::TooLarge,
-        error => error.into(),
-    })?;
-    let entry = |(key, KeyContent { value, flags, owner }): (&String, &KeyContent)| {
-        let value = BASE64_STANDARD.encode(value);
-        let mut entry = json!({ "key": key, "flags": flags, "value": value });
-        if let Some(owner) = owner {
-            entry["ephemeral"] = owner.to_string().into();
+    let download = redis_data::download(client, &format!("backup&{}", read_mode(is_stale)))?;
+    // An older server ignores the parameter, and sends only the Redis data, without these headers.
+    let announced = download.and_then(|it| {
+        let headers = [KEYS_HEADER, REDIS_KEYS_HEADER, ESTIMATE_HEADER].map(|name| it.number(name));
+        Some((it, headers[0]?, headers[1]?, headers[2]?))
+    });
+    let Saved { keys, redis_keys, is_one_moment } = match announced {
+        Some((mut download, keys, redis_keys, len)) => {
+            let progress =
+                Progress::new(len, |done, len| format!("saved {done} of about {len} MiB"));
+            let ending = ending(redis_keys > 0);
+            destination::save(path, &mut |file| copy(&mut download, file, ending, &progress))?;
+            Saved { keys, redis_keys, is_one_moment: true }
         }
-        entry
+        None => older_server::save(client, path, is_stale)?,
     };
-    let entries: Vec<_> = keys.iter().map(entry).collect();
-    let entries_text = serde_json::to_string_pretty(&entries).unwrap_or_default();
-    let redis = redis_data::fetch(client, is_stale)?;
-    let count = |text: &str| redis_data::parse(text)?.count();
-    let redis_keys = redis.as_deref().map_or(Some(0), count).ok_or(ClientError::NoCell)?;
-    let begin = format!("{{\"version\":{VERSION},\"keys\":");
-    let parts = match &redis {
-        Some(redis) if redis_keys > 0 => {
-            [&begin, &entries_text, ",\n\"redis\":", redis.trim_end(), "}\n"].to_vec()
-        }
-        _ => vec![&entries_text, "\n"],
-    };
-    destination::save(path, &mut |file| {
-        parts.iter().try_for_each(|part| file.write_all(part.as_bytes()))
-    })?;
-    let keys = entries.len();
     if is_json {
-        let file = path.to_string_lossy();
-        let summary =
-            json!({ "file": file, "keys": keys, "redis_keys": redis_keys, "stale": is_stale });
+        let summary = json!({
+            "file": path.to_string_lossy(), "keys": keys, "redis_keys": redis_keys, "stale": is_stale,
+            "one_moment": is_one_moment,
+        });
         return Ok(destination::report(path, &escape_json(&summary.to_string()), out)?);
     }
+    let [keys, redis_keys] = [keys, redis_keys].map(|it| usize::try_from(it).unwrap_or(usize::MAX));
     let (saved, file) = (describe_keys(keys, redis_keys), destination::describe(path));
     destination::report(path, &format!("{saved} {} in {file}", is_or_are(keys, redis_keys)), out)?;
     if is_without_leader {
         let warning = "the cell has no leader: these are the keys of one server, and others may have newer ones";
         destination::report(path, warning, out)?;
     }
+    if !is_one_moment {
+        let warning = "the keys and the Redis data are from two different moments, because the server is older than 0.1.6";
+        destination::report(path, warning, out)?;
+    }
     Ok(())
+}
+
+/// Returns the query parameter that selects the consistency of a read.
+pub(crate) const fn read_mode(is_stale: bool) -> &'static str {
+    if is_stale { "stale" } else { "consistent" }
+}
+
+/// Copies a backup that must finish with `ending`. A proxy may pass on a response that was cut off as if it were whole.
+fn copy(
+    from: &mut dyn Read,
+    to: &mut dyn Write,
+    ending: &[u8],
+    progress: &Progress,
+) -> io::Result<()> {
+    let (mut buffer, mut tail) = (vec![0; BUFFER_LEN], Vec::<u8>::new());
+    loop {
+        let len = from.read(&mut buffer)?;
+        if len == 0 {
+            let cut_off = || io::Error::other("the server's response broke off");
+            return (tail == ending).then_some(()).ok_or_else(cut_off);
+        }
+        progress.advance(len);
+        to.write_all(&buffer[..len])?;
+        tail.extend(&buffer[len.saturating_sub(ending.len())..len]);
+        tail.drain(..tail.len().saturating_sub(ending.len()));
+    }
 }
 
 /// Formats the numbers of keys in the cell's store and in its Redis data, such as "1 key and 3 Redis keys".
@@ -173,8 +219,8 @@ const fn is_or_are(keys: usize, redis_keys: usize) -> &'static str {
 }
 
 fn read_text(path: &Path) -> Result<String, BackupError> {
-    let text =
-        if path.as_os_str() == "-" { read_input() } else { text_file::read(path, BACKUP_LEN_MAX) };
+    let len_max = path.metadata().map_or(0, |file| file.len()).max(PIPED_LEN_MAX);
+    let text = if path.as_os_str() == "-" { read_input() } else { text_file::read(path, len_max) };
     text.map_err(|bad| {
         let source = match bad {
             BadText::Unreadable(source) => source,
@@ -190,8 +236,8 @@ fn read_input() -> Result<String, BadText> {
         return Err(io::Error::other(advice).into());
     }
     let mut bytes = Vec::new();
-    if io::stdin().take(BACKUP_LEN_MAX + 1).read_to_end(&mut bytes)? as u64 > BACKUP_LEN_MAX {
-        return Err(BadText::TooLarge { max: BACKUP_LEN_MAX });
+    if io::stdin().take(PIPED_LEN_MAX + 1).read_to_end(&mut bytes)? as u64 > PIPED_LEN_MAX {
+        return Err(BadText::TooLarge { max: PIPED_LEN_MAX });
     }
     text_file::decode(bytes)
 }
@@ -210,11 +256,10 @@ fn read<'a>(path: &Path, text: &'a str) -> Result<Backup<'a>, BackupError> {
     } else {
         (serde_json::from_str(text).map_err(no_json)?, None)
     };
-    let keys = (1..).zip(&entries).map(|(number, entry)| {
-        let key =
-            field(entry, "key").as_str().ok_or_else(|| format!("entry {number} has no key"))?;
-        let content = parse_entry(entry).map_err(|reason| format!("{key:?} {reason}"))?;
-        Ok((key.to_owned(), content))
+    let keys = (1..).zip(entries).map(|(number, Entry { key, content })| {
+        let key = key.ok_or_else(|| format!("entry {number} has no key"))?;
+        let content = content.map_err(|reason| format!("{key:?} {reason}"))?;
+        Ok((key, content))
     });
     let entries: Vec<(String, KeyContent)> =
         keys.collect::<Result<_, String>>().map_err(no_backup)?;
@@ -287,9 +332,12 @@ pub fn restore(
     is_json: bool,
     out: &mut impl Write,
 ) -> Result<(), BackupError> {
+    let mut progress = RestoreProgress::start().map_err(BackupError::Signals)?;
     let text = read_text(path)?;
     let Backup { keys, redis } = read(path, &text)?;
-    let mut cell = redis_data::DataRestorer(client);
+    let keys_len: usize = keys.iter().map(|(key, content)| key.len() + content.value.len()).sum();
+    progress.set_expected(keys_len + redis.as_ref().map_or(0, DataSnapshot::writes_len));
+    let mut cell = DataRestorer { client, progress: &progress };
     let plan = match redis {
         Some(redis) => {
             let later_ms = redis.behind_ms().wrapping_sub(cell.behind_ms()?);
@@ -303,13 +351,15 @@ pub fn restore(
     };
     drop(text);
     let redis_keys = plan.as_ref().map_or(Ok(0), |plan| plan.restore(&mut cell))?;
-    let restored = restore::restore(&mut KeyRestorer(client), &keys, overwrite);
+    let restored =
+        restore::restore(&mut KeyRestorer { client, progress: &progress }, &keys, overwrite);
     if let (Err(error), Some(plan)) = (&restored, &plan)
         && !matches!(error, RestoreError::Silent(_))
     {
         plan.undo(&mut cell)?;
     }
     let Restored { keys, held, ended, free } = restored?;
+    progress.finish();
     if is_json {
         let summary = json!({ "keys": keys, "redis_keys": redis_keys, "held": held, "ended": ended, "free": free });
         return Ok(writeln!(out, "{}", escape_json(&summary.to_string()))?);
@@ -329,6 +379,8 @@ pub fn restore(
 
 #[cfg(test)]
 mod tests {
+    use rumormill_coord::backup::{RedisWriter, write_file};
+
     use super::*;
 
     #[test]
@@ -343,6 +395,33 @@ mod tests {
         assert_eq!((redis.count(), redis.behind_ms()), (Some(2), 3_000));
         // In the year 2100.
         assert_eq!(redis.read(5).unwrap().next_end(0), Some(4_102_444_800_005));
+    }
+
+    #[test]
+    fn backups_are_written_as_all_releases_write_them_and_no_part_passes_for_the_whole() {
+        let files =
+            [include_str!("../tests/backups/1.json"), include_str!("../tests/backups/2.json")];
+        for file in files.into_iter().chain(["[]\n"]) {
+            let keys = read(Path::new("backup.json"), file).unwrap().keys;
+            let redis =
+                file.split_once("\"redis\":").and_then(|(_, rest)| rest.strip_suffix("}\n"));
+            let write_redis = |out: &mut dyn Write| out.write_all(redis.unwrap().as_bytes());
+            let writer = redis.and(Some::<RedisWriter<'_>>(&write_redis));
+            let mut written = Vec::<u8>::new();
+            write_file(&mut written, &mut keys.into_iter(), writer).unwrap();
+            assert_eq!(str::from_utf8(&written).unwrap(), file);
+            let progress = Progress::new(0, |_, _| String::new());
+            for len in 0..=written.len() {
+                let (first, last) = written[..len].split_at(len.saturating_sub(1));
+                let copied = copy(
+                    &mut first.chain(last),
+                    &mut io::sink(),
+                    ending(redis.is_some()),
+                    &progress,
+                );
+                assert_eq!(copied.is_ok(), len == written.len(), "{len}");
+            }
+        }
     }
 
     #[test]

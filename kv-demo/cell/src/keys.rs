@@ -1,20 +1,17 @@
 //! Reads and restores the keys of a cell over HTTP, for backups.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use rumormill_coord::restore::{
-    ChangeFailure, CurrentKey, KeyChange, KeyClient, KeyContent, PART_MAX,
-};
+use rumormill_coord::restore::{ChangeFailure, CurrentKey, KeyChange, KeyClient, KeyContent};
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
 use serde_json::{Value, json};
 
+use crate::backup::RestoreProgress;
 use crate::operate::parse;
 
 /// Parses a key of a response. `None` if the key does not exist.
-fn parse_key(record: &Value) -> Result<Option<CurrentKey>, ClientError> {
+pub(crate) fn parse_key(record: &Value) -> Result<Option<CurrentKey>, ClientError> {
     let modified = record["ModifyIndex"].as_u64().ok_or(ClientError::NoCell)?;
     let value = BASE64_STANDARD.decode(record["Value"].as_str().unwrap_or_default());
     let owner = record["Ephemeral"].as_str().map(str::parse).transpose();
@@ -28,50 +25,12 @@ fn parse_key(record: &Value) -> Result<Option<CurrentKey>, ClientError> {
     Ok((modified > 0).then_some(CurrentKey { content, modified, is_locked, is_lock }))
 }
 
-/// Fetches a consistent snapshot of all keys, up to 64 MiB. With `is_stale`, the answering server's own state
-/// is returned, which may be outdated, without a limit of size.
-///
-/// # Errors
-///
-/// [`ClientError`]; if the keys exceed the limit, with the status 413.
-pub(crate) fn fetch_all(
-    client: &Client,
-    is_stale: bool,
-) -> Result<BTreeMap<String, KeyContent>, ClientError> {
-    let mode = if is_stale { "stale" } else { "consistent" };
-    let fetch_records: Vec<Value> = match client.get_path(&format!("kv/?recurse&{mode}")) {
-        Ok(text) => parse(&text)?,
-        // An empty cell answers with 404 and an empty body.
-        Err(ClientError::Refused { status: 404, why }) if why.is_empty() => Vec::new(),
-        Err(ClientError::Refused { status: 413, .. }) if is_stale => {
-            let keys: Vec<String> = parse(&client.get_path("kv/?keys&stale")?)?;
-            let keys: Vec<_> = keys.iter().map(String::as_str).collect();
-            let parts = keys.chunks(PART_MAX).map(|part| fetch_records(client, part, mode));
-            parts.collect::<Result<Vec<_>, _>>()?.concat()
-        }
-        Err(error) => return Err(error),
-    };
-    let mut deleting = BTreeSet::new();
-    if fetch_records.iter().any(|record| record["Session"].is_string()) {
-        let sessions: Vec<Value> = parse(&client.get_path(&format!("session/list?{mode}"))?)?;
-        let deletes = sessions.iter().filter(|session| session["Behavior"] == "delete");
-        deleting.extend(deletes.filter_map(|session| Some(session["ID"].as_str()?.to_owned())));
-    }
-    let mut keys = BTreeMap::new();
-    for record in &fetch_records {
-        let Some(CurrentKey { mut content, .. }) = parse_key(record)? else { continue };
-        // The session's behaviour deletes the locked key, too, unless the lock is shared.
-        let holder = record["Session"].as_str().filter(|_| record["Readers"].is_null());
-        if let Some(holder) = holder.filter(|&holder| deleting.contains(holder)) {
-            content.owner = content.owner.or(holder.parse().ok());
-        }
-        keys.insert(record["Key"].as_str().unwrap_or_default().to_owned(), content);
-    }
-    Ok(keys)
-}
-
 /// Fetches the given keys, in their order.
-fn fetch_records(client: &Client, keys: &[&str], mode: &str) -> Result<Vec<Value>, ClientError> {
+pub(crate) fn fetch_records(
+    client: &Client,
+    keys: &[&str],
+    mode: &str,
+) -> Result<Vec<Value>, ClientError> {
     let step = |key: &&str| json!({ "KV": { "Verb": "get-or-empty", "Key": key } });
     let steps = Value::Array(keys.iter().map(step).collect()).to_string();
     match client.ask_path("PUT", &format!("txn?{mode}"), &steps) {
@@ -93,7 +52,10 @@ fn fetch_records(client: &Client, keys: &[&str], mode: &str) -> Result<Vec<Value
 }
 
 /// Restores the keys of a backup over HTTP.
-pub(crate) struct KeyRestorer<'a>(pub(crate) &'a Client);
+pub(crate) struct KeyRestorer<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) progress: &'a RestoreProgress,
+}
 
 impl KeyRestorer<'_> {
     /// Stores an ephemeral key, which transactions over HTTP do not support.
@@ -105,13 +67,14 @@ impl KeyRestorer<'_> {
         let Some(owner) = content.owner else { return Ok(Ok(0)) };
         let refused =
             |why: &str| Ok(Err(ChangeFailure { positions: vec![0], why: why.to_owned() }));
-        let lives = || Ok(self.0.get_path(&format!("session/info/{owner}"))?.contains("\"ID\""));
+        let lives =
+            || Ok(self.client.get_path(&format!("session/info/{owner}"))?.contains("\"ID\""));
         if !lives()? {
             return refused("its session has expired or was closed");
         }
         let condition = step.modified.unwrap_or_default();
         let query = format!("cas={condition}&ephemeral={owner}&flags={}", content.flags);
-        match self.0.put_if(&step.key, &query, &content.value) {
+        match self.client.put_if(&step.key, &query, &content.value) {
             Ok(true) => Ok(Ok(0)),
             Ok(false) => refused("another client has changed it"),
             Err(_) if !lives()? => refused("its session has expired or was closed"),
@@ -124,10 +87,13 @@ impl KeyClient for KeyRestorer<'_> {
     type NoResponse = ClientError;
 
     fn read(&mut self, keys: &[&str]) -> Result<Vec<Option<CurrentKey>>, ClientError> {
-        fetch_records(self.0, keys, "consistent")?.iter().map(parse_key).collect()
+        fetch_records(self.client, keys, "consistent")?.iter().map(parse_key).collect()
     }
 
     fn change(&mut self, steps: &[KeyChange]) -> Result<Result<u64, ChangeFailure>, ClientError> {
+        let len =
+            |step: &KeyChange| step.key.len() + step.to.as_ref().map_or(0, |to| to.value.len());
+        self.progress.on_write(steps.iter().map(len).sum());
         if let [step @ KeyChange { to: Some(content @ KeyContent { owner: Some(_), .. }), .. }] =
             steps
         {
@@ -144,7 +110,7 @@ impl KeyClient for KeyRestorer<'_> {
             }
         };
         let text = Value::Array(steps.iter().map(told).collect()).to_string();
-        match self.0.transact(&text) {
+        match self.client.transact(&text) {
             Ok(text) => {
                 let answer: Value = parse(&text)?;
                 Ok(Ok(answer["Results"][0]["KV"]["ModifyIndex"].as_u64().unwrap_or_default()))

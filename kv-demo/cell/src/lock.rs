@@ -33,7 +33,7 @@ pub const KEY: &str = "LOCK_KEY";
 /// key was deleted.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Exit code of an interrupted process.
-const EXIT_INTERRUPTED: i32 = 130;
+pub(crate) const EXIT_INTERRUPTED: i32 = 130;
 
 /// A command to run under a lock.
 #[derive(Debug)]

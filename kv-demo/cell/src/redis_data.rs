@@ -1,14 +1,18 @@
 //! Data of Redis' clients, in the text format that backups and the HTTP API share.
 
+use std::io;
+
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rumormill_coord::restore::{DataClient, Dataset, KeyVersion};
 use rumormill_host::refusal_code::RefusalCode;
 use rumormill_lock::ClientError;
 use rumormill_lock::blocking::Client;
+use rumormill_lock::download::Download;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use crate::backup::{RestoreProgress, read_mode};
 use crate::operate;
 
 /// Path of the data in the HTTP API.
@@ -36,6 +40,16 @@ impl DataSnapshot<'_> {
         self.read(0).map(|dataset| dataset.count(self.now_ms) + dataset.library_count())
     }
 
+    /// Returns whether both snapshots have the same data. The writes include a counter, which every change raises.
+    pub(crate) fn has_same_writes(&self, other: &Self) -> bool {
+        self.writes == other.writes
+    }
+
+    /// Size of the decoded writes in bytes.
+    pub(crate) fn writes_len(&self) -> usize {
+        self.writes.iter().map(|line| line.len() / 4 * 3).sum()
+    }
+
     /// Decodes the data and postpones all expiry times by `later_ms`. `None` if the data is invalid.
     pub(crate) fn read(&self, later_ms: i64) -> Option<Dataset> {
         let mut dataset = Dataset::default();
@@ -49,9 +63,14 @@ impl DataSnapshot<'_> {
 
 /// Fetches all data as text. `None` if the server's version does not support Redis.
 pub(crate) fn fetch(client: &Client, is_stale: bool) -> Result<Option<String>, ClientError> {
-    let mode = if is_stale { "stale" } else { "consistent" };
-    match client.get_path(&format!("{PATH}?{mode}")) {
-        Ok(text) => Ok(Some(text)),
+    let text = download(client, read_mode(is_stale))?.map(io::read_to_string).transpose();
+    text.map_err(|error| ClientError::Unanswered(error.to_string()))
+}
+
+/// Requests the data with this query. `None` if the server's version does not support Redis.
+pub(crate) fn download(client: &Client, query: &str) -> Result<Option<Download>, ClientError> {
+    match client.download(&format!("{PATH}?{query}")) {
+        Ok(download) => Ok(Some(download)),
         // A node of 0.1.3 answers 404 as well, although its cell may have data.
         Err(ClientError::Refused { status: 404, why })
             if !RefusalCode::NoNodeRoute.matches(None, &why) =>
@@ -67,12 +86,15 @@ pub(crate) fn parse(text: &str) -> Option<DataSnapshot<'_>> {
 }
 
 /// Restores the data of Redis' clients over HTTP.
-pub(crate) struct DataRestorer<'a>(pub(crate) &'a Client);
+pub(crate) struct DataRestorer<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) progress: &'a RestoreProgress,
+}
 
 impl DataRestorer<'_> {
     /// Difference between wall-clock time and the cell's time.
     pub(crate) fn behind_ms(&self) -> Result<i64, ClientError> {
-        let stats: Value = operate::parse(&self.0.get_path("redis")?)?;
+        let stats: Value = operate::parse(&self.client.get_path("redis")?)?;
         stats["BehindMs"].as_i64().ok_or(ClientError::NoCell)
     }
 }
@@ -81,7 +103,7 @@ impl DataClient for DataRestorer<'_> {
     type NoResponse = ClientError;
 
     fn read(&mut self) -> Result<(Dataset, u64), ClientError> {
-        let text = fetch(self.0, false)?.ok_or(ClientError::NoCell)?;
+        let text = fetch(self.client, false)?.ok_or(ClientError::NoCell)?;
         let snapshot = parse(&text).ok_or(ClientError::NoCell)?;
         Ok((snapshot.read(0).ok_or(ClientError::NoCell)?, snapshot.now_ms))
     }
@@ -91,12 +113,13 @@ impl DataClient for DataRestorer<'_> {
         keys: &[KeyVersion],
         writes: &[u8],
     ) -> Result<Result<u64, String>, ClientError> {
+        self.progress.on_write(writes.len());
         let keys = keys
             .iter()
             .map(|KeyVersion { db, key, changed }| (db, BASE64_STANDARD.encode(key), changed));
         let keys: Vec<_> = keys.collect();
         let body = json!({ "keys": keys, "writes": BASE64_STANDARD.encode(writes) }).to_string();
-        match self.0.ask_path("PUT", PATH, &body) {
+        match self.client.ask_path("PUT", PATH, &body) {
             Ok(text) => text.trim().parse().map(Ok).map_err(|_| ClientError::NoCell),
             Err(ClientError::Refused { why, .. }) => Ok(Err(why)),
             Err(error) => Err(error),

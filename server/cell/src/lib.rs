@@ -23,10 +23,13 @@
 // | `saved` | persistent state of a server |
 // | `cell` | one server as a state machine, without sockets, disks and clocks |
 // | `disk`, `serve` | the real disk, sockets and clock, which drive `cell` from tokio tasks |
-// | `http` | the HTTP API |
 // | `restore` | restoring a backup through any client |
+// | `backup` | the file that holds a backup |
+// | `http` | the HTTP API |
 //
 // Each module builds on the modules above it in this table.
+#[doc(hidden)]
+pub mod backup;
 #[doc(hidden)]
 pub mod cell;
 pub mod client;

@@ -128,7 +128,7 @@ pub enum RestoreError<E> {
         why: String,
     },
     /// A key cannot be stored, and not all others could be reverted.
-    #[error("{key:?}: {why}. The backup is partly restored: restore it again")]
+    #[error("{key:?}: {why}. The restore is partial: run the same command again to complete it")]
     HalfDone {
         /// The key.
         key: String,
@@ -139,7 +139,9 @@ pub enum RestoreError<E> {
     #[error("{0}. Nothing was restored")]
     Unseen(E),
     /// A request in the middle of the restore got no response.
-    #[error("{0}. The backup may be partly restored: restore it again when the cell responds")]
+    #[error(
+        "{0}. The restore may be partial: when the cell responds, run the same command again to complete it"
+    )]
     Silent(E),
 }
 
@@ -197,10 +199,15 @@ pub fn restore<K: KeyClient>(
                 let undo = done.into_iter().zip(before);
                 let undo =
                     undo.map(|((key, entry), to)| KeyChange { key, modified: Some(entry), to });
-                revert(cell, &undo.collect::<Vec<_>>()).map_err(RestoreError::Silent)?;
+                let is_reverted =
+                    revert(cell, &undo.collect::<Vec<_>>()).map_err(RestoreError::Silent)?;
                 let refused =
                     positions.first().and_then(|&position| part.get(position)).unwrap_or(&part[0]);
-                return Err(RestoreError::Refused { key: refused.key.clone(), why });
+                let key = refused.key.clone();
+                return Err(match is_reverted {
+                    true => RestoreError::Refused { key, why },
+                    false => RestoreError::HalfDone { key, why },
+                });
             }
         }
     }
@@ -216,20 +223,26 @@ pub fn restore<K: KeyClient>(
     Ok(restored)
 }
 
-/// Reverts restored keys, except those that other clients have changed since.
-fn revert<K: KeyClient>(cell: &mut K, steps: &[KeyChange]) -> Result<(), K::NoResponse> {
+/// Reverts restored keys, except those that other clients have changed since. Returns `false` if a restored key remains.
+fn revert<K: KeyClient>(cell: &mut K, steps: &[KeyChange]) -> Result<bool, K::NoResponse> {
+    let mut is_reverted = true;
     for part in parts(steps) {
         let mut part = part.to_vec();
         while !part.is_empty()
             && let Err(refused) = cell.change(&part)?
         {
             let mut positions = 0..;
-            part.retain(|_| {
-                positions.next().is_some_and(|position| !refused.positions.contains(&position))
+            let failed: Vec<_>;
+            (failed, part) = part.into_iter().partition(|_| {
+                positions.next().is_some_and(|position| refused.positions.contains(&position))
             });
+            // The cell may also refuse a key that nobody has changed, for example because our token was revoked.
+            let keys: Vec<_> = failed.iter().map(|step| step.key.as_str()).collect();
+            let found = cell.read(&keys)?.into_iter().map(|found| found.map(|it| it.modified));
+            is_reverted &= found.zip(&failed).all(|(modified, step)| modified != step.modified);
         }
     }
-    Ok(())
+    Ok(is_reverted)
 }
 
 /// Splits the steps into parts that a cell accepts as one transaction.
@@ -247,4 +260,58 @@ fn parts(mut steps: &[KeyChange]) -> impl Iterator<Item = &[KeyChange]> {
         steps = rest;
         Some(part)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use core::convert::Infallible;
+
+    use super::*;
+
+    /// A cell that accepts a number of transactions, and refuses all later ones.
+    struct TestCell {
+        keys: BTreeMap<String, CurrentKey>,
+        accepted: u64,
+    }
+
+    impl KeyClient for TestCell {
+        type NoResponse = Infallible;
+
+        fn read(&mut self, keys: &[&str]) -> Result<Vec<Option<CurrentKey>>, Infallible> {
+            Ok(keys.iter().map(|&key| self.keys.get(key).cloned()).collect())
+        }
+
+        fn change(
+            &mut self,
+            steps: &[KeyChange],
+        ) -> Result<Result<u64, ChangeFailure>, Infallible> {
+            let modified = self.accepted;
+            if modified == 0 {
+                return Ok(Err(ChangeFailure { positions: vec![0], why: "denied".to_owned() }));
+            }
+            self.accepted -= 1;
+            for KeyChange { key, to, .. } in steps.iter().cloned() {
+                let content = to.unwrap();
+                self.keys.insert(
+                    key,
+                    CurrentKey { content, modified, is_locked: false, is_lock: false },
+                );
+            }
+            Ok(Ok(modified))
+        }
+    }
+
+    #[test]
+    fn a_restore_that_cannot_be_reverted_is_reported_as_partial_and_can_be_completed() {
+        let content = KeyContent { value: "x".into(), flags: 0, owner: None };
+        let backup: BTreeMap<_, _> =
+            (0..2 * PART_MAX).map(|key| (key.to_string(), content.clone())).collect();
+        let mut cell = TestCell { keys: BTreeMap::new(), accepted: 0 };
+        assert!(matches!(restore(&mut cell, &backup, false), Err(RestoreError::Refused { .. })));
+        cell.accepted = 1;
+        assert!(matches!(restore(&mut cell, &backup, false), Err(RestoreError::HalfDone { .. })));
+        cell.accepted = 1;
+        assert_eq!(restore(&mut cell, &backup, false).unwrap().keys, 2 * PART_MAX);
+        assert_eq!(cell.keys.len(), 2 * PART_MAX);
+    }
 }

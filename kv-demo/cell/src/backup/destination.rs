@@ -1,6 +1,6 @@
 //! The destination of a backup, which is a file or standard output. Backups of cells and of nodes share this code.
 
-use std::io::{self, Read, Write};
+use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
 
 use kv_config::terminal::{escape_json, tell};
@@ -21,11 +21,14 @@ pub(super) fn save(
     path: &Path,
     write: &mut dyn FnMut(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), BackupError> {
+    let mut write_buffered = |out: &mut dyn Write| {
+        let mut out = BufWriter::new(out);
+        write(&mut out).and_then(|()| out.flush())
+    };
     if is_standard_stream(path) {
-        let mut out = io::stdout().lock();
-        return write(&mut out).and_then(|()| out.flush()).map_err(BackupError::Incomplete);
+        return write_buffered(&mut io::stdout().lock()).map_err(BackupError::Incomplete);
     }
-    let written = storage::replace_private_file(path, |file| write(file));
+    let written = storage::replace_private_file(path, |file| write_buffered(file));
     written.map(drop).map_err(|reason| BackupError::NotWritten(path.to_owned(), reason))
 }
 

@@ -176,6 +176,10 @@ impl DatacenterProxy {
         if response.status() != StatusCode::INTERNAL_SERVER_ERROR {
             self.idle().insert(to.clone(), connection);
         }
+        // A backup is as long as the other cell is large. It passes through without being held in memory.
+        if request.head.uri.path() == "/v1/redis/data" {
+            return Ok(response);
+        }
         Ok(response.map(|body| Body::new(Limited::new(body, RESPONSE_LEN_MAX))))
     }
 

@@ -196,7 +196,7 @@ pub(super) async fn get(request: ApiRequest<'_>) -> Result<Response, HttpError> 
         client.require(Need::Read(Scope::Keys, &key))?;
         vec![key.clone()]
     };
-    // This is the request with which a backup copies all keys.
+    // This request copies all keys, as a backup does.
     if matches!(format, KeyFormat::Records) && key.is_empty() && !params.has("index") {
         client.record_key_change(&key, true);
     }

@@ -16,6 +16,7 @@
 // | `response`, `kv_pair` | common responses; keys as JSON |
 // | `blocking`, `topic_read` | blocking queries, and the index of a response |
 // | `shared_response` | long responses, encoded once for all identical requests |
+// | `streamed_body` | responses of any length, which another thread writes |
 // | `lock_queue` | waiting for a lock |
 // | `index_ages`, `list_ages` | estimates of the age of locks and of list elements |
 // | `datacenter_proxy` | forwarding to other datacentres |
@@ -50,6 +51,7 @@ mod routes;
 mod session_access;
 mod sessions;
 mod shared_response;
+mod streamed_body;
 mod topic_read;
 mod txn;
 

@@ -1,34 +1,31 @@
-//! `/v1/redis/data`: backup and restore of Redis' data.
+//! `/v1/redis/data`: the backup of a whole cell, and the export and import of its Redis data.
+//!
+//! The backup is a parameter of this route because nodes and datacentres of earlier releases already forward the route.
 
-use core::pin::Pin;
-use core::task::{Context, Poll};
-use std::io::Write as _;
+use std::io::Write;
 use std::sync::Arc;
 
-use axum::body::Body;
 use axum::http::StatusCode;
 use axum::response::Response;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use hyper::body::Frame;
 use rumormill_host::consul::{json, json_text};
 use rumormill_host::http_error::HttpError;
 use rumormill_redis::data::Dataset;
 use rumormill_redis::reply::Protocol;
 use rumormill_redis::request::COMMAND_LEN_MAX;
 use serde::Deserialize;
-use tokio::sync::mpsc;
 
+use super::kv_pair::key_text;
 use super::request::ApiRequest;
+use super::streamed_body::stream;
+use crate::backup::{self, ESTIMATE_HEADER, KEYS_HEADER, REDIS_KEYS_HEADER, RedisWriter};
 use crate::cell::Cell;
-use crate::command::{APPLY_WRITES, Batch, BatchStep, Watched};
+use crate::command::{APPLY_WRITES, Batch, BatchStep, Record, Watched};
+use crate::restore::KeyContent;
 use crate::serve::wall_ms;
 
-/// Approximate size of the writes in one line, in bytes.
-const LINE_LEN: usize = 64 << 10;
-/// Maximum number of lines buffered for a slow client.
-const LINES_MAX: usize = 8;
 /// Maximum length of the body in bytes: the longest command in base64, with its JSON.
 const BODY_MAX: usize = 2 * COMMAND_LEN_MAX;
 
@@ -42,59 +39,40 @@ pub(super) fn read_dataset(cell: &Cell) -> (Dataset, u64) {
     }
 }
 
-/// Streams a consistent snapshot. The copy is cheap, and another thread encodes it as fast as the client reads.
+/// Streams a snapshot of the Redis data, or with `?backup` a backup of the whole cell.
+///
+/// The snapshot is a cheap copy of the state at one index, so the server applies further writes while the client reads.
 pub(super) async fn export(request: ApiRequest<'_>) -> Result<Response, HttpError> {
     let (api, freshness) = (request.api, request.freshness()?);
+    let is_backup = request.params(&["backup"])?.has("backup");
     request.client.record_change(&[]);
     let caller = request.client.caller().clone();
-    let (dataset, now_ms) = api.handle.read(freshness, None, read_dataset).await?;
-    let wall_ms = wall_ms();
-    let (lines, received) = mpsc::channel(LINES_MAX);
-    tokio::task::spawn_blocking(move || {
-        let header = format!("{{\"now_ms\":{now_ms},\"wall_ms\":{wall_ms},\"writes\":[");
-        // The client may disconnect, or its token may be revoked. The JSON then lacks its end, and so is no backup.
-        let send = |line: Bytes| {
-            if caller.is_revoked() { Err(()) } else { lines.blocking_send(line).map_err(drop) }
-        };
-        let _ = send(header.into())
-            .and_then(|()| write_lines(dataset, send))
-            .and_then(|()| send("]}\n".into()));
-    });
-    Ok(json_text(Body::new(ChannelBody(received))))
-}
-
-/// Encodes the dataset. Each line is a JSON string with whole writes in base64.
-fn write_lines<E>(dataset: Dataset, mut send: impl FnMut(Bytes) -> Result<(), E>) -> Result<(), E> {
-    let (mut writes, mut comma) = (Vec::new(), "");
-    let mut send_writes = |writes: &mut Vec<u8>| {
-        let mut line = Vec::with_capacity(writes.len() / 3 * 4 + 8);
-        // Writing to a vector cannot fail.
-        let _ = write!(line, "{comma}\n\"{}\"", BASE64_STANDARD.encode(&writes));
-        (comma, *writes) = (",", Vec::new());
-        send(line.into())
-    };
-    for write in dataset.into_backup() {
-        write.encode(&mut writes);
-        if writes.len() >= LINE_LEN {
-            send_writes(&mut writes)?;
-        }
+    let read = |cell: &Cell| (cell.state().clone(), read_dataset(cell));
+    let (state, (dataset, now_ms)) = api.handle.read(freshness, None, read).await?;
+    let (redis_keys, wall_ms) = (dataset.count(now_ms) + dataset.library_count(), wall_ms());
+    let write_redis =
+        move |out: &mut dyn Write| backup::write_redis(out, &dataset, now_ms, wall_ms);
+    if !is_backup {
+        let write = move |out: &mut dyn Write| write_redis(out).and_then(|()| out.write_all(b"\n"));
+        return Ok(json_text(stream(caller, write)));
     }
-    send_writes(&mut writes)
-}
-
-/// A body whose parts come from another thread.
-struct ChannelBody(mpsc::Receiver<Bytes>);
-
-impl hyper::body::Body for ChannelBody {
-    type Data = Bytes;
-    type Error = core::convert::Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        ctx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
-        self.0.poll_recv(ctx).map(|line| line.map(|line| Ok(Frame::data(line))))
+    let headers = [
+        ("x-consul-index", state.applied()),
+        (KEYS_HEADER, state.key_count() as u64),
+        (REDIS_KEYS_HEADER, redis_keys as u64),
+        (ESTIMATE_HEADER, state.estimate_backup_len() as u64),
+    ];
+    let mut response = json_text(stream(caller, move |out| {
+        let mut keys = state.into_backup().map(|Record { key, value, flags, owner, .. }| {
+            (key_text(&key).into_owned(), KeyContent { value, flags, owner })
+        });
+        let redis = (redis_keys > 0).then_some::<RedisWriter<'_>>(&write_redis);
+        backup::write_file(out, &mut keys, redis)
+    }));
+    for (name, number) in headers {
+        response.headers_mut().insert(name, number.into());
     }
+    Ok(response)
 }
 
 // ── Restore ─────────────────────────────────────────────────────────────────────────────────────

@@ -7,7 +7,9 @@ use rumormill_shared_map::Versioned;
 
 use super::State;
 use super::lock_state::LockState;
-use crate::command::{Answer, Condition, Op, Outcome, Record, Refusal, SessionId, Token, check};
+use crate::command::{
+    Answer, Condition, LockMode, Op, Outcome, Record, Refusal, SessionId, Token, check,
+};
 
 /// Maximum size in bytes of all records in the result of a transaction.
 pub(super) const ANSWER_BYTES_MAX: usize = 8 << 20;
@@ -76,6 +78,31 @@ impl State {
     /// Returns the records of all keys with this prefix, in order.
     pub fn list<'a>(&'a self, prefix: &'a [u8]) -> impl Iterator<Item = Record> + 'a {
         self.with_prefix(prefix).map(|(key, node)| node.record(key, self.lock(key)))
+    }
+
+    /// Returns the number of keys.
+    pub(crate) const fn key_count(&self) -> usize {
+        self.nodes.len()
+    }
+
+    /// Estimates the length in bytes of a backup, which has the values in base64.
+    pub(crate) fn estimate_backup_len(&self) -> usize {
+        /// Bytes by which a key's overhead in memory exceeds its overhead in a backup.
+        const MEMORY_ONLY: usize = 208;
+        self.bytes().saturating_sub(MEMORY_ONLY * self.nodes.len()) / 3 * 4
+    }
+
+    /// Returns all keys in order, for a backup. The `owner` of a record is any session whose end would delete the key.
+    pub(crate) fn into_backup(self) -> impl Iterator<Item = Record> {
+        let Self { nodes, locks, sessions, .. } = self;
+        nodes.map_into_iter(move |key, node| {
+            let record = node.record(key, locks.get(key).map(|lock| &**lock));
+            let writer = record.holders.first().filter(|_| record.lock == Some(LockMode::Write));
+            let deletes =
+                |id: &SessionId| sessions.get(id).is_some_and(|it| it.spec.deletes_locked);
+            let owner = record.owner.or(writer.map(|&(id, _)| id).filter(deletes));
+            Record { owner, ..record }
+        })
     }
 
     /// Returns the names of all keys with this prefix, in order.

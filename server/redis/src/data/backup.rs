@@ -29,6 +29,14 @@ impl Dataset {
         self.into_writes().flatten().filter(|write| *write != Write::UPGRADE)
     }
 
+    /// Like [`into_backup`](Self::into_backup), but creates each write only when it is needed. A large value is thus
+    /// never in memory a second time.
+    pub fn to_backup(&self) -> impl Iterator<Item = Write> + '_ {
+        let dbs = (0..=LIBRARIES).zip(self.dbs.iter());
+        let keys = dbs.flat_map(|(db, all)| all.keys.iter().flat_map(move |it| it.to_writes(db)));
+        keys.chain([Write::Count(self.write_count)])
+    }
+
     /// Restores a backup: the encoded writes of [`into_backup`](Self::into_backup). All expiry times are moved by
     /// `later_ms`.
     ///
@@ -154,6 +162,7 @@ mod tests {
         let mut read = Dataset::default();
         read.read_writes(bytes(backup.clone().into_backup()), 0).unwrap();
         assert!(read == backup);
+        assert!(backup.to_backup().eq(backup.clone().into_backup()));
         let mut later = Dataset::default();
         later.read_writes(bytes(backup.to_writes()), 300).unwrap();
         assert_eq!((backup.next_end(0), later.next_end(0)), (Some(5_000), Some(5_300)));

@@ -1,0 +1,87 @@
+//! Reports on standard error how far a backup or a restore has come, and what an interrupted restore has left behind.
+
+use std::cell::Cell;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use kv_config::signals;
+use kv_config::terminal::tell;
+
+use crate::lock::EXIT_INTERRUPTED;
+
+/// Size in bytes below which a transfer is too short for a report.
+const REPORTED_FROM: u64 = 4 << 20;
+/// Number of lines for a transfer of the expected size.
+const LINES: u64 = 10;
+
+/// Counts the bytes of a transfer, and prints a line at the start and after each tenth.
+#[derive(Debug)]
+pub(super) struct Progress {
+    /// Formats a line from the transferred and the expected size in MiB.
+    describe: fn(u64, u64) -> String,
+    expected: u64,
+    done: Cell<u64>,
+    next_line_at: Cell<u64>,
+}
+
+impl Progress {
+    pub(super) const fn new(expected: u64, describe: fn(u64, u64) -> String) -> Self {
+        Self { describe, expected, done: Cell::new(0), next_line_at: Cell::new(0) }
+    }
+
+    /// Counts `len` bytes that are about to be written.
+    pub(super) fn advance(&self, len: usize) {
+        let done = self.done.replace(self.done.get() + len as u64);
+        if self.expected >= REPORTED_FROM && done >= self.next_line_at.get() {
+            self.next_line_at.set(done + self.expected / LINES);
+            tell((self.describe)(done >> 20, self.expected.max(done).div_ceil(1 << 20)));
+        }
+    }
+}
+
+/// The progress of a restore, which a termination signal reports before it ends the process.
+#[derive(Debug)]
+pub(crate) struct RestoreProgress {
+    progress: Progress,
+    /// What a signal prints. The signal's handler keeps the lock, so no first write can begin after it has looked.
+    outcome: Arc<Mutex<&'static str>>,
+}
+
+fn lock<T>(outcome: &Mutex<T>) -> MutexGuard<'_, T> {
+    outcome.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl RestoreProgress {
+    /// Takes over the termination signals of the process.
+    pub(super) fn start() -> io::Result<Self> {
+        let outcome = Arc::new(Mutex::new("Nothing was restored"));
+        let signalled = Arc::clone(&outcome);
+        signals::on_end(move || {
+            let outcome = lock(&signalled);
+            tell(format_args!("kv-demo: interrupted. {outcome}"));
+            std::process::exit(EXIT_INTERRUPTED);
+        })?;
+        let describe = |done, expected| {
+            format!(
+                "restored {done} of at most {expected} MiB; the restore is partial until this command succeeds"
+            )
+        };
+        Ok(Self { progress: Progress::new(0, describe), outcome })
+    }
+
+    /// Sets the size in bytes of all names and values in the backup.
+    pub(super) const fn set_expected(&mut self, len: usize) {
+        self.progress.expected = len as u64;
+    }
+
+    /// Must be called before each request that writes, with the size in bytes of its names and values.
+    pub(crate) fn on_write(&self, len: usize) {
+        *lock(&self.outcome) = "The restore is partial: run the same command again to complete it";
+        self.progress.advance(len);
+    }
+
+    /// Records that the whole backup is restored.
+    pub(super) fn finish(&self) {
+        *lock(&self.outcome) = "The restore is complete";
+    }
+}

@@ -1,0 +1,269 @@
+#!/usr/bin/env python3
+"""Backups of a cell beside transactions, restores that are interrupted, and backups through servers of an older release."""
+
+import contextlib
+import hashlib
+import itertools
+import json
+import os
+import signal
+import socket
+import threading
+import time
+from base64 import b64decode, b64encode
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from harness import Cell, HttpConnection, expect, main, skip, wait_until
+from processes import memory
+
+COMMAND_TIMEOUT_S = 1800
+WRITERS = 4
+# Every eighth value of a filled cell belongs to a Redis key.
+REDIS_EVERY = 8
+
+
+class Filling:
+    """The values that make a cell large. Each value is different, and can be computed from its number."""
+
+    def __init__(self, mib, value_kib, has_redis=True):
+        self.numbers, self.value_len, self.has_redis = range(mib * 1024 // value_kib), value_kib << 10, has_redis
+
+    def value(self, number):
+        return hashlib.sha256(b"%d" % number).digest() * (self.value_len // 32)
+
+    def _for_all(self, server, at_redis, at_http):
+        def run(first):
+            connection = HttpConnection(server.host, server.http_port, timeout=60)
+            with server.redis(timeout=60) as redis, contextlib.closing(connection):
+                for number in self.numbers[first::WRITERS]:
+                    if self.has_redis and number % REDIS_EVERY == 0:
+                        is_right = at_redis(redis, f"m/{number}", self.value(number))
+                    else:
+                        is_right = at_http(connection, f"/v1/kv/m/{number}", self.value(number))
+                    expect(is_right, f"{server.name} does not have the value {number}")
+
+        with ThreadPoolExecutor(WRITERS) as pool:
+            list(pool.map(run, range(WRITERS)))
+
+    def write(self, server):
+        self._for_all(
+            server,
+            lambda redis, key, value: redis.call("SET", key, value) == "OK",
+            lambda connection, path, value: connection.request("PUT", path, value).ok,
+        )
+
+    def check(self, server):
+        self._for_all(
+            server,
+            lambda redis, key, value: redis.call("GET", key) == value,
+            lambda connection, path, value: connection.request("GET", path + "?raw").body == value,
+        )
+
+
+@contextlib.contextmanager
+def moving_job(server):
+    """Keeps moving a job between the first and the last key, and yields a function that returns the last finished turn.
+
+    Each turn is a transaction that also writes the turn's number to both ends. A Redis transaction then does the same.
+    """
+    stop, finished = threading.Event(), [-1]
+
+    def move():
+        with server.redis(timeout=60) as redis:
+            for turn in itertools.takewhile(lambda _: not stop.wait(0.005), itertools.count()):
+                old, new = ("az", "za")[turn % 2]
+                value = b64encode(b"%d" % turn).decode()
+                steps = [{"Verb": "set", "Key": key, "Value": value} for key in ("a/turn", "z/turn", f"{new}/job")]
+                steps.append({"Verb": "delete", "Key": f"{old}/job"})
+                response = server.put("/v1/txn", json.dumps([{"KV": step} for step in steps]), timeout=60)
+                expect(response.ok, "a transaction failed:", response)
+                redis.call("MSET", "a/turn", turn, "z/turn", turn)
+                finished[0] = turn
+
+    with ThreadPoolExecutor(1) as pool:
+        mover = pool.submit(move)
+        try:
+            wait_until(lambda: finished[0] > 0 or mover.done(), "the job moves")
+            yield lambda: finished[0]
+        finally:
+            stop.set()
+            mover.result()
+
+
+def check_turn(server, earliest, latest):
+    """Checks that a cell is in a state that `moving_job` has produced between two turns."""
+    first, last = (int(server.get(f"/v1/kv/{side}/turn?raw").body) for side in "az")
+    jobs = [side for side in "az" if server.get(f"/v1/kv/{side}/job").ok]
+    expect(first == last and jobs == ["za"[first % 2]], "the backup has half a transaction:", first, last, jobs)
+    expect(earliest <= first <= latest, f"the turn {first} is not between {earliest} and {latest}")
+    with server.redis() as redis:
+        turns = {int(turn) for turn in redis.call("MGET", "a/turn", "z/turn")}
+    expect(turns in ({first - 1}, {first}), f"the keys are of turn {first}, but the Redis data of", turns)
+
+
+@contextlib.contextmanager
+def empty_server(context, name):
+    """Yields the only server of a new cell."""
+    folder = context.folder / name
+    folder.mkdir()
+    server = Cell(context.program, folder, ["r"]).start()["r"]
+    yield server
+    server.kill()
+    (server.data_dir / "cell.redb").unlink()
+
+
+def operate(server, *words):
+    output = server.cli("cell", *words, timeout=COMMAND_TIMEOUT_S)
+    expect(output.ok, f"{words[0]} failed:", output.text)
+    return output
+
+
+def count_leader_changes(cell):
+    return [server.log().count("has no leader") + server.log().count("has a leader") for server in cell]
+
+
+def one_moment(context):
+    """Each backup beside transactions is a state that the cell had. The leader stays, and memory grows by at most a quarter."""
+    args, file = context.args, context.folder / "backup.json"
+    cell, filling = context.cell().start(), Filling(args.mib, args.value_kib)
+    leader = cell.leader()
+    filling.write(leader)
+    node = context.node("node", "--cell", leader.http_address)
+    entrances = itertools.cycle([(leader, []), (cell.followers()[0], []), (node, []), (leader, ["--stale"])])
+    with moving_job(leader) as last_turn:
+        changes = count_leader_changes(cell)
+        for number, (entrance, flags) in zip(range(args.count), entrances, strict=False):
+            for server in cell:
+                # This resets the peak of the process's memory to the present value.
+                Path(f"/proc/{server.pid}/clear_refs").write_text("5")
+            before = [memory(server.pid)[0] for server in cell]
+            earliest, began = last_turn(), time.monotonic()
+            output = operate(entrance, "backup", file, *flags)
+            latest, saved = last_turn() + 1, time.monotonic()
+            growth = max(memory(server.pid)[1] / mib for server, mib in zip(cell, before, strict=True))
+            expect(growth <= 1.25, f"a server took {growth:.2f} times its memory of", before)
+            expect("of about" in output.stderr, "the backup has shown no progress:", output.text)
+            with empty_server(context, f"restored-{number}") as restored:
+                operate(restored, "restore", file)
+                took = f"saved in {saved - began:.1f} s, restored in {time.monotonic() - saved:.1f} s"
+                check_turn(restored, earliest, latest)
+                filling.check(restored)
+            print(
+                f"{args.mib} MiB through {entrance.name} beside {latest - earliest} turns: {took}, memory x {growth:.3f}"
+            )
+        expect(cell.leader() is leader and count_leader_changes(cell) == changes, "the cell has lost its leader")
+
+
+@contextlib.contextmanager
+def limited_link(server, *, upload=None, download=None):
+    """Yields the address of a proxy to a server, and an event that is set when the proxy has reached a limit in bytes.
+
+    Beyond `upload`, the proxy passes on nothing more. Beyond `download`, it closes the connection.
+    """
+    reached, left = threading.Event(), {"up": upload, "down": download}
+
+    def pump(source, target, direction):
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 16):
+                if left[direction] is not None:
+                    left[direction] -= len(data)
+                    if left[direction] < 0:
+                        reached.set()
+                        if direction == "up":
+                            return
+                        break
+                target.sendall(data)
+            target.shutdown(socket.SHUT_RDWR)
+
+    def serve(listener):
+        with contextlib.suppress(OSError):
+            while True:
+                client, upstream = listener.accept()[0], socket.create_connection((server.host, server.http_port))
+                for arguments in ((client, upstream, "up"), (upstream, client, "down")):
+                    threading.Thread(target=pump, args=arguments, daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=serve, args=(listener,), daemon=True).start()
+        yield f"127.0.0.1:{listener.getsockname()[1]}", reached
+
+
+def interrupted(context):
+    """A backup that is cut off keeps the previous file. An interrupted restore says so, and running it again completes it."""
+    file, filling = context.folder / "backup.json", Filling(6, 512)
+    with empty_server(context, "original") as server:
+        filling.write(server)
+        operate(server, "backup", file)
+        whole = file.read_bytes()
+        with limited_link(server, download=len(whole) // 2) as (address, _):
+            output = context.cli("cell", "backup", file, "--http", address)
+        expect(not output.ok and "not written" in output.stderr, "half a backup counts as whole:", output.text)
+        expect(file.read_bytes() == whole, "the previous backup is lost")
+    # The first limit is within a Redis value that takes several requests, and the other limits are within the keys.
+    for number, upload in ((signal.SIGINT, 1 << 20), (signal.SIGTERM, 4 << 20), (signal.SIGKILL, 4 << 20)):
+        with empty_server(context, number.name) as server:
+            with limited_link(server, upload=upload) as (address, reached):
+                restore = context.spawn(number.name, context.program, "cell", "restore", file, "--http", address)
+                wait_until(reached.is_set, "the restore reaches the limit")
+                restore.send_signal(number)
+                expect(restore.wait() != 0, "an interrupted restore has succeeded")
+            words = "is partial until" if number == signal.SIGKILL else "is partial: run the same command again"
+            expect(words in restore.log(), "the restore does not say that it is partial:", restore.log())
+            expect(not server.get("/v1/kv/m/9").ok, "the restore was not interrupted")
+            operate(server, "restore", file)
+            filling.check(server)
+            with server.redis() as redis:
+                expect(sorted(redis.call("KEYS", "*")) == [b"m/0", b"m/8"], "a temporary key is left")
+
+
+def older_release(context):
+    """A backup through a server of 0.1.5 is whole, or says that it is not. WATCH works under a leader of 0.1.5."""
+    if not context.args.released:
+        skip("--released names no program")
+    cell, file = context.cell(), context.folder / "backup.json"
+    cell["a"].program = cell["b"].program = context.args.released
+    old, new = cell.start().transfer_leadership("a"), cell["c"]
+
+    def back_up(*flags):
+        return context.cli("cell", "backup", file, "--http", old.http_address, *flags, timeout=COMMAND_TIMEOUT_S)
+
+    with new.redis() as redis:
+        replies = redis.pipeline([["WATCH", "free"], ["MULTI"], ["SET", "taken", "1"], ["EXEC"]])
+        expect(replies[-1] == ["OK"], "an older leader refuses a transaction that watches a missing key:", replies)
+    with moving_job(old):
+        for _ in range(10):
+            summary = json.loads(back_up("--format", "json").stdout)
+            turns = {entry["value"] for entry in json.loads(file.read_text())["keys"] if "turn" in entry["key"]}
+            expect(len(turns) == 1, "the backup has half a transaction:", turns)
+            if summary["one_moment"]:
+                turn = int(b64decode(turns.pop()))
+                with empty_server(context, f"small-{turn}-{time.monotonic_ns()}") as restored:
+                    operate(restored, "restore", file)
+                    check_turn(restored, turn, turn)
+
+    filling = Filling(65, 512, has_redis=False)
+    filling.write(old)
+    with moving_job(old) as last_turn:
+        for flags in ([], ["--stale"]):
+            output = back_up(*flags)
+            expect(not output.ok and "keep changing" in output.stderr, "a torn backup counts as whole:", output.text)
+        earliest = last_turn()
+        operate(new, "backup", context.folder / "upgraded.json")
+    expect(json.loads(back_up("--format", "json").stdout)["one_moment"], "a quiet cell has no backup of one moment")
+    for name, program, path in (("new", context.args.released, "upgraded.json"), ("old", context.program, file)):
+        with empty_server(context, name) as restored:
+            command = [program, "cell", "restore", context.folder / path, "--http", restored.http_address]
+            expect(context.spawn(f"restore-{name}", *command).wait(COMMAND_TIMEOUT_S) == 0, "a backup does not restore")
+            check_turn(restored, earliest, last_turn())
+            filling.check(restored)
+
+
+def add_arguments(parser):
+    parser.add_argument("--mib", type=int, default=6, help="the size of the cell in one-moment, at least 4")
+    parser.add_argument("--value-kib", type=int, default=64, help="the size of each value")
+    parser.add_argument("--count", type=int, default=3, help="the number of backups in one-moment")
+    parser.add_argument("--released", type=os.path.abspath, help="the program of release 0.1.5")
+
+
+if __name__ == "__main__":
+    main(one_moment, interrupted, older_release, add_arguments=add_arguments)
