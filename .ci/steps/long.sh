@@ -83,6 +83,7 @@ step_large_upgrade() {
     needs released-program
     needs_program release
     check tests/large_upgrade.py "$KV" --from "$RELEASED_KV"
+    check tests/cell_backup.py "$KV" older-release --released "$RELEASED_KV"
 }
 
 # Every fuzz target survives 20 s.

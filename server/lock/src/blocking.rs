@@ -38,7 +38,7 @@ use crate::{ClientError, Datacenter, Standing, Tree};
 
 /// Blocking client of a cell's servers. Clones are cheap and share connections.
 #[derive(Clone, Debug)]
-pub struct BlockingClient(crate::Client);
+pub struct BlockingClient(pub(crate) crate::Client);
 
 /// Session at a cell. Dropping the session closes it and releases its locks.
 #[derive(Debug)]
@@ -74,7 +74,9 @@ impl Wake for Unpark {
 
 /// Runs a future to completion on the current thread. Unlike tokio's `block_on`, this does not panic inside an async
 /// task, but only blocks the task's thread.
-fn wait<T>(call: impl Future<Output = Result<T, ClientError>>) -> Result<T, ClientError> {
+pub(crate) fn wait<T>(
+    call: impl Future<Output = Result<T, ClientError>>,
+) -> Result<T, ClientError> {
     let runtime = runtime()?;
     let _inside = runtime.enter();
     let mut call = pin!(unconstrained(call));

@@ -283,7 +283,15 @@ impl Client {
         body: impl AsRef<[u8]>,
         timeout: Duration,
     ) -> Result<Reply, ClientError> {
-        let request = self.request(method, path, body)?;
+        self.send(self.request(method, path, body)?, timeout).await
+    }
+
+    /// Like [`ask`](Self::ask), for a request that is already built.
+    pub(crate) async fn send(
+        &self,
+        request: Request,
+        timeout: Duration,
+    ) -> Result<Reply, ClientError> {
         let began = Instant::now();
         // A longer timeout is that of a blocking query, which a healthy server holds back.
         let is_timed = self.on_silence.is_none() && timeout <= REQUEST_TIMEOUT;

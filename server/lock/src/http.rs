@@ -13,6 +13,7 @@ use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::download::Streamed;
 use crate::{ClientError, connector};
 
 /// Timeout for establishing a connection.
@@ -22,7 +23,7 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Timeout for the body of a response, after its first byte.
 const BODY_TIMEOUT: Duration = Duration::from_secs(60);
-/// Maximum length of a response, in bytes. Large, because a server returns all data of Redis clients at once.
+/// Maximum length of a response, in bytes. Large, because a server returns all keys with a prefix at once.
 const BODY_MAX: usize = u32::MAX as usize;
 /// Maximum number of idle connections.
 const IDLE_CONNECTIONS_MAX: usize = 8;
@@ -49,6 +50,8 @@ pub(crate) struct Reply {
     /// Modify index in the header `X-Consul-Index`.
     pub(crate) index: Option<u64>,
     pub(crate) body: Bytes,
+    /// The unread response to a [`Streamed`] request that has succeeded. `body` is then empty.
+    pub(crate) stream: Option<Box<Response<hyper::body::Incoming>>>,
 }
 
 impl Reply {
@@ -156,9 +159,15 @@ impl ConnectionPool {
         let (_, addr) = split_scheme(server);
         let host = HeaderValue::from_str(addr).ok().filter(|_| is_address(addr));
         request.headers_mut().insert(HOST, host.ok_or(RequestError::InvalidAddress)?);
+        let is_streamed = request.extensions().get::<Streamed>().is_some();
         let asked = timeout(within, self.begin(server, request));
         let asked = asked.await.map_err(|_| RequestError::TimedOut)?;
         let (connection, response) = asked.map_err(RequestError::or_tls)?;
+        let status = response.status();
+        if is_streamed && status.is_success() {
+            let stream = Some(Box::new(response));
+            return Ok(Reply { status, token: None, index: None, body: Bytes::new(), stream });
+        }
         let (head, body) = response.into_parts();
         let body = timeout(BODY_TIMEOUT, Limited::new(body, BODY_MAX).collect());
         let body = body
@@ -169,7 +178,7 @@ impl ConnectionPool {
         self.keep(server, connection);
         let number = |name| head.headers.get(name)?.to_str().ok()?.parse().ok();
         let (token, index) = (number("x-fencing-token"), number("x-consul-index"));
-        Ok(Reply { status: head.status, token, index, body })
+        Ok(Reply { status, token, index, body, stream: None })
     }
 
     async fn begin(

@@ -54,6 +54,8 @@ mod tree;
 #[doc(hidden)]
 pub mod connector;
 #[doc(hidden)]
+pub mod download;
+#[doc(hidden)]
 pub mod pem;
 #[cfg(feature = "tls")]
 #[doc(hidden)]

@@ -133,6 +133,7 @@ impl ServerPool {
     /// user look for the fault at that server, or at the healthy node that has forwarded the request.
     async fn lacks_leader(&self, server: &str, request: &Request) -> bool {
         let mut check = request.clone().map(|_| http_body_util::Full::default());
+        check.extensions_mut().clear();
         *check.method_mut() = Method::GET;
         *check.uri_mut() = Uri::from_static("/v1/status/leader");
         let reply = self.connections.ask(server, check, LEADER_CHECK_TIME).await;
