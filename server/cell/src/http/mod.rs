@@ -17,6 +17,7 @@
 // | `blocking`, `topic_read` | blocking queries, and the index of a response |
 // | `shared_response` | long responses, encoded once for all identical requests |
 // | `tickets` | the tickets with which clients and nodes retry writes |
+// | `streamed_body` | responses of any length, which another thread writes |
 // | `lock_queue` | waiting for a lock |
 // | `index_ages`, `list_ages` | estimates of the age of locks and of list elements |
 // | `datacenter_proxy` | forwarding to other datacentres |
@@ -51,6 +52,7 @@ mod routes;
 mod session_access;
 mod sessions;
 mod shared_response;
+mod streamed_body;
 mod tickets;
 mod topic_read;
 mod txn;
