@@ -236,6 +236,47 @@ def server_ports(context: Context) -> None:
         expect(west.put("/v1/kv/key?dc=east", "value").ok, "the other datacentre is not served")
 
 
+def gossip_port(context: Context) -> None:
+    """A member joins a node and a server at its first attempt, although strangers fill the port's buffers or places."""
+    keys = key_flags(context)
+    node = context.node("node", *keys)
+    server = Cell(context.program, context.folder, ["a"], flags=keys)["a"]
+    server.start()
+    server.wait_ready()
+    # Each message announces 20 MiB, and ends after 14 MiB. Four of them fill the buffers to the last byte.
+    unfinished = b"\x0a\x01\x40\x00\x00".ljust(14 << 20, b"\0")
+    full_buffers = [(STRANGER_HOST, unfinished)] * 4
+    full_places = [(f"127.0.0.{10 + number % 4}", b"") for number in range(112)]
+    for process in node, server:
+        for limit, strangers in ("buffers", full_buffers), ("places", full_places):
+            with contextlib.ExitStack() as stack:
+                for host, opening in strangers:
+                    connection = socket.create_connection((process.host, process.gossip_port), 10, (host, 0))
+                    stack.enter_context(connection).sendall(opening)
+                wait_until(partial(has_read_everything, process), "the messages have arrived")
+                failed_before = count_failed_streams(process)
+                newcomer = context.node(f"{process.name}-{limit}", *keys, join=[process])
+                wait_until(partial(has_company, newcomer), "a member joins")
+                expect(count_failed_streams(newcomer) == 0, "the member was turned away")
+                expect(count_failed_streams(process) > failed_before, f"the {limit} were not full")
+            newcomer.stop()
+
+
+def has_read_everything(process: Node) -> bool:
+    """Returns whether the kernel holds no bytes and no waiting connections for the gossip port."""
+    port = f":{process.gossip_port:04X}"
+    sockets = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:])
+    return all(it[4] == "00000000:00000000" for it in sockets if port in it[1] + it[2])
+
+
+def count_failed_streams(process: Node) -> float:
+    return process.metrics().value("rumormill_streams_failed_total")
+
+
+def has_company(node: Node) -> bool:
+    return bool(node.get("/members").json()["live"] > 1)
+
+
 def reset_gains_no_time(context: Context) -> None:
     """A Redis client that only sends `RESET` is disconnected."""
     node = context.node("node", env={"KV_DEMO_RESP_PASSWORD": "s3cret"})
@@ -253,4 +294,4 @@ def reset_gains_no_time(context: Context) -> None:
 if __name__ == "__main__":
     hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)[1]
     resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))
-    main(client_ports, client_ports_with_tls, burst_of_valid_clients, server_ports, reset_gains_no_time)
+    main(client_ports, client_ports_with_tls, burst_of_valid_clients, server_ports, gossip_port, reset_gains_no_time)

@@ -192,7 +192,7 @@ pub struct Stats {
     pub seeds_refused: u64,
     /// Streams opened and accepted.
     pub streams: u64,
-    /// Streams refused because too many were open.
+    /// Streams refused or displaced because too many were open.
     pub streams_refused: u64,
     /// Streams ended and messages refused because the buffers of all streams were full.
     pub stream_buffers_full: u64,

@@ -182,7 +182,8 @@ impl Node {
 
     /// Registers a stream that a peer has opened, and returns its id.
     ///
-    /// Returns `None` if too many streams are open. You must then close the connection.
+    /// Returns `None` if too many streams are open. You must then close the connection. The node may instead make
+    /// room by closing another stream, so poll its output afterwards.
     pub fn handle_accept(&mut self, now: Instant, from: SocketAddr) -> Option<StreamId> {
         self.enter(now);
         self.direct.make_room(&mut self.cx, &mut self.streams, from);

@@ -13,11 +13,13 @@
 //! |---|---|
 //! | `mod` | inputs of streams, whole messages, refusals and failures |
 //! | `open` | the table of open streams, with their buffers |
+//! | `displacement` | the unfinished requests that are closed when other streams need room |
 //! | `duplex` | streams that stay open and carry frames in both directions |
 //!
 //! `AwaitingVerdict` occurs only if the application must approve the peer's push/pull. A closed stream is forgotten at
 //! once, so later input for it is rejected as unknown.
 
+mod displacement;
 mod duplex;
 mod open;
 
@@ -211,19 +213,38 @@ impl Streams {
     }
 
     /// Checks that `more` bytes fit into the buffer limit for a stream of this role. Returns that limit as the error.
+    ///
+    /// If the buffers are full, larger unfinished requests of peers are closed to make room.
     pub(crate) fn check_buffers(
-        &self,
+        &mut self,
         cx: &mut Context,
         role: Role,
         more: usize,
     ) -> Result<(), usize> {
+        self.make_room(cx, role, None, more)
+    }
+
+    /// Implements [`check_buffers`](Self::check_buffers). `receiver` is the stream on which the bytes have arrived.
+    fn make_room(
+        &mut self,
+        cx: &mut Context,
+        role: Role,
+        receiver: Option<StreamId>,
+        more: usize,
+    ) -> Result<(), usize> {
         let all = cx.params.stream_buffers_max;
         let max = if role == Role::Serve { served_share(all) } else { all };
-        if self.buffered + self.held + self.undelivered + more > max {
+        loop {
+            let shortage =
+                (self.buffered + self.held + self.undelivered + more).saturating_sub(max);
+            if shortage == 0 {
+                return Ok(());
+            }
             cx.stats.stream_buffers_full += 1;
-            return Err(max);
+            if !self.displace_for_bytes(cx, receiver, more, shortage) {
+                return Err(max);
+            }
         }
-        Ok(())
     }
 
     fn on_bytes(
@@ -233,7 +254,7 @@ impl Streams {
         bytes: &[u8],
     ) -> Result<Progress, StreamError> {
         let stream = self.open.get(&id).ok_or(StreamError::UnknownStream)?;
-        let room = self.check_buffers(cx, stream.role, bytes.len());
+        let room = self.make_room(cx, stream.role, Some(id), bytes.len());
         let stream = self.open.get_mut(&id).ok_or(StreamError::UnknownStream)?;
         let before = stream.inbox.len();
         if stream.role == Role::Serve && before == 0 && stream.framing.is_none() {

@@ -206,11 +206,15 @@ impl Streams {
         served.filter(|stream| stream.peer.ip() == ip).count() >= cx.params.streams_per_peer_max
     }
 
-    /// Accepts a stream that a peer has opened. `None` if the limit is reached.
+    /// Accepts a stream that a peer has opened. `None` if a limit is reached, and no other stream has to yield.
     pub(crate) fn accept(&mut self, cx: &mut Context, from: SocketAddr) -> Option<StreamId> {
-        if self.is_full(cx) || self.is_full_for(cx, from.ip()) {
+        let has_used_share = self.is_full_for(cx, from.ip());
+        if has_used_share || self.is_full(cx) {
+            // Either this stream or the displaced stream is turned away.
             cx.stats.streams_refused += 1;
-            return None;
+            if has_used_share || !self.displace_for_stream(cx, from.ip()) {
+                return None;
+            }
         }
         let inbox = Inbox::for_request(cx.params.stream_message_max);
         Some(self.begin(cx, from, Role::Serve, Phase::Reading, inbox, Vec::new()))

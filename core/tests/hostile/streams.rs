@@ -8,7 +8,9 @@ use rumormill::wire::message::{
 };
 use rumormill::wire::msgpack::Blob;
 use rumormill::wire::stream::{StreamError, USER_MESSAGE_MAX, USER_STATE_MAX};
-use rumormill::{Config, EventKind, MemberState, SeqNo, StreamFailure, StreamId, StreamInput};
+use rumormill::{
+    Channel, Config, EventKind, Key, MemberState, SeqNo, StreamFailure, StreamId, StreamInput,
+};
 
 use crate::util::{Cluster, addr, alive, encoded, exchange, name, statement, still};
 
@@ -40,21 +42,22 @@ fn refusal(world: &mut Cluster, request: &[u8]) -> StreamError {
 #[test]
 fn streams_are_limited_in_all_and_per_address_and_end_in_time() {
     let mut world = world();
-    let first = accept(&mut world, 1, 0).unwrap();
     for port in 1..32 {
         assert!(accept(&mut world, 1, port).is_some());
     }
+    let newest = accept(&mut world, 1, 32).unwrap();
     assert_eq!(accept(&mut world, 1, 99), None, "the 33rd from one address");
     let others = (2..=9).flat_map(|ip| (0..32).map(move |port| (ip, port)));
     let taken = others.filter(|&(ip, port)| accept(&mut world, ip, port).is_some()).count();
-    assert_eq!(32 + taken, 112, "seven eighths: the rest is for our own");
+    let displaced = world.closed.len();
+    assert_eq!(32 + taken - displaced, 112, "seven eighths: the rest is for our own");
     let timeout = Config::lan().stream_timeout;
     // A byte now and then buys no time.
     world.run_for(timeout / 2);
     let dribble = StreamInput::Bytes(b"\x06");
-    world.act(0, |node, now| node.handle_stream(now, first, dribble)).unwrap();
+    world.act(0, |node, now| node.handle_stream(now, newest, dribble)).unwrap();
     world.run_for(timeout / 2);
-    assert_eq!(world.closed.len(), 112);
+    assert_eq!(world.closed.len(), displaced + 112);
     assert!(accept(&mut world, 1, 100).is_some());
 }
 
@@ -208,4 +211,94 @@ fn answers_and_types_of_packets_as_requests_are_closed() {
         assert!(world.closed.contains(&(0, stream)) && !world.written.contains_key(&(0, stream)));
         assert_eq!(world.node(0).stats().streams_failed, 1);
     }
+}
+
+/// Two members with a gossip key that have not met, and whose streams share 1 MiB of buffers.
+fn keyed_pair() -> Cluster {
+    let mut config = Config { stream_buffers_max: 1 << 20, ..still(Config::lan()) };
+    config.keyring.install(Key::new(&[1; 16]).unwrap()).unwrap();
+    Cluster::new(2, &config)
+}
+
+/// Sends node 0 the first `len` bytes of an encrypted frame of 1 MiB, which takes no key.
+fn send_unfinished(
+    world: &mut Cluster,
+    from: SocketAddr,
+    len: usize,
+) -> (StreamId, Result<(), StreamError>) {
+    let mut bytes = b"\x0a\x00\x10\x00\x00".to_vec();
+    bytes.resize(len, 0);
+    let stream = world.act(0, |node, now| node.handle_accept(now, from)).unwrap();
+    (stream, world.act(0, |node, now| node.handle_stream(now, stream, StreamInput::Bytes(&bytes))))
+}
+
+/// Returns whether the two members meet long before a stream times out.
+fn join(world: &mut Cluster, joiner: usize) -> bool {
+    world.act(joiner, |node, now| node.join(now, &[addr(1 - joiner)]));
+    let is_whole = |world: &Cluster| (0..2).all(|index| world.node(index).live_members() == 2);
+    world.run_until(Duration::from_millis(200), is_whole)
+}
+
+/// Bytes of the buffers of [`keyed_pair`] that incoming streams may fill.
+const SERVED_BYTES: usize = (1 << 20) / 8 * 7;
+
+#[test]
+fn unfinished_requests_that_fill_the_buffers_block_no_join() {
+    let elsewhere = |ip| SocketAddr::from(([10, 9, 9, ip], 1));
+    let one_address = vec![elsewhere(1); 4];
+    let many_addresses = (0..64).map(elsewhere).collect();
+    let address_of_joiner = vec![addr(1); 16];
+    for strangers in [one_address, many_addresses, address_of_joiner] {
+        let mut world = keyed_pair();
+        for &from in &strangers {
+            assert_eq!(send_unfinished(&mut world, from, SERVED_BYTES / strangers.len()).1, Ok(()));
+        }
+        assert_eq!(world.node(0).stream_bytes(), SERVED_BYTES);
+        assert!(join(&mut world, 1), "{} streams", strangers.len());
+        assert_eq!(world.node(0).stats().stream_buffers_full, 1, "one request has made room");
+    }
+}
+
+#[test]
+fn unfinished_requests_do_not_keep_a_node_from_receiving_a_large_answer() {
+    let mut world = keyed_pair();
+    let state = (0..300_000_u32).map(|it| (it.wrapping_mul(it) % 65_521) as u8).collect::<Vec<_>>();
+    world.act(1, |node, _| node.set_channel_state(Channel::BARE, state.into()));
+    let (stranger, _) = send_unfinished(&mut world, ([10, 9, 9, 1], 1).into(), SERVED_BYTES);
+    assert!(join(&mut world, 0));
+    world.run_for(Duration::from_secs(1));
+    assert!(world.closed.contains(&(0, stranger)));
+    assert_eq!(world.node(0).stats().streams_failed, 1, "only the stranger's stream has failed");
+}
+
+#[test]
+fn the_address_that_holds_the_most_bytes_displaces_no_other_address() {
+    let mut world = keyed_pair();
+    let quarter = SERVED_BYTES / 4;
+    let (member, _) = send_unfinished(&mut world, addr(1), quarter);
+    // Each of these requests is smaller than the member's request.
+    let stranger = SocketAddr::from(([10, 9, 9, 1], 1));
+    for index in 0..20 {
+        let (_, sent) = send_unfinished(&mut world, stranger, quarter / 4);
+        assert_eq!(sent.is_ok(), index < 12, "request {index}");
+    }
+    assert!(!world.closed.contains(&(0, member)));
+}
+
+#[test]
+fn silent_connections_from_a_few_addresses_block_no_join() {
+    let mut world = keyed_pair();
+    let (member, _) = send_unfinished(&mut world, addr(2), 100);
+    for (ip, port) in (1..=8).flat_map(|ip| (0..32).map(move |port| (ip, port))) {
+        accept(&mut world, ip, port);
+    }
+    assert!(join(&mut world, 1));
+    assert!(!world.closed.contains(&(0, member)), "the oldest stream is not the one that yields");
+}
+
+#[test]
+fn a_rush_of_joins_from_different_addresses_displaces_nobody() {
+    let mut world = world();
+    let taken = (0..200).filter(|&ip| accept(&mut world, ip, 1).is_some()).count();
+    assert_eq!((taken, world.closed.len()), (112, 0));
 }
