@@ -380,7 +380,7 @@ pub enum EventKind {
         reason: ExclusionReason,
     },
     /// An excluded member is back in the [steady view](crate::Node::steady_members), because nothing has counted
-    /// against it for 45 probe intervals.
+    /// against it for 45 probe intervals, or because more than a fifth of the live members would be excluded.
     #[non_exhaustive]
     Readmitted {
         /// Name of the member.

@@ -133,6 +133,47 @@ fn the_threshold_rises_when_other_members_have_strikes_too() {
     assert_eq!(reason(&world, SICK), Some(ExclusionReason::Lossy));
 }
 
+fn count_excluded(world: &Cluster) -> usize {
+    world.node(0).excluded_members().count()
+}
+
+#[test]
+fn at_most_a_fifth_of_the_members_is_excluded_even_after_the_cluster_has_shrunk() {
+    let mut world = world(10);
+    strike(&mut world, 1, &[4, 5, 6].repeat(3));
+    crash_and_restart(&mut world, 7);
+    crash_and_restart(&mut world, 7);
+    assert_eq!(count_excluded(&world), 2);
+    strike(&mut world, 8, &[4, 5, 6].repeat(5));
+    assert_eq!(count_excluded(&world), 2);
+    world.hear(0, 9, &accusation(Accuse::Dead, 9, 9, incarnation(&world, 9)));
+    world.facts(0);
+    world.run_for(SECOND);
+    assert_eq!(changes(&mut world), ["node-7 readmitted"]);
+    assert_eq!(count_excluded(&world), 1);
+}
+
+#[test]
+fn nobody_is_excluded_while_more_than_a_fifth_of_the_members_have_many_strikes() {
+    let mut world = world(10);
+    for member in [1, 2, 3].repeat(5) {
+        strike(&mut world, member, &[4, 5]);
+    }
+    strike(&mut world, SICK, &[6]);
+    assert!(changes(&mut world).is_empty());
+}
+
+#[test]
+fn a_member_gets_at_most_six_pings_for_its_strikes_and_none_for_the_first() {
+    let mut world = world(6);
+    world.sent.clear();
+    let pings = |world: &Cluster| world.sent.iter().filter(|sent| sent.to == addr(SICK)).count();
+    strike(&mut world, SICK, &[2]);
+    assert_eq!(pings(&world), 0);
+    strike(&mut world, SICK, &[2, 3, 4].repeat(5));
+    assert_eq!(pings(&world), 6);
+}
+
 #[test]
 fn a_node_whose_own_probes_are_missed_excludes_nobody() {
     let mut world = world(6);

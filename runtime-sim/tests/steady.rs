@@ -312,3 +312,102 @@ fn a_partition_that_heals_excludes_nobody() {
         world.open_links();
     });
 }
+
+#[test]
+fn a_member_that_is_far_away_stays_in_the_view() {
+    // With these round trips, a relay's answer comes too late for a probe, or even the member's own answer does.
+    for (round_trip_ms, loss) in [(700, 3), (1_200, 0), (2_000, 0)] {
+        check_healthy(&format!("{round_trip_ms} ms away"), |cluster, _| {
+            cluster.world.set_lag(ProcessId::new(0), Duration::from_millis(round_trip_ms / 2));
+            cluster.set_loss(1, Loss { inbound: loss, outbound: loss });
+        });
+    }
+}
+
+// ── Several members at once ─────────────────────────────────────────────────────────────────────
+
+/// Size of the clusters that have a second site.
+const MEMBERS: usize = 16;
+
+/// Lets `disturb` act on a cluster whose first members form a site, and checks that the site stays in the view.
+///
+/// One member of the site can collect its strikes before the others do, and a node may exclude that member for a while.
+/// All such exclusions of a run together must be fewer than it takes to put a single member out at the other site.
+fn check_site(title: &str, disturb: fn(&mut World<Observer>, &[ProcessId])) {
+    let (sizes, seeds) = if crate::is_whole() { (&[4, 8][..], 1..11) } else { (&[4][..], 1..2) };
+    for &size in sizes {
+        for seed in seeds.clone() {
+            let Cluster { mut world, ledger } = Cluster::start(MEMBERS, 0, seed);
+            let site: Vec<_> = world.ids().take(size).collect();
+            disturb(&mut world, &site);
+            let exclusions = ledger.borrow().healthy_exclusions as usize;
+            println!("{title}, {size} of {MEMBERS} members, seed {seed}: {exclusions} exclusions");
+            assert!(exclusions < MEMBERS - size, "{title}, {size} members, seed {seed}");
+        }
+    }
+}
+
+/// Cuts a site off again and again, for `down` in each `period`.
+fn flap(world: &mut World<Observer>, site: &[ProcessId], down: Duration, period: Duration) {
+    let end = world.now() + Duration::from_secs(RUN_SECONDS);
+    while world.now() < end {
+        world.set_partition(site);
+        world.run_for(down);
+        world.open_links();
+        world.run_for(period - down);
+    }
+}
+
+#[test]
+fn a_site_whose_link_comes_and_goes_stays_in_the_view() {
+    check_site("down for 20 s in 50 s", |world, site| flap(world, site, 20 * SECOND, 50 * SECOND));
+    check_site("down for 3 s in 7 s", |world, site| flap(world, site, 3 * SECOND, 7 * SECOND));
+}
+
+#[test]
+fn a_site_behind_a_lossy_link_stays_in_the_view() {
+    // The period shares no factor with the probe interval, so the outages hit about half of all packets.
+    check_site("a lossy link", |world, site| {
+        flap(world, site, Duration::from_millis(18), Duration::from_millis(37));
+    });
+}
+
+#[test]
+fn a_site_that_is_far_away_stays_in_the_view() {
+    check_site("1 200 ms away", |world, site| {
+        let distance = |from: usize, to: usize| match (from < site.len()) == (to < site.len()) {
+            true => Duration::ZERO,
+            false => Duration::from_millis(600),
+        };
+        let row = |from| (0..MEMBERS).map(|to| distance(from, to)).collect();
+        world.set_distances((0..MEMBERS).map(row).collect());
+        world.run_for(Duration::from_secs(RUN_SECONDS));
+    });
+}
+
+#[test]
+fn a_fifth_of_the_members_can_be_out_at_once() {
+    let faulty = MEMBERS / 5;
+    for seed in if crate::is_whole() { 1..11 } else { 1..2 } {
+        let mut cluster = Cluster::start(MEMBERS, faulty, seed);
+        cluster.set_loss(faulty, Loss { inbound: 0, outbound: 80 });
+        let Cluster { mut world, ledger } = cluster;
+        let is_out = world.run_until(120 * SECOND, |_| !ledger.borrow().all_out_at.is_empty());
+        println!("{faulty} of {MEMBERS} members, seed {seed}: out at {:?}", world.now());
+        assert!(is_out && ledger.borrow().healthy_exclusions == 0, "seed {seed}");
+    }
+}
+
+/// Its answers are often late too, but that must not pass for distance.
+#[test]
+fn a_member_that_stalls_again_and_again_is_excluded() {
+    let Cluster { mut world, ledger } = Cluster::start(MEMBERS, 1, 1);
+    for _ in 0..12 {
+        world.pause(ProcessId::new(0));
+        world.run_for(3 * SECOND);
+        world.resume(ProcessId::new(0));
+        world.run_for(4 * SECOND);
+    }
+    let ledger = ledger.borrow();
+    assert_eq!((ledger.pairs_out, ledger.healthy_exclusions), (ledger.pairs, 0));
+}

@@ -14,6 +14,8 @@ impl Node {
     /// intervals. Use the view to choose the members that get requests or own keys.
     ///
     /// A single restart or partition excludes nobody. Neither does a network that is bad for all members.
+    /// A member that is only far away stays in the view. The view excludes at most a fifth of the live members, or one
+    /// member in a small cluster.
     ///
     /// **The view is not consensus.** Each node computes its own view from gossip, so two views can differ for a while.
     /// In particular, a node never excludes itself, and a node that has just joined has excluded nobody yet. A node

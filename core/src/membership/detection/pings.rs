@@ -201,7 +201,8 @@ impl Membership {
             return;
         }
         let Some(relay) = self.relays.take(ack.seq) else {
-            cx.stats.acks_unmatched += u64::from(!self.moves.on_ack(ack.seq));
+            let is_matched = self.moves.on_ack(ack.seq) || self.steady.on_ack(cx, ack.seq);
+            cx.stats.acks_unmatched += u64::from(!is_matched);
             return;
         };
         self.table.confirm_occupant(relay.target);

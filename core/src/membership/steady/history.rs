@@ -3,6 +3,7 @@
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
+use crate::identity::SeqNo;
 use crate::membership::exclusion::Exclusion;
 use crate::membership::member::MemberId;
 use crate::time::Instant;
@@ -10,11 +11,18 @@ use crate::time::Instant;
 /// Maximum number of strikes that are kept for one member. A higher threshold excludes nobody.
 pub(super) const STRIKES_MAX: usize = 16;
 
+/// Maximum number of recent strikes that have a ping. Every member pings, so the limit protects an overloaded member.
+const PINGS_MAX: usize = 3;
+
 /// A suspicion that the member has refuted.
 #[derive(Clone, Copy, Debug)]
 struct Strike {
     at: Instant,
     accuser: MemberId,
+    /// The ping that this node sent at the time of the strike, to find out whether the member is just far away.
+    ping: Option<SeqNo>,
+    /// Whether the ping was answered, but later than a probe allows.
+    is_answered_late: bool,
 }
 
 /// The evidence against one member, and the verdict.
@@ -45,8 +53,16 @@ impl History {
         if self.strikes.len() == STRIKES_MAX {
             self.strikes.pop_front();
         }
-        self.strikes.push_back(Strike { at: now, accuser });
+        self.strikes.push_back(Strike { at: now, accuser, ping: None, is_answered_late: false });
         self.updated_at = now;
+    }
+
+    fn recent_strikes(
+        &self,
+        now: Instant,
+        window: Duration,
+    ) -> impl Iterator<Item = &Strike> + Clone {
+        self.strikes.iter().filter(move |strike| now.saturating_since(strike.at) < window)
     }
 
     /// Returns the accuser of each strike that is younger than `window`.
@@ -55,9 +71,45 @@ impl History {
         now: Instant,
         window: Duration,
     ) -> impl Iterator<Item = MemberId> + Clone {
-        let strikes = self.strikes.iter();
-        let recent = strikes.filter(move |strike| now.saturating_since(strike.at) < window);
-        recent.map(|strike| strike.accuser)
+        self.recent_strikes(now, window).map(|strike| strike.accuser)
+    }
+
+    /// Returns the number of recent pings, and how many of them were answered late.
+    fn count_pings(&self, now: Instant, window: Duration) -> (usize, usize) {
+        self.recent_strikes(now, window).fold((0, 0), |(pings, late), strike| {
+            (
+                pings + usize::from(strike.ping.is_some()),
+                late + usize::from(strike.is_answered_late),
+            )
+        })
+    }
+
+    /// Returns whether the latest strike calls for a ping. A single strike does not, because healthy members get one
+    /// now and then.
+    pub(super) fn needs_ping(&self, now: Instant, window: Duration) -> bool {
+        self.accusers(now, window).count() > 1 && self.count_pings(now, window).0 < PINGS_MAX
+    }
+
+    /// Records the ping that belongs to the latest strike.
+    pub(super) fn add_ping(&mut self, seq: SeqNo) {
+        if let Some(strike) = self.strikes.back_mut() {
+            strike.ping = Some(seq);
+        }
+    }
+
+    /// Records an ack. Returns `false` if the ack answers no ping of this history.
+    pub(super) fn on_ack(&mut self, now: Instant, seq: SeqNo, timeout: Duration) -> bool {
+        let strike = self.strikes.iter_mut().find(|strike| strike.ping == Some(seq));
+        strike.map(|strike| strike.is_answered_late = strike.at + timeout <= now).is_some()
+    }
+
+    /// Returns whether distance explains the strikes, because at least half of the recent pings were answered late.
+    ///
+    /// A lossy member answers in time or not at all. A member that stalls now and then answers in time, because it is
+    /// pinged just after it has refuted a suspicion.
+    pub(super) fn is_far(&self, now: Instant, window: Duration) -> bool {
+        let (pings, late) = self.count_pings(now, window);
+        late > 0 && 2 * late >= pings
     }
 
     pub(super) fn check(&self) {

@@ -12,6 +12,10 @@
 //!
 //! A member that returns from death twice in a short time is excluded in the same way.
 //!
+//! Healthy members get strikes too, if they are far away or if the link to their site is bad. A node therefore pings C
+//! before it excludes C, and does not blame C if the answers merely come late. The node also excludes at most a fifth of
+//! the members, and blames the network if more members than that have the same trouble.
+//!
 //! The view is a local opinion, and is never sent. Members agree only because they see nearly the same gossip. A member
 //! that crashes and stays dead gets no [`History`], so a mass failure costs no memory here.
 
@@ -30,8 +34,9 @@ use super::table::Table;
 use crate::config::Params;
 use crate::context::Context;
 use crate::event::EventKind;
-use crate::identity::NodeName;
+use crate::identity::{NodeName, SeqNo};
 use crate::log::debug;
+use crate::outbox::Intent;
 use crate::time::Instant;
 use history::{History, STRIKES_MAX, Verdict};
 
@@ -49,6 +54,12 @@ const STRIKES_MIN: usize = 4;
 
 /// The number of different accusers that an exclusion needs. One or two accusers may be sick themselves.
 const ACCUSERS_MIN: usize = 3;
+
+/// At most one in this many live members is excluded, like Envoy's `max_ejection_percent`. One member can always be.
+const MEMBERS_PER_EXCLUSION: usize = 5;
+
+/// The number of members that can have the same trouble by coincidence, even in the smallest cluster.
+const COINCIDENCE_MAX: usize = 2;
 
 /// Maximum number of members with a history. If so many members are in trouble, the network is at fault.
 const HISTORIES_MAX: usize = 1_024;
@@ -107,6 +118,33 @@ impl SteadyView {
             && strikes >= self.threshold(cx, member, live)
     }
 
+    /// Returns whether so many members have the same trouble as `member` that a common cause is likely, such as the link
+    /// to their site. The limit on exclusions alone would still exclude a part of that site.
+    fn is_widespread(
+        &self,
+        cx: &Context,
+        member: MemberId,
+        reason: ExclusionReason,
+        live: usize,
+    ) -> bool {
+        let has_same_trouble = |history: &History| match reason {
+            // The members of a site return one by one, so the first of them must see the others' previous return.
+            ExclusionReason::Flapping => history.returned_at.is_some(),
+            ExclusionReason::Lossy => {
+                let accusers = history.accusers(cx.now, window(&cx.params));
+                accusers.filter(|&accuser| accuser != member).count() >= STRIKES_MIN
+            }
+        };
+        let others =
+            self.0.iter().filter(|&(&id, history)| id != member && has_same_trouble(history));
+        others.count() >= exclusions_max(live).max(COINCIDENCE_MAX)
+    }
+
+    /// Records an ack. Returns `false` if the ack answers no ping that a strike has caused.
+    pub(super) fn on_ack(&mut self, cx: &Context, seq: SeqNo) -> bool {
+        self.0.values_mut().any(|history| history.on_ack(cx.now, seq, cx.params.probe_timeout))
+    }
+
     /// Forgets a member that has left or was removed from the table.
     pub(super) fn forget(&mut self, member: MemberId) {
         self.0.remove(&member);
@@ -125,6 +163,11 @@ impl SteadyView {
 /// The time for which evidence counts.
 fn window(params: &Params) -> Duration {
     params.usual_probe_interval().saturating_mul(WINDOW_INTERVALS)
+}
+
+/// Returns the maximum number of excluded members in a cluster of `live` members.
+fn exclusions_max(live: usize) -> usize {
+    (live / MEMBERS_PER_EXCLUSION).max(1)
 }
 
 impl Membership {
@@ -154,18 +197,37 @@ impl Membership {
         cx.params.probe_interval.is_some() && self.prober.has_good_reception(counts)
     }
 
-    /// Returns the first accuser of a suspect that is not excluded itself. A sick member accuses healthy members, so
-    /// its accusations earn no strike.
-    pub(super) fn find_credible_accuser(&self, suspect: MemberId) -> Option<MemberId> {
+    /// Returns the first accuser of a suspect that is neither excluded nor far away. Such members accuse healthy members,
+    /// so their accusations earn no strike.
+    pub(super) fn find_credible_accuser(
+        &self,
+        cx: &Context,
+        suspect: MemberId,
+    ) -> Option<MemberId> {
+        let is_credible = |history: &History| {
+            history.verdict.is_none() && !history.is_far(cx.now, window(&cx.params))
+        };
         let accusers = self.table.suspicion(suspect)?.accusers();
-        accusers.iter().copied().find(|&accuser| self.steady.verdict(accuser).is_none())
+        accusers.iter().copied().find(|accuser| self.steady.0.get(accuser).is_none_or(is_credible))
     }
 
     /// Records that a member has refuted a suspicion, and excludes the member if that happens too often.
     pub(super) fn record_strike(&mut self, cx: &mut Context, member: MemberId, accuser: MemberId) {
         let Some(history) = self.steady.history(cx.now, member) else { return };
         history.add_strike(cx.now, accuser);
-        if history.verdict.is_some() || self.steady.is_lossy(cx, member, self.table.live()) {
+        let window = window(&cx.params);
+        let is_far = history.is_far(cx.now, window);
+        if cx.params.probe_interval.is_some() && history.needs_ping(cx.now, window) {
+            let seq = cx.pings.next();
+            history.add_ping(seq);
+            // The ping is sent twice, because a long path loses a packet now and then, and only an answer proves distance.
+            for _ in 0..2 {
+                cx.intend(Intent::LossCheckPing { target: member, seq });
+            }
+        }
+        if !is_far
+            && (history.verdict.is_some() || self.steady.is_lossy(cx, member, self.table.live()))
+        {
             self.exclude(cx, member, ExclusionReason::Lossy);
         }
     }
@@ -180,6 +242,8 @@ impl Membership {
             verdict.renewed_at = cx.now;
             let reason = verdict.exclusion.reason;
             self.report_exclusion(cx, member, reason);
+            // Another member may have been excluded in its place meanwhile.
+            self.readmit_surplus(cx);
         } else if last_return.is_some_and(|at| died_at.saturating_since(at) < window(&cx.params)) {
             self.exclude(cx, member, ExclusionReason::Flapping);
         }
@@ -187,17 +251,24 @@ impl Membership {
 
     /// Begins or renews the exclusion of a live member, unless this node or the whole network may be at fault.
     fn exclude(&mut self, cx: &mut Context, member: MemberId, reason: ExclusionReason) {
-        if !self.hears_others_well(cx, member) {
+        let live = self.table.live();
+        if !self.hears_others_well(cx, member)
+            || self.steady.is_widespread(cx, member, reason, live)
+        {
             debug!(
                 member = self.table.name_of(member).map(tracing::field::display),
                 %reason,
-                "member not excluded: other members miss this node's probes too"
+                "member not excluded: other members have trouble too"
             );
             return;
         }
+        let has_room = self.exclusions().count() < exclusions_max(live);
         let Some(history) = self.steady.0.get_mut(&member) else { return };
         if let Some(verdict) = &mut history.verdict {
             verdict.renewed_at = cx.now;
+            return;
+        }
+        if !has_room {
             return;
         }
         let exclusion = Exclusion { reason, since: cx.now };
@@ -236,6 +307,18 @@ impl Membership {
             }
         });
         self.report_readmissions(cx, readmitted);
+        self.readmit_surplus(cx);
+    }
+
+    /// Readmits the excluded members that exceed the limit, for example because the cluster has shrunk.
+    fn readmit_surplus(&mut self, cx: &mut Context) {
+        loop {
+            let surplus = self.exclusions().nth(exclusions_max(self.table.live()));
+            let Some((member, _)) = surplus else { return };
+            let Some(history) = self.steady.0.get_mut(&member) else { return };
+            history.verdict = None;
+            self.report_readmissions(cx, self.table.name_of(member).into_iter().collect());
+        }
     }
 
     /// Readmits all members, because this node has stopped probing. Without probe ticks, no exclusion would ever end.
