@@ -333,8 +333,8 @@ def own_network():
 
 
 def main():
-    # `services` must have the first partition. After a second one, the steady view excludes the other side as flapping,
-    # and service discovery then omits that side for 45 s.
+    # `services` must have the first partition. After a second one, the steady view may exclude a node as flapping,
+    # and service discovery then avoids that node for 45 s.
     scenes = {"leave": leave, "restart": restart, "deaf": deaf, "services": services, "cut": cut}
     parser = argparse.ArgumentParser(usage=__doc__.rsplit("usage: ", 1)[1])
     parser.add_argument("program", type=lambda path: str(Path(path).resolve(strict=True)))

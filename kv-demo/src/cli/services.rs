@@ -33,8 +33,8 @@ pub(crate) struct OfferArgs {
     /// never may
     #[arg(long, requires = "services")]
     script_checks: bool,
-    /// List the services of all live members. Without this flag, the node omits members that flap or lose much of their
-    /// traffic, until they are steady again
+    /// List the services of all live members. Without this flag, the node omits an instance whose member flaps or loses
+    /// much of its traffic, as long as another instance passes
     #[arg(long)]
     pub(super) list_excluded: bool,
     /// Address of a cell's server to which the node forwards requests of Consul's clients about keys, locks

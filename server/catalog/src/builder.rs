@@ -217,6 +217,10 @@ fn hash_host(host: &Host) -> u64 {
         hash.write(text.as_bytes());
         hash.write(&[0xff]);
     }
+    // The hash of a steady member must stay equal to the hash that earlier releases compute.
+    if host.is_excluded {
+        hash.write(&[0xfe]);
+    }
     hash.finish()
 }
 
@@ -402,6 +406,29 @@ mod tests {
         assert_eq!(at(&builder.publish().unwrap(), "db"), "", "its own check is critical");
         builder.set_record("b", &id, None);
         assert_eq!(builder.publish().unwrap().nodes.len(), 2);
+    }
+
+    #[test]
+    fn an_excluded_instance_is_listed_only_while_no_other_instance_passes() {
+        let mut builder = CatalogBuilder::default();
+        builder.set_hosts(["a", "b"].map(host));
+        builder.set_service("a", "web", service("web", Health::Passing));
+        builder.set_service("b", "web", service("web", Health::Passing));
+        let index = builder.publish().unwrap().index(Resource::Service("web"));
+        builder.set_hosts([host("a"), Host { is_excluded: true, ..host("b") }]);
+        assert!(builder.publish().unwrap().index(Resource::Service("web")) > index);
+        for (other, expected) in [
+            (Some(Health::Passing), "a"),
+            (Some(Health::Warning), "b a"),
+            (Some(Health::Critical), "b a"),
+            (None, "b"),
+        ] {
+            builder.set_service("a", "web", other.and_then(|health| service("web", health)));
+            builder.publish();
+            let listed = builder.catalog().named("web", Health::Critical).listed();
+            let hosts: Vec<_> = listed.iter().map(|it| &*it.host.name).collect();
+            assert_eq!(hosts.join(" "), expected, "the other instance is {other:?}");
+        }
     }
 
     #[test]

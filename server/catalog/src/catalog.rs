@@ -53,6 +53,8 @@ pub struct Host {
     pub tagged_addresses: BTreeMap<String, String>,
     /// Member at which this external node was registered. `None` for a member.
     pub registered_at: Option<String>,
+    /// Whether the steady view excludes the member. Its services are then [a last resort](prefer_steady).
+    pub is_excluded: bool,
 }
 
 /// Tag that holds the node's datacentre.
@@ -65,7 +67,14 @@ impl Host {
     #[must_use]
     pub fn member(name: &str, addr: IpAddr, tags: BTreeMap<String, String>) -> Self {
         let (name, addr) = (name.to_owned(), HostAddress::Ip(addr.to_canonical()));
-        Self { name, addr, tags, tagged_addresses: BTreeMap::new(), registered_at: None }
+        Self {
+            name,
+            addr,
+            tags,
+            tagged_addresses: BTreeMap::new(),
+            registered_at: None,
+            is_excluded: false,
+        }
     }
 
     pub(crate) fn external(node: &ExternalNode, registered_at: &str) -> Self {
@@ -76,6 +85,7 @@ impl Host {
             tags: node.meta.clone(),
             tagged_addresses: node.tagged_addresses.clone(),
             registered_at: Some(registered_at.to_owned()),
+            is_excluded: false,
         }
     }
 
@@ -124,6 +134,17 @@ impl Instance {
     }
 }
 
+/// Removes the instances on excluded members from the result of a lookup, provided that another instance passes.
+///
+/// An instance on a sick member is better than none. Call this function last, after every filter of the client: a
+/// healthy replica is no substitute for the only instance with the tag `primary`, or the only one in a datacentre.
+pub fn prefer_steady<T>(found: &mut Vec<T>, instance_of: impl Fn(&T) -> &Instance) {
+    let is_steady = |it: &T| !instance_of(it).host.is_excluded;
+    if found.iter().any(|it| is_steady(it) && instance_of(it).service.health() == Health::Passing) {
+        found.retain(is_steady);
+    }
+}
+
 /// All services of one name.
 pub(crate) type NamedServices = SharedMap<Rank, Instance>;
 
@@ -153,10 +174,12 @@ impl<'a> Instances<'a> {
         self.len == 0
     }
 
-    /// Keeps the services whose health is at least as good as `worst`.
+    /// Returns the services that a lookup without filters lists. See [`prefer_steady`].
     #[must_use]
-    pub fn no_worse_than(&self, worst: Health) -> Self {
-        self.all.map_or(*self, |all| Self::of(all, worst))
+    pub fn listed(&self) -> Vec<&'a Instance> {
+        let mut found = self.iter().collect();
+        prefer_steady(&mut found, |it: &&Instance| *it);
+        found
     }
 
     /// The services, healthiest first.

@@ -22,7 +22,7 @@ pub mod replication;
 pub mod service;
 
 pub use builder::CatalogBuilder;
-pub use catalog::{Catalog, Host, HostAddress, Instance, Instances, Node, Services};
+pub use catalog::{Catalog, Host, HostAddress, Instance, Instances, Node, Services, prefer_steady};
 pub use index::Resource;
 pub use record::{ExternalNode, Record};
 pub use rumormill_shared_map::SharedMap;

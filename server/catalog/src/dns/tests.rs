@@ -31,7 +31,8 @@ impl TestZone {
         let mut builder = CatalogBuilder::default();
         let host = |&(name, addr, tags, _): &NodeRow<'_>| {
             let tags = tags.iter().map(|&(key, value)| (key.to_owned(), value.to_owned()));
-            Host::member(name, addr.parse().unwrap(), tags.collect())
+            let host = Host::member(name, addr.parse().unwrap(), tags.collect());
+            Host { is_excluded: name.starts_with("excluded"), ..host }
         };
         builder.set_hosts(nodes.iter().map(host));
         let own = nodes[0].0.to_owned();
@@ -144,6 +145,33 @@ fn a_service_has_the_addresses_of_those_that_are_not_critical_each_once() {
     assert_eq!(found(&zone, "web.service.berlin.consul", TYPE::A), ["10.0.0.5"]);
     // Labels can hold any characters, and names with dots are tried, too.
     assert_eq!(found(&zone, "gr\u{fc}ne \u{e4}pfel 2.0.service.consul", TYPE::A), ["10.0.0.1"]);
+}
+
+#[test]
+fn an_excluded_member_answers_only_the_lookups_that_no_other_instance_can() {
+    let web = || service("web", "web", 80);
+    let primary = Service { tags: vec!["primary".to_owned()], ..web() };
+    let zone = TestZone::new(vec![
+        ("ada", "10.0.0.1", &[], vec![web()]),
+        ("excluded1", "10.0.0.2", &[], vec![primary, service("db", "db", 5432)]),
+        ("excluded2", "10.0.0.3", &[("dc", "berlin")], vec![web()]),
+    ]);
+    assert_eq!(found(&zone, "web.service.consul", TYPE::A), ["10.0.0.1"]);
+    assert_eq!(found(&zone, "primary.web.service.consul", TYPE::A), ["10.0.0.2"]);
+    assert_eq!(found(&zone, "web.service.berlin.consul", TYPE::A), ["10.0.0.3"]);
+    let target = "excluded1.node.dc1.consul";
+    assert_eq!(found(&zone, "db.service.consul", TYPE::SRV), [format!("1 5432 {target}")]);
+    assert_eq!(found(&zone, target, TYPE::A), ["10.0.0.2"]);
+}
+
+#[test]
+fn a_sample_of_many_excluded_instances_does_not_hide_the_one_steady_instance() {
+    let many = (0..5_000).map(|port| service(&port.to_string(), "web", port)).collect();
+    let zone = TestZone::new(vec![
+        ("zoe", "10.0.0.1", &[], vec![service("web", "web", 80)]),
+        ("excluded", "10.0.0.2", &[], many),
+    ]);
+    assert_eq!(found(&zone, "web.service.consul", TYPE::A), ["10.0.0.1"]);
 }
 
 #[test]

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 
 use super::domain::{Settings, is_host};
 use super::queried_name::{ServiceSelector, hex};
-use crate::{Catalog, Health, Host, HostAddress, Instance};
+use crate::{Catalog, Health, Host, HostAddress, Instance, prefer_steady};
 
 /// Oversampling factor: services sampled per record that fits a response. Several services may share an address.
 const SAMPLE_FACTOR: usize = 2;
@@ -86,12 +86,17 @@ impl<'a> Zone<'a> {
         // No sampling when sorting by distance: a sample might omit the nearest instance.
         if step > 1 && self.distances.is_none() {
             let first = usize::try_from(seed % step as u64).unwrap_or_default();
-            let some: Vec<_> = all.iter().skip(first).step_by(step).filter(is_selected).collect();
-            if some.len() > limit {
+            let sample = all.iter().skip(first).step_by(step);
+            let mut some: Vec<_> = sample.filter(is_selected).collect();
+            prefer_steady(&mut some, |it| *it);
+            // If excluded instances remain, the sample may just have missed the instances that pass.
+            if some.len() > limit && !some.iter().any(|it| it.host.is_excluded) {
                 return some;
             }
         }
-        all.iter().filter(is_selected).collect()
+        let mut found: Vec<_> = all.iter().filter(is_selected).collect();
+        prefer_steady(&mut found, |it| *it);
+        found
     }
 
     /// Host name and address of a node. If resolvers would reject the node's name, the name is made of its address.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use kv_catalog::record::{EXTERNAL_PREFIX, NODE_CHECKS_ID};
 use kv_catalog::replication::{IndexExchange, OutgoingMessage, ServiceLists};
 use kv_catalog::{Catalog, CatalogBuilder, Host, Record, Service};
-use kv_config::member_role::{CELL, is_node};
+use kv_config::member_role::is_node;
 use kv_config::names;
 use kv_config::tag::tags_of;
 use kv_node_shared::wall;
@@ -55,7 +55,7 @@ pub(crate) struct Directory {
     /// The other live nodes, by name as text.
     nodes: BTreeMap<String, NodeName>,
     is_membership_new: bool,
-    /// Whether the catalog omits the members that the steady view excludes.
+    /// Whether lookups avoid the services of the members that the steady view excludes.
     uses_steady_view: bool,
     is_leaving: bool,
     /// Set if the mode has no channel for messages about services.
@@ -250,14 +250,11 @@ impl Directory {
     fn read_members(&mut self, now_ms: u64, node: &Node) {
         let own = node.local().name;
         let live = || node.members().filter(|member| member.state.is_live());
-        // Requests for a cell find its servers in the catalog, and a cell must not depend on the steady view.
-        let is_listed = |member: &Member<'_>| {
-            !self.uses_steady_view
-                || node.exclusion(member.name.as_bytes()).is_none()
-                || tags_of(member).contains_key(CELL)
-        };
-        self.catalog_builder.set_hosts(live().filter(is_listed).map(|member| host(&member)));
-        // An excluded node still takes part in replication, so that its services are up to date when it is readmitted.
+        // An excluded member stays in the catalog and in replication, because a lookup may find no other instance.
+        self.catalog_builder.set_hosts(live().map(|member| Host {
+            is_excluded: self.uses_steady_view && node.exclusion(member.name.as_bytes()).is_some(),
+            ..host(&member)
+        }));
         let nodes = live().filter(|it| is_node(it) && it.name != own && !self.is_silent);
         self.nodes = nodes.map(|it| (names::text(it.name), it.name.clone())).collect();
         self.service_lists.set_members(now_ms, self.nodes.keys().cloned());

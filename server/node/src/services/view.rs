@@ -27,17 +27,18 @@ fn service_view(Instance { host, service }: &Instance) -> ServiceView {
 
 /// Instances of a service, the healthiest first.
 pub(crate) fn services_named(catalog: &Catalog, name: &str) -> Vec<ServiceView> {
-    catalog.named(name, Health::Critical).iter().map(service_view).collect()
+    catalog.named(name, Health::Critical).listed().into_iter().map(service_view).collect()
 }
 
 /// Names of all services, each with a summary of its instances.
 pub(crate) fn service_names(catalog: &Catalog) -> Vec<NameView> {
     let view = |found: Instances<'_>| {
+        let found = found.listed();
         let tags: BTreeSet<&String> = found.iter().flat_map(|it| &it.service.tags).collect();
         NameView {
-            name: found.iter().next().map(|it| it.service.name.clone()).unwrap_or_default(),
+            name: found.first().map(|it| it.service.name.clone()).unwrap_or_default(),
             count: found.len(),
-            healthy: found.no_worse_than(Health::Warning).len(),
+            healthy: found.iter().filter(|it| it.service.health() != Health::Critical).count(),
             tags: tags.into_iter().cloned().collect(),
         }
     };

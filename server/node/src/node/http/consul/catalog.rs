@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::response::Response;
-use kv_catalog::{Catalog, Health, Host, Instance, Node};
+use kv_catalog::{Catalog, Health, Host, Instance, Node, prefer_steady};
 use kv_config::names;
 use rumormill_host::blocking::BlockingParams;
 use rumormill_host::consul::{Staleness, json_text, no_path, to_json, with_index};
@@ -118,18 +118,18 @@ impl CatalogRequest {
             View::Services => Ok(self.services()),
             View::Service => {
                 let found = self.instances(name, Health::Critical);
-                list(found.iter().map(|it| objects::catalog_service(it, self.index)).collect())
+                Ok(self.list_instances(&found, |it| Some(objects::catalog_service(it, self.index))))
             }
             View::ServiceHealth => {
                 let found = self.instances(name, self.worst_health()?);
-                let entries = found.iter().filter_map(|it| {
+                Ok(self.list_instances(&found, |it| {
                     let node = self.catalog.nodes.get(&it.host.name)?;
                     Some(objects::service_entry(node, &it.service, self.index))
-                });
-                list(entries.collect())
+                }))
             }
             View::ServiceChecks => {
-                let found = self.instances(name, Health::Critical);
+                let mut found = self.instances(name, Health::Critical);
+                prefer_steady(&mut found, |it| *it);
                 let checks = found.iter().flat_map(|it| {
                     let checks = it.service.own_checks();
                     checks.map(|check| {
@@ -185,6 +185,18 @@ impl CatalogRequest {
         let mut found: Vec<_> = found.collect();
         self.sort(&mut found, |it| &it.host);
         found
+    }
+
+    /// Lists the instances whose entries match `?filter`. Instances on excluded members are a last resort among these.
+    fn list_instances(
+        &self,
+        found: &[&Instance],
+        entry_of: impl Fn(&Instance) -> Option<Value>,
+    ) -> Value {
+        let entries = found.iter().filter_map(|&it| Some((it, entry_of(it)?)));
+        let mut entries: Vec<_> = entries.filter(|(_, entry)| self.filter.matches(entry)).collect();
+        prefer_steady(&mut entries, |entry| entry.0);
+        entries.into_iter().map(|(_, entry)| entry).collect()
     }
 
     fn nodes(&self) -> Vec<Value> {
