@@ -30,7 +30,7 @@ def count_dns_answers(port: int, name: str) -> int:
 
 
 def expect_last_resort(node: Node, dns_port: int) -> None:
-    """Checks that each entrance lists the excluded instance only while no other instance that the client wants passes."""
+    """Checks that each entrance lists the excluded instance only while no other matching instance passes."""
 
     def counts() -> list[int]:
         paths = ["/v1/health/service/web?passing", "/v1/catalog/service/web", "/services?name=web"]
