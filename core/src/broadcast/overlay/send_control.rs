@@ -62,6 +62,18 @@ impl Overlay {
         purpose: Purpose,
     ) {
         let Some(addr) = self.links.get(link).map(|link| link.addr) else { return };
+        self.announce_at(cx, addr, id, tree, purpose);
+    }
+
+    /// Queues an announcement for a member, which need not be a neighbour.
+    pub(super) fn announce_at(
+        &mut self,
+        cx: &mut Context,
+        addr: SocketAddr,
+        id: ShortId,
+        tree: u8,
+        purpose: Purpose,
+    ) {
         let waiting = Announcement { id, tree, since: cx.now, purpose };
         let due = self.controls.announce(addr, waiting);
         self.plan_control_datagram(cx, addr, due);

@@ -48,13 +48,15 @@ impl Broadcast {
             cx.stats.pulls_unanswered += 1;
             return;
         };
-        if self.overlay.may_serve(cx.now, Some(to), rumor.message_len()) != Admission::Admitted {
-            self.serve_later(cx, request);
-            return;
-        }
+        // The origin's window must also wait for a neighbour whose request is only queued. Otherwise the writer would go
+        // at the pace of the neighbour that is served first, and evict the payloads for which the others still wait.
         let link = self.overlay.links.find(to);
         if let Some((broadcast, link)) = self.overlay.broadcasts.get_mut(id).zip(link) {
             broadcast.requested_by.insert(link);
+        }
+        if self.overlay.may_serve(cx.now, Some(to), rumor.message_len()) != Admission::Admitted {
+            self.serve_later(cx, request);
+            return;
         }
         if cx.fits_datagram(rumor.message_len()) {
             cx.intend(Intent::Supply { to: member, rumor, off_tree });

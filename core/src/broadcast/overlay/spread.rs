@@ -90,9 +90,17 @@ impl Overlay {
             broadcast.known_by.insert(link);
         }
         broadcast.known_by = broadcast.known_by.union(self.take_unwanted(id));
+        let is_fetched = self.missing.is_pull_only(id);
         if let Some(missing) = self.missing.remove(id) {
             for holder in missing.holders() {
-                let Some(link) = self.links.find(holder.addr) else { continue };
+                let Some(link) = self.links.find(holder.addr) else {
+                    // A configured link may exist at only one end. The holder then waits for the confirmation of the
+                    // payload that it has served, although this node announces the rumour only on its own links.
+                    if is_fetched && holder.was_asked() {
+                        self.announce_at(cx, holder.addr, id, tree, Purpose::Confirm);
+                    }
+                    continue;
+                };
                 // A member that has announced the rumour needs no copy, even if its link has become eager.
                 broadcast.known_by.insert(link);
                 if holder.was_asked() && holder.distance != Distance::Far {
