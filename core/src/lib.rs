@@ -225,7 +225,7 @@ pub use membership::coordinates::vivaldi::Coordinate;
 pub use membership::exclusion::{Exclusion, ExclusionReason};
 pub use membership::member::{Member, MemberState, Members, OwnedMember, Reach};
 pub use membership::push_pull::SEEDS_MAX;
-pub use node::{Abandoned, LEAVE_LIMIT, Node, Roster, drain_limit};
+pub use node::{Abandoned, BroadcastRoute, LEAVE_LIMIT, Node, Roster, drain_limit};
 pub use output::Output;
 pub use stats::Stats;
 pub use streams::StreamInput;

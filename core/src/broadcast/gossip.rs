@@ -253,10 +253,7 @@ impl Broadcast {
             // A plain memberlist member may send this payload back without the envelope. Treat that as a duplicate.
             self.rumors.observe(cx.now, content_key(payload));
         }
-        let strategy = match self.members_besides_relays(cx, membership) {
-            Some(OtherMembers::None | OtherMembers::Unlinked) => Strategy::Relay,
-            Some(OtherMembers::Linked) | None => Strategy::of_node(&cx.params),
-        };
+        let strategy = self.origin_strategy(cx, membership);
         if strategy != Strategy::Relay || channel == Channel::BARE {
             self.rumors.cache_payload(cx.now, &rumor);
         }
@@ -266,6 +263,19 @@ impl Broadcast {
         self.enter_window(cx, membership, strategy, &rumor);
         self.forward(cx, membership, streams, (strategy, rumor), Some(membership.me().id));
         Ok(id)
+    }
+
+    /// Returns the strategy for the rumours that this node starts.
+    pub(crate) fn origin_strategy(&self, cx: &Context, membership: &Membership) -> Strategy {
+        match self.members_besides_relays(cx, membership) {
+            Some(OtherMembers::None | OtherMembers::Unlinked) => Strategy::Relay,
+            Some(OtherMembers::Linked) | None => Strategy::of_node(&cx.params),
+        }
+    }
+
+    /// Returns whether all live Rumormill members relay, including this node.
+    pub(crate) fn do_all_relay(&self, cx: &Context, membership: &Membership) -> bool {
+        self.members_besides_relays(cx, membership) == Some(OtherMembers::None)
     }
 
     /// Returns whether at least one other live member understands our envelope, or this node is alone.
@@ -289,7 +299,7 @@ impl Broadcast {
         // With trees, members fetch larger payloads over TCP, so a payload must fit the sender's cache.
         let cached = cx.params.payload_cache_bytes_max / CACHE_SHARE;
         let fetched = datagram.max(cached.min(user_message_max(cx) - header));
-        let all_relay = self.members_besides_relays(cx, membership) == Some(OtherMembers::None);
+        let all_relay = self.do_all_relay(cx, membership);
         self.relay
             .as_ref()
             .filter(|_| all_relay)

@@ -3,10 +3,11 @@
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
 use core::fmt::Write as _;
 use core::time::Duration;
 
-use super::Node;
+use super::{BroadcastRoute, Node};
 use crate::identity::NodeName;
 use crate::time::Instant;
 
@@ -39,6 +40,7 @@ impl Node {
         self.add_counters(&mut out);
         self.add_relay_gauges(&mut out);
         self.add_left_behind(&mut out);
+        self.add_route(&mut out);
         self.add_rejection_gauges(&mut out);
         let health = self.health().into();
         let help = "Lifeguard's health score. It rises from 0 when this member misses acks.";
@@ -71,6 +73,38 @@ impl Node {
         for member in self.members_left_behind().take(NAMED_MAX) {
             let _ = writeln!(out, "{name}{{member=\"{}\"}} 1", escape_label(member));
         }
+    }
+
+    fn add_route(&self, out: &mut String) {
+        let name = "rumormill_broadcast_route";
+        let help = "Always 1; the label is the route of this member's broadcasts: relays, trees, links or gossip.";
+        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
+        let _ = writeln!(out, "{name}{{route=\"{}\"}} 1", self.broadcast_route());
+
+        let mut members: Vec<_> = self.members_without_relays().collect();
+        let help =
+            "Live Rumormill members that do not relay, because of their settings or their release.";
+        add(out, "members_without_relays", "gauge", help, members.len() as u64);
+        let name = "rumormill_member_without_relays";
+        let help = "1 for each of the first 16 members that do not relay, with the labels `member` and `route`.";
+        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
+        // The members that force trees come first, so that the limit cannot hide the cause of the route.
+        members.sort_by_key(|&(_, route)| route != BroadcastRoute::Trees);
+        for (member, route) in members.into_iter().take(NAMED_MAX) {
+            let member = escape_label(member);
+            let _ = writeln!(out, "{name}{{member=\"{member}\",route=\"{route}\"}} 1");
+        }
+
+        let name = "rumormill_neighbor_unknown";
+        let help = "1 for each of the first 16 configured neighbours that are not members, with the label `address`.";
+        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge");
+        for addr in self.unknown_neighbors().take(NAMED_MAX) {
+            let _ = writeln!(out, "{name}{{address=\"{addr}\"}} 1");
+        }
+
+        let help =
+            "Times that this member gave up requesting a broadcast that was announced on a tree.";
+        add(out, "rumors_given_up_total", "counter", help, self.stats().rumors_given_up);
     }
 
     fn add_counters(&self, out: &mut String) {

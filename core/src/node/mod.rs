@@ -25,7 +25,7 @@
 //! | `leaving` | the steps of a graceful leave |
 //! | `pause` | recovery from a pause of the process |
 //! | `roster` | nodes that know each other from the start |
-//! | `accessors`, `steady_view`, `metrics` | read access for programs |
+//! | `accessors`, `route`, `steady_view`, `metrics` | read access for programs |
 //! | `invariants` | consistency checks |
 
 mod accessors;
@@ -38,6 +38,7 @@ mod metrics;
 mod packets;
 mod pause;
 mod roster;
+mod route;
 mod steady_view;
 mod stream_inputs;
 mod timers;
@@ -72,6 +73,7 @@ use crate::wire::tags::write_tags;
 use leaving::Leave;
 pub use leaving::{Abandoned, LEAVE_LIMIT, drain_limit};
 pub use roster::Roster;
+pub use route::BroadcastRoute;
 use timers::Ticks;
 
 /// A member of a cluster, as a pure state machine. See the [crate documentation](crate) for the

@@ -90,6 +90,9 @@ fn print_text(
                 report.evidence.view.live
             )?;
         }
+        if let Some(route) = report.evidence.broadcast_route().filter(|&route| route != "relays") {
+            writeln!(out, "route of broadcasts: {}", escape(route))?;
+        }
         if let Some(cell) = &report.evidence.cell {
             writeln!(out, "cell: {}", escape(&cell.summary()))?;
         }
@@ -118,6 +121,7 @@ fn to_json(report: Option<&Report>, findings: &[Finding], notes: &[String]) -> V
         "kind": report.map(Report::kind),
         "name": view.map(|view| &view.node),
         "live": view.map(|view| view.live),
+        "route": report.and_then(|report| report.evidence.broadcast_route()),
         "cell": report.and_then(|report| report.evidence.cell.as_ref()).map(CellReport::to_json),
         "findings": findings.collect::<Value>(),
         "notes": notes,

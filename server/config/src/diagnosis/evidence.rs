@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use thiserror::Error;
 
+use super::route::RouteEvidence;
 use super::servers::CellReport;
 use super::services::FailingCheck;
 use crate::answers::{Change, ChangeKind, Exclusions, MembersView, NameView, StatusView};
@@ -41,6 +42,7 @@ pub struct Evidence {
     pub(super) figures: BTreeMap<String, u64>,
     /// Names of the members that cannot keep up with the broadcasts of this node.
     pub(super) left_behind: Vec<String>,
+    pub(super) route: RouteEvidence,
     /// Names of the failed nodes that have been absent for longer than the store's tombstones cover.
     pub(super) absent_too_long: Vec<String>,
     /// Smallest MTU of this host's network interfaces.
@@ -103,6 +105,7 @@ impl Evidence {
             cell_error: None,
             figures: BTreeMap::new(),
             left_behind: Vec::new(),
+            route: RouteEvidence::default(),
             absent_too_long: Vec::new(),
             mtu: None,
             file_errors: Vec::new(),
@@ -131,7 +134,8 @@ impl Evidence {
     /// Adds metrics in Prometheus' text format.
     pub fn add_metrics(&mut self, text: &str) {
         self.figures.extend(text.lines().filter_map(parse_figure));
-        let members = |metric| text.lines().filter_map(move |line| parse_member(line, metric));
+        self.route.add_metrics(text);
+        let members = |metric| parse_labels(text, metric, "member", "");
         self.left_behind.extend(members("rumormill_member_left_behind"));
         self.absent_too_long.extend(members("rumormill_kv_member_outlasts_tombstones"));
     }
@@ -170,6 +174,12 @@ impl Evidence {
         !self.view.members.is_empty()
     }
 
+    /// Returns the name of the route that the subject's broadcasts take. Releases before 0.1.6 do not report it.
+    #[must_use]
+    pub fn broadcast_route(&self) -> Option<&str> {
+        self.route.name()
+    }
+
     /// Returns the latest failure to join a seed.
     #[must_use]
     pub fn last_failed_seed(&self) -> Option<&Change> {
@@ -194,10 +204,17 @@ fn parse_figure(line: &str) -> Option<(String, u64)> {
     Some((name.to_owned(), value.parse().ok()?))
 }
 
-/// Returns the name of a member, if this line sets the given metric to 1 for that member.
-fn parse_member(line: &str, metric: &str) -> Option<String> {
-    let label = line.strip_prefix(metric)?.strip_prefix("{member=\"")?.strip_suffix("\"} 1")?;
-    Some(label.replace("\\\"", "\"").replace("\\\\", "\\"))
+/// Returns the values of the first label in the series of a metric that are 1. `further_labels` is the exact text that
+/// must follow that label, such as `,route="trees"`.
+pub(super) fn parse_labels(
+    text: &str,
+    metric: &str,
+    label: &str,
+    further_labels: &str,
+) -> Vec<String> {
+    let (start, end) = (format!("{metric}{{{label}=\""), format!("\"{further_labels}}} 1"));
+    let values = text.lines().filter_map(|line| line.strip_prefix(&start)?.strip_suffix(&end));
+    values.map(|value| value.replace("\\\"", "\"").replace("\\\\", "\\")).collect()
 }
 
 /// Returns whether an address is a loopback address, also if it is an IPv4 address in IPv6's form.

@@ -13,6 +13,7 @@
 //! | `servers` | parses a cell's list of servers |
 //! | `host` | findings about the machine: disk, files and clock |
 //! | `gossip` | findings about members, seeds and firewalls |
+//! | `route` | the route of broadcasts, and neighbours that do not exist |
 //! | `cell` | findings about a cell: leader, quorum and sick servers |
 //! | `services` | notes about failing services and checks |
 
@@ -20,10 +21,12 @@ mod cell;
 mod evidence;
 mod gossip;
 mod host;
+mod route;
 mod servers;
 mod services;
 
 pub use evidence::{CellEvidenceError, Evidence, is_loopback};
+pub use route::RouteEvidence;
 pub use servers::CellReport;
 pub use services::FailingCheck;
 
@@ -46,6 +49,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
             found.push(finding);
         }
     }
+    found.extend(evidence.route.neighbor_finding());
     // Most faults also keep the server from being ready, and their findings say more.
     if found.is_empty()
         && let Some(why) = &evidence.unready
@@ -57,6 +61,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let notes = services::notes(evidence).into_iter();
     let notes = notes.chain(host::store_note(evidence)).chain(host::tombstone_note(evidence));
     let notes = notes.chain(cell::redis_notes(evidence));
+    let notes = notes.chain(route::notes(evidence));
     found.extend(notes.map(|note| Problem { is_note: true, ..note }));
     found
 }
