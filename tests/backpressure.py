@@ -7,6 +7,7 @@ The scenarios with narrow links give each node a network namespace, and need roo
 import contextlib
 import json
 import os
+import signal
 import socket
 import sys
 import threading
@@ -130,6 +131,76 @@ def publish_burst(context: Context) -> None:
     publish(publisher, subscribers, b"#".ljust(12_000_000, b"x"), 2, 2)
 
 
+def publish_without_relays(context: Context, first_flags: Sequence[str], last_flags: Sequence[str]) -> list[Node]:
+    """Publishes bursts at the first of four nodes, beside a client that keeps writing keys. Returns the nodes."""
+    first = context.node("a", *first_flags)
+    nodes = [first, *(context.node(name, *first_flags, join=[first]) for name in "bc")]
+    nodes.append(context.node("d", *(flag.format(first.gossip_address) for flag in last_flags), join=[first]))
+    wait_for_cluster(nodes)
+    publisher, is_done = connect(first), threading.Event()
+    subscribers = subscribe(publisher, nodes[1:])
+
+    def write_keys() -> None:
+        writer = connect(first)
+        while not is_done.wait(0.01):
+            writer.call("SET", "key", os.urandom(500))
+
+    thread = threading.Thread(target=write_keys, daemon=True)
+    thread.start()
+    publish(publisher, subscribers, b"?".ljust(200_000, b"x"), 40, 1)
+    publish(publisher, subscribers, b"!".ljust(64, b"x"), 5_000, 100)
+    publish(publisher, subscribers, b"#".ljust(64, b"x"), 300, 1)
+    is_done.set()
+    thread.join()
+    return nodes
+
+
+def expect_verdict(node: Node, words: str, code: int) -> None:
+    """Waits until the node's log has the words, and checks that `doctor` has them too."""
+    wait_until(lambda: words in node.log(), f"the log of {node.name} says: {words}")
+    doctor = node.cli("doctor")
+    expect(words in " ".join(doctor.text.split()) and doctor.code == code, f"doctor does not say: {words}", doctor.text)
+
+
+def forced_trees(context: Context) -> None:
+    """One node with --neighbor loses the others no message, and they name that node until it has left."""
+    first, *_, last = publish_without_relays(context, [], ["--neighbor", "{}"])
+    expect_verdict(first, "by trees instead of relays, because d cannot relay", code=0)
+    expect_verdict(last, "by trees instead of relays, because of the settings of this node", code=0)
+    last.stop()
+    wait_until(lambda: "by relays again" in first.log(), "the log says that relays are back")
+    expect("trees" not in first.cli("doctor").text, "doctor still names the trees")
+
+
+def classic_node(context: Context) -> None:
+    """A node in mode classic gets the bursts of nodes that relay, and they name that node."""
+    first, *_ = publish_without_relays(context, [], ["--mode", "classic"])
+    expect_verdict(first, "broadcasts reach d only by gossip", code=0)
+
+
+def unknown_neighbor(context: Context) -> None:
+    """The log and doctor name a neighbour that does not exist, and doctor stops when a node joins at that address."""
+    late = Node(context.program, context.folder, "late")
+    node = context.node("a", "--neighbor", late.gossip_address)
+    expect_verdict(node, f"no member has the address of a configured neighbour: {late.gossip_address}", code=1)
+    late.start("--join", node.gossip_address)
+    wait_until(lambda: node.cli("doctor").code == 0, "doctor finds no problem")
+
+
+def stuck_recipient(context: Context) -> None:
+    """On trees, a node that hangs does not block a publisher for ever, and the publisher's node reports the loss."""
+    first = context.node("a", "--preset", "local")
+    reader = context.node("b", "--preset", "local", join=[first])
+    stuck = context.node("c", "--preset", "local", "--neighbor", first.gossip_address, join=[first])
+    wait_for_cluster([first, reader, stuck])
+    publisher = connect(first)
+    subscribers = subscribe(publisher, [reader])
+    stuck.send_signal(signal.SIGSTOP)
+    publish(publisher, subscribers, b"!".ljust(200_000, b"x"), 20, 1)
+    wait_until(lambda: first.metrics().value("rumormill_pubsub_messages_lost_total") > 0, "the loss is counted")
+    wait_until(lambda: "another node may lack Pub/Sub messages" in first.log(), "the loss is logged")
+
+
 def half_load(context: Context) -> None:
     """Writes that fill half of the uplinks cost at most 1.5 bytes on the wire for each byte that must arrive."""
     nodes = start_narrow_cluster(context, 6)
@@ -220,4 +291,14 @@ def shared_link(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(publish_burst, half_load, overload, cut_off, shared_link)
+    main(
+        publish_burst,
+        forced_trees,
+        classic_node,
+        unknown_neighbor,
+        stuck_recipient,
+        half_load,
+        overload,
+        cut_off,
+        shared_link,
+    )

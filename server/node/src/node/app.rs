@@ -27,13 +27,14 @@ use super::joins::Joins;
 use super::leader;
 use super::leave::{Leave, LeaveReport};
 use super::name_conflicts::{self, NameConflicts};
+use super::route_log::RouteLog;
 use super::seeds::{self, SeedNames};
 use super::snapshot::NodeSnapshot;
 use super::startup::Startup;
 use super::store_service::StoreService;
 use super::watchers::{Watchers, version_text};
 use super::write::{PendingWrites, ThrottledWrites, WriteRejection, WriteRequest};
-use crate::channels::{NAMES, PUBLISHED};
+use crate::channels::NAMES;
 use crate::resp::Clients;
 
 /// Bytes of throttled HTTP writes after which no further one is applied in the same turn.
@@ -59,6 +60,7 @@ pub(crate) struct KvApp {
     /// True if throttled writes are left that could be applied at once.
     has_resumable_writes: bool,
     loss_warnings: Throttle,
+    route_log: RouteLog,
     watchers: Watchers,
     changes: ChangeLog,
     seed_names: SeedNames,
@@ -95,6 +97,7 @@ impl KvApp {
             throttled_writes: ThrottledWrites::default(),
             has_resumable_writes: false,
             loss_warnings: Throttle::default(),
+            route_log: RouteLog::default(),
             watchers: Watchers::default(),
             changes: ChangeLog::default(),
             seed_names,
@@ -467,11 +470,8 @@ impl KvApp {
         }
         self.store_service.on_event(ctl.now(), &event);
         self.directory.on_event(ctl.now(), &event);
-        if let Some(clients) = &mut self.clients
-            && let Fact::Rumor { channel: PUBLISHED, payload, .. }
-            | Fact::Message { channel: PUBLISHED, payload, .. } = &event.fact
-        {
-            clients.on_published(payload);
+        if let Some(clients) = &mut self.clients {
+            clients.on_event(&event.fact);
         }
         let via = event.fact.via();
         match event.fact {
@@ -587,6 +587,7 @@ impl KvApp {
         self.startup.on_turn(ctl.now(), ctl.node(self.key), self.store_service.replica_mut());
         self.directory.on_turn(ctl, self.key, self.store_service.replica().is_loading());
         self.warn_of_silent_seeds(ctl.now(), ctl.node(self.key));
+        self.route_log.on_turn(ctl.now(), ctl.node(self.key));
         self.drive_election(ctl);
         // This follows all parts that broadcast, because the gossip layer refuses broadcasts once it leaves.
         self.continue_drain(ctl);

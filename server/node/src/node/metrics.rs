@@ -26,6 +26,8 @@ pub(super) fn unready(node: &Node, store_service: &StoreService) -> Option<&'sta
 pub(super) fn collect(node: &Node, store: &StoreService, clients: Option<&Clients>) -> Metrics {
     let mut metrics = Metrics(node.figures());
     store.add_metrics(&mut metrics);
+    let help = "Messages published here that another node did not acknowledge, counted once for each such node.";
+    metrics.add("pubsub_messages_lost_total", help, clients.map_or(0, Clients::lost_messages));
     for metric in clients.map(Clients::metrics).unwrap_or_default() {
         metrics.add(metric.name, metric.help, metric.value);
     }

@@ -16,6 +16,7 @@ mod leave;
 mod metrics;
 mod name_conflicts;
 mod persistence;
+mod route_log;
 mod seeds;
 mod setup;
 mod snapshot;

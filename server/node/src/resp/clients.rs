@@ -16,7 +16,7 @@ use kv_config::secret::Password;
 use kv_store::{Now, Replica};
 use mio::net::{TcpListener, TcpStream};
 use mio::{Interest, Token};
-use rumormill::Instant;
+use rumormill::{Fact, Instant};
 use rumormill_host::access::Access;
 use rumormill_host::client_memory::ClientMemory;
 use rumormill_host::file_limit;
@@ -38,6 +38,7 @@ use super::keyspace;
 use super::session::{CommandEnv, Session, SharedState};
 use super::subscriber_counts::CountAnnouncer;
 use super::transport::Transport;
+use crate::channels::PUBLISHED;
 
 /// Maximum number of clients.
 const CLIENTS_MAX: usize = 800;
@@ -449,9 +450,18 @@ impl Clients {
         }
     }
 
-    /// Queues a payload from another node; it is delivered at the end of the turn.
-    pub(crate) fn on_published(&mut self, payload: &Bytes) {
-        self.remote_payloads.push(payload.clone());
+    /// Handles the events of the Pub/Sub channel. A payload from another node is delivered at the end of the turn.
+    pub(crate) fn on_event(&mut self, fact: &Fact) {
+        match fact {
+            Fact::Rumor { channel: PUBLISHED, payload, .. }
+            | Fact::Message { channel: PUBLISHED, payload, .. } => {
+                self.remote_payloads.push(payload.clone());
+            }
+            Fact::MessageFailed { channel: PUBLISHED, to, payload, reason, .. } => {
+                self.shared.outbox.on_message_failed(to, payload, *reason);
+            }
+            _ => {}
+        }
     }
 
     /// Delivers messages published on other nodes. A message can arrive late, or from before this node's start, so a

@@ -3,15 +3,26 @@
 //! A payload for all nodes is broadcast, or sent to each node by a stream if it is too long for that. Both can fail for
 //! the moment: the cluster takes broadcasts only so fast, and the queue for each node is limited. The payloads
 //! then wait here in order, and their producers pause until the outbox is empty.
+//!
+//! Only the relay route slows an origin down to the pace of all members. On a tree, the origin hears only from its own
+//! neighbours, so a burst can overrun a node further down. Gossip carries only kilobytes per second. Unless all nodes
+//! relay, the outbox therefore broadcasts only a light load. The rest goes to each node by a stream, where the node's
+//! acknowledgements set the pace. Waiting for the broadcasts instead would not work: the store's writes have a repair of
+//! their own and ignore the backlog of these routes, so a steady writer could block the publishers for ever.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kv_config::member_role::is_node;
-use rumormill::{BroadcastError, Delivery, Instant, Node, NodeName, SendError};
+use kv_config::names;
+use kv_config::terminal::escape;
+use rumormill::{
+    BroadcastError, BroadcastRoute, Delivery, Instant, MessageFailure, Node, NodeName, SendError,
+};
 use rumormill_host::throttle::Throttle;
 
+use super::fanout;
 use crate::channels::PUBLISHED;
 
 /// Interval at which waiting payloads are offered again.
@@ -23,6 +34,39 @@ const QUEUED_BYTES_MAX: usize = 2 << 20;
 const CROWDED_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without progress after which a payload is given up, so that its producers can go on.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Bytes per second that are broadcast without relays. Members cache 1 MiB of payloads, so they have two seconds to fetch
+/// a payload from their parent in the tree.
+const UNPACED_BYTES_PER_SECOND: usize = 512 << 10;
+/// Minimum bytes that a payload counts against that budget. This allows 128 payloads per second, which is about as many
+/// as the digests of the trees can repair.
+const UNPACED_COST_MIN: usize = 4 << 10;
+/// Bytes in the queue of random gossip above which no payload is added. Gossip needs a few seconds to spread this much.
+const GOSSIP_QUEUE_BYTES_MAX: usize = 8 << 10;
+
+/// The budget for broadcasts on routes that do not pace themselves. It is renewed every second.
+#[derive(Debug, Default)]
+struct UnpacedBudget {
+    bytes_left: usize,
+    renew_at: Instant,
+}
+
+impl UnpacedBudget {
+    /// Returns whether a payload of `len` bytes may be broadcast, and counts the payload if so.
+    fn try_spend(&mut self, now: Instant, len: usize) -> bool {
+        if now >= self.renew_at {
+            self.renew(now, UNPACED_BYTES_PER_SECOND);
+        }
+        let left = self.bytes_left.checked_sub(len.max(UNPACED_COST_MIN));
+        self.bytes_left = left.unwrap_or(self.bytes_left);
+        left.is_some()
+    }
+
+    /// Sets the budget for the second that begins now.
+    fn renew(&mut self, now: Instant, bytes: usize) {
+        *self = Self { bytes_left: bytes, renew_at: now + Duration::from_secs(1) };
+    }
+}
 
 #[derive(Debug)]
 struct Outgoing {
@@ -38,6 +82,9 @@ pub(super) struct Outbox {
     /// Time at which a payload first could not be sent, since the last one that could.
     stalled_since: Option<Instant>,
     retry_at: Instant,
+    budget: UnpacedBudget,
+    /// Number of published messages that were given up for a live node. A message counts once for each such node.
+    lost_messages: u64,
     warnings: Throttle,
 }
 
@@ -52,6 +99,27 @@ impl Outbox {
 
     pub(super) fn is_empty(&self) -> bool {
         self.queue.is_empty()
+    }
+
+    pub(super) const fn lost_messages(&self) -> u64 {
+        self.lost_messages
+    }
+
+    /// Reports a payload that a node has not acknowledged on its stream.
+    pub(super) fn on_message_failed(
+        &mut self,
+        to: &NodeName,
+        payload: &Bytes,
+        reason: MessageFailure,
+    ) {
+        use MessageFailure::{Left, RecipientLeft, RecipientRestarted};
+        // A node that has stopped has no subscribers any more, and the leave of this node has a report of its own. A node
+        // that was declared dead may only be cut off, so its subscribers do miss the messages.
+        let is_expected = matches!(reason, RecipientLeft | RecipientRestarted | Left);
+        // A payload without messages holds subscriber counts, which a node gets again when it returns.
+        if !is_expected && !fanout::unpack(payload.clone()).messages.is_empty() {
+            self.report_loss(std::slice::from_ref(to), payload, &reason);
+        }
     }
 
     /// Removes and returns all waiting payloads.
@@ -71,7 +139,9 @@ impl Outbox {
     pub(super) fn flush(&mut self, node: &mut Node, now: Instant, mut has_turn: bool) {
         self.retry_at = now + RETRY_INTERVAL;
         while let Some(mut outgoing) = self.queue.pop_front() {
-            if outgoing.recipients.is_none() && outgoing.payload.len() > node.broadcast_len_max() {
+            if outgoing.recipients.is_none()
+                && !self.may_broadcast(node, now, outgoing.payload.len())
+            {
                 outgoing.recipients = Some(other_node_names(node));
             }
             let is_done = match &mut outgoing.recipients {
@@ -79,6 +149,8 @@ impl Outbox {
                 None => self.broadcast(node, now, &outgoing.payload, has_turn),
             };
             if !is_done {
+                // The network is the limit now. Broadcasts without congestion control would only get lost in it.
+                self.budget.renew(now, 0);
                 self.queue.push_front(outgoing);
                 return;
             }
@@ -86,9 +158,26 @@ impl Outbox {
         }
     }
 
+    /// Returns whether a payload of `len` bytes may be broadcast. Otherwise it must be sent to each node by a stream.
+    fn may_broadcast(&mut self, node: &Node, now: Instant, len: usize) -> bool {
+        if len > node.broadcast_len_max() {
+            return false;
+        }
+        is_paced_by_all_nodes(node)
+            || !node.is_backlogged()
+                && node.rumor_bytes_waiting() <= GOSSIP_QUEUE_BYTES_MAX
+                && self.budget.try_spend(now, len)
+    }
+
     /// Broadcasts a payload. Returns `false` if it has to wait.
-    fn broadcast(&mut self, node: &mut Node, now: Instant, payload: &[u8], has_turn: bool) -> bool {
-        // Without the relay route, a node detects no congestion, and drops rumours when their queue is full.
+    fn broadcast(
+        &mut self,
+        node: &mut Node,
+        now: Instant,
+        payload: &Bytes,
+        has_turn: bool,
+    ) -> bool {
+        // Members in mode `classic` get their copies from a queue that drops rumours when it is full.
         let is_queue_long = node.rumor_bytes_waiting() > node.params().rumor_queue_bytes_max / 2;
         let must_wait = if node.is_congested() { !has_turn } else { is_queue_long };
         // Unlike the store, messages have no repair of their own, so they also wait when the node has no more room to
@@ -100,7 +189,7 @@ impl Outbox {
             // Members that do not understand the channel are no nodes, and have no subscribers. Once the gossip
             // layer leaves, only subscriber counts can still be due, and the other nodes are about to drop those.
             Ok(_) | Err(BroadcastError::NotUnderstood | BroadcastError::Left) => {}
-            Err(error) => self.warn(&error),
+            Err(error) => self.report_loss(&other_node_names(node), payload, &error),
         }
         true
     }
@@ -110,7 +199,7 @@ impl Outbox {
         &mut self,
         node: &mut Node,
         now: Instant,
-        payload: &[u8],
+        payload: &Bytes,
         recipients: &mut Vec<NodeName>,
     ) -> bool {
         while let Some(name) = recipients.last() {
@@ -126,10 +215,10 @@ impl Outbox {
                     return false;
                 }
                 Err(error @ SendError::BuffersFull { .. }) => {
-                    self.warn(&error);
+                    self.report_loss(recipients, payload, &error);
                     recipients.clear();
                 }
-                Err(error) => self.warn(&error),
+                Err(error) => self.report_loss(std::slice::from_ref(name), payload, &error),
             }
             recipients.pop();
             self.stalled_since = None;
@@ -137,11 +226,24 @@ impl Outbox {
         true
     }
 
-    fn warn(&mut self, error: &dyn std::error::Error) {
+    /// Counts and logs that some nodes may not get a payload.
+    fn report_loss(&mut self, nodes: &[NodeName], payload: &Bytes, error: &dyn std::error::Error) {
+        let Some(name) = nodes.last() else { return };
+        let messages = fanout::unpack(payload.clone()).messages.len();
+        self.lost_messages += (messages * nodes.len()) as u64;
         if let Some(suppressed) = self.warnings.pass(tokio::time::Instant::now()) {
-            tracing::warn!(%error, suppressed, "a Pub/Sub message was not sent to other nodes");
+            let node = escape(&names::text(name)).to_string();
+            tracing::warn!(%node, %error, messages, suppressed, "another node may lack Pub/Sub messages");
         }
     }
+}
+
+/// Returns whether all nodes get this node's broadcasts through relays, whose backpressure covers every member.
+fn is_paced_by_all_nodes(node: &Node) -> bool {
+    let may_have_subscribers =
+        |name: &NodeName| node.member(name.as_bytes()).is_some_and(|it| is_node(&it));
+    node.broadcast_route() == BroadcastRoute::Relays
+        && !node.members_without_relays().any(|(name, _)| may_have_subscribers(name))
 }
 
 fn other_node_names(node: &Node) -> Vec<NodeName> {

@@ -61,6 +61,11 @@ impl Clients {
         !self.shared.outbox.is_empty() || !self.shared.topics.news.is_empty()
     }
 
+    /// Returns the number of acknowledged messages that were given up, counting each once for each node that may lack it.
+    pub(crate) const fn lost_messages(&self) -> u64 {
+        self.shared.outbox.lost_messages()
+    }
+
     /// Gives up the messages that [`forward_messages`](Self::forward_messages) has left waiting. Returns their number.
     pub(crate) fn drop_unsent_messages(&mut self) -> u64 {
         let payloads = self.shared.outbox.take_all();
