@@ -14,6 +14,8 @@ tests:
       - {series: 'rumormill_label_mismatches_total{job="well", instance="a"}', values: "0x30"}
       - {series: 'rumormill_name_conflicts_total{job="well", instance="a"}', values: "0x9 4x20"}
       - {series: 'rumormill_kv_unheard_writes{job="well", instance="a"}', values: "0x9 12 0x20"}
+      - {series: 'rumormill_rumors_missed_total{job="well", instance="a"}', values: "7x30"}
+      - {series: 'rumormill_rumors_missed_total{job="well", instance="b"}', values: "7x9 _ 0x20"}
       - {series: 'rumormill_kv_disk_failing{job="well", instance="a"}', values: "0x30"}
       - {series: 'rumormill_access_file_failing{job="well", instance="a"}', values: "0x30"}
       - {series: 'rumormill_tls_certificates_expiring{job="well", instance="a"}', values: "0x30"}
@@ -61,6 +63,28 @@ tests:
           - {labels: '{alertname="KvDemoStoreFull", instance="a"}', value: 1}
           - {labels: '{alertname="KvDemoStranger", instance="a"}', value: 1}
           - {labels: '{alertname="KvDemoWritesUnheard", instance="a"}', value: 1}
+
+  - name: a cluster in which five nodes count losses in minute 10, in different ways
+    interval: 1m
+    input_series:
+      - {series: 'rumormill_rumors_missed_total{job="lossy", instance="a"}', values: "0x9 1x20"}
+      - {series: 'rumormill_rumors_dropped_total{job="lossy", instance="a"}', values: "0x9 1x20"}
+      - {series: 'rumormill_rumors_missed_total{job="lossy", instance="b"}', values: "0x30"}
+      - {series: 'rumormill_rumors_given_up_total{job="lossy", instance="b"}', values: "0x9 1x20"}
+      - {series: 'rumormill_rumors_dropped_total{job="lossy", instance="c"}', values: "0x9 1x20"}
+      - {series: 'rumormill_pubsub_messages_lost_total{job="lossy", instance="d"}', values: "0x9 1x20"}
+      - {series: 'rumormill_rumors_missed_total{job="lossy", instance="e"}', values: "0x9 1x20"}
+    promql_expr_test:
+      - {expr: ALERTS, eval_time: 9m}
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 12m
+        exp_samples:
+          - {labels: '{alertname="KvDemoBroadcastsMissed", instance="a"}', value: 1}
+          - {labels: '{alertname="KvDemoBroadcastsMissed", instance="b"}', value: 1}
+          - {labels: '{alertname="KvDemoBroadcastsMissed", instance="c"}', value: 1}
+          - {labels: '{alertname="KvDemoBroadcastsMissed", instance="d"}', value: 1}
+          - {labels: '{alertname="KvDemoBroadcastsMissed", instance="e"}', value: 1}
+      - {expr: ALERTS, eval_time: 25m}
 
   - name: a cell whose servers are restarted one right after the other, for three minutes each
     interval: 1m

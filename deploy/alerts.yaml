@@ -47,6 +47,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has writes that no other node has"
 
+      - alert: KvDemoBroadcastsMissed
+        # Each route has its own sign of a loss. Relays count it at the recipient, trees count the requests that a
+        # recipient gives up, and gossip and streams count it at the sender. Older releases lack some of these counters,
+        # so the terms are joined with `or` instead of a sum.
+        expr: |
+          increase(rumormill_rumors_missed_total[10m]) > 0
+          or increase(rumormill_rumors_given_up_total[10m]) > 0
+          or increase(rumormill_rumors_dropped_total[10m]) > 0
+          or increase(rumormill_pubsub_messages_lost_total[10m]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: Broadcasts to or from {{ $labels.instance }} were lost or given up, so subscribers may lack messages
+          description: "Keys and services repair themselves. Run `kv-demo doctor` at that node and at the writers."
+
       - alert: KvDemoDiskFailing
         expr: rumormill_kv_disk_failing > 0
         for: 1m
