@@ -178,6 +178,13 @@ def classic_node(context: Context) -> None:
     expect_verdict(first, "broadcasts reach d only by gossip", code=0)
 
 
+def classic_cluster(context: Context) -> None:
+    """In mode classic, the store keeps the queue of gossip full. That neither blocks a publisher nor costs a message."""
+    first, *_ = publish_without_relays(context, ["--mode", "classic"], ["--mode", "classic"])
+    doctor = first.cli("doctor").text
+    expect("route of broadcasts: gossip" in doctor and "relays" not in doctor, "doctor misjudges the route:", doctor)
+
+
 def unknown_neighbor(context: Context) -> None:
     """The log and doctor name a neighbour that does not exist, and doctor stops when a node joins at that address."""
     late = Node(context.program, context.folder, "late")
@@ -295,6 +302,7 @@ if __name__ == "__main__":
         publish_burst,
         forced_trees,
         classic_node,
+        classic_cluster,
         unknown_neighbor,
         stuck_recipient,
         half_load,

@@ -1,9 +1,10 @@
 //! Bursts of broadcasts on trees and in mode `classic`: writers are slowed down, and nothing is delivered twice.
 
+use core::net::SocketAddr;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
-use rumormill::{Channel, Config, Event, EventKind, Mode, Params};
+use rumormill::{BroadcastRoute, Channel, Config, Event, EventKind, Mode, Params};
 use rumormill_sim::{App, Bandwidth, Ctl, Latency, Network, ProcessId, Spawn, World, graphs};
 
 const MS: Duration = Duration::from_millis(1);
@@ -68,6 +69,40 @@ fn a_writer_that_obeys_backpressure_does_not_overrun_a_tree() {
 }
 
 #[test]
+fn a_writer_of_large_payloads_waits_for_neighbours_whose_requests_are_queued() {
+    let mut world = start_with(SIZE, &Config::quick(), |index| (index == 3).then_some(0));
+    write(&mut world, 40, 200_000, 30 * SECOND);
+    assert_eq!(fewest_received(&world), 40);
+}
+
+#[test]
+fn a_neighbour_without_a_link_back_confirms_the_payloads_that_it_fetches() {
+    // Without the ring, the second member has no link to the writer. An unconfirmed payload would wait for 3.75 s.
+    let config = Config { floor: false, ..Config::quick() };
+    let mut world = start_with(3, &config, |index| Some([1, 2, 1][index]));
+    write(&mut world, 10, 200_000, 5 * SECOND);
+    assert_eq!(fewest_received(&world), 10);
+}
+
+#[test]
+fn every_member_names_the_member_that_forces_trees_until_it_is_gone() {
+    let mut world = start_with(SIZE, &Config::quick(), |index| (index == 3).then_some(9));
+    let forcing = world.node(ProcessId::new(3)).unwrap();
+    let name = forcing.local().name.clone();
+    assert!(forcing.unknown_neighbors().eq([address(9)]));
+    for node in world.ids().map(|id| world.node(id).unwrap()) {
+        assert_eq!(node.broadcast_route(), BroadcastRoute::Trees);
+        assert!(node.members_without_relays().eq([(&name, BroadcastRoute::Trees)]));
+    }
+
+    world.set_partition(&[ProcessId::new(3)]);
+    world.run_for(60 * SECOND);
+    let node = world.node(writer()).unwrap();
+    assert_eq!(node.broadcast_route(), BroadcastRoute::Relays);
+    assert_eq!(node.members_without_relays().count(), 0);
+}
+
+#[test]
 fn a_backlog_ends_although_nobody_answers_and_never_holds_up_a_store() {
     for config in [Config::lan(), Config::quick()] {
         let mut world = start(SIZE, &Config { probe_interval: None, ..config });
@@ -93,16 +128,28 @@ fn a_lone_node_and_the_modes_of_the_thesis_have_no_backlog() {
 
 /// Starts members whose configured neighbours form a ring, so that mode `matching` uses trees.
 fn start(size: usize, config: &Config) -> World<Numbers> {
+    start_with(size, config, |index| graphs::ring(SIZE, index))
+}
+
+/// Starts members. `neighbors` returns the indices of a member's configured neighbours.
+fn start_with<I: IntoIterator<Item = usize>>(
+    size: usize,
+    config: &Config,
+    neighbors: impl Fn(usize) -> I,
+) -> World<Numbers> {
     let network = Network { latency: Latency::Uniform(2 * MS), ..Network::default() };
     let mut world = World::new(1, network);
-    let addr = |index| Spawn::numbered(index, Params::lan()).addr;
     world.spawn_known((0..size).map(|index| {
-        let neighbors = graphs::ring(SIZE, index).into_iter().map(addr).collect();
+        let neighbors = neighbors(index).into_iter().map(address).collect();
         let params = Params::try_from(Config { neighbors, ..config.clone() }).unwrap();
         (Spawn::numbered(index, params), Numbers::default())
     }));
     world.run_for(2 * SECOND);
     world
+}
+
+fn address(index: usize) -> SocketAddr {
+    Spawn::numbered(index, Params::lan()).addr
 }
 
 fn writer() -> ProcessId {

@@ -346,6 +346,57 @@ fn a_member_that_is_left_behind_is_named() {
     assert_eq!(found, ["b cannot keep up with the broadcasts of this node"]);
 }
 
+/// Returns the evidence of `me` in a cluster with `b`. `without_relays` has the members that do not relay, and their routes.
+fn route_evidence(route: &str, without_relays: &[(&str, &str)]) -> Evidence {
+    let mut lines = vec![
+        format!("rumormill_broadcast_route{{route=\"{route}\"}} 1"),
+        format!("rumormill_members_without_relays {}", without_relays.len()),
+    ];
+    lines.extend(without_relays.iter().map(|(member, route)| {
+        format!("rumormill_member_without_relays{{member=\"{member}\",route=\"{route}\"}} 1")
+    }));
+    let mut evidence = evidence(&[("b", Reach::Both)]);
+    evidence.add_metrics(&lines.join("\n"));
+    // A cell's server adds its metrics in several parts.
+    evidence.add_metrics("rumormill_cell_voters 1\n");
+    evidence
+}
+
+#[test]
+fn a_note_names_the_route_and_the_member_that_forces_it() {
+    for (route, member, words) in [
+        ("trees", ("b", "trees"), "by trees instead of relays, because b cannot relay"),
+        ("trees", ("me", "trees"), "by trees instead of relays, because of the settings of this"),
+        ("gossip", ("me", "gossip"), "by gossip instead of relays, because of the settings of"),
+        ("relays", ("b", "gossip"), "reach b only by gossip"),
+    ] {
+        let found = diagnose(&route_evidence(route, &[member]));
+        assert!(found.len() == 1 && found[0].is_note && found[0].what.contains(words), "{found:?}");
+    }
+}
+
+#[test]
+fn a_route_that_all_members_have_chosen_needs_no_note() {
+    assert_eq!(diagnose(&route_evidence("relays", &[])), []);
+    for route in ["trees", "gossip"] {
+        let evidence = route_evidence(route, &[("me", route), ("b", route)]);
+        assert_eq!((diagnose(&evidence), evidence.broadcast_route()), (vec![], Some(route)));
+    }
+}
+
+#[test]
+fn a_neighbour_that_is_no_member_is_a_fault() {
+    let mut evidence = evidence(&[("b", Reach::Both)]);
+    evidence.add_metrics(
+        "rumormill_broadcast_route{route=\"relays\"} 1\nrumormill_neighbor_unknown{address=\"[::1]:9\"} 1\n",
+    );
+    let found = diagnose(&evidence);
+    assert!(
+        found.len() == 1 && !found[0].is_note && found[0].what.ends_with("[::1]:9"),
+        "{found:?}"
+    );
+}
+
 /// Returns the evidence of a node that cannot read Raft's list. Each server has its state and its announced health, which
 /// is empty before the cell has formed.
 fn gossiped_evidence(servers: &[(&str, &str)]) -> Evidence {

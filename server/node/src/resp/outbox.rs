@@ -163,6 +163,12 @@ impl Outbox {
         if len > node.broadcast_len_max() {
             return false;
         }
+        // Random gossip misses a member now and then, even in an idle cluster, and nobody notices. We avoid gossip for as
+        // long as the node can keep a stream open to every member.
+        let has_streams_for_all = node.live_members() <= node.params().streams_max / 2;
+        if node.broadcast_route() == BroadcastRoute::Gossip && has_streams_for_all {
+            return false;
+        }
         is_paced_by_all_nodes(node)
             || !node.is_backlogged()
                 && node.rumor_bytes_waiting() <= GOSSIP_QUEUE_BYTES_MAX
