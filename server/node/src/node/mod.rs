@@ -17,6 +17,7 @@ mod metrics;
 mod name_conflicts;
 mod named_cell;
 mod persistence;
+mod route_log;
 mod seeds;
 mod setup;
 mod snapshot;
