@@ -3,6 +3,7 @@
 
 import json
 import shutil
+import time
 from collections.abc import Sequence
 
 from harness import Context, Node, expect, main, wait_until
@@ -71,5 +72,95 @@ def stopped_node(context: Context) -> None:
     back_up_and_restore(context, ["a", "b"], is_running=False)
 
 
+def start_voters(context: Context, algorithm: str) -> list[Node]:
+    flags = ["--election", algorithm, "--expect", "3"]
+    nodes = [context.node(name, *flags, data_dir=context.folder / name) for name in "abc"]
+    for node in nodes:
+        node.join = [other for other in nodes if other is not node]
+        expect(node.cli("join", node.join[0].gossip_address).ok, f"{node.name} cannot join")
+    return nodes
+
+
+def read_epoch(node: Node) -> int | None:
+    response = node.get("/leader")
+    return (response.json()["basis"] or {}).get("quorum", {}).get("epoch") if response.ok else None
+
+
+def wait_for_epoch(nodes: Sequence[Node], after: int = 0) -> int:
+    """Waits until all `nodes` follow the leader of one epoch, and returns that epoch."""
+
+    def agreed() -> int | None:
+        epochs = {read_epoch(node) or 0 for node in nodes}
+        return min(epochs) if len(epochs) == 1 and min(epochs) > after else None
+
+    return wait_until(agreed, f"{[node.name for node in nodes]} follow a leader of an epoch above {after}")
+
+
+def voters(context: Context) -> None:
+    """The votes survive the restore of the whole cluster, so no epoch is used again."""
+    nodes = start_voters(context, "votes")
+    backup = context.folder / "backup.redb"
+    wait_until(lambda: nodes[0].cli("backup", backup).ok, "the running node is backed up")
+    before = wait_for_epoch(nodes)
+    for node in nodes:
+        node.kill()
+    shutil.copy(backup, context.folder / "a" / "store.redb")
+    for node in nodes[1:]:
+        for file in ("store.redb", "store.watermark"):
+            (context.folder / node.name / file).unlink()
+        node.start()
+    expect(wait_for_epoch(nodes[1:]) > before, "a second leader is elected in the epoch", before)
+    nodes[0].start()
+    wait_for_epoch(nodes, before)
+
+
+def restore_one_voter(context: Context, algorithm: str, is_whole_directory: bool) -> None:
+    """`a` and `b` elect a leader while `c` is down. Then `a` is restored, and meets only `c`."""
+    a, b, c = start_voters(context, algorithm)
+    first = wait_for_epoch([a, b, c])
+    backup = context.folder / "backup"
+    backup.mkdir()
+    if not is_whole_directory:
+        wait_until(lambda: a.cli("backup", backup / "store.redb").ok, "the running node is backed up")
+    for node in (a, b, c):
+        node.kill()
+    if is_whole_directory:
+        shutil.copytree(context.folder / "a", backup, dirs_exist_ok=True)
+    a.start()
+    b.start()
+    forgotten = wait_for_epoch([a, b], first)
+    a.kill()
+    b.kill()
+
+    a.data_dir = backup
+    a.start()
+    c.start()
+    a.wait_listening()
+    wait_until(lambda: len(a.get("/members").json()["members"]) > 1, "a and c have met")
+    # Two voters that trust their votes elect a leader within two seconds.
+    deadline = time.monotonic() + 4
+    while time.monotonic() < deadline:
+        epoch = read_epoch(c)
+        expect(epoch is None or epoch > forgotten, "a second leader is elected in the epoch", epoch)
+        time.sleep(0.05)
+    expect("takes no part in elections" in a.log(), "the log does not explain why there is no leader")
+    b.start()
+    wait_for_epoch([a, b, c], forgotten)
+    # The restored node is a full voter again, also after a restart.
+    b.kill()
+    a.restart()
+    wait_for_epoch([a, c], forgotten)
+
+
+def voter_on_a_new_disk(context: Context) -> None:
+    """A voter that has only a backup of its store does not vote again in an epoch that it has forgotten."""
+    restore_one_voter(context, "votes", is_whole_directory=False)
+
+
+def voter_from_a_copy(context: Context) -> None:
+    """Neither does a voter whose whole data directory is an older copy."""
+    restore_one_voter(context, "zookeeper", is_whole_directory=True)
+
+
 if __name__ == "__main__":
-    main(one_node, three_nodes, stopped_node)
+    main(one_node, three_nodes, stopped_node, voters, voter_on_a_new_disk, voter_from_a_copy)

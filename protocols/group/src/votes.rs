@@ -431,6 +431,21 @@ impl<K: Clone + Ord> Votes<K> {
         }
     }
 
+    /// Keeps this voter from voting and from standing until [`end_abstention`](Self::end_abstention) is called. The caller
+    /// must withhold heartbeats meanwhile.
+    pub(crate) const fn abstain(&mut self) {
+        self.promised_until = NEVER;
+        self.stand_at = NEVER;
+    }
+
+    /// Lets this voter take part again, with its vote in the current epoch spent.
+    pub(crate) fn end_abstention(&mut self, now: Instant) {
+        self.ballot.vote = Some(self.own.clone());
+        // As after any start, a promise of the previous boot may still hold.
+        self.promised_until = now + PROMISE;
+        self.reset_election_timeout(now);
+    }
+
     /// Number of votes that form a majority.
     pub(crate) const fn needed(&self) -> usize {
         self.needed

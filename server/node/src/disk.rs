@@ -1,13 +1,15 @@
 //! Persistence of a node's store: one file, written by a dedicated thread so that a slow disk does not stall gossip.
 //!
 //! The file is a redb database with two tables. `about` holds the format version, the node's name and version vector, a
-//! clean-shutdown marker, the known members and the last vote in an election. `items` holds a record for each key.
+//! clean-shutdown marker and the known members. `items` holds a record for each key.
 //! Related changes are written in one transaction, so a crash leaves the file at a transaction boundary. A second file,
-//! `store.watermark`, records the last commit, so that lost transactions are detected.
+//! `store.watermark`, records the last commit, so that lost transactions are detected. A third file holds the last
+//! [`vote`] in an election.
 
 mod backup;
 mod progress;
 mod sort;
+mod vote;
 mod writer;
 
 use std::borrow::Cow;
@@ -26,6 +28,7 @@ use rumormill_host::watermark::{Position, Watermark, find_loss, report_replaced}
 use thiserror::Error;
 
 pub(crate) use backup::SnapshotReply;
+use vote::{StoredVote, VOTE_FILE};
 use writer::{Files, FreeSpace, Job, Writer};
 
 const FILE: &str = "store.redb";
@@ -40,6 +43,7 @@ const FORMAT_KEY: &str = "format";
 const ORIGIN_STATE_KEY: &str = "known";
 const CLOSED_KEY: &str = "closed";
 const MEMBERS_KEY: &str = "members";
+/// Key under which releases up to 0.1.5 stored the vote.
 const BALLOT_KEY: &str = "ballot";
 const POSITION_KEY: &str = "position";
 
@@ -167,6 +171,7 @@ pub struct Disk {
     writer: storage::WorkerThread<Job>,
     written: u64,
     free_space: FreeSpace,
+    may_vote_be_outdated: bool,
 }
 
 impl Disk {
@@ -207,15 +212,18 @@ impl Disk {
             report_replaced(&path, &positions);
         }
         let loss = find_loss(position, &positions).filter(|_| !is_new);
+        // A backup has no commit position. Without creation times, other copies cannot be told from the original.
+        let is_copy =
+            is_closed && (position.is_none() || (!creation_time.is_empty() && !content.is_whole));
+        let in_store =
+            StoredVote { ballot: content.ballot, may_be_outdated: is_copy || loss.is_some() };
+        let vote = StoredVote::open(&folder.join(VOTE_FILE), in_store).map_err(folder_error)?;
+        content.ballot = vote.ballot;
         if let Some(reason) = loss {
             if is_closed {
                 // Damage makes redb fall back by one commit, and several commits lie between a clean shutdown and the
                 // next acknowledged write. So somebody has put an older file here.
-                tracing::warn!(
-                    "{}: the store is an older copy, such as a backup: the node starts with it, and gets later writes from \
-                     the nodes that have them",
-                    path.display()
-                );
+                report_older_copy(&path);
                 // In this order, a crash leaves a file that is still recognized as a copy.
                 write_metadata(&database, CLOSED_KEY, CLOSED_ELSEWHERE).map_err(open_error)?;
                 watermark.clear().map_err(folder_error)?;
@@ -242,7 +250,13 @@ impl Disk {
             Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
-        Ok((Self { writer, written: 0, free_space }, content))
+        let may_vote_be_outdated = vote.may_be_outdated;
+        Ok((Self { writer, written: 0, free_space, may_vote_be_outdated }, content))
+    }
+
+    /// Returns whether the node may have voted after [`Saved::ballot`], because that vote was restored or damaged.
+    pub(crate) const fn may_vote_be_outdated(&self) -> bool {
+        self.may_vote_be_outdated
     }
 
     /// Returns how many bytes of changes may be pending before clients must wait, so that the disk has space for every
@@ -276,6 +290,14 @@ impl Disk {
     pub fn save_members(&self, members: Vec<SocketAddr>) {
         self.writer.send(Job::Members(members));
     }
+}
+
+fn report_older_copy(path: &Path) {
+    tracing::warn!(
+        "{}: the store is an older copy, such as a backup: the node starts with it, and gets later writes from the nodes \
+         that have them",
+        path.display()
+    );
 }
 
 /// Logs that the store has lost transactions, and copies the file aside if the disk has the space. The copy is only a
@@ -321,7 +343,11 @@ fn unsupported_format(database: &Database) -> Result<Option<String>, StorageErro
 /// Returns the file's creation time, or an empty string if the system has none. Distinguishes the file from its copies,
 /// which may lack later writes.
 fn creation_time(path: &Path) -> String {
-    let created = fs::metadata(path).and_then(|about| about.created()).ok();
+    format_creation_time(fs::metadata(path))
+}
+
+fn format_creation_time(metadata: io::Result<fs::Metadata>) -> String {
+    let created = metadata.and_then(|about| about.created()).ok();
     let created = created.and_then(|created| created.duration_since(std::time::UNIX_EPOCH).ok());
     created.map(|created| created.as_nanos().to_string()).unwrap_or_default()
 }
@@ -520,6 +546,37 @@ mod tests {
         assert_eq!(open(&folder, Fsync::No).unwrap().1.ballot, b"b in epoch 3"[..]);
     }
 
+    /// Returns the stored ballot, and whether that ballot may be outdated.
+    fn open_vote(folder: &Folder) -> (Bytes, bool) {
+        let (disk, saved) = open(folder, Fsync::No).unwrap();
+        (saved.ballot, disk.may_vote_be_outdated())
+    }
+
+    #[test]
+    fn a_vote_of_release_0_1_5_moves_out_of_the_store() {
+        let folder = Folder::new("old-ballot");
+        assert_eq!(open_vote(&folder), (Bytes::new(), false));
+        let database = Database::create(folder.0.join(FILE)).unwrap();
+        write_metadata(&database, BALLOT_KEY, b"a vote").unwrap();
+        drop(database);
+        assert_eq!(open_vote(&folder), ("a vote".into(), false));
+        fs::remove_file(folder.0.join(FILE)).unwrap();
+        assert_eq!(open_vote(&folder), ("a vote".into(), false));
+    }
+
+    #[test]
+    fn a_copied_store_without_a_vote_is_remembered_until_the_next_vote() {
+        let folder = Folder::new("lost-ballot");
+        fs::write(folder.0.join(FILE), include_bytes!("../tests/stores/format-1.redb")).unwrap();
+        for _ in 0..2 {
+            assert_eq!(open_vote(&folder), (Bytes::new(), true));
+        }
+        open(&folder, Fsync::No).unwrap().0.write_ballot("a vote".into());
+        assert_eq!(open_vote(&folder), ("a vote".into(), false));
+        fs::write(folder.0.join(VOTE_FILE), "damaged").unwrap();
+        assert_eq!(open_vote(&folder), (Bytes::new(), true));
+    }
+
     #[test]
     fn a_full_or_read_only_disk_is_not_reported_as_damage() {
         for (kind, fix) in [
@@ -639,7 +696,7 @@ mod tests {
             fs::copy(folder.0.join(name), crashed.0.join(name)).unwrap();
         }
         drop(disk);
-        assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 2, "nothing is copied aside");
+        assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 3, "only the vote is added");
         for folder in [&crashed, &folder] {
             assert_eq!(
                 store(open(folder, Fsync::Always).unwrap().1).get(b"key"),

@@ -55,6 +55,11 @@ impl GroupView {
 
 /// An election algorithm. It receives messages only from live members, and must tolerate loss, duplication and delay.
 pub(super) trait ElectionProtocol: fmt::Debug + Send {
+    /// Distrusts the stored ballot, if the algorithm has ballots. Call this method before any other.
+    fn begin_recovery(&mut self, now: Instant) {
+        let _ = now;
+    }
+
     /// Handles a change of the view. `joined` lists the new members. Other members may have left.
     fn on_view(&mut self, now: Instant, view: &GroupView, joined: &[Peer]) {
         let _ = (now, view, joined);

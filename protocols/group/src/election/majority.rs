@@ -9,6 +9,7 @@ use bytes::Bytes;
 use rumormill::{Instant, NodeName};
 
 use super::contest::{ElectionProtocol, GroupView};
+use super::recovery::Recovery;
 use crate::codec::{Malformed, Reader};
 use crate::machine::Peer;
 use crate::votes::{Ballot, Position, VoteMessage, Votes};
@@ -17,17 +18,25 @@ use crate::votes::{Ballot, Position, VoteMessage, Votes};
 #[derive(Debug)]
 pub(super) struct Majority {
     pub(super) votes: Votes<NodeName>,
-    saved: Ballot<NodeName>,
+    /// The ballot that the application has stored, or `None` if that ballot may be outdated.
+    saved: Option<Ballot<NodeName>>,
+    /// Set while the voter abstains, because its stored ballot may be outdated.
+    recovery: Option<Recovery>,
 }
 
 impl Majority {
     pub(super) fn new(now: Instant, own: &Peer, ballot: Ballot<NodeName>, seed: [u8; 32]) -> Self {
-        let saved = ballot.clone();
-        Self { votes: Votes::new(now, own.name.clone(), ballot, seed), saved }
+        let saved = Some(ballot.clone());
+        Self { votes: Votes::new(now, own.name.clone(), ballot, seed), saved, recovery: None }
     }
 }
 
 impl ElectionProtocol for Majority {
+    fn begin_recovery(&mut self, now: Instant) {
+        self.votes.abstain();
+        (self.saved, self.recovery) = (None, Some(Recovery::new(now)));
+    }
+
     fn on_view(&mut self, _: Instant, view: &GroupView, _: &[Peer]) {
         let voters = view.live.iter().map(|peer| peer.name.clone()).collect();
         self.votes.set_voters(voters, view.quorum());
@@ -42,16 +51,31 @@ impl ElectionProtocol for Majority {
     ) -> Result<(), Malformed> {
         let word = VoteMessage::read(body)?;
         body.end("word")?;
+        // Acknowledging a heartbeat could renew the lease of a leader whose successor the forgotten vote has elected.
+        if self.recovery.is_some() && matches!(word, VoteMessage::Beat { .. }) {
+            return Ok(());
+        }
         self.votes.on_word(now, &from.name, word);
+        if let (Some(recovery), VoteMessage::Newer { epoch }) = (&mut self.recovery, word)
+            && epoch <= self.votes.ballot().epoch
+        {
+            recovery.on_answer(&from.name);
+        }
         Ok(())
     }
 
-    fn on_tick(&mut self, now: Instant, _: &GroupView) {
+    fn on_tick(&mut self, now: Instant, view: &GroupView) {
+        if self.recovery.take_if(|recovery| recovery.is_complete(view)).is_some() {
+            self.votes.end_abstention(now);
+        }
+        if let Some(recovery) = &mut self.recovery {
+            recovery.on_tick(now, view);
+        }
         self.votes.on_tick(now);
     }
 
     fn wake_at(&self, now: Instant) -> Option<Instant> {
-        Some(self.votes.wake_at(now))
+        Some(self.recovery.as_ref().map_or_else(|| self.votes.wake_at(now), |it| it.ask_at))
     }
 
     fn leader(&self, now: Instant, view: &GroupView) -> Option<(Peer, Option<u64>)> {
@@ -66,7 +90,8 @@ impl ElectionProtocol for Majority {
 
     fn next_message(&mut self, view: &GroupView) -> Option<(Peer, Vec<u8>)> {
         loop {
-            let (to, word) = self.votes.next_word()?;
+            let question = self.recovery.as_mut().and_then(Recovery::next_question);
+            let (to, word) = question.or_else(|| self.votes.next_word())?;
             if let Some(to) = view.live_peer(&to) {
                 let mut out = Vec::new();
                 word.put(&mut out);
@@ -77,11 +102,12 @@ impl ElectionProtocol for Majority {
 
     fn unsaved(&mut self) -> Option<Bytes> {
         let ballot = self.votes.ballot();
-        if *ballot == self.saved {
+        // A ballot that was stored during the recovery would be trusted after the next restart.
+        if self.recovery.is_some() || self.saved.as_ref() == Some(ballot) {
             return None;
         }
-        self.saved = ballot.clone();
-        Some(self.saved.to_bytes())
+        self.saved = Some(ballot.clone());
+        Some(ballot.to_bytes())
     }
 
     fn set_position(&mut self, position: Position) {

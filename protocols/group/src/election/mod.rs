@@ -21,6 +21,7 @@ mod bully;
 mod contest;
 mod highest;
 mod majority;
+mod recovery;
 mod rendezvous;
 mod ring;
 mod zookeeper;
@@ -204,6 +205,18 @@ impl Election {
         let view =
             GroupView { own, live: BTreeSet::new(), dead: BTreeSet::new(), expected, number: 0 };
         Self { algorithm, view, contest, leadership: None, outputs: VecDeque::new(), wake_at: None }
+    }
+
+    /// Creates a member that may have voted after [`Terms::ballot`], for example because it was restored from a backup.
+    ///
+    /// The member neither votes nor follows a leader until all other members have told it their epochs. That includes
+    /// dead members, and as many members as [`Terms::expected`] says, which must therefore not be 0. The first
+    /// [`Event::Save`] marks the end of the wait. If the member restarts before that event, use this function again.
+    #[must_use]
+    pub fn with_outdated_ballot(now: Instant, own: Peer, terms: Terms) -> Self {
+        let mut election = Self::new(now, own, terms);
+        election.contest.begin_recovery(now);
+        election
     }
 
     /// Algorithm of the election.

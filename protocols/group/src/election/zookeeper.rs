@@ -130,6 +130,10 @@ impl ZooKeeper {
 }
 
 impl ElectionProtocol for ZooKeeper {
+    fn begin_recovery(&mut self, now: Instant) {
+        self.majority.begin_recovery(now);
+    }
+
     fn on_view(&mut self, now: Instant, view: &GroupView, joined: &[Peer]) {
         self.majority.on_view(now, view, joined);
     }

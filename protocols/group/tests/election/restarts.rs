@@ -78,3 +78,32 @@ fn who_starts_elects_nobody_while_a_promise_may_hold() {
     assert_eq!(asked(&mut voter, start + PROMISE / 2, "b", 5), []);
     assert_ne!(asked(&mut voter, start + PROMISE, "b", 5), []);
 }
+
+/// The voter has elected `b` in epoch 5, and is restored from a backup of epoch 4. `c` has missed that election.
+#[test]
+fn a_restored_voter_abstains_until_all_others_have_told_their_epochs() {
+    let ballot = Ballot { epoch: 4, vote: None };
+    let terms = Terms { algorithm: Algorithm::Votes, expected: 3, ballot, seed: [7; 32] };
+    let mut voter = Election::with_outdated_ballot(Instant::ZERO, peer("a"), terms);
+    voter.handle_members(Instant::ZERO, &BTreeSet::from(["a", "c"].map(peer)));
+    assert_eq!(told(&mut voter, Instant::ZERO, "c", VoteMessage::Newer { epoch: 4 }), []);
+
+    let later = Instant::ZERO + PROMISE * 60;
+    voter.handle_tick(later);
+    assert_eq!(asked(&mut voter, later, "c", 5), []);
+    assert_eq!(told(&mut voter, later, "c", VoteMessage::Beat { epoch: 4, sent: 0 }), []);
+
+    let later = later + PROMISE;
+    voter.handle_members(later, &BTreeSet::from(["a", "b", "c"].map(peer)));
+    voter.handle_tick(later);
+    let question = encode(VoteMessage::Ask { epoch: 0, is_trial: true, position: (0, 0) });
+    let outputs = told(&mut voter, later, "b", VoteMessage::Newer { epoch: 5 });
+    assert_eq!(outputs, [Output::Send(peer("b"), question)], "nothing is stored yet");
+
+    voter.handle_tick(later);
+    let Output::Event(Event::Save(saved)) = voter.poll_output() else { panic!("no ballot") };
+    assert_eq!(Ballot::from_bytes(&saved).unwrap().epoch, 5);
+    assert_eq!(asked(&mut voter, later + PROMISE, "c", 5), []);
+    let yes = encode(VoteMessage::Yes { epoch: 6, is_trial: false });
+    assert!(asked(&mut voter, later + PROMISE, "c", 6).contains(&Output::Send(peer("c"), yes)));
+}

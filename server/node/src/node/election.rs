@@ -36,6 +36,8 @@ pub(crate) struct Elector {
     seat: MachineDriver<Election>,
     /// Number of the change that holds the vote. The election is paused until that change is durable.
     awaited_change: Option<u64>,
+    /// Whether the node waits for the other voters' epochs, because its stored vote may be outdated.
+    is_recovering: bool,
     /// Number of leader changes.
     pub(super) changes: u64,
 }
@@ -46,16 +48,28 @@ impl Elector {
         now: Instant,
         candidacy: Candidacy,
         ballot: Ballot<rumormill::NodeName>,
+        may_be_outdated: bool,
         seed: [u8; 32],
     ) -> Self {
         let Candidacy { algorithm, expected } = candidacy;
         let name = algorithm.name();
         let takes_part = move |member: &Member<'_>| member.tag(TAG) == Some(name);
+        let is_recovering = may_be_outdated && algorithm.is_agreed();
+        if is_recovering {
+            tracing::warn!(
+                "the stored vote is a copy, is damaged, or is missing beside a restored store: the node takes no part in \
+                 elections until all other voters of --expect {expected} have answered, so start any that are down"
+            );
+        }
         let terms = Terms { algorithm, expected, ballot, seed };
         let seat = MachineDriver::new(node, ELECTION, name, Box::new(takes_part), |own| {
-            Election::new(now, own, terms)
+            if is_recovering {
+                Election::with_outdated_ballot(now, own, terms)
+            } else {
+                Election::new(now, own, terms)
+            }
         });
-        Self { seat, awaited_change: None, changes: 0 }
+        Self { seat, awaited_change: None, is_recovering, changes: 0 }
     }
 
     /// Handles an event of the node. Returns `true` if the event concerns only the election.
@@ -73,6 +87,9 @@ impl Elector {
         while self.awaited_change.is_none() {
             match ctl.act(key, |node, now| self.seat.poll(node, now)) {
                 Some(Event::Save(ballot)) => {
+                    if core::mem::take(&mut self.is_recovering) {
+                        tracing::info!("all other voters have answered: the node votes again");
+                    }
                     self.awaited_change = store_service.save_ballot(ballot);
                 }
                 Some(Event::Changed(leadership)) => {

@@ -131,10 +131,10 @@ pub fn run_with_extra(
         let name = names::text(node.local().name);
         observer.on_start(wall(), node, setup.trace_name.as_ref().unwrap_or(&name));
     }
-    let OpenedStore { mut store_service, members, ballot } = open_store(node, storage, &handle)?;
+    let OpenedStore { mut store_service, members, vote } = open_store(node, storage, &handle)?;
     store_service.configure_tombstones(extra.tombstone_time, extra.tombstone_memory);
     let elector =
-        setup.election.clone().map(|election| join_election(node, now, storage, election, &ballot));
+        setup.election.clone().map(|election| join_election(node, now, storage, election, &vote));
     let elector = elector.transpose()?;
     let (clients, resp) = open_resp(setup, storage, extra)?.unzip();
     let bound = runtime.local_addr(key);
@@ -235,8 +235,15 @@ struct OpenedStore {
     store_service: StoreService,
     /// Members known in the last run.
     members: Vec<SocketAddr>,
-    /// Last vote in an election; empty if there is none.
+    vote: LastVote,
+}
+
+/// The node's last vote in an election, as found on its disk.
+#[derive(Default)]
+struct LastVote {
+    /// Empty if no vote is known.
     ballot: Bytes,
+    may_be_outdated: bool,
 }
 
 fn open_store(
@@ -255,7 +262,10 @@ fn open_store(
     let open = |folder: &PathBuf| Disk::open(folder, storage.fsync, on_synced);
     let disk = storage.data_dir.as_ref().map(open).transpose()?;
     let members = disk.iter().flat_map(|(_, saved)| saved.members.clone()).collect::<Vec<_>>();
-    let ballot = disk.as_ref().map(|(_, saved)| saved.ballot.clone()).unwrap_or_default();
+    let vote = disk.as_ref().map_or_else(LastVote::default, |(disk, saved)| LastVote {
+        ballot: saved.ballot.clone(),
+        may_be_outdated: disk.may_vote_be_outdated(),
+    });
     let disk = disk.map(|(disk, saved)| (Persistence::new(disk, storage.fsync), saved));
     let store_service =
         StoreService::new(node, random_seed()?, storage.limits(), disk).map_err(|error| {
@@ -264,7 +274,7 @@ fn open_store(
                 reason: error.to_string(),
             }
         })?;
-    Ok(OpenedStore { store_service, members, ballot })
+    Ok(OpenedStore { store_service, members, vote })
 }
 
 /// Makes the node a participant of an election, with its persisted vote.
@@ -273,14 +283,15 @@ fn join_election(
     now: Instant,
     storage: &Storage,
     candidacy: Candidacy,
-    ballot: &Bytes,
+    vote: &LastVote,
 ) -> Result<Elector, NodeError> {
+    let ballot = &vote.ballot;
     let ballot = if ballot.is_empty() { Ok(Ballot::default()) } else { Ballot::from_bytes(ballot) };
     let ballot = ballot.map_err(|error| DiskError::Foreign {
         path: storage.data_dir.clone().unwrap_or_default(),
         reason: format!("its last vote cannot be read: {error}"),
     })?;
-    Ok(Elector::new(node, now, candidacy, ballot, random_seed()?))
+    Ok(Elector::new(node, now, candidacy, ballot, vote.may_be_outdated, random_seed()?))
 }
 
 fn start_agent(
