@@ -108,17 +108,23 @@ for file in sorted(here.glob("*.service")):
         sys.exit("\n".join(wrong))
 
 image = dict(re.findall(r"(KV_DEMO_\w+)=(\S+)", (here / "Containerfile").read_text()))
-for file in sorted(here.glob("compose*.yaml")):
+composed = {}
+for file in (here / "compose.yaml", here / "compose-cell.yaml", here / "compose-both.yaml"):
     text = re.sub(r"\$\{KV_DEMO_HTTP_TOKEN.*?\}", "s3cret", file.read_text())
     for name, service in yaml.safe_load(text)["services"].items():
+        # Compose merges a service with the service of the same name in an earlier file.
+        earlier = composed.get(name, {"environment": {}})
+        service = composed[name] = {**earlier, **service, "environment": earlier["environment"] | service["environment"]}
         command = service.get("entrypoint", ["node"])[-1]
         check(f"{file.name}, {name}", command, service["command"], {**image, **service["environment"]})
 
 
 def referenced(source: dict[str, dict[str, str]], fields: dict[str, str]) -> str:
-    """Returns the value of a variable that Kubernetes takes from the secret or from a field of the pod."""
+    """Returns the value of a variable that Kubernetes takes from the secret, the ConfigMap or a field of the pod."""
     if "secretKeyRef" in source:
         return (folder / source["secretKeyRef"]["key"]).read_text()
+    if "configMapKeyRef" in source:
+        return {"label": "production", "label-incoming": "off", "label-outgoing": "on"}[source["configMapKeyRef"]["key"]]
     return fields[source["fieldRef"]["fieldPath"]]
 
 

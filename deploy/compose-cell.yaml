@@ -7,6 +7,8 @@ x-server: &server
   pull_policy: never
   entrypoint: [kv-demo, cell]
   restart: on-failure
+  # A server hands over its leadership and leaves before it exits. Docker's default is 10 s.
+  stop_grace_period: 30s
   environment:
     KV_DEMO_EXPECT: "3"
     KV_DEMO_JOIN: server1,server2,server3

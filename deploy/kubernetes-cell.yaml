@@ -1,4 +1,4 @@
-# A cell of three servers. docs/how-to/deploying.md has the two steps before `kubectl apply`: the image and the secrets.
+# A cell of three servers. docs/how-to/deploying.md has the steps before `kubectl apply`: image, secrets and label.
 
 # For clients: the servers that know a leader.
 apiVersion: v1
@@ -10,7 +10,7 @@ spec:
   ports:
     - {name: http, port: 8500}
 ---
-# The servers find each other through this name.
+# Servers and nodes find the servers through this name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -23,6 +23,9 @@ spec:
   ports:
     - {name: gossip, port: 7946}
     - {name: gossip-udp, port: 7946, protocol: UDP}
+    # Servers dial each other's pods for Raft, and nodes dial the servers' pods for HTTP.
+    - {name: peers, port: 8946}
+    - {name: http, port: 8500}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -39,10 +42,11 @@ metadata:
   name: kv-demo-cell
 spec:
   serviceName: kv-demo-cell-members
+  # Remove a server from the cell before you lower this number: see docs/how-to/deploying.md.
   replicas: 3
   # A quorum must start together. Upgrades still go one by one.
   podManagementPolicy: Parallel
-  # Gives a restarted server time to catch up before the next one stops.
+  # A margin between two restarts. Some versions of Kubernetes ignore it under Parallel, and wait only for readiness.
   minReadySeconds: 10
   selector:
     matchLabels: {app: kv-demo-cell}
@@ -50,6 +54,8 @@ spec:
     metadata:
       labels: {app: kv-demo-cell}
     spec:
+      # Covers the pause of 5 s before the stop, and 30 s in which a server hands over its leadership and leaves.
+      terminationGracePeriodSeconds: 40
       automountServiceAccountToken: false
       # Service links would be variables that begin with KV_DEMO_, like the server's own.
       enableServiceLinks: false
@@ -72,12 +78,24 @@ spec:
           args:
             # Only counts while there is no cell: later servers join the cell that runs.
             - --expect=3
-            - --join=kv-demo-cell-members
+            # The second name belongs to kubernetes.yaml. Servers that all return at new addresses meet the nodes there.
+            - --join=kv-demo-cell-members,kv-demo-members
             - --encrypt-key-file=/secrets/keys
             # Clients need it, probes do not.
             - --http-token-file=/secrets/token
             - --require-token
           env:
+            # Commands that are run by `kubectl exec` read the token here.
+            - name: KV_DEMO_HTTP_TOKEN
+              valueFrom: {secretKeyRef: {name: kv-demo, key: token}}
+            # The cluster's label, which nodes and servers share. Without the ConfigMap, the cluster has no label. A running
+            # cluster needs the other two keys while it gets a label: see docs/how-to/deploying.md.
+            - name: KV_DEMO_LABEL
+              valueFrom: {configMapKeyRef: {name: kv-demo, key: label, optional: true}}
+            - name: KV_DEMO_LABEL_INCOMING
+              valueFrom: {configMapKeyRef: {name: kv-demo, key: label-incoming, optional: true}}
+            - name: KV_DEMO_LABEL_OUTGOING
+              valueFrom: {configMapKeyRef: {name: kv-demo, key: label-outgoing, optional: true}}
             # The pod keeps its name when it moves, and gets another address.
             - name: KV_DEMO_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -86,6 +104,9 @@ spec:
             # Brackets, because it may be an IPv6 address.
             - name: KV_DEMO_BIND
               value: "[$(POD_IP)]:7946"
+            # The port for Raft. By default, a server may take another port than the one that is declared below.
+            - name: KV_DEMO_PEERS
+              value: "[$(POD_IP)]:8946"
             - name: KV_DEMO_HTTP
               # All addresses, IPv4 and IPv6: probes ask at that of the pod.
               value: "[::]:8500"
@@ -94,6 +115,10 @@ spec:
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: peers, containerPort: 8946}
             - {name: http, containerPort: 8500}
+          lifecycle:
+            # Services stop sending clients to a pod only some time after its deletion, so the server serves on for a moment.
+            # The image has no shell. This action needs Kubernetes 1.30.
+            preStop: {sleep: {seconds: 5}}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5

@@ -1,4 +1,4 @@
-# A cluster of three nodes. docs/how-to/deploying.md has the two steps before `kubectl apply`: the image and the secrets.
+# A cluster of three nodes. docs/how-to/deploying.md has the steps before `kubectl apply`: image, secrets and label.
 
 # For clients: the nodes that have caught up.
 apiVersion: v1
@@ -10,7 +10,7 @@ spec:
   ports:
     - {name: http, port: 30500}
 ---
-# For the nodes: through this name they find each other.
+# Nodes and servers find the nodes through this name.
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,7 +42,7 @@ spec:
   replicas: 3
   # No node waits for another one to start. Upgrades go one by one all the same.
   podManagementPolicy: Parallel
-  # The others take a restarted node back when its leave message is some seconds old.
+  # A margin between two restarts. Some versions of Kubernetes ignore it under Parallel, and wait only for readiness.
   minReadySeconds: 10
   selector:
     matchLabels: {app: kv-demo}
@@ -50,8 +50,9 @@ spec:
     metadata:
       labels: {app: kv-demo}
     spec:
-      # A node hands over its keys and messages before it exits. Keep this above its --leave-timeout of 25 s.
-      terminationGracePeriodSeconds: 30
+      # Covers the pause of 5 s before the stop, the --leave-timeout of 25 s in which a node hands over its keys and
+      # messages, and the last writes to its disk.
+      terminationGracePeriodSeconds: 40
       automountServiceAccountToken: false
       # They would be variables that begin with KV_DEMO_, as those of the node do.
       enableServiceLinks: false
@@ -70,7 +71,8 @@ spec:
         - name: node
           image: registry.example.org/kv-demo:0.1.6
           args:
-            - --join=kv-demo-members
+            # The second name belongs to kubernetes-cell.yaml. A node forwards keys and locks to the servers that it meets.
+            - --join=kv-demo-members,kv-demo-cell-members
             - --encrypt-key-file=/secrets/keys
             # Clients need it, probes do not.
             - --http-token-file=/secrets/token
@@ -80,6 +82,14 @@ spec:
             # Commands that are run by `kubectl exec` read the token here.
             - name: KV_DEMO_HTTP_TOKEN
               valueFrom: {secretKeyRef: {name: kv-demo, key: token}}
+            # The cluster's label, which nodes and servers share. Without the ConfigMap, the cluster has no label. A running
+            # cluster needs the other two keys while it gets a label: see docs/how-to/deploying.md.
+            - name: KV_DEMO_LABEL
+              valueFrom: {configMapKeyRef: {name: kv-demo, key: label, optional: true}}
+            - name: KV_DEMO_LABEL_INCOMING
+              valueFrom: {configMapKeyRef: {name: kv-demo, key: label-incoming, optional: true}}
+            - name: KV_DEMO_LABEL_OUTGOING
+              valueFrom: {configMapKeyRef: {name: kv-demo, key: label-outgoing, optional: true}}
             # The pod keeps its name when it moves, and gets another address.
             - name: KV_DEMO_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
@@ -95,6 +105,10 @@ spec:
             - {name: gossip, containerPort: 7946}
             - {name: gossip-udp, containerPort: 7946, protocol: UDP}
             - {name: http, containerPort: 30500}
+          lifecycle:
+            # Services stop sending clients to a pod only some time after its deletion, so the node serves on for a moment.
+            # The image has no shell. This action needs Kubernetes 1.30.
+            preStop: {sleep: {seconds: 5}}
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
