@@ -8,12 +8,15 @@ pod stops, one node also gets 500 writes at once.
 A request to the cell may fail only while a step has stopped all servers. No write may be lost or applied twice, no holder
 may lose its lock, and no service of a node that stays may be empty. The test goes on after a violation, and prints it
 below its step, with the time in UTC that the pods' logs use too. Needs root and PyYAML.
+
+Up to eleven pods run at once. On a busy machine, requests time out, so use an optimised program or an idle machine.
 """
 
 import argparse
 import http.client
 import itertools
 import json
+import os
 import random
 import resource
 import shutil
@@ -138,6 +141,7 @@ class Clients:
         self.node, self.ledger, self.offering = node, ledger, offering
         self.is_over = threading.Event()
         self.threads: list[threading.Thread] = []
+        self.lookups = itertools.count()
         self.sessions: dict[str, str] = {}
         # A session without a TTL lives as long as its node. The other session lives as long as it is renewed.
         self.locks = {f"locks/{node.address}/of-node": {}, f"locks/{node.address}/renewed": {"TTL": "30s"}}
@@ -147,7 +151,7 @@ class Clients:
         self.repeat(self.renew_session, 3)
         self.repeat(self.write_to_cell, 0.2)
         self.repeat(self.write_to_store, 1)
-        self.repeat(self.look_up_services, 1)
+        self.repeat(self.look_up_next_service, 0.4)
 
     def repeat(self, action: Callable[[], None], interval_s: float) -> None:
         def loop() -> None:
@@ -203,8 +207,9 @@ class Clients:
         if not response.ok:
             self.ledger.report("a write to the store failed", f"at {self.node}: {describe(response, began)}")
 
-    def look_up_services(self) -> None:
-        for owner in self.offering.copy():
+    def look_up_next_service(self) -> None:
+        if owners := self.offering.copy():
+            owner = owners[next(self.lookups) % len(owners)]
             response, began = self.request("GET", f"/v1/health/service/on-{owner.name}?passing")
             if not (response.ok and response.json()) and owner in self.offering:
                 self.ledger.report("a healthy service is empty", f"{owner}, {self.node}: {describe(response, began)}")
@@ -434,7 +439,7 @@ class System:
 
     def take_step(self, name: str, action: Callable[[], object]) -> None:
         self.ledger.step += 1
-        print(f"step {self.ledger.step}: {name}", flush=True)
+        print(f"step {self.ledger.step}: {name} (load average {os.getloadavg()[0]:.1f})", flush=True)
         try:
             action()
             self.wait_for_bursts()
