@@ -193,6 +193,13 @@ step_image() {
     check deploy/test.sh "$KV"
 }
 
+# Nodes and a cell with the settings of the Kubernetes manifests serve their clients through restarts and scaling.
+step_manifests() {
+    needs history released-program
+    needs_program release
+    check tests/manifests.py "$KV" --from "$RELEASED_KV" --from-commit "${RELEASES[0]}"
+}
+
 # The cell's tests pass with the published raft-proto, which git dependents get.
 step_unpatched() {
     .ci/unpatched
