@@ -96,24 +96,6 @@ def wait_for_epoch(nodes: Sequence[Node], after: int = 0) -> int:
     return wait_until(agreed, f"{[node.name for node in nodes]} follow a leader of an epoch above {after}")
 
 
-def voters(context: Context) -> None:
-    """The votes survive the restore of the whole cluster, so no epoch is used again."""
-    nodes = start_voters(context, "votes")
-    backup = context.folder / "backup.redb"
-    wait_until(lambda: nodes[0].cli("backup", backup).ok, "the running node is backed up")
-    before = wait_for_epoch(nodes)
-    for node in nodes:
-        node.kill()
-    shutil.copy(backup, context.folder / "a" / "store.redb")
-    for node in nodes[1:]:
-        for file in ("store.redb", "store.watermark"):
-            (context.folder / node.name / file).unlink()
-        node.start()
-    expect(wait_for_epoch(nodes[1:]) > before, "a second leader is elected in the epoch", before)
-    nodes[0].start()
-    wait_for_epoch(nodes, before)
-
-
 def restore_one_voter(context: Context, algorithm: str, is_whole_directory: bool) -> None:
     """`a` and `b` elect a leader while `c` is down. Then `a` is restored, and meets only `c`."""
     a, b, c = start_voters(context, algorithm)
@@ -163,4 +145,4 @@ def voter_from_a_copy(context: Context) -> None:
 
 
 if __name__ == "__main__":
-    main(one_node, three_nodes, stopped_node, voters, voter_on_a_new_disk, voter_from_a_copy)
+    main(one_node, three_nodes, stopped_node, voter_on_a_new_disk, voter_from_a_copy)

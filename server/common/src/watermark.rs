@@ -156,9 +156,8 @@ fn read(bytes: &[u8]) -> Option<Position> {
     Position::from_bytes(&payload[1..]).filter(|_| is_whole)
 }
 
-/// Returns the FNV-1a hash, with which small files detect damage.
-#[must_use]
-pub fn checksum(bytes: &[u8]) -> u64 {
+/// FNV-1a.
+fn checksum(bytes: &[u8]) -> u64 {
     let add = |sum: u64, &byte: &u8| (sum ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, add)
 }

@@ -1,15 +1,13 @@
 //! Persistence of a node's store: one file, written by a dedicated thread so that a slow disk does not stall gossip.
 //!
 //! The file is a redb database with two tables. `about` holds the format version, the node's name and version vector, a
-//! clean-shutdown marker and the known members. `items` holds a record for each key.
+//! clean-shutdown marker, the known members and the last vote in an election. `items` holds a record for each key.
 //! Related changes are written in one transaction, so a crash leaves the file at a transaction boundary. A second file,
-//! `store.watermark`, records the last commit, so that lost transactions are detected. A third file holds the last
-//! [`vote`] in an election.
+//! `store.watermark`, records the last commit, so that lost transactions are detected.
 
 mod backup;
 mod progress;
 mod sort;
-mod vote;
 mod writer;
 
 use std::borrow::Cow;
@@ -28,7 +26,6 @@ use rumormill_host::watermark::{Position, Watermark, find_loss, report_replaced}
 use thiserror::Error;
 
 pub(crate) use backup::SnapshotReply;
-use vote::{StoredVote, VOTE_FILE};
 use writer::{Files, FreeSpace, Job, Writer};
 
 const FILE: &str = "store.redb";
@@ -43,9 +40,13 @@ const FORMAT_KEY: &str = "format";
 const ORIGIN_STATE_KEY: &str = "known";
 const CLOSED_KEY: &str = "closed";
 const MEMBERS_KEY: &str = "members";
-/// Key under which releases up to 0.1.5 stored the vote.
 const BALLOT_KEY: &str = "ballot";
+/// Key of the creation time of the file into which the vote was written. A copy of that file has another creation time.
+const BALLOT_FILE_KEY: &str = "ballot file";
 const POSITION_KEY: &str = "position";
+
+/// A value for [`BALLOT_FILE_KEY`] that equals no creation time: the node may have voted again in another file.
+const VOTED_ELSEWHERE: &[u8] = b"elsewhere";
 
 /// A clean-shutdown marker that equals no creation time: the file is consistent, but may lack later writes.
 const CLOSED_ELSEWHERE: &[u8] = b"unknown";
@@ -204,7 +205,7 @@ impl Disk {
             return Err(DiskError::Newer { path, found });
         }
         let creation_time = creation_time(&path);
-        let DatabaseContent { saved: mut content, mut position, is_closed, data_len } =
+        let DatabaseContent { saved: mut content, mut position, is_closed, is_copy, data_len } =
             read_content(&database, &creation_time).map_err(open_error)?;
         let (mut watermark, positions) = Watermark::open(&watermark_path).map_err(folder_error)?;
         let is_new = content.known.is_empty() && content.records.is_empty();
@@ -212,13 +213,12 @@ impl Disk {
             report_replaced(&path, &positions);
         }
         let loss = find_loss(position, &positions).filter(|_| !is_new);
-        // A backup has no commit position. Without creation times, other copies cannot be told from the original.
-        let is_copy =
-            is_closed && (position.is_none() || (!creation_time.is_empty() && !content.is_whole));
-        let in_store =
-            StoredVote { ballot: content.ballot, may_be_outdated: is_copy || loss.is_some() };
-        let vote = StoredVote::open(&folder.join(VOTE_FILE), in_store).map_err(folder_error)?;
-        content.ballot = vote.ballot;
+        // The watermark also reveals a store that was deleted, and with it the vote.
+        let may_vote_be_outdated = is_copy || find_loss(position, &positions).is_some();
+        if may_vote_be_outdated {
+            // The next start no longer sees the copy or the loss, so the doubt is stored until the next vote.
+            write_metadata(&database, BALLOT_FILE_KEY, VOTED_ELSEWHERE).map_err(open_error)?;
+        }
         if let Some(reason) = loss {
             if is_closed {
                 // Damage makes redb fall back by one commit, and several commits lie between a clean shutdown and the
@@ -250,11 +250,10 @@ impl Disk {
             Writer::new(files, fsync, free_space.clone(), on_synced).map_err(folder_error)?;
         let writer =
             storage::WorkerThread::start(move |work: &_| writer.run(work)).map_err(folder_error)?;
-        let may_vote_be_outdated = vote.may_be_outdated;
         Ok((Self { writer, written: 0, free_space, may_vote_be_outdated }, content))
     }
 
-    /// Returns whether the node may have voted after [`Saved::ballot`], because that vote was restored or damaged.
+    /// Returns whether the node may have voted after [`Saved::ballot`], because the store was restored or damaged.
     pub(crate) const fn may_vote_be_outdated(&self) -> bool {
         self.may_vote_be_outdated
     }
@@ -343,11 +342,7 @@ fn unsupported_format(database: &Database) -> Result<Option<String>, StorageErro
 /// Returns the file's creation time, or an empty string if the system has none. Distinguishes the file from its copies,
 /// which may lack later writes.
 fn creation_time(path: &Path) -> String {
-    format_creation_time(fs::metadata(path))
-}
-
-fn format_creation_time(metadata: io::Result<fs::Metadata>) -> String {
-    let created = metadata.and_then(|about| about.created()).ok();
+    let created = fs::metadata(path).and_then(|about| about.created()).ok();
     let created = created.and_then(|created| created.duration_since(std::time::UNIX_EPOCH).ok());
     created.map(|created| created.as_nanos().to_string()).unwrap_or_default()
 }
@@ -359,13 +354,15 @@ struct DatabaseContent {
     position: Option<Position>,
     /// The file, or the file of which it is a copy, was closed by a clean shutdown.
     is_closed: bool,
+    /// The file is a backup or another copy, or has descended from one since the last vote.
+    is_copy: bool,
     /// Size of all keys and records in bytes.
     data_len: usize,
 }
 
 fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseContent, StorageError> {
     let (mut saved, mut data_len) = (Saved::default(), 0);
-    let (position, is_closed);
+    let (position, is_closed, is_copy);
     // Creates the tables of a new file.
     let writing = database.begin_write()?;
     {
@@ -380,6 +377,11 @@ fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseCont
         position = Position::from_bytes(&get(POSITION_KEY)?);
         is_closed = !get(CLOSED_KEY)?.is_empty();
         saved.is_whole = !creation_time.is_empty() && get(CLOSED_KEY)? == creation_time;
+        // A backup has no commit position. Without creation times, other copies cannot be told from the original.
+        let is_closed_copy =
+            is_closed && (position.is_none() || (!creation_time.is_empty() && !saved.is_whole));
+        let ballot_file = get(BALLOT_FILE_KEY)?;
+        is_copy = is_closed_copy || (!ballot_file.is_empty() && ballot_file != creation_time);
         let members = String::from_utf8_lossy(&get(MEMBERS_KEY)?).into_owned();
         saved.members = members.lines().filter_map(|addr| addr.parse().ok()).collect();
         for item in writing.open_table(ITEMS)?.iter()? {
@@ -389,7 +391,7 @@ fn read_content(database: &Database, creation_time: &str) -> Result<DatabaseCont
         }
     }
     writing.commit()?;
-    Ok(DatabaseContent { saved, position, is_closed, data_len })
+    Ok(DatabaseContent { saved, position, is_closed, is_copy, data_len })
 }
 
 /// Returns a random id for a new database.
@@ -553,15 +555,19 @@ mod tests {
     }
 
     #[test]
-    fn a_vote_of_release_0_1_5_moves_out_of_the_store() {
-        let folder = Folder::new("old-ballot");
+    fn a_vote_is_outdated_in_a_copy_and_after_the_store_was_deleted() {
+        let (folder, copy) = (Folder::new("own-ballot"), Folder::new("copied-ballot"));
         assert_eq!(open_vote(&folder), (Bytes::new(), false));
-        let database = Database::create(folder.0.join(FILE)).unwrap();
-        write_metadata(&database, BALLOT_KEY, b"a vote").unwrap();
-        drop(database);
+        open(&folder, Fsync::No).unwrap().0.write_ballot("a vote".into());
+        // The copy is made while the store is open, so it lacks the marker of a clean shutdown.
+        let (disk, _) = open(&folder, Fsync::No).unwrap();
+        fs::copy(folder.0.join(FILE), copy.0.join(FILE)).unwrap();
+        drop(disk);
         assert_eq!(open_vote(&folder), ("a vote".into(), false));
+        let has_creation_times = !creation_time(&copy.0.join(FILE)).is_empty();
+        assert_eq!(open_vote(&copy), ("a vote".into(), has_creation_times));
         fs::remove_file(folder.0.join(FILE)).unwrap();
-        assert_eq!(open_vote(&folder), ("a vote".into(), false));
+        assert_eq!(open_vote(&folder), (Bytes::new(), true));
     }
 
     #[test]
@@ -573,8 +579,6 @@ mod tests {
         }
         open(&folder, Fsync::No).unwrap().0.write_ballot("a vote".into());
         assert_eq!(open_vote(&folder), ("a vote".into(), false));
-        fs::write(folder.0.join(VOTE_FILE), "damaged").unwrap();
-        assert_eq!(open_vote(&folder), (Bytes::new(), true));
     }
 
     #[test]
@@ -696,7 +700,7 @@ mod tests {
             fs::copy(folder.0.join(name), crashed.0.join(name)).unwrap();
         }
         drop(disk);
-        assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 3, "only the vote is added");
+        assert_eq!(fs::read_dir(&folder.0).unwrap().count(), 2, "nothing is copied aside");
         for folder in [&crashed, &folder] {
             assert_eq!(
                 store(open(folder, Fsync::Always).unwrap().1).get(b"key"),

@@ -50,7 +50,7 @@ impl StoreSnapshot {
     }
 
     /// Copies the records and the version vector. The copy lacks the addresses of members, so that a node which is
-    /// started from it for a trial does not join the real cluster.
+    /// started from it for a trial does not join the real cluster. It also lacks the vote, which belongs to this node.
     fn copy_to(&self, copy: &Database, on_progress: fn()) -> Result<(), StorageError> {
         let items = self.reading.open_table(ITEMS)?;
         let mut items = items.iter()?.peekable();

@@ -20,10 +20,9 @@ use rumormill_host::watermark::{Position, Watermark};
 use super::backup::{SnapshotReply, StoreSnapshot};
 use super::progress::Progress;
 use super::sort::last_changes_by_key;
-use super::vote::{StoredVote, VOTE_FILE};
 use super::{
-    ABOUT, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, ITEMS, MEMBERS_KEY, ORIGIN_STATE_KEY, POSITION_KEY,
-    creation_time,
+    ABOUT, BALLOT_FILE_KEY, BALLOT_KEY, CLOSED_ELSEWHERE, CLOSED_KEY, Fsync, ITEMS, MEMBERS_KEY,
+    ORIGIN_STATE_KEY, POSITION_KEY, creation_time,
 };
 
 /// Size of pending changes, in bytes, that triggers a write before the fsync delay has passed.
@@ -257,10 +256,6 @@ impl Writer {
     }
 
     fn write(&mut self) -> io::Result<()> {
-        if let Some(ballot) = self.pending.ballot.clone() {
-            let vote = StoredVote { ballot, may_be_outdated: false };
-            vote.write(&self.path.with_file_name(VOTE_FILE))?;
-        }
         // The file is a B-tree, so sorted inserts touch fewer pages.
         self.pending.keys = last_changes_by_key(core::mem::take(&mut self.pending.keys));
         // redb rejects all writes after a failure, so an error drops the database, to be reopened.
@@ -312,6 +307,10 @@ impl Writer {
             if let Some(members) = &pending.members {
                 let lines: Vec<_> = members.iter().map(ToString::to_string).collect();
                 about.insert(MEMBERS_KEY, lines.join("\n").as_bytes())?;
+            }
+            if let Some(ballot) = &pending.ballot {
+                about.insert(BALLOT_KEY, &ballot[..])?;
+                about.insert(BALLOT_FILE_KEY, self.creation_time.as_bytes())?;
             }
             about.insert(POSITION_KEY, &position.to_bytes()[..])?;
             if pending.is_closing {

@@ -57,7 +57,7 @@ impl Elector {
         let is_recovering = may_be_outdated && algorithm.is_agreed();
         if is_recovering {
             tracing::warn!(
-                "the stored vote is a copy, is damaged, or is missing beside a restored store: the node takes no part in \
+                "the store is a copy or has lost data, so its vote may be outdated: the node takes no part in \
                  elections until all other voters of --expect {expected} have answered, so start any that are down"
             );
         }
