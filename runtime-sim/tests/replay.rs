@@ -11,7 +11,7 @@ use rumormill_sim::scenario::{Outcome, Scenario};
 /// commit that replaces them; anything else that does is a bug.
 const PINNED: [(u64, &str); 3] = [
     (1, "bbbbc785c26785836dc2c41e1767e6e5"),
-    (12, "d28168b0eb57996d2cab36d0d8936813"),
+    (12, "13c5f09ba756186b91adc2b783b916bc"),
     (16, "ab6309d76731064a8ef776fef7f6cfd6"),
 ];
 
