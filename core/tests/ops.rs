@@ -124,7 +124,7 @@ fn an_old_peer_is_not_probed_over_streams() {
 
 #[test]
 fn a_stream_ping_ends_with_its_probe() {
-    let config = Config { push_pull_interval: None, ..Config::lan() };
+    let config = Config { push_pull_interval: None, heal_interval: None, ..Config::lan() };
     let mut cluster = Cluster::joined(2, &config);
     cluster.cut(0, 1);
     cluster.cut(1, 0);

@@ -608,7 +608,7 @@ mod tests {
         let copies_sent = |state: MemberState, failures: u8| {
             let (mut cx, (mut table, _)) = (Context::sample(), Table::sample(4));
             let mut forwarder = Forwarder::new(0, 0);
-            forwarder.layout = Layout::new(&table, table.find(b"0").unwrap());
+            forwarder.layout = Layout::sample(&table);
             let span = forwarder.layout.whole_region(0, 0).unwrap();
             for member in forwarder.layout.members(span) {
                 table.get_mut(member).unwrap().state = state;

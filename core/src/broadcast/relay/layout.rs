@@ -62,6 +62,13 @@ impl Layout {
         Self { is_scattered, ..Self::of_slots(slots.collect()) }
     }
 
+    /// Returns a layout with all members of a table in region 0, whether or not they support the relay route.
+    #[cfg(test)]
+    pub(super) fn sample(table: &Table) -> Self {
+        let slots = table.iter().map(|(member, it)| Slot { region: 0, key: it.name_key, member });
+        Self::of_slots(slots.collect())
+    }
+
     fn of_slots(mut slots: Vec<Slot>) -> Self {
         slots.sort_unstable();
         let mut regions = Vec::new();

@@ -453,7 +453,7 @@ impl Transport {
             let sent_at = copy.sent_at[0].unwrap_or(now);
             if let Some(datagram) = copy.datagram {
                 self.update_controllers(datagram.passage, |bbr, departure| {
-                    _ = bbr.release(departure)
+                    bbr.release(departure);
                 });
                 self.peers.on_timeout(now, to, sent_at, datagram.window_use);
                 self.lanes.entry(to).overdue.push(datagram.passage);
@@ -571,7 +571,7 @@ impl Transport {
         if let Some(copy) = self.take(number) {
             if let Some(datagram) = copy.datagram {
                 self.update_controllers(datagram.passage, |bbr, departure| {
-                    _ = bbr.release(departure)
+                    bbr.release(departure);
                 });
             }
             self.outcomes.push_back(Outcome::Failed(copy.task));

@@ -132,7 +132,7 @@ fn a_dated_entry_keeps_its_format_and_cannot_be_nested() {
         bytes
     };
     let (plain, once) = (Command::Txn(Vec::new()), dated(7, Command::Txn(Vec::new())));
-    let stored = [&[1, 0, 8, 0, 0, 0, 0, 0, 0, 0, 7], &encode(plain)[2..]].concat();
+    let stored = [&[1, 0, 8, 7], &encode(plain)[2..]].concat();
     assert_eq!(Entry::decode(&stored).unwrap().command, once);
     assert_eq!(once.level(), 4);
     assert!(Entry::decode(&encode(dated(7, once))).is_err());
