@@ -11,13 +11,10 @@ use tokio::time::timeout;
 use crate::ClientError;
 use crate::blocking::{BlockingClient, wait};
 use crate::client::REQUEST_TIMEOUT;
+use crate::http::Streamed;
 
 /// Timeout for the next bytes of a download. The download as a whole may take any time.
 const SILENCE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Extension of a request whose response is not collected, unless it is an error.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Streamed;
 
 /// A response that is read as it arrives. Reading fails if the response is cut off.
 #[derive(Debug)]

@@ -13,7 +13,6 @@ use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::download::Streamed;
 use crate::{ClientError, connector};
 
 /// Timeout for establishing a connection.
@@ -40,6 +39,10 @@ pub(crate) struct ConnectionPool {
     #[cfg(feature = "tls")]
     tls: crate::Tls,
 }
+
+/// Extension of a request whose response is not collected, unless it is an error.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Streamed;
 
 /// Response of a server.
 #[derive(Debug)]

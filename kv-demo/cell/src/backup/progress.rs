@@ -43,7 +43,7 @@ impl Progress {
 #[derive(Debug)]
 pub(crate) struct RestoreProgress {
     progress: Progress,
-    /// What a signal prints. The signal's handler keeps the lock, so no first write can begin after it has looked.
+    /// The sentence that a signal prints. The signal's handler keeps the lock, so no first write can begin after it has looked.
     outcome: Arc<Mutex<&'static str>>,
 }
 

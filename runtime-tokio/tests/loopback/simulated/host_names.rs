@@ -1,4 +1,4 @@
-//! When a member looks up the names of its seeds, and which addresses it joins as a result.
+//! The times at which a member looks up the names of its seeds, and the addresses that it joins as a result.
 
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};

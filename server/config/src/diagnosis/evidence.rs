@@ -8,6 +8,7 @@ use serde::Deserialize;
 use serde_json::Value;
 use thiserror::Error;
 
+use super::labels::parse_labels;
 use super::route::RouteEvidence;
 use super::servers::CellReport;
 use super::services::FailingCheck;
@@ -202,19 +203,6 @@ impl Evidence {
 fn parse_figure(line: &str) -> Option<(String, u64)> {
     let (name, value) = line.strip_prefix("rumormill_")?.split_once(' ')?;
     Some((name.to_owned(), value.parse().ok()?))
-}
-
-/// Returns the values of the first label in the series of a metric that are 1. `further_labels` is the exact text that
-/// must follow that label, such as `,route="trees"`.
-pub(super) fn parse_labels(
-    text: &str,
-    metric: &str,
-    label: &str,
-    further_labels: &str,
-) -> Vec<String> {
-    let (start, end) = (format!("{metric}{{{label}=\""), format!("\"{further_labels}}} 1"));
-    let values = text.lines().filter_map(|line| line.strip_prefix(&start)?.strip_suffix(&end));
-    values.map(|value| value.replace("\\\"", "\"").replace("\\\\", "\\")).collect()
 }
 
 /// Returns whether an address is a loopback address, also if it is an IPv4 address in IPv6's form.

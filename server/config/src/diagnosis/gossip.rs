@@ -280,3 +280,15 @@ fn is_falling_silent(evidence: &Evidence, member: &str, silent: &[&str]) -> bool
 fn uses_networks(view: &MembersView) -> bool {
     !view.members.iter().all(|member| member.addr.parse().is_ok_and(is_loopback))
 }
+
+/// Returns the notes of `doctor` about the route. They do not change the exit code, because the cluster still works.
+pub(super) fn route_notes(evidence: &Evidence) -> Vec<Problem> {
+    let (route, own) = (&evidence.route, &evidence.view.node);
+    let live = evidence.view.members.iter().filter(|it| matches!(&*it.state, "alive" | "suspect"));
+    let ours = live.filter(|member| member.rumormill).count() as u64;
+    // If no member can relay, the operator has configured the whole cluster on purpose, and no member weakens another.
+    if route.is_own_choice(own) && ours <= evidence.figure("members_without_relays") {
+        return Vec::new();
+    }
+    route.notes(own)
+}

@@ -10,6 +10,7 @@
 //! | module | job |
 //! |---|---|
 //! | `evidence` | the data on which all findings rest |
+//! | `labels` | parses the labels of metrics |
 //! | `servers` | parses a cell's list of servers |
 //! | `host` | findings about the machine: disk, files and clock |
 //! | `gossip` | findings about members, seeds and firewalls |
@@ -21,6 +22,7 @@ mod cell;
 mod evidence;
 mod gossip;
 mod host;
+mod labels;
 mod route;
 mod servers;
 mod services;
@@ -61,7 +63,7 @@ pub fn diagnose(evidence: &Evidence) -> Vec<Problem> {
     let notes = services::notes(evidence).into_iter();
     let notes = notes.chain(host::store_note(evidence)).chain(host::tombstone_note(evidence));
     let notes = notes.chain(cell::redis_notes(evidence));
-    let notes = notes.chain(route::notes(evidence));
+    let notes = notes.chain(gossip::route_notes(evidence));
     found.extend(notes.map(|note| Problem { is_note: true, ..note }));
     found
 }

@@ -6,11 +6,11 @@
 use rumormill::{BroadcastRoute, Node};
 
 use super::enumerate;
-use super::evidence::{Evidence, parse_labels};
+use super::labels::parse_labels;
 use crate::membership::problems::Problem;
 use crate::names;
 
-/// What a member knows about the route of its broadcasts. It is empty for members of 0.1.5 and earlier.
+/// A member's knowledge about the route of its broadcasts. The evidence is empty for members of 0.1.5 and earlier.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RouteEvidence {
     /// The [name](BroadcastRoute::name) of the route.
@@ -92,18 +92,6 @@ impl RouteEvidence {
              members` shows for the neighbour",
         ))
     }
-}
-
-/// Returns the notes of `doctor` about the route. They do not change the exit code, because the cluster still works.
-pub(super) fn notes(evidence: &Evidence) -> Vec<Problem> {
-    let (route, own) = (&evidence.route, &evidence.view.node);
-    let live = evidence.view.members.iter().filter(|it| matches!(&*it.state, "alive" | "suspect"));
-    let ours = live.filter(|member| member.rumormill).count() as u64;
-    // If no member can relay, the operator has configured the whole cluster on purpose, and no member weakens another.
-    if route.is_own_choice(own) && ours <= evidence.figure("members_without_relays") {
-        return Vec::new();
-    }
-    route.notes(own)
 }
 
 fn own_route_note(route: &str, own: &str) -> Problem {
