@@ -19,7 +19,7 @@ from sick_disk import SickDisk, cell_in_memory, mount_memory, slow_syncs
 
 DEPLOY = Path(__file__).resolve().parent.parent / "deploy"
 FOR_S = 3
-WINDOWS = {"[2m]": "[5s]", "[5m]": "[5s]", "[1d]": "[10m]"}
+WINDOWS = {"[2m]": "[5s]", "[5m]": "[5s]", "[10m]": "[10s]", "[1d]": "[10m]"}
 
 
 class Prometheus:

@@ -86,7 +86,7 @@ def encryptions(server: Node) -> set[str]:
 
 
 def one_cell(context: Context) -> None:
-    """Three servers are upgraded one by one. One is rolled back on the way, and another after all are upgraded."""
+    """Three servers are upgraded one by one. One is rolled back on the way, before the cell raises its log format."""
     old, new = context.args.released, context.program
     cell = Cell(old, context.folder, flags=key_flags(context)).start()
     a, b, c = cell
@@ -98,9 +98,9 @@ def one_cell(context: Context) -> None:
         for server, program in (b, new), (a, old), (c, new), (a, new):
             replace(server, program)
             wait_for_writes()
-        for program in old, new:
-            replace(b, program)
-            wait_for_writes()
+        # The cell now raises its log format, which the release cannot open. The upgraded server must reopen its files.
+        replace(b, new)
+        wait_for_writes()
         # Only a leader is sure to connect to all other servers.
         for server in cell:
             cell.transfer_leadership(server.name)
