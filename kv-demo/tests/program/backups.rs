@@ -28,6 +28,20 @@ fn put_store(data_dir: &Path, backup: &[u8]) {
     fs::write(data_dir.join("store.redb"), backup).unwrap();
 }
 
+#[cfg(unix)]
+#[test]
+fn a_backup_is_written_into_a_named_pipe_and_does_not_replace_it() {
+    let dir = Dir::new("backup-pipe");
+    let (node, pipe) = (start_node(&dir, "a"), dir.path().join("pipe"));
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let read_path = pipe.clone();
+    let reader = std::thread::spawn(move || fs::read(read_path).unwrap());
+    let output = command("backup", node.http).arg(&pipe).output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(!pipe.is_file(), "the pipe was replaced");
+    assert!(reader.join().unwrap().starts_with(b"redb"));
+}
+
 #[test]
 fn a_backup_of_a_running_node_has_every_acknowledged_write_and_is_useless_if_truncated() {
     let dir = Dir::new("node-backup");

@@ -1,5 +1,6 @@
-//! The destination of a backup, which is a file or standard output. Backups of cells and of nodes share this code.
+//! The destination of a backup, which is a file, a pipe or standard output. Backups of cells and of nodes share this code.
 
+use std::fs::{self, OpenOptions};
 use std::io::{self, BufWriter, Read, Write};
 use std::path::Path;
 
@@ -28,8 +29,13 @@ pub(super) fn save(
     if is_standard_stream(path) {
         return write_buffered(&mut io::stdout().lock()).map_err(BackupError::Incomplete);
     }
-    let written = storage::replace_private_file(path, |file| write_buffered(file));
-    written.map(drop).map_err(|reason| BackupError::NotWritten(path.to_owned(), reason))
+    // A pipe or a device must get the bytes itself. Replacing it by a file would destroy it for all programs.
+    let written = if fs::metadata(path).is_ok_and(|it| !it.is_file() && !it.is_dir()) {
+        OpenOptions::new().write(true).open(path).and_then(|mut pipe| write_buffered(&mut pipe))
+    } else {
+        storage::replace_private_file(path, |file| write_buffered(file)).map(drop)
+    };
+    written.map_err(|reason| BackupError::NotWritten(path.to_owned(), reason))
 }
 
 /// Prints a line about a finished backup: on standard error if the backup itself has gone to standard output.

@@ -40,7 +40,8 @@ pub(super) fn save(client: &Client, path: &Path, is_stale: bool) -> Result<Saved
         // An empty cell answers with 404 and an empty body.
         Err(ClientError::Refused { status: 404, why }) if why.is_empty() => Vec::new(),
         // Stale parts could come from servers that lag by different amounts, so the leader confirms each part.
-        Err(ClientError::Refused { status: 413, .. }) => {
+        // A busy server may need longer than our timeout just to find that the response is too large.
+        Err(ClientError::Refused { status: 413, .. } | ClientError::Unanswered(_)) => {
             fetch_in_parts(client, read_mode(is_stale && is_without_leader(client)))?
         }
         Err(error) => return Err(error.into()),
