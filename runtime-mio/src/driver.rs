@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -47,7 +48,9 @@ pub struct Runtime<A: App> {
     inbox: Inbox<A::Command>,
     events: Events,
     /// The seeds from [`join_hosts`](Self::join_hosts), by the index of their node.
-    seed_names: BTreeMap<usize, SeedNames>,
+    ///
+    /// Their resolvers run only on other threads, so a panic of the loop cannot leave a resolver in a broken state.
+    seed_names: AssertUnwindSafe<BTreeMap<usize, SeedNames>>,
 }
 
 impl<A: App> Runtime<A> {
@@ -84,7 +87,7 @@ impl<A: App> Runtime<A> {
         let events = Events::with_capacity(EVENTS_MAX);
         let mut nodes = Nodes::new(common);
         let app = app(&mut nodes)?;
-        Ok((Self { app, nodes, inbox, events, seed_names: BTreeMap::new() }, handle))
+        Ok((Self { app, nodes, inbox, events, seed_names: AssertUnwindSafe::default() }, handle))
     }
 
     /// Adds a node to this loop and binds the node's port.
