@@ -258,6 +258,8 @@ class System:
         for node in nodes:
             # A node that has just become ready may still wait for the other nodes' services.
             wait_until(lambda node=node: node.request("GET", "/v1/catalog/services").ok, f"{node} has the catalog")
+            # In a new cluster, gossip needs a moment to tell the nodes that the cell has formed.
+            wait_until(lambda node=node: node.request("GET", "/v1/session/list").ok, f"{node} reaches the cell")
             self.clients[node] = Clients(node, self.ledger, self.offering)
             registered = node.request("PUT", "/v1/agent/service/register", json.dumps({"Name": f"on-{node.name}"}))
             expect(registered.ok, f"{node} refuses a service:", registered)
