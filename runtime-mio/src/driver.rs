@@ -49,7 +49,7 @@ pub struct Runtime<A: App> {
     events: Events,
     /// The seeds from [`join_hosts`](Self::join_hosts), by the index of their node.
     ///
-    /// Their resolvers run only on other threads, so a panic of the loop cannot leave a resolver in a broken state.
+    /// The resolvers of these seeds run only on other threads, so a panic of the loop cannot break a resolver.
     seed_names: AssertUnwindSafe<BTreeMap<usize, SeedNames>>,
 }
 

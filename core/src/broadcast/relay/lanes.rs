@@ -17,7 +17,7 @@ use crate::wire::relay::Ticket;
 /// The number of the region to which a line leads.
 pub(super) type LineId = u8;
 
-/// What the congestion controllers have recorded of one datagram.
+/// The congestion controllers' records of one datagram.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Passage {
     pub(super) len: usize,
