@@ -4,7 +4,7 @@
 - A *walk* types the commands of some sections as a reader would, in a network and a folder of its own.
 - ELSEWHERE names the test that runs a command, NOT_RUN the reason why none does.
 - Every `kv-demo` command, also one inside a sentence, must have subcommands and flags that the program knows.
-- docs/how-to/troubleshooting.md must explain each alert and each verdict of `doctor`, and no other. Its metrics must exist,
+- docs/reference/diagnosis.md must explain each alert and each verdict of `doctor`, and no other. Its metrics must exist,
   and docs/reference/metrics.md must explain every metric.
 
 Needs user namespaces or root, iproute2, curl, dig, serf, and the program `sim` beside KV-DEMO. Without them it
@@ -31,7 +31,7 @@ from typing import NamedTuple
 from harness import skip, wait_until
 
 ROOT = Path(__file__).resolve().parents[1]
-PAGES = ["README.md", "SECURITY.md", "CHANGELOG.md", *(str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("docs/**/*.md")))]
+PAGES = ["README.md", "SECURITY.md", "CHANGELOG.md", "CHANGELOG-ARCHIVE.md", *(str(page.relative_to(ROOT)) for page in sorted(ROOT.glob("docs/**/*.md")))]
 TIMEOUT_S = 60
 WALK_TIMEOUT_S = 400
 WALKS_AT_ONCE = 4
@@ -495,7 +495,7 @@ def troubleshooting(m):
     explained = set(re.findall(r"^\| `(\w+)` \|.*\. \|$", (ROOT / "docs/reference/metrics.md").read_text(), re.M))
     assert names == explained, f"docs/reference/metrics.md: missing {names - explained or None}, unknown {explained - names or None}"
     unknown = read_keys("metrics") - names
-    assert not unknown, f"docs/how-to/troubleshooting.md has advice on unknown metrics: {unknown}"
+    assert not unknown, f"docs/reference/diagnosis.md has advice on unknown metrics: {unknown}"
 
 
 # The smallest sizes at which a measurement still has all its parts. Its figures are not compared.
@@ -582,14 +582,14 @@ def run_walk(name, folder):
 
 
 def read_keys(heading):
-    """Returns the code spans in the first column of the tables below a heading of docs/how-to/troubleshooting.md."""
-    text = (ROOT / "docs/how-to/troubleshooting.md").read_text().lower().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    """Returns the code spans in the first column of the tables below a heading of docs/reference/diagnosis.md."""
+    text = (ROOT / "docs/reference/diagnosis.md").read_text().lower().split(f"\n## {heading}\n")[1].split("\n## ")[0]
     return {key for cell in re.findall(r"^\|([^|]+)\|", text, re.M) for key in re.findall(r"`([^`]+)`", cell)}
 
 
 def compare(heading, names):
     names, keys = {name.lower() for name in names}, read_keys(heading)
-    assert names == keys, f"docs/how-to/troubleshooting.md, {heading}: missing {names - keys or None}, unknown {keys - names or None}"
+    assert names == keys, f"docs/reference/diagnosis.md, {heading}: missing {names - keys or None}, unknown {keys - names or None}"
 
 
 def check_alerts():
@@ -618,9 +618,9 @@ def check_verdicts():
     keys = read_keys("verdicts of doctor")
     patterns = {key: re.escape(key).replace("…", r"\S+") for key in keys}
     unknown = [key for key in keys if not re.search(patterns[key], doctor + faults + shared)]
-    assert not unknown, f"docs/how-to/troubleshooting.md quotes what `doctor` does not say: {unknown}"
+    assert not unknown, f"docs/reference/diagnosis.md quotes what `doctor` does not say: {unknown}"
     missing = [text[-300:] for text in verdicts if not any(re.search(pattern, text) for pattern in patterns.values())]
-    assert not missing, "docs/how-to/troubleshooting.md lacks these verdicts:\n" + "\n---\n".join(missing)
+    assert not missing, "docs/reference/diagnosis.md lacks these verdicts:\n" + "\n---\n".join(missing)
 
 
 def check_flags():

@@ -2,7 +2,7 @@
 """Asks a node and a real redis-server the same at random, in both versions of the protocol, and compares the answers.
 
 The commands are those that the node names in COMMAND DOCS, with arguments as it describes them, and now and then with
-nonsense. DIFFERENCES has what may differ; docs/how-to/redis.md tells users. Of what differs beside that, the shortest commands
+nonsense. DIFFERENCES has what may differ; docs/reference/redis.md tells users. Of what differs beside that, the shortest commands
 that show it are printed.
 
 Needs Debian's redis-server.

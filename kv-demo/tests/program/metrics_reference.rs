@@ -14,7 +14,7 @@ const INTRODUCTION: &str = "\
 # Metrics
 
 This page lists every metric that nodes and the servers of a cell export at `GET /metrics`, in Prometheus' text format.
-[Troubleshoot](../how-to/troubleshooting.md#metrics) says which metrics to watch and what to do about them, and
+[Warning signs](diagnosis.md#metrics) says which metrics to watch and what to do about them, and
 [Deploy](../how-to/deploying.md#monitoring) sets up Prometheus.
 
 - Every name has the prefix `rumormill_`, which the tables omit.

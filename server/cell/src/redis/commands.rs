@@ -256,7 +256,7 @@ mod tests {
 
     #[test]
     fn every_command_is_in_the_manual() {
-        let manual = include_str!("../../../../docs/how-to/redis.md");
+        let manual = include_str!("../../../../docs/reference/redis.md");
         for command in COMMANDS.iter() {
             let name = command.name.split('|').next().unwrap().to_ascii_uppercase();
             let is_own = !matches!(command.run, Handler::Data | Handler::Leader);

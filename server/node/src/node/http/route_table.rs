@@ -150,7 +150,7 @@ pub(super) fn reject_unknown(path: &str) -> Response {
         method_not_allowed(&mut routes_at(path).iter().map(|(route, _)| route.method));
     wrong_method.unwrap_or_else(|| {
         let why = if is_consul_path(path) {
-            "this node does not answer that: docs/how-to/services.md lists what it does, and the method of each request"
+            "this node does not answer that: docs/reference/node-http.md lists what it does, and the method of each request"
         } else {
             "no such request: see /"
         };

@@ -139,7 +139,7 @@ mod tests {
 
     #[test]
     fn every_command_is_in_the_manual() {
-        let manual = include_str!("../../../../../docs/how-to/redis.md");
+        let manual = include_str!("../../../../../docs/reference/redis.md");
         for command in TABLE.iter() {
             let name = command.name.to_ascii_uppercase();
             let whole = name.split('|').next().unwrap();

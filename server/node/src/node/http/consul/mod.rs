@@ -44,7 +44,7 @@ use crate::permit::Permit;
 use crate::services::ChangeError;
 
 pub(super) const HELP: &str =
-    "GET /v1/...            services, by Consul's API: docs/how-to/services.md\n";
+    "GET /v1/...            services, by Consul's API: docs/reference/node-http.md\n";
 
 /// Maximum length of a request's body, in bytes.
 const BODY_LEN_MAX: usize = 1 << 20;
