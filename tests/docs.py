@@ -36,7 +36,9 @@ TIMEOUT_S = 60
 WALK_TIMEOUT_S = 400
 WALKS_AT_ONCE = 4
 # The sections of the benchmarks that a walk measures in small sizes.
-SMALL_SECTIONS = "matching-loses|deaths|mass-start|mass-death|elections|multicast"
+SMALL_SECTIONS = ("matching-loses", "deaths", "mass-start", "mass-death", "elections", "multicast")
+# The walks that run the program `sim`.
+SIM_WALKS = {"simulations", "benchmarks"}
 
 # Page or section, pattern for its commands, and the file that runs them, perhaps with smaller numbers.
 ELSEWHERE = [
@@ -64,7 +66,7 @@ NOT_RUN = [
     ("docs/how-to/deploying.md", r"^kubectl ", "needs Kubernetes; deploy/check.py gives the manifests' flags to the program"),
     ("docs/how-to/deploying.md", r"sudo |^journalctl", "changes this machine's systemd; deploy/check.py verifies the units"),
     ("docs/how-to/upgrading.md", r"^sudo systemctl|^until ", "restarts this machine's systemd units; tests/rolling.py and tests/cell_upgrade.py restart one by one"),
-    ("docs/benchmarks.md", rf"^lab/benchmarks/run.py(?! (--list|{SMALL_SECTIONS})$)", "a benchmark: minutes of an idle machine, or a build of its own"),
+    ("docs/benchmarks.md", r"^lab/benchmarks/run.py(?! --list$)", "a benchmark: minutes of an idle machine, or a build of its own"),
     ("docs/hacking.md", r"^\.ci/run", "runs this script"),
     ("docs/hacking.md", r"^\./(coverage|choose).sh", "needs the finds of a long fuzzing run"),
     ("docs/hacking.md", r"^lab/mutants/", "changes the sources, and builds the core dozens of times"),
@@ -534,6 +536,8 @@ def benchmarks(m):
         m.write_script(f"small/{name}", f"exec {name} $(echo \"$*\" | sed -E '{';'.join(sizes)}')")
     commands = [it for it in section("benchmarks.md") if it.text.startswith("lab/")]
     m.type(commands, replace={"^": f"{ROOT}/", "$": " --programs small --out figures"})
+    for name in SMALL_SECTIONS:
+        m.run(f"{ROOT}/lab/benchmarks/run.py {name} --programs small --out figures")
 
 
 @walk
@@ -670,11 +674,11 @@ def check_rules():
 UNSHARE = ["unshare", *(["--map-root-user"] if os.getuid() else []), "--net", "--mount-proc", "--pid", "--kill-child"]
 
 
-def find_obstacle(sim):
+def find_obstacle(sim, walks):
     for tool in ("unshare", "ip", "ss", "curl", "dig", "serf"):
         if not shutil.which(tool):
             return f"no {tool}: apt-get install iproute2 curl bind9-dnsutils serf"
-    if not sim.exists():
+    if SIM_WALKS.intersection(walks) and not sim.exists():
         return f"no {sim}: cargo build -p rumormill-sim"
     return "no namespaces" if subprocess.run([*UNSHARE, "true"]).returncode else None
 
@@ -691,7 +695,7 @@ def main():
 
     program = args.program.resolve()
     os.environ["PATH"] += ":/usr/sbin:/sbin"
-    if obstacle := find_obstacle(program.with_name("sim")):
+    if obstacle := find_obstacle(program.with_name("sim"), args.only or WALKS):
         skip("HOSTS", obstacle)
     for name in list(os.environ):
         if name.startswith(("KV_DEMO_", "CONSUL_", "SERF_")) or name.lower().endswith("_proxy"):
