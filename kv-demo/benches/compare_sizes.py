@@ -15,7 +15,9 @@ from typing import Any, NamedTuple
 
 NETWORKS = {"bus": "bus", "ring": "ring", "hypercube": "hypercube", "random-regular:3": "random, 3 links a node"}
 # Runs per row and broadcasts per run, by number of nodes. Large networks get fewer, because each run costs more.
-SAMPLES = {4: (5, 4), 16: (5, 4), 64: (5, 4), 256: (3, 2), 1024: (3, 1)}
+SAMPLES = {4: (30, 4), 16: (30, 4), 64: (30, 4), 256: (3, 2), 1024: (3, 1)}
+# The sizes that get a confidence interval. An interval from fewer runs misses the true mean too often.
+SIZES_WITH_INTERVAL = [nodes for nodes, (runs, _) in SAMPLES.items() if runs >= 30]
 # Each row's words in the legend, and its classes in the style sheet.
 ROWS = {
     "members-ticks": ("random members, at ticks (classic)", "red dashed"),
@@ -108,7 +110,9 @@ def draw_curve(panel: Panel, measure: str, points: dict[int, dict[str, Any]]) ->
         mean, ci95 = figures[measure]["mean"], figures[measure]["ci95"]
         x, y = panel.x(nodes), panel.y(mean)
         corners.append(f"{x:.1f},{y:.1f}")
-        svg.append(f'<path class="interval" d="M{x:.1f} {panel.y(mean - ci95):.1f}V{panel.y(mean + ci95):.1f}"/>')
+        if nodes in SIZES_WITH_INTERVAL:
+            low, high = panel.y(mean - ci95), panel.y(mean + ci95)
+            svg.append(f'<path class="interval" d="M{x:.1f} {low:.1f}V{high:.1f}"/>')
         look = 'class="partial" r="3.5"' if figures["reached_percent"]["mean"] < 100 else 'r="2.5"'
         svg.append(f'<circle {look} cx="{x:.1f}" cy="{y:.1f}"/>')
     return [f'<polyline class="line" points="{" ".join(corners)}"/>', *svg]
@@ -119,7 +123,8 @@ def draw_legend() -> list[str]:
     for index, (words, classes) in enumerate(ROWS.values()):
         x, y = LEFT + 280 * (index // 2), 22 + 20 * (index % 2)
         svg.append(f'<g class="{classes}"><path class="line" d="M{x} {y - 4}h31"/>{text(x + 38, y, words)}</g>')
-    note = "Both axes are logarithmic. Upright lines are 95 % intervals. At a hollow point some nodes were not reached."
+    note = f"Both axes are logarithmic. Upright lines are 95 % intervals, up to {max(SIZES_WITH_INTERVAL)} nodes. "
+    note += "A hollow point missed some nodes."
     overlap = "Where pruning does not change the time, its green curve covers the blue one."
     return [*svg, text(LEFT, 66, note, "dim"), text(LEFT, 84, overlap, "dim")]
 
@@ -150,10 +155,11 @@ def draw(results: Results) -> str:
 
 def print_table(results: Results) -> None:
     columns = ["reached_percent", *MEASURES]
-    print("| network | nodes | row | " + " | ".join(columns) + " |\n" + "|---" * (3 + len(columns)) + "|")
-    for key, figures in results.items():
-        cells = [f"{figures[column]['mean']:.1f} ± {figures[column]['ci95']:.1f}" for column in columns]
-        print("| " + " | ".join([*map(str, key), *cells]) + " |")
+    print("| network | nodes | row | runs | " + " | ".join(columns) + " |\n" + "|---" * (4 + len(columns)) + "|")
+    for (network, nodes, row), figures in results.items():
+        form = "{mean:.1f} ± {ci95:.1f}" if nodes in SIZES_WITH_INTERVAL else "{mean:.1f}"
+        cells = [form.format_map(figures[column]) for column in columns]
+        print("| " + " | ".join([network, str(nodes), row, str(SAMPLES[nodes][0]), *cells]) + " |")
 
 
 def main() -> None:

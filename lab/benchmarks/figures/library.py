@@ -1,6 +1,7 @@
 """The costs of the core, and of requests, elections and multicast."""
 
 import shutil
+from typing import Any
 
 from .bench import ROOT, Bench
 from .section import FIRMWARE_TARGET, GO, Section, require_program
@@ -90,6 +91,13 @@ def measure_elections(bench: Bench) -> list[str]:
 
 def measure_multicast(bench: Bench) -> list[str]:
     results = bench.run_json("kv-demo", "experiment multicast --members 4,16,64")["rows"]
+
+    def select_extremes(order: str) -> list[dict[str, Any]]:
+        """Returns the results of the smallest and the largest group. Not every order runs at every size."""
+        of_order = [result for result in results if result["order"] == order]
+        sizes = [result["members"] for result in of_order]
+        return [result for result in of_order if result["members"] in (min(sizes), max(sizes))]
+
     rows = [
         [
             f"`{order}`",
@@ -101,8 +109,7 @@ def measure_multicast(bench: Bench) -> list[str]:
             format_number(result["datagrams"], 1),
         ]
         for order in ("causal", "total", "total-stamps")
-        for result in sorted(results, key=lambda result: (result["members"], result["loss_percent"]))
-        if result["order"] == order
+        for result in sorted(select_extremes(order), key=lambda result: (result["members"], result["loss_percent"]))
     ]
     header = ["Order", "Members", "Packet loss", "Median latency, ms", "p99, ms", "Bytes", "Datagrams"]
     return [format_table(header, rows)]

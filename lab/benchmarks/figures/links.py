@@ -7,6 +7,8 @@ from .bench import ROOT, Bench
 from .section import Section
 from .text import NO_FIGURE, format_interval, format_number, format_table, note_missed, read_rows
 
+# A confidence interval from fewer runs misses the true mean too often.
+RUNS = 30
 NETWORKS = {"bus": "bus", "ring": "ring", "hypercube": "hypercube", "random-regular:3": "random network"}
 TIME_COLUMNS = {
     "members-ticks": "Random members, at ticks",
@@ -21,28 +23,36 @@ LOAD_COLUMNS = {
 }
 
 
+def read_interval(cell: str) -> tuple[float, float]:
+    """Returns a mean and its confidence interval, which is 0 if the mean has too few runs for an interval."""
+    mean, _, interval = cell.partition("±")
+    return float(mean), float(interval or 0)
+
+
 def measure_matching(bench: Bench) -> list[str]:
     output = bench.run(ROOT / "kv-demo/benches/compare_sizes.py", bench.locate("kv-demo"), bench.plot)
     times = {}
     loads = {}
-    for network, nodes, method, *cells in read_rows(output):
-        reached, time, crossings, busiest = ([float(part) for part in cell.split("±")] for cell in cells)
+    runs = {}
+    for network, nodes, method, count, *cells in read_rows(output):
+        runs[nodes] = count
+        reached, time, crossings, busiest = map(read_interval, cells)
         times[network, nodes, method] = note_missed(format_interval(time[0], time[1]), reached[0] / 100)
         loads[network, nodes, method] = f"{format_interval(crossings[0], crossings[1])} ({format_number(busiest[0])})"
     tables = []
     for columns, figures in ((TIME_COLUMNS, times), (LOAD_COLUMNS, loads)):
         rows = [
-            [f"{title} of {nodes}", *(figures[network, nodes, method] for method in columns)]
+            [f"{title} of {nodes}", runs[nodes], *(figures[network, nodes, method] for method in columns)]
             for network, title in NETWORKS.items()
             for nodes in ("64", "1024")
         ]
-        tables.append(format_table(["Network", *columns.values()], rows))
+        tables.append(format_table(["Network", "Runs", *columns.values()], rows))
     return tables
 
 
 def compare(bench: Bench, arguments: str, methods: str) -> list[dict[str, Any]]:
     """Returns the figures of the methods, which are separated by commas, in the given order."""
-    rows = bench.run_json("kv-demo", f"compare --runtime sim --repeat 5 {arguments} --rows {methods}")["rows"]
+    rows = bench.run_json("kv-demo", f"compare --runtime sim --repeat {RUNS} {arguments} --rows {methods}")["rows"]
     by_method = {row["row"]: row for row in rows}
     return [by_method[method] for method in methods.split(",")]
 
@@ -72,7 +82,7 @@ def measure_matching_losses(bench: Bench) -> list[str]:
         ["hypercube of 16 with a failed link, at once", "delivery time", *map(format_time, detour)],
         ["the same with pruning", "delivery time", NO_FIGURE, format_time(pruned)],
     ]
-    return [format_table(["Case", "Measure", "Random members", "Neighbours"], rows)]
+    return [format_table(["Case", f"Mean of {RUNS} runs", "Random members", "Neighbours"], rows)]
 
 
 def format_median_time(runs: list[dict[str, Any]]) -> str:
@@ -115,8 +125,8 @@ def measure_switches(bench: Bench) -> list[str]:
 
 
 SECTIONS = [
-    Section("matching", measure_matching, minutes=3, is_virtual=True, plot="docs/drawings/sizes.svg"),
-    Section("matching-loses", measure_matching_losses, minutes=1, is_virtual=True),
+    Section("matching", measure_matching, minutes=5, is_virtual=True, plot="docs/drawings/sizes.svg"),
+    Section("matching-loses", measure_matching_losses, minutes=2, is_virtual=True),
     Section("deaths", measure_deaths, minutes=3, is_virtual=True),
     Section("switches", measure_switches, minutes=2, is_virtual=True),
 ]
