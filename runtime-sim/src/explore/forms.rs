@@ -1,4 +1,4 @@
-//! The searches that CI runs. `core/AUDIT.md` states their bounds and results, so update it after a change here.
+//! The searches that CI runs. `core/AUDIT.md` states their bounds, so update it after a change here.
 
 use super::execution::{Bounds, SubjectName};
 use super::fault::FaultKind;
