@@ -40,7 +40,7 @@ const FANOUT_MAX_SCATTERED: usize = 48;
 /// Budget in bytes for a relay's copies of one piece. The relay must also be able to send them within `FANOUT_TIME`.
 ///
 /// Small pieces therefore get wide, shallow trees, because an extra hop delays them more than an extra copy does. Large
-/// pieces and slow relays get narrow trees.
+/// pieces and slow relays get narrow trees. A payload of 64 bytes gets 16 parts, and a payload of 1 kB gets 5.
 const FANOUT_BYTES: usize = 6_000;
 const FANOUT_TIME: Duration = Duration::from_millis(16);
 
