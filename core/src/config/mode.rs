@@ -3,6 +3,17 @@
 //! A node sends rumours either to random members or along *links*, which connect it to a few fixed *neighbours*. All
 //! links together form the *overlay*. A rumour's *budget* is the number of times that a node may send it.
 
+// To add a mode of gossip:
+//
+// 1. Add a variant to `Mode` in this file, and define its `ModeRules`. Nodes, settings and experiments consult these
+//    rules instead of testing for a particular mode.
+// 2. Choose the mode's `Strategy` in `core/src/broadcast/strategy/`. If the mode needs a new strategy, put the strategy
+//    in a new file, and begin the file with a worked example.
+// 3. Add the mode's name to `server/config/src/node_file/choice.rs`.
+// 4. Give the mode a colour in `lab/experiment/src/plot/canvas.rs`, `lab/play/page/page.css` and `strip.js`.
+// 5. Add the mode to the random choices in `runtime-sim/src/scenario/mod.rs` and `fuzz/src/node.rs`.
+// 6. Describe the mode in `docs/how-to/experiment.md`.
+
 /// The way in which application broadcasts (rumours) spread.
 ///
 /// The two *thesis modes* reproduce the experiment of the thesis from which this project started. In those modes,

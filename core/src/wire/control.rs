@@ -21,6 +21,18 @@
 //! IHAVE, PRUNE and GRAFT come from Plumtree (Leitão, Pereira, Rodrigues 2007 §3), and IDONTWANT from gossipsub 1.2.
 //! DIGEST and PULL implement anti-entropy (Demers et al. 1987 §1.3).
 
+// To add a control message:
+//
+// 1. Add a variant to `Control` in this file, and add the message's bytes to the test below.
+// 2. Queue and write the message in `core/src/broadcast/overlay/controls.rs`.
+// 3. Handle the message in `handle_control.rs`. Any member can send any message, so limit the size of every table or
+//    buffer that the message can fill.
+// 4. Add the message to the fuzzers in `fuzz/src/roundtrip.rs` and `envelope.rs`, and to the seed inputs
+//    (`docs/hacking.md#corpora`).
+// 5. Specify the message in `docs/reference/protocol.md`.
+//
+// The messages that we share with memberlist are in `core/src/wire/message/`.
+
 use core::marker::PhantomData;
 
 use super::{DecodeError, Full, Reader, Sink};

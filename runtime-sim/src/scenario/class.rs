@@ -3,6 +3,18 @@
 //! Each class can be disabled (*masked*) separately, to find out which fault causes a failure. A run of many seeds (a
 //! *swarm*) also counts the faults of each class, to verify that every class really occurred.
 
+// To add a kind of fault to the swarm:
+//
+// 1. Add the fault at the end of `classes!` in this file, and give it a `likelihood`. The position of a fault seeds its
+//    random numbers, so an insertion in the middle would change existing scenarios.
+// 2. Schedule the fault in `plan.rs`.
+// 3. Inject and count the fault in `play.rs`. Implement faults of datagrams in `runtime-sim/src/network.rs`, and forged
+//    messages in `adversary.rs`.
+// 4. If the fault necessarily breaks an invariant, add an exception for the fault in `runtime-sim/src/check.rs`.
+// 5. Test the fault in `runtime-sim/tests/faults.rs`.
+//
+// The swarm supports at most 64 kinds.
+
 use core::fmt;
 use core::str::FromStr;
 

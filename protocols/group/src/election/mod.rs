@@ -17,6 +17,14 @@
 //! storage rejects lower epochs. The leader holds a lease that can expire at any time, so call
 //! [`leads`](Election::leads) before each action.
 
+// To add an election algorithm:
+//
+// 1. Implement the trait `ElectionProtocol` in `protocols/group/src/election/`.
+// 2. Add the algorithm to `Algorithm`, `ALL` and `Election::new`. The compiler reports the other places that you must
+//    change.
+// 3. Describe the algorithm in `server/config/src/flag_values.rs` and in `docs/how-to/elections.md`.
+// 4. Measure the algorithm, and add the results to the benchmarks (`docs/benchmarks.md#elections`).
+
 mod bully;
 mod contest;
 mod highest;

@@ -1,5 +1,13 @@
 //! The requests that a client can send to any server of a cell, and their responses.
 
+// To add a request to a cell:
+//
+// 1. Add a variant to `Operation` in this file, and implement its effect in `operation.rs`.
+// 2. Write the HTTP handler in `server/cell/src/http/operator.rs`, and add its route to `routes.rs`.
+// 3. Write the client in `kv-demo/cell/src/operate.rs`, and the command in `kv-demo/src/cli/cell.rs`.
+// 4. Describe the route in `docs/reference/cell-http.md`.
+// 5. Finish the command as `docs/hacking.md#add-a-client-command` describes.
+
 use std::sync::Arc;
 
 use bytes::Bytes;

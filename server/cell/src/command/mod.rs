@@ -2,6 +2,23 @@
 //!
 //! Each [`Entry`] of the Raft log holds one command. Every server applies it once, and gets the same result.
 
+// To add a kind of entry to a cell's log:
+//
+// 1. Add a variant for the new entry in this file.
+// 2. Increase `LEVEL`, unless it is already higher than in the last release.
+// 3. Give the entry an unused number in `encoding.rs`, and define its limits and its level in `check.rs`.
+// 4. Apply the entry to the state in `server/cell/src/state/`.
+//
+// During an upgrade, old and new servers share one Raft log. A new server must therefore never send anything that the
+// old servers cannot read (`docs/design/cell.md#versions`). To ensure this, the log format has a version number, which
+// is called its *level*. The cell uses a new kind of entry only when all servers support the level of that entry.
+//
+// If you change the meaning of an existing entry, or add a message between servers, make the new behaviour depend on
+// the state's `level`.
+//
+// Data that is stored with every entry, such as a checksum, is written and read in `server/cell/src/cell/storage.rs`.
+// The tests in `server/cell/src/disk/formats.rs` check that the data directories of earlier releases still open.
+
 mod batch;
 pub(crate) mod check;
 pub(crate) mod encoding;

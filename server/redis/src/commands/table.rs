@@ -1,5 +1,21 @@
 //! Specifications of all commands, shared by all servers.
 
+// To add a Redis command:
+//
+// 1. Add the command's usage string to this file. The arity, the key positions, the help and the random tests against
+//    Redis are all derived from this string.
+// 2. Implement the command in `server/redis/src/data/`, and list its handler in that directory's `table.rs`. A command
+//    that concerns the connection belongs in `server/redis/src/session/commands.rs` instead.
+// 3. Decide whether nodes can offer the command. They can do so only if they can merge concurrent writes of the
+//    command. In that case, list the command in `server/node/src/resp/commands/table.rs` and in
+//    `docs/reference/redis.md`.
+// 4. If the command needs a new way to merge writes, add a variant to `KeyWrite` in
+//    `server/redis/src/data/write_set.rs`. Apply the variant in `server/node/src/resp/commands/data.rs`.
+// 5. Give the command an access rule in `server/redis/src/commands/rules.rs`. You can skip this step if the command
+//    only reads its keys, or only writes them.
+// 6. Add an example call to `CALLS` in `kv-demo/tests/program/access/redis/matrix.rs`. That test fails for any command
+//    without a call.
+
 /// Kind of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CommandKind {

@@ -1,6 +1,18 @@
 //! The table of all routes, each with its rule and its handler. A request reaches a handler only through this table,
 //! so no route can lack a rule.
 
+// To add a request to a node:
+//
+// 1. Write the handler and its line of help in `server/node/src/node/http/watch.rs`. If the request changes the node,
+//    also add a variant to `Command` in `server/node/src/node/command.rs`.
+// 2. Add a row with the path, the access rule and the handler to this file, and add the expected permissions to
+//    `kv-demo/tests/program/access/node_matrix.rs`. Consul's routes need both entries, too.
+// 3. Write the client in `kv-demo/admin/src/client.rs`, and the command in `kv-demo/src/`.
+// 4. Describe the route in `docs/reference/node-http.md`.
+// 5. Finish the command as `docs/hacking.md#add-a-client-command` describes.
+//
+// The handler of a Consul route belongs in `consul/catalog.rs` or `consul/agent.rs`.
+
 use axum::handler::Handler;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
