@@ -3,7 +3,7 @@
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::borrow::Borrow;
-use core::fmt;
+use core::fmt::{self, Write as _};
 use core::net::SocketAddr;
 use core::num::NonZeroU64;
 
@@ -20,7 +20,10 @@ pub const NAME_LEN_MAX: usize = 255;
 /// A node's name: 1 to 255 arbitrary bytes, unique in its cluster, chosen by the node.
 ///
 /// Names are bytes because Go strings need not be UTF-8. A lossy conversion would change the identity of a Go peer.
-/// [`Display`](fmt::Display) escapes every byte that is not printable ASCII.
+///
+/// [`Display`](fmt::Display) prints the letters of any script as they are, such as `München`. Because peers choose their
+/// names, it escapes control characters, invisible characters, marks that change the direction of text, backslashes,
+/// double quotes, and bytes that are not UTF-8. To store or send a name, use [`as_bytes`](Self::as_bytes).
 ///
 /// Clones share the same bytes. A name can be compared with a string:
 ///
@@ -31,6 +34,7 @@ pub const NAME_LEN_MAX: usize = 255;
 /// # Ok::<(), rumormill::NameError>(())
 /// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias("NodeId", "PeerId"))]
 pub struct NodeName(Arc<[u8]>);
 
 /// Invalid node name.
@@ -99,8 +103,32 @@ eq_text!(str, &str, String);
 
 impl fmt::Display for NodeName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.0.escape_ascii())
+        for chunk in self.0.utf8_chunks() {
+            for (index, character) in chunk.valid().char_indices() {
+                match u8::try_from(character) {
+                    Ok(b'\'') => f.write_char(character)?,
+                    Ok(byte) if byte.is_ascii() => write!(f, "{}", byte.escape_ascii())?,
+                    _ if is_visible(character, index == 0) => f.write_char(character)?,
+                    _ => write!(f, "{}", character.escape_unicode())?,
+                }
+            }
+            write!(f, "{}", chunk.invalid().escape_ascii())?;
+        }
+        Ok(())
     }
+}
+
+/// Returns whether a character beyond ASCII leaves a visible mark, and does not affect the text around the name.
+fn is_visible(character: char, is_first: bool) -> bool {
+    // Unicode classifies these fillers and variation selectors as letters, marks or symbols, but they show nothing.
+    let is_blank = matches!(character,
+        '\u{34f}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}' | '\u{180b}'..='\u{180f}' | '\u{2800}'
+        | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{ffa0}' | '\u{e0100}'..='\u{e01ef}');
+    // The standard library reveals its table of printable characters only through `escape_debug`. That method escapes a
+    // combining mark only at the start of a string, so we put a letter before any later character.
+    let mut sample = String::from(if is_first { "" } else { "a" });
+    sample.push(character);
+    !is_blank && sample.escape_debug().eq(sample.chars())
 }
 
 impl fmt::Debug for NodeName {
@@ -152,6 +180,7 @@ pub struct BootEpoch(pub u32);
 ///
 /// If the cluster includes Rumormill's server programs, also avoid the channels 1 to 9, which those programs use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[doc(alias = "topic")]
 pub struct Channel(pub u16);
 
 impl Channel {

@@ -547,3 +547,23 @@ fn whoever_waits_for_a_join_hears_of_it_before_the_node_has_left() {
     let left = facts.iter().position(|fact| matches!(fact, EventKind::LeaveDone));
     assert!(reached.is_some() && reached < left, "{facts:?}");
 }
+
+#[test]
+fn a_name_is_displayed_with_its_letters_and_without_hidden_characters() {
+    let display = |name: &[u8]| rumormill::NodeName::new(name).unwrap().to_string();
+    for name in ["München", "Mu\u{308}nchen", "节点1", "दिल्ली", "กรุงเทพ", "חיפה", "O'Brien 🦀"]
+    {
+        assert_eq!(display(name.as_bytes()), name);
+    }
+    let controls = "\u{85}\u{9b}\u{2028}\u{2029}";
+    let directions = "\u{61c}\u{200e}\u{200f}\u{202a}\u{202e}\u{2066}\u{2069}";
+    let invisible = "\u{a0}\u{ad}\u{34f}\u{200b}\u{200d}\u{2060}\u{3164}\u{fe0f}\u{feff}\u{e0041}";
+    for hidden in [controls, directions, invisible].concat().chars() {
+        assert_eq!(
+            display(format!("ü{hidden}").as_bytes()),
+            format!("ü{}", hidden.escape_unicode())
+        );
+    }
+    assert_eq!(display("\u{308}a".as_bytes()), r"\u{308}a");
+    assert_eq!(display(b"\xc3\xbc\xc3\n\x7f\"\\n"), r#"ü\xc3\n\x7f\"\\n"#);
+}

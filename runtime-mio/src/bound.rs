@@ -54,7 +54,7 @@ impl NodeOptions {
         let advertised = socket::advertise(self.advertise, local)?;
         let is_addr_guessed = matches!(advertised, AdvertisedAddr::Guessed(_));
         let (identity, params, seed) = self.identify(advertised.addr())?;
-        let (name, addr) = (escape_name(&identity.name), identity.addr);
+        let (name, addr) = (&identity.name, identity.addr);
         tracing::info!(%name, bound = %local, advertised = %addr, "node starts");
         Ok(Bound { udp, tcp, local, is_addr_guessed, udp_offload, identity, params, seed })
     }
@@ -104,28 +104,5 @@ impl Bound {
     #[must_use]
     pub fn into_node(self, now: Instant) -> (Node, UdpSocket, TcpListener) {
         (Node::new(now, self.identity, self.params, self.seed), self.udp, self.tcp)
-    }
-}
-
-/// Formats a node's name for the log. Keeps Unicode letters, and escapes control characters.
-fn escape_name(name: &NodeName) -> String {
-    let text = core::str::from_utf8(name.as_bytes());
-    text.map_or_else(|_| name.to_string(), |text| text.escape_debug().to_string())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_in_the_log_keep_letters_and_escape_control_characters() {
-        for (name, shown) in [
-            ("M\u{fc}nchen".as_bytes(), "M\u{fc}nchen"),
-            (b"a\x1b[31m", "a\\u{1b}[31m"),
-            ("a\u{202e}b".as_bytes(), "a\\u{202e}b"),
-            (b"\xff", "\\xff"),
-        ] {
-            assert_eq!(escape_name(&NodeName::new(name).unwrap()), shown);
-        }
     }
 }
