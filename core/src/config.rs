@@ -124,11 +124,20 @@ pub struct Config {
     /// [`Params::allows`] for that before you start it.
     #[cfg_attr(feature = "serde", serde(with = "settings::networks"))]
     pub allowed_networks: Option<Vec<IpNet>>,
-    /// Maximum UDP payload of a datagram in bytes, including all headers and encryption, 1 200 to 65 507. Keep it at
+    /// Maximum UDP payload of a datagram in bytes, including all headers and encryption, at most 65 507. Keep it at
     /// least 48 bytes below the path MTU, to leave room for the IP and UDP headers.
+    ///
+    /// A datagram must hold the longest membership message, so the minimum is 918 bytes by default. A
+    /// [`label`](Self::label) adds its length plus 2 bytes, and protocol version 1 adds 16 bytes of padding. The minimum
+    /// includes 29 bytes for encryption unless [`verify_outgoing`](Self::verify_outgoing) is off, because a running node
+    /// can get its first key at any time. A size of 1 200 is valid with any settings.
+    ///
+    /// Members may have different sizes. However, only trees and relays let a member forward a broadcast that exceeds
+    /// its own datagrams. On the other [routes](crate::BroadcastRoute), keep payloads within the smallest member's limit.
     ///
     /// The relay route sends at most 1 232 bytes, which fit an MTU of 1 280. It uses the full size only if that exceeds
     /// 1 472 bytes, which declares a network with jumbo frames.
+    #[doc(alias("mtu", "max_packet_size", "UDPBufferSize"))]
     pub packet_size_max: usize,
 
     // ── Failure detection ───────────────────────────────────────────────────────────────────────────

@@ -7,10 +7,7 @@ use crate::config::Params;
 use crate::rng::Rng;
 use crate::wire::keyring::{Keyring, Version};
 use crate::wire::message::MessageType;
-use crate::wire::packet::{
-    self, COMPOUND_OVERHEAD, CRC_OVERHEAD, Checksum, Finish, Opener, PART_OVERHEAD, PacketWriter,
-    Protection,
-};
+use crate::wire::packet::{self, Checksum, Finish, Opener, PacketWriter, Protection};
 use crate::wire::stream::{FRAME_HEADER, FRAME_LEN_MAX, Layers, frame};
 
 /// Whether a message carries the cluster's label. While a label is being added to a running cluster, some do not.
@@ -77,14 +74,9 @@ impl Packing {
 
     // ── Datagrams ───────────────────────────────────────────────────────────────────────────────
 
-    /// Returns the bytes that the layers add to a datagram with one message. As in memberlist, this includes the
-    /// headers of a compound message, even though a single message does not need them.
+    /// Returns the bytes that the layers add to a datagram with one message.
     pub(crate) fn datagram_overhead(&self, params: &Params) -> usize {
-        packet::label_overhead(Label::sent(params).bytes(params))
-            + self.seal_version(params).map_or(0, Version::overhead)
-            + CRC_OVERHEAD
-            + COMPOUND_OVERHEAD
-            + PART_OVERHEAD
+        packet::overhead(Label::sent(params).bytes(params), self.seal_version(params))
     }
 
     pub(crate) fn writer<'b>(

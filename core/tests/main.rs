@@ -32,6 +32,7 @@ mod requests;
 mod restarts;
 mod rumors;
 mod serf;
+mod small_datagrams;
 mod speakers;
 mod statements;
 mod steady;

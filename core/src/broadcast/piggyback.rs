@@ -106,7 +106,7 @@ impl Broadcast {
     }
 
     /// Returns whether rumours may use the whole of this datagram, because the previous tick had no room for them.
-    fn is_rumors_turn(&self, cx: &Context) -> bool {
+    pub(crate) fn is_rumors_turn(&self, cx: &Context) -> bool {
         self.rumors.were_crowded_out && cx.datagram.cause == Cause::Tick
     }
 }

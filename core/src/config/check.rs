@@ -8,6 +8,7 @@ use thiserror::Error;
 use super::{Config, ExtraConfig, NEIGHBORS_MAX, NETWORKS_MAX};
 use crate::broadcast::epidemic::Stop;
 use crate::wire::control::TREES;
+use crate::wire::keyring::Version;
 use crate::wire::{self, packet};
 
 /// A violated rule of [`Config`], with the offending value.
@@ -151,6 +152,13 @@ fn check_durations(config: &Config) -> Result<(), ConfigError> {
     Ok(())
 }
 
+/// Returns the smallest and the largest `packet_size_max` that the other settings allow.
+fn packet_sizes(config: &Config) -> (usize, usize) {
+    // An empty keyring needs the room for encryption too, because a running node can get its first key at any time.
+    let encryption = config.verify_outgoing.then(|| Version::for_protocol(config.protocol_version));
+    (packet::size_min(&config.label, encryption), packet::PACKET_SIZES.1)
+}
+
 fn check_numbers(config: &Config, extra: &ExtraConfig) -> Result<(), ConfigError> {
     const MULT: (usize, usize) = (1, 64);
     let small = |value: u32| value as usize;
@@ -168,7 +176,7 @@ fn check_numbers(config: &Config, extra: &ExtraConfig) -> Result<(), ConfigError
         ("rumor_retransmit_mult", small(config.rumor_retransmit_mult), MULT),
         ("protocol_version", usize::from(config.protocol_version), wire::PROTOCOL_VERSIONS),
         ("label length", config.label.len(), (0, packet::LABEL_LEN_MAX)),
-        ("packet_size_max", config.packet_size_max, packet::PACKET_SIZES),
+        ("packet_size_max", config.packet_size_max, packet_sizes(config)),
         ("number of allowed_networks", networks, (1, NETWORKS_MAX)),
         ("trees", config.trees.into(), (1, TREES.into())),
         ("contacts of repair", contacts.into(), (1, 255)),

@@ -406,7 +406,13 @@ impl Membership {
             let leave = Accusation { incarnation, ..accusation_of(me, &me.name) };
             writer.part(|out| leave.encode(MessageType::DEAD, out))
         });
-        let written = written.and_then(|()| writer.part(|out| alive_of(me).encode(out)));
+        let mut written = written.and_then(|()| writer.part(|out| alive_of(me).encode(out)));
+        if written.is_err() {
+            // With a long name and long metadata, a datagram holds only one of the two messages. The alive message is
+            // enough for every member that has received the leave message by gossip.
+            writer = cx.writer(buf, recipient.checksum());
+            written = writer.part(|out| alive_of(me).encode(out));
+        }
         cx.expect_fit(written)?;
         cx.finish(recipient.addr.socket_addr(), &mut writer)
     }

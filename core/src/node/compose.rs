@@ -136,10 +136,12 @@ impl Node {
         let addr = record.addr.socket_addr();
         let mut writer = self.cx.writer(buf, record.checksum());
         let accusation = accusation_of(record, &self.membership.me().name);
-        let written = writer
-            .part(|out| self.membership.me().ping(record, seq).encode(out))
-            .and_then(|()| writer.part(|out| accusation.encode(MessageType::SUSPECT, out)));
+        let written = writer.part(|out| self.membership.me().ping(record, seq).encode(out));
         self.cx.expect_fit(written)?;
+        if writer.part(|out| accusation.encode(MessageType::SUSPECT, out)).is_err() {
+            // With very long names, a small datagram holds only one of the two messages.
+            self.cx.intend(Intent::Accuse { suspect: target });
+        }
         self.cx.finish(addr, &mut writer)
     }
 
@@ -302,7 +304,14 @@ impl Node {
             budget -= self.broadcast.reserve_room(&mut self.cx, &self.membership, budget);
         }
         if load != Load::Rumors && has_updates {
+            let whole = writer.budget();
             self.membership.write_updates(&self.cx, writer, budget, recipient.account);
+            // An update with long metadata can exceed the share that rumours leave, above all in a small datagram, and
+            // would starve while rumours keep coming. So such an update takes turns with the rumours at ticks.
+            let are_left_out = budget < whole && writer.budget() == whole;
+            if are_left_out && is_tick && !self.broadcast.is_rumors_turn(&self.cx) {
+                self.membership.write_updates(&self.cx, writer, whole, recipient.account);
+            }
         }
         if carries_rumors {
             self.broadcast.write_rumors(&mut self.cx, &self.membership, writer, recipient);

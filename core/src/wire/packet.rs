@@ -27,10 +27,10 @@ use super::{DecodeError, Full, Reader, Sink, SliceWriter, encoded_len};
 /// Maximum length of a label in bytes: the length is a single byte on the wire.
 pub const LABEL_LEN_MAX: usize = 255;
 
-/// The allowed range of `packet_size_max`, in bytes of UDP payload.
+/// The range of `packet_size_max` that is allowed with any other settings, in bytes of UDP payload.
 ///
-/// The minimum still fits any membership message together with the longest label. The maximum is the limit of UDP over
-/// IPv4.
+/// The minimum still fits any membership message together with the longest label. A shorter label allows a
+/// [smaller size](crate::Config::packet_size_max). The maximum is the limit of UDP over IPv4.
 pub const PACKET_SIZES: (usize, usize) = (1_200, 65_507);
 
 /// Maximum number of parts in a compound that we send. The format allows 255, but memberlist up to 0.2.3 misparses a
@@ -55,16 +55,26 @@ pub const fn label_overhead(label: &[u8]) -> usize {
     if label.is_empty() { 0 } else { LABEL_OVERHEAD + label.len() }
 }
 
-const _: () = {
-    let layers_max = LABEL_OVERHEAD
-        + LABEL_LEN_MAX
-        + Version::Padded.overhead()
-        + CRC_OVERHEAD
-        + COMPOUND_OVERHEAD;
-    // An alive message with the longest name and meta, a 16-byte address and all integers at their longest.
-    let membership_message_max = 880;
-    assert!(membership_message_max + layers_max <= PACKET_SIZES.0);
-};
+/// Maximum length of a membership message in bytes. The longest is an alive message with the longest name and metadata,
+/// a 16-byte address, and all integers at their longest.
+const MEMBERSHIP_MESSAGE_MAX: usize = 880;
+
+/// Returns the bytes that the layers add to a datagram with one message. As in memberlist, this includes the headers of
+/// a compound message, even though a single message does not need them.
+pub(crate) const fn overhead(label: &[u8], encryption: Option<Version>) -> usize {
+    let encryption = match encryption {
+        Some(version) => version.overhead(),
+        None => 0,
+    };
+    label_overhead(label) + encryption + CRC_OVERHEAD + COMPOUND_OVERHEAD + PART_OVERHEAD
+}
+
+/// Returns the size of the smallest datagram that holds any membership message beside these layers.
+pub(crate) const fn size_min(label: &[u8], encryption: Option<Version>) -> usize {
+    MEMBERSHIP_MESSAGE_MAX + overhead(label, encryption)
+}
+
+const _: () = assert!(size_min(&[0; LABEL_LEN_MAX], Some(Version::Padded)) <= PACKET_SIZES.0);
 
 /// Reason for which a datagram was refused as a whole. The sender is at fault, and nothing was applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

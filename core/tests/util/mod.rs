@@ -354,6 +354,15 @@ impl Cluster {
         self.drain(index);
     }
 
+    /// Starts a node under any name.
+    pub fn start_named(&mut self, index: usize, name: NodeName, config: Config) {
+        self.boots += 1;
+        let params = Params::try_from(config).unwrap();
+        let identity = Identity { name, ..identity(index, self.boots) };
+        self.nodes[index] = Some(Node::new(self.now, identity, params, [self.boots as u8; 32]));
+        self.drain(index);
+    }
+
     /// Ends a node without a word.
     pub fn crash(&mut self, index: usize) {
         self.nodes[index] = None;

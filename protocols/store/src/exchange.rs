@@ -70,7 +70,9 @@ pub const CLOCK_TOLERANCE_MS: u64 = 500;
 const DEPARTED_TIMEOUT_MS: u64 = 600_000;
 /// Maximum number of unanswered status requests that are repeated along with each periodic status.
 const SILENT_RETRIES_MAX: usize = 4;
-/// Maximum length in bytes of a message that fits into any datagram.
+/// Maximum length in bytes of a message that fits into a datagram of the default size.
+///
+/// If a node has smaller datagrams and refuses such a message, send the message by a stream.
 pub const SHORT_MAX: usize = 1_200;
 
 /// Message for another member.

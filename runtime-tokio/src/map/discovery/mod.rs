@@ -28,7 +28,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use rumormill::{
-    BootEpoch, Delivery, Event, EventKind, Incarnation, Instant, Member, Node, NodeName, Sender,
+    BootEpoch, Delivery, Event, EventKind, Incarnation, Instant, Member, Node, NodeName, SendError,
+    Sender,
 };
 
 use super::replication::{CHANNEL, Holders, TAG_PREFIX};
@@ -186,7 +187,12 @@ impl Discovery {
             let from = node.local().name.clone();
             let answer = DiscoveryMessage { is_question: false, from, maps: maps.collect() };
             // Sending fails if we do not know the asker yet. The asker will then repeat its question.
-            let _ = node.send(now, &message.from, CHANNEL, &answer.encode(), *delivery);
+            let answer = answer.encode();
+            let mut send = |delivery| node.send(now, &message.from, CHANNEL, &answer, delivery);
+            // Our datagrams may be smaller than those of the asker.
+            if matches!(send(*delivery), Err(SendError::TooLarge { .. })) {
+                let _ = send(Delivery::Reliable);
+            }
         }
         true
     }
