@@ -298,8 +298,8 @@ pub enum EventKind {
     /// dropped them because its application ignored [`Node::is_backlogged`](crate::Node::is_backlogged). If your state
     /// depends on the broadcasts, fetch that state again.
     ///
-    /// Only the relay route reports losses, and its [count is exact](crate#what-a-broadcast-promises) while the origin
-    /// lives. If the origin does not answer, the node tries to fill a gap for three quarters of
+    /// Only the relay route reports losses, and [some losses go unreported](crate#what-a-broadcast-promises) even there.
+    /// If the origin does not answer, the node tries to fill a gap for three quarters of
     /// [`Config::payload_cache_for`](crate::Config::payload_cache_for) before it reports this event.
     #[non_exhaustive]
     RumorsMissed {

@@ -71,7 +71,7 @@
 //! 2. **A much slower member does not slow the others.** A member that is silent for some seconds, or is less than half as
 //!    fast as most others, is [left behind](Node::members_left_behind). It catches up at the speed of its link while
 //!    the broadcasts are still kept. [`ExtraConfig::wait_for_all_members`] makes the origin wait for it instead.
-//! 3. **[`EventKind::RumorsMissed`] is exact.** It counts every broadcast that will never arrive, and no other. Losses
+//! 3. **[`EventKind::RumorsMissed`] counts the broadcasts that will never arrive**, and no others. However, losses
 //!    may go unreported after a partition of more than five minutes, and at a member that keeps being declared dead.
 //!
 //! The second promise has a known exception.
@@ -208,6 +208,7 @@ pub use EventKind as Fact;
 pub use TreeControl as Said;
 pub use broadcast::epidemic::{Epidemic, Exchange, Stop};
 pub use broadcast::rumor::{RumorId, ShortId};
+pub use bytes::Bytes;
 pub use config::{
     Config, ConfigError, ExtraConfig, Mode, NEIGHBORS_MAX, NETWORKS_MAX, Params, Stagger,
 };

@@ -13,7 +13,29 @@ use crate::identity::{Channel, NodeName};
 use crate::streams::{FailedStream, Role, user_message_max};
 use crate::time::Instant;
 
+/// # Direct messages
 impl Node {
+    /// Sends a message to one member.
+    ///
+    /// A best-effort message is one datagram. A reliable message is queued, and is acknowledged or reported as failed:
+    /// see [`send_reliable`](Self::send_reliable).
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`SendError`] if the message was not sent.
+    #[doc(alias("unicast", "send_to", "send_best_effort"))]
+    pub fn send(
+        &mut self,
+        now: Instant,
+        to: &NodeName,
+        channel: Channel,
+        payload: &[u8],
+        delivery: crate::event::Delivery,
+    ) -> Result<(), SendError> {
+        self.enter(now);
+        self.send_message(to, channel, payload, delivery)
+    }
+
     /// Queues a reliable message for one member, like [`send`](Self::send) with
     /// [`Delivery::Reliable`](crate::Delivery::Reliable), and returns its id.
     ///

@@ -8,6 +8,7 @@ use super::Node;
 /// Average number of entries that a debug build may check per drain. A quiet cluster of twenty stays below it.
 const ENTRIES_PER_DRAIN: usize = 32;
 
+/// # Consistency checks
 impl Node {
     /// Checks that the node's internal state is consistent.
     ///

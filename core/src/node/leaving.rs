@@ -92,8 +92,10 @@ impl Leave {
     }
 }
 
+/// # Leaving
 impl Node {
     /// Starts to leave the cluster, within [`LEAVE_LIMIT`]. See [`leave_within`](Self::leave_within).
+    #[doc(alias("shutdown"))]
     pub fn leave(&mut self, now: Instant) {
         self.leave_within(now, LEAVE_LIMIT);
     }

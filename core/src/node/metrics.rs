@@ -18,11 +18,13 @@ const RECENT: Duration = Duration::from_secs(60);
 /// Maximum number of members that a metric names in its labels.
 const NAMED_MAX: usize = 16;
 
+/// # Metrics
 impl Node {
     /// Returns the node's metrics in the text format of Prometheus. Serve them as `text/plain; version=0.0.4`.
     ///
     /// No metric has a label for every member, because a cluster of 100 nodes would then export 10 000 series for it.
     #[must_use]
+    #[doc(alias("metrics", "prometheus"))]
     pub fn figures(&self) -> String {
         let mut out = String::new();
         let mut states: BTreeMap<String, u64> = BTreeMap::new();

@@ -54,6 +54,7 @@ impl Roster {
     }
 }
 
+/// # Nodes for simulations
 impl Node {
     /// Creates a node that already knows all members of `roster`, as if the cluster had formed long ago.
     ///

@@ -45,6 +45,7 @@ impl fmt::Display for BroadcastRoute {
     }
 }
 
+/// # Routes and links
 impl Node {
     /// Returns the route that the next broadcast of this node would take.
     ///
@@ -92,5 +93,27 @@ impl Node {
                 && params.neighbors.contains(addr)
                 && self.membership.table().find_addr(*addr).is_none()
         })
+    }
+
+    /// Returns the addresses of this node's links, which are the neighbours to which it forwards broadcasts.
+    ///
+    /// The links are the configured addresses and, in mode `matching`, ring neighbours and nearby members. A link may
+    /// be an address at which there is currently no member.
+    #[doc(alias("neighbors", "active_view"))]
+    pub fn links(&self) -> impl Iterator<Item = SocketAddr> + '_ {
+        self.broadcast.link_addrs()
+    }
+
+    /// Returns the plain memberlist members for which this node acts as a proxy, as of its last gossip tick.
+    ///
+    /// In mode `matching`, each plain member receives the rumours of channel 0 through two Rumormill members, its
+    /// proxies. It has a single proxy if the cluster has only one Rumormill member.
+    pub fn stands_in_for(&self) -> impl Iterator<Item = &NodeName> {
+        let records = self
+            .broadcast
+            .clients()
+            .iter()
+            .filter_map(|&client| self.membership.table().get(client));
+        records.map(|record| &record.name)
     }
 }

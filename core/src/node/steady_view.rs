@@ -6,6 +6,7 @@ use crate::membership::exclusion::Exclusion;
 use crate::membership::member::{Member, MemberId, Members};
 use crate::membership::table::Record;
 
+/// # The steady view
 impl Node {
     /// Returns the *steady view*: the live members, without those that flap or lose much of their traffic.
     ///

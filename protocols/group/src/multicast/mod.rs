@@ -54,7 +54,8 @@ use crate::machine::{Machine, Output, Peer};
 
 /// Minimum time between two parcels, so that many small messages share a parcel.
 const PACE: Duration = Duration::from_millis(1);
-/// Length in bytes at which a parcel is sent without waiting for more messages. With its headers, this fits a datagram.
+/// Length in bytes at which a parcel is sent without waiting for more messages. With its headers, this fits a datagram
+/// of the default size. With smaller datagrams, a full parcel travels in pieces or over streams.
 const PARCEL_LEN: usize = 1_050;
 /// The send window: the maximum number of bytes of our messages that other members have not acknowledged.
 ///
@@ -156,6 +157,22 @@ pub enum Refused {
 }
 
 /// A member of a multicast group.
+///
+/// # Driving the machine
+///
+/// `rumormill-tokio` runs a group for you, but does not transfer application state. If you need state transfer or use
+/// another runtime, drive a `Multicast` through a [`MachineDriver`](crate::MachineDriver), as `examples/multicast.rs`
+/// does. Your program must do the following:
+///
+/// 1. Pass every event of the node to [`on_event`](crate::MachineDriver::on_event).
+/// 2. Call [`poll`](crate::MachineDriver::poll) until it returns `None`. Do this after each turn of the event loop, and
+///    at the time that [`wake_at`](crate::MachineDriver::wake_at) returns.
+/// 3. When you receive [`Event::StateWanted`], pass a snapshot of your application to [`give_state`](Self::give_state)
+///    before you poll again.
+/// 4. When you receive [`Event::State`], replace your application's state with the snapshot in the event.
+/// 5. If [`multicast`](Self::multicast) returns [`Refused::Full`], send the message again in a later turn.
+/// 6. Before you stop, call [`leave`](Self::leave), and keep polling while [`leave_status`](Self::leave_status) returns
+///    `Draining`. Let the node leave the cluster only afterwards.
 #[derive(Debug)]
 pub struct Multicast {
     own: Peer,

@@ -1,0 +1,107 @@
+//! The five methods through which a runtime passes input to a [`Node`], and takes its output.
+
+use core::net::SocketAddr;
+
+use super::Node;
+use crate::identity::StreamId;
+use crate::output::Output;
+use crate::streams::StreamInput;
+use crate::time::Instant;
+use crate::wire::packet::PacketError;
+use crate::wire::stream::StreamError;
+
+/// # Driving a node
+///
+/// A runtime needs only these five methods to run a node that [`new`](Self::new) has created. Pass each input to its
+/// `handle_*` method, and then call [`poll_output`](Self::poll_output) until it returns [`Output::Timer`].
+impl Node {
+    /// Handles a datagram that has arrived at the gossip port.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`PacketError`] if the whole datagram was rejected, in which case nothing was applied. That happens if
+    /// an outer layer such as the encryption is invalid, or if the datagram's only message is malformed. In a compound
+    /// datagram, a malformed message is just skipped. The node counts both cases, so you may ignore the error.
+    #[doc(alias("handle_datagram", "handle_data", "receive"))]
+    pub fn handle_packet(
+        &mut self,
+        now: Instant,
+        from: SocketAddr,
+        packet: &[u8],
+    ) -> Result<(), PacketError> {
+        self.enter(now);
+        self.on_packet(from, packet)
+    }
+
+    /// Registers a stream that a peer has opened, and returns its id.
+    ///
+    /// Returns `None` if too many streams are open. You must then close the connection. The node may instead make
+    /// room by closing another stream, so poll its output afterwards.
+    pub fn handle_accept(&mut self, now: Instant, from: SocketAddr) -> Option<StreamId> {
+        self.enter(now);
+        self.direct.make_room(&mut self.cx, &mut self.streams, from);
+        self.streams.accept(&mut self.cx, from)
+    }
+
+    /// Handles an event on a stream, such as received bytes or a completed write.
+    ///
+    /// # Errors
+    ///
+    /// Returns a [`StreamError`] if the peer's bytes were rejected. No part of the message was applied, and an
+    /// [`Output::Close`] for the stream will follow.
+    ///
+    /// [`StreamError::UnknownStream`] means that the stream is not open. That is normal if the node has just closed the
+    /// stream, so you can ignore this error.
+    pub fn handle_stream(
+        &mut self,
+        now: Instant,
+        stream: StreamId,
+        input: StreamInput<'_>,
+    ) -> Result<(), StreamError> {
+        self.enter(now);
+        self.on_stream(stream, input)
+    }
+
+    /// Runs the timers that are due. Call this at the deadline from [`Output::Timer`]. Additional calls do no harm.
+    #[doc(alias("handle_timeout", "handle_timer"))]
+    pub fn handle_tick(&mut self, now: Instant) {
+        self.enter(now);
+        self.run_timers();
+    }
+
+    /// Returns the next output. Poll until [`Output::Timer`]; calling other methods in between is fine.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `buf` is shorter than [`Params::packet_size_max`](crate::Params::packet_size_max).
+    #[doc(alias("poll_transmit", "poll_timeout", "poll_event"))]
+    pub fn poll_output(&mut self, buf: &mut [u8]) -> Output {
+        assert!(
+            buf.len() >= self.cx.params.packet_size_max(),
+            "poll_output needs a buffer of packet_size_max bytes"
+        );
+        while let Some(intent) = self.cx.outbox.pop() {
+            if let Some(output) = self.execute_intent(intent, buf) {
+                return output;
+            }
+        }
+        if let Some(output) = self.broadcast.poll_relays(&mut self.cx, &self.membership, buf) {
+            return output;
+        }
+        self.continue_leaving();
+        if let Some(event) = self.next_event() {
+            return Output::Event(event);
+        }
+        // Flush after the events, so that all replies which the application sent to those events share one batch.
+        if self.direct.flush(&mut self.cx, &self.membership, &mut self.streams) {
+            return self.poll_output(buf);
+        }
+        if cfg!(debug_assertions) {
+            self.check_invariants_if_due();
+        }
+        self.cx.stats.eager_flips += self.broadcast.take_eager_flips();
+        let deadline = self.deadline();
+        self.cx.set_deadline(deadline);
+        Output::Timer(deadline)
+    }
+}
