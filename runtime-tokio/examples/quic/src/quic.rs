@@ -7,6 +7,8 @@ use quinn::{Connection, Endpoint, RecvStream, SendStream};
 use rumormill_tokio::Transport;
 use tokio::io::{Join, join};
 
+use crate::endpoint::SERVER_NAME;
+
 type Bytes = Join<RecvStream, SendStream>;
 /// Queue of received items with their senders.
 type Inbox<T> = (Sender<(SocketAddr, T)>, Receiver<(SocketAddr, T)>);
@@ -30,7 +32,7 @@ impl Quic {
         if let Some(known) = known.filter(|known| known.close_reason().is_none()) {
             return Ok(known);
         }
-        Ok(self.keep(self.endpoint.connect(to, "cluster").map_err(io::Error::other)?.await?))
+        Ok(self.keep(self.endpoint.connect(to, SERVER_NAME).map_err(io::Error::other)?.await?))
     }
 
     fn keep(&self, connection: Connection) -> Connection {
