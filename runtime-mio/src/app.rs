@@ -139,7 +139,7 @@ impl Ctl<'_> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     #[must_use]
     pub fn node(&self, key: NodeKey) -> &Node {
         self.0.node(key)
@@ -149,7 +149,7 @@ impl Ctl<'_> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     pub fn call<R>(&mut self, key: NodeKey, call: impl FnOnce(&mut Node, Instant) -> R) -> R {
         self.0.call(key, call)
     }
@@ -164,7 +164,7 @@ impl Ctl<'_> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     pub fn set_delay(&mut self, key: NodeKey, to: SocketAddr, delay: Duration) {
         self.0.set_delay(key, to, delay);
     }
@@ -173,10 +173,39 @@ impl Ctl<'_> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     #[must_use]
     pub fn local_addr(&self, key: NodeKey) -> SocketAddr {
         self.0.local_addr(key)
+    }
+
+    /// Removes a node at the end of this turn, and frees its port; see [`Runtime::remove`](crate::Runtime::remove).
+    ///
+    /// Until then the key stays valid, and the node may report further events. This application removes each node that
+    /// has finished its [`leave`](Node::leave):
+    ///
+    /// ```
+    /// use rumormill_mio::rumormill::{Event, EventKind};
+    /// use rumormill_mio::{Ctl, NodeKey};
+    ///
+    /// fn on_event(ctl: &mut Ctl<'_>, node: NodeKey, event: Event) {
+    ///     if matches!(event.fact, EventKind::LeaveDone) {
+    ///         ctl.remove(node);
+    ///     }
+    /// }
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// If the key belongs to another runtime, or to a removed node.
+    pub fn remove(&mut self, key: NodeKey) {
+        self.0.remove_after_turn(key);
+    }
+
+    /// Returns whether the key belongs to a node of this runtime that has not been removed.
+    #[must_use]
+    pub fn contains(&self, key: NodeKey) -> bool {
+        self.0.contains(key)
     }
 
     /// Registers a source of the application with the loop's poll.

@@ -4,6 +4,19 @@
 //! *drains* them: it polls their outputs, sends their datagrams, and passes their events to the application. Each kind
 //! of work is limited per turn, so that nothing starves.
 
+// On the remaining Unix systems, mio may be built on `poll`, which has no descriptor.
+#[cfg(any(
+    target_os = "linux",
+    target_os = "android",
+    target_vendor = "apple",
+    target_os = "freebsd",
+    target_os = "netbsd",
+    target_os = "openbsd",
+    target_os = "dragonfly",
+    target_os = "illumos"
+))]
+mod descriptor;
+
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -47,10 +60,10 @@ pub struct Runtime<A: App> {
     nodes: Nodes,
     inbox: Inbox<A::Command>,
     events: Events,
-    /// The seeds from [`join_hosts`](Self::join_hosts), by the index of their node.
+    /// The seeds from [`join_hosts`](Self::join_hosts), by the key of their node.
     ///
     /// The resolvers of these seeds run only on other threads, so a panic of the loop cannot break a resolver.
-    seed_names: AssertUnwindSafe<BTreeMap<usize, SeedNames>>,
+    seed_names: AssertUnwindSafe<BTreeMap<NodeKey, SeedNames>>,
 }
 
 impl<A: App> Runtime<A> {
@@ -83,9 +96,9 @@ impl<A: App> Runtime<A> {
         let common = Common::new().map_err(StartError::system("create an event poll"))?;
         let waker = common.poller.waker();
         let waker = waker.map_err(StartError::system("create a wake-up for the event poll"))?;
-        let (handle, inbox) = Handle::new(Arc::new(waker));
         let events = Events::with_capacity(EVENTS_MAX);
         let mut nodes = Nodes::new(common);
+        let (handle, inbox) = Handle::new(Arc::new(waker), nodes.next_key);
         let app = app(&mut nodes)?;
         Ok((Self { app, nodes, inbox, events, seed_names: AssertUnwindSafe::default() }, handle))
     }
@@ -112,6 +125,24 @@ impl<A: App> Runtime<A> {
         self.nodes.add(options.bind_with(extra)?)
     }
 
+    /// Removes a node from this loop at once, closes its connections, and frees its port. The loop keeps running.
+    ///
+    /// The node's unsent messages and unread events are lost, and other members see a failure. For a graceful exit, call
+    /// [`Node::leave`] first, and remove the node after [`LeaveDone`](EventKind::LeaveDone), as [`Ctl::remove`] shows.
+    ///
+    /// # Panics
+    ///
+    /// If the key belongs to another runtime, or to a removed node.
+    pub fn remove(&mut self, key: NodeKey) {
+        self.nodes.remove(key);
+        self.seed_names.remove(&key);
+    }
+
+    /// Returns whether the key belongs to a node of this runtime that has not been removed.
+    pub fn contains(&self, key: NodeKey) -> bool {
+        self.nodes.contains(key)
+    }
+
     /// Makes a node join the cluster through seeds such as `192.0.2.7:7946` or `seeds.example:7946`. Returns at once.
     ///
     /// A host name stands for all of its addresses. The loop has the names resolved on other threads for as long as the
@@ -130,7 +161,7 @@ impl<A: App> Runtime<A> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     pub fn join_hosts<T: AsRef<str>>(
         &mut self,
         key: NodeKey,
@@ -145,7 +176,7 @@ impl<A: App> Runtime<A> {
     /// Like [`join_hosts`](Self::join_hosts), for names that have a resolver of their own.
     #[doc(hidden)]
     pub fn follow_seeds(&mut self, key: NodeKey, names: Vec<HostName>) {
-        self.seed_names.entry(key.0).or_default().replace(names);
+        self.seed_names.entry(key).or_default().replace(names);
     }
 
     /// Runs until the application calls [`Ctl::stop`], or until all nodes have left their clusters after
@@ -202,19 +233,32 @@ impl<A: App> Runtime<A> {
         turned
     }
 
+    /// Returns the time until the runtime's next deadline, for a program that waits in [its own event
+    /// loop](crate#inside-another-event-loop). `None` means that no timer is set.
+    ///
+    /// The deadline covers the nodes' timers, the lookups of seeds, and [`App::wake_at`]. The time is rounded up to whole
+    /// milliseconds. It is zero if a turn or a call has left work, and after the loop has [stopped](Self::is_stopped).
+    /// Any turn or call can change the deadline, so ask again before each wait.
+    #[doc(alias("deadline", "next_deadline", "poll_timeout", "wake_at"))]
+    pub fn timeout(&self) -> Option<Duration> {
+        let lookups = self.seed_names.values().filter_map(SeedNames::wake_at);
+        self.nodes.timeout(lookups.chain(self.app.wake_at()).min())
+    }
+
     fn take_turn(&mut self, wait: Option<Duration>) -> io::Result<()> {
         self.drain_dirty();
         self.nodes.update_write_interest();
-        let lookups = self.seed_names.values().filter_map(SeedNames::wake_at);
-        let timeout = self.nodes.timeout(lookups.chain(self.app.wake_at()).min(), wait);
+        let timeout = self.timeout().into_iter().chain(wait).min();
         self.nodes.common.poller.wait(&mut self.events, timeout)?;
+        // A full buffer may have left events in the poll. An edge-triggered outer loop would not be woken for those.
+        self.nodes.has_leftover_work = self.events.iter().count() >= EVENTS_MAX;
         self.nodes.common.stats.turns += 1;
         self.dispatch();
         self.run_commands();
-        for key in self.nodes.keys() {
-            self.receive_datagrams(key);
+        for index in 0..self.nodes.all.len() {
+            self.receive_datagrams(index);
             let Nodes { all, common, .. } = &mut self.nodes;
-            let node_io = &mut all[key.0];
+            let node_io = &mut all[index];
             node_io.accept(common);
             node_io.advance_streams(common);
             node_io.tick(common);
@@ -224,6 +268,11 @@ impl<A: App> Runtime<A> {
         self.app.on_turn(&mut Ctl(&mut self.nodes));
         self.drain_dirty();
         self.app.on_sent(&mut Ctl(&mut self.nodes));
+        while let Some(key) = self.nodes.removals.pop_first() {
+            self.remove(key);
+        }
+        // An outer loop waits between two turns, and must be woken when a full socket buffer has space again.
+        self.nodes.update_write_interest();
         self.nodes.common.poller.reuse_tokens();
         self.nodes.stop_if_left();
         Ok(())
@@ -248,7 +297,7 @@ impl<A: App> Runtime<A> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     pub fn node(&self, key: NodeKey) -> &Node {
         self.nodes.node(key)
     }
@@ -257,7 +306,7 @@ impl<A: App> Runtime<A> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     pub fn app_and_node(&mut self, key: NodeKey) -> (&mut A, &Node) {
         (&mut self.app, self.nodes.node(key))
     }
@@ -266,7 +315,7 @@ impl<A: App> Runtime<A> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     pub fn call<R>(&mut self, key: NodeKey, call: impl FnOnce(&mut Node, Instant) -> R) -> R {
         self.nodes.call(key, call)
     }
@@ -287,7 +336,7 @@ impl<A: App> Runtime<A> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     pub fn set_delay(&mut self, key: NodeKey, to: SocketAddr, delay: Duration) {
         self.nodes.set_delay(key, to, delay);
     }
@@ -296,7 +345,7 @@ impl<A: App> Runtime<A> {
     ///
     /// # Panics
     ///
-    /// If the key belongs to another runtime.
+    /// If the key belongs to another runtime, or to a removed node.
     pub fn local_addr(&self, key: NodeKey) -> SocketAddr {
         self.nodes.local_addr(key)
     }
@@ -344,26 +393,25 @@ impl<A: App> Runtime<A> {
             // A failed wake-up only delays the result until the node's next timer.
             spawn_lookup(job, move || waker.wake().unwrap_or_default());
         };
-        seed_names.retain(|&index, names| {
-            let key = NodeKey(index);
+        seed_names.retain(|&key, names| {
             if let Some(changes) = names.poll(nodes.node(key), nodes.common.clock.now(), &spawn) {
                 nodes.call(key, |node, now| changes.apply(node, now));
             }
-            !nodes.all[index].has_left
+            !nodes.get(key).has_left
         });
     }
 
     /// Reads a bounded number of datagrams, and sends the answers to each batch before reading the next.
-    fn receive_datagrams(&mut self, key: NodeKey) {
+    fn receive_datagrams(&mut self, index: usize) {
         let mut reads = 0;
         while reads < READS_MAX {
             let Nodes { all, common, .. } = &mut self.nodes;
-            let batch = all[key.0].receive_batch(common);
+            let batch = all[index].receive_batch(common);
             if batch == 0 {
                 return;
             }
             reads += batch;
-            self.drain(key);
+            self.drain(index);
         }
     }
 
@@ -374,33 +422,34 @@ impl<A: App> Runtime<A> {
             if !self.nodes.all.iter().any(NodeIo::wants_drain) {
                 return;
             }
-            for key in self.nodes.keys() {
-                if self.nodes.all[key.0].wants_drain() {
-                    self.drain(key);
+            for index in 0..self.nodes.all.len() {
+                if self.nodes.all[index].wants_drain() {
+                    self.drain(index);
                 }
             }
         }
     }
 
-    fn drain(&mut self, key: NodeKey) {
+    fn drain(&mut self, index: usize) {
+        let key = self.nodes.all[index].key;
         for outputs in 1..=OUTPUTS_MAX {
             let Self { app, nodes, seed_names, .. } = self;
             let on_datagram =
                 |to, len, datagram: &Datagram| app.on_datagram(key, to, len, datagram);
-            match nodes.all[key.0].next_output(&mut nodes.common, on_datagram) {
+            match nodes.all[index].next_output(&mut nodes.common, on_datagram) {
                 None | Some(Output::Timer(_)) => break,
                 Some(Output::Event(event)) => {
-                    nodes.all[key.0].has_left |= matches!(event.fact, EventKind::LeaveDone);
-                    if let Some(names) = seed_names.get_mut(&key.0) {
+                    nodes.all[index].has_left |= matches!(event.fact, EventKind::LeaveDone);
+                    if let Some(names) = seed_names.get_mut(&key) {
                         names.on_event(&event.fact);
                     }
                     app.on_event(&mut Ctl(nodes), key, event);
                 }
-                Some(_) if outputs == OUTPUTS_MAX => nodes.all[key.0].flush(&mut nodes.common),
+                Some(_) if outputs == OUTPUTS_MAX => nodes.all[index].flush(&mut nodes.common),
                 Some(_) => {}
             }
         }
-        if self.nodes.all[key.0].take_backlog_cleared() {
+        if self.nodes.all[index].take_backlog_cleared() {
             // `on_turn` may already have run in this turn. Start the next turn at once, so that it can resume sending.
             self.nodes.has_leftover_work = true;
             self.app.on_backlog_cleared(&mut Ctl(&mut self.nodes), key);

@@ -30,6 +30,8 @@ pub struct Handle<C> {
     requests: SyncSender<Request<C>>,
     waker: Arc<Waker>,
     status: Arc<LoopStatus>,
+    /// The first key of the runtime, by which the handle recognises the keys of other runtimes.
+    first_key: NodeKey,
     idle_checks_max: u32,
 }
 
@@ -65,6 +67,7 @@ impl<C> Clone for Handle<C> {
             requests: self.requests.clone(),
             waker,
             status,
+            first_key: self.first_key,
             idle_checks_max: self.idle_checks_max,
         }
     }
@@ -100,21 +103,24 @@ impl<C> fmt::Debug for HandleError<C> {
     }
 }
 
-/// The event loop has ended, or no thread runs it.
+/// The event loop has ended, no thread runs it, or the called node has been removed.
 #[derive(Clone, Copy, PartialEq, Eq, Error)]
 #[error(
-    "the event loop is not running: it has ended, or `Runtime::run` was not called yet in another thread"
+    "the event loop is not running the node: the loop has ended, the node was removed, or `Runtime::run` was not called yet in another thread"
 )]
 pub struct Stopped;
 
 rumormill::debug_as_message!(Stopped);
 
 impl<C> Handle<C> {
-    pub(crate) fn new(waker: Arc<Waker>) -> (Self, Inbox<C>) {
+    pub(crate) fn new(waker: Arc<Waker>, first_key: NodeKey) -> (Self, Inbox<C>) {
         let (sender, requests) = sync_channel(COMMANDS_MAX);
         let status = Arc::<LoopStatus>::default();
         let inbox = Inbox { requests, status: Arc::clone(&status), waker: Arc::clone(&waker) };
-        (Self { requests: sender, waker, status, idle_checks_max: IDLE_CHECKS_MAX }, inbox)
+        (
+            Self { requests: sender, waker, status, first_key, idle_checks_max: IDLE_CHECKS_MAX },
+            inbox,
+        )
     }
 
     /// Sends a command to the application without blocking.
@@ -156,6 +162,8 @@ impl<C> Handle<C> {
     /// [`Stopped`] if the loop has ended or has not run for ten seconds. In the second case the closure may still run
     /// later. Before the loop runs, use [`Runtime::call`](crate::Runtime::call).
     ///
+    /// The call also returns [`Stopped`] if the node has been removed, which another thread cannot know in advance.
+    ///
     /// # Panics
     ///
     /// Panics if the key belongs to another runtime. Also panics on the loop's own thread, where the call would
@@ -166,6 +174,7 @@ impl<C> Handle<C> {
         call: impl FnOnce(&mut Node, Instant) -> R + Send + 'static,
     ) -> Result<R, Stopped> {
         self.assert_other_thread("Ctl::call");
+        node.assert_same_runtime(self.first_key);
         let (reply, answer) = mpsc::channel();
         let call = move |nodes: &mut Nodes| {
             let result = nodes.contains(node).then(|| nodes.call(node, call));
@@ -176,7 +185,7 @@ impl<C> Handle<C> {
         let mut stalls = StallCounter::default();
         loop {
             match answer.recv_timeout(CHECK_INTERVAL) {
-                Ok(result) => return Ok(result.expect("the key belongs to this runtime")),
+                Ok(result) => return result.ok_or(Stopped),
                 Err(RecvTimeoutError::Timeout) if self.may_still_answer(&mut stalls) => {}
                 // The loop may have answered in its last turn.
                 Err(_) => return answer.try_recv().ok().flatten().ok_or(Stopped),
@@ -332,7 +341,7 @@ mod tests {
             let role = |node: &mut Node, _| node.local().tag("role").map(str::to_owned);
             assert_eq!(handle.call(node, role), Ok(Some("web".to_owned())));
             let other = handle.clone();
-            let call = move || other.call(NodeKey(9), |_, _| ());
+            let call = move || other.call(NodeKey::first(), |_, _| ());
             assert!(thread::spawn(call).join().is_err(), "the key belongs to another runtime");
             handle.send(Stop).unwrap();
             while handle.call(node, |_, _| ()).is_ok() {}

@@ -12,7 +12,8 @@
 //!
 //! # A member
 //!
-//! A program needs no other dependency: this crate re-exports [`rumormill`].
+//! A program needs no other dependency: this crate re-exports [`rumormill`], and also [`mio`], whose types
+//! [`Ctl::register`] and [`App::on_source`] use.
 //!
 //! ```no_run
 #![doc = include_str!("../examples/watch_mio.rs")]
@@ -25,6 +26,22 @@
 //! [`Runtime::join_hosts`] returns at once, and the member is alone until it reports [`SeedReached`](rumormill::EventKind::SeedReached).
 //! A broadcast before that event reaches nobody, unless [`Mode::Matching`](rumormill::Mode::Matching) delivers it
 //! later.
+//!
+//! # Inside another event loop
+//!
+//! A program that already has an event loop needs no thread for the runtime. Repeat these steps:
+//!
+//! 1. Ask [`Runtime::timeout`] how long your loop may sleep.
+//! 2. Wait at most that long for your own sources, and for the runtime's file descriptor to become readable. `Runtime`
+//!    implements `AsFd` and `AsRawFd`. The wait may be level-triggered or edge-triggered.
+//! 3. Call [`Runtime::turn`] with `Some(Duration::ZERO)`, which never blocks.
+//!
+//! Between turns, use [`Runtime::call`] and [`Runtime::app_mut`]. Do not use the blocking calls of a [`Handle`] on your
+//! loop's thread, because they wait for a turn. The example `own_loop` runs a member with seeds by name and a replicated
+//! store inside a `poll` loop.
+//!
+//! The descriptor exists on Linux, Android, Apple's systems, the BSDs and illumos. On Windows, [register](Ctl::register)
+//! your sockets with the runtime instead, or give the runtime its own thread.
 //!
 //! # Limits per turn
 //!
@@ -105,6 +122,7 @@ pub use common::RuntimeStats;
 pub use driver::Runtime;
 pub use error::StartError;
 pub use handle::{COMMANDS_MAX, Handle, HandleError, Stopped};
+pub use mio;
 pub use options::{ExtraOptions, NodeOptions};
 pub use poller::NodeKey;
 pub use resolve::{resolve, resolve_for};

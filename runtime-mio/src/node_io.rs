@@ -27,7 +27,7 @@ use crate::udp::{DatagramSocket, ReceiveOutcome, UdpPort};
 /// A node of the loop with its sockets.
 #[derive(Debug)]
 pub(crate) struct NodeIo<S = UdpSocket> {
-    key: NodeKey,
+    pub(crate) key: NodeKey,
     node: Node,
     udp: UdpPort<S>,
     /// Whether the poll reports space in the UDP send buffer; see `update_write_interest`.
@@ -71,6 +71,22 @@ impl NodeIo {
             .map_err(StartError::system("watch a socket"))?;
         let udp = UdpPort::new(udp, local, udp_offload);
         Ok(Self { is_addr_guessed, ..Self::new(key, node, udp, listener) })
+    }
+
+    /// Removes all sockets of the node from the poll, and closes them.
+    pub(crate) fn close_sockets(mut self, common: &mut Common) {
+        while let Some(&stream) = self.connections.keys().next() {
+            self.close(common, stream);
+        }
+        let poller = &mut common.poller;
+        let udp = poller.token_of(Target::Udp(self.key));
+        let udp = udp.and_then(|token| poller.remove(self.udp.socket_mut(), token));
+        let tcp = poller.token_of(Target::Listener(self.key));
+        let tcp = tcp.and_then(|token| poller.remove(&mut self.listener, token));
+        // The sockets are closed in any case, so the port becomes free.
+        if let Err(error) = udp.and(tcp) {
+            tracing::debug!(%error, "failed to remove the gossip port from the poll");
+        }
     }
 
     /// Registers the UDP socket for writable events, but only while a datagram is retained. A permanent registration
@@ -395,7 +411,7 @@ mod tests {
         }
         let narrow = FullSocket { room: Cell::new(room), ..FullSocket::default() };
         let listener = TcpListener::bind(addr(0)).unwrap();
-        NodeIo::new(NodeKey(0), node, UdpPort::new(narrow, addr(1), true), listener)
+        NodeIo::new(NodeKey::first(), node, UdpPort::new(narrow, addr(1), true), listener)
     }
 
     fn alive(port: u16) -> Vec<u8> {

@@ -1,6 +1,7 @@
 //! Wrapper of `mio::Poll` that remembers which socket each token belongs to.
 
 use std::io;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use mio::event::Source;
@@ -10,8 +11,33 @@ use rumormill::StreamId;
 const WAKER: Token = Token(0);
 
 /// Identifies a node within its [`Runtime`](crate::Runtime).
+///
+/// No two nodes of a process ever have the same key. So the key of a removed node, or a key of another runtime, never
+/// refers to the wrong node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct NodeKey(pub(crate) usize);
+pub struct NodeKey {
+    runtime: usize,
+    /// Number of nodes that were added to the runtime before this node.
+    serial: u64,
+}
+
+impl NodeKey {
+    /// Returns the key for the first node of a new runtime.
+    pub(crate) fn first() -> Self {
+        static RUNTIMES: AtomicUsize = AtomicUsize::new(0);
+        Self { runtime: RUNTIMES.fetch_add(1, Ordering::Relaxed), serial: 0 }
+    }
+
+    /// Returns the key for the next node of the same runtime.
+    pub(crate) const fn next(self) -> Self {
+        Self { serial: self.serial + 1, ..self }
+    }
+
+    /// Panics unless both keys come from the same runtime.
+    pub(crate) fn assert_same_runtime(self, other: Self) {
+        assert!(self.runtime == other.runtime, "the node's key belongs to another runtime");
+    }
+}
 
 /// Source of events that a token identifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +53,7 @@ pub(crate) enum Target {
 /// The poll with all registered sources.
 #[derive(Debug)]
 pub(crate) struct Poller {
-    poll: Poll,
+    pub(crate) poll: Poll,
     targets: Vec<Target>,
     /// Tokens of removed sources. They are reused only in the next iteration of the loop, because events that were
     /// already polled may still refer to them.
@@ -82,9 +108,12 @@ impl Poller {
         target: Target,
         interest: Interest,
     ) -> io::Result<()> {
+        self.poll.registry().reregister(source, self.token_of(target)?, interest)
+    }
+
+    pub(crate) fn token_of(&self, target: Target) -> io::Result<Token> {
         let index = self.targets.iter().position(|&slot| slot == target);
-        let token = Token(index.ok_or(io::ErrorKind::NotFound)?);
-        self.poll.registry().reregister(source, token, interest)
+        Ok(Token(index.ok_or(io::ErrorKind::NotFound)?))
     }
 
     pub(crate) fn target(&self, token: Token) -> Target {
@@ -122,7 +151,7 @@ mod tests {
     fn writability_is_reported_only_while_it_is_requested() {
         let mut poller = Poller::new().unwrap();
         let mut socket = UdpSocket::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let target = Target::Udp(NodeKey(0));
+        let target = Target::Udp(NodeKey::first());
         poller.add(&mut socket, target, Interest::READABLE).unwrap();
         let mut events = Events::with_capacity(8);
         let mut reported = |poller: &mut Poller| {

@@ -3,5 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "this is test code")]
 
 mod interop;
+mod keys;
 mod loopback;
 mod other_runtimes;
+#[cfg(unix)]
+mod outer_loop;

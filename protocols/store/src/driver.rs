@@ -1,4 +1,4 @@
-//! Runs a [`Replica`] on a gossip [`Node`], in any runtime.
+//! Runs a [`Replica`] on a gossip [`Node`], in any runtime. The example `own_loop` of `rumormill-mio` shows the calls.
 //!
 //! The driver broadcasts new local writes in *rounds*. A round normally starts right after a write. If the node writes
 //! often, or is *backlogged* (the cluster has not yet taken its earlier broadcasts), writes wait for a later round.

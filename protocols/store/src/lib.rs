@@ -19,7 +19,7 @@
 //! | `exchange::check`, `exchange::repair`, `store::check` | finds and repairs differences that version vectors do not show |
 //! | `exchange::acks` | acknowledgements of local writes |
 //! | `exchange::initial_sync`, `exchange::handoff` | the first synchronization, and the handoff before a node leaves |
-//! | `driver` | runs a replica on a gossip node |
+//! | [`driver`] | runs a replica on a gossip node |
 //! | [`hlc`] | the hybrid logical clock that orders writes |
 //! | [`vector`], [`origin`], `origin_id`, `received` | version vectors, and the writes that have arrived from each origin |
 //! | `ledger`, `store::retire`, `exchange::retirement` | retirement of departed writers |
@@ -54,9 +54,6 @@ mod batch;
 mod current_writes;
 mod describe;
 mod digest;
-mod row_set;
-// This module is public only for our own runtimes and programs, and its API may change with them.
-#[doc(hidden)]
 pub mod driver;
 mod element;
 pub mod exchange;
@@ -76,6 +73,7 @@ pub mod plain;
 mod ranked;
 mod received;
 mod recency;
+mod row_set;
 pub mod saved;
 mod schedule;
 mod segments;

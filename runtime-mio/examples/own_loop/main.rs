@@ -1,0 +1,31 @@
+//! Runs a member and a replicated store inside the program's own `poll` loop.
+//!
+//! Usage: `NAME ADDR [SEED]...`. For example, start one process with `ada localhost:7001`, and another with
+//! `bob localhost:7002 localhost:7001`. Type `KEY=VALUE` to write a key, which every member then prints. Type `wakeups`
+//! to see why the loop has woken, and press Ctrl-D to leave.
+//!
+//! Besides `rumormill-mio`, the program needs `rumormill-store`, and `nix` for the system call `poll`.
+
+#[cfg(unix)]
+mod event_loop;
+#[cfg(unix)]
+mod store;
+
+#[cfg(unix)]
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    use rumormill_mio::{NodeOptions, Runtime};
+
+    let mut args = std::env::args().skip(1);
+    let (name, addr) = args.next().zip(args.next()).ok_or("usage: NAME ADDR [SEED]...")?;
+    let replica = store::new_replica(&name)?;
+    let options = NodeOptions::quick(name, &addr)?;
+    let (mut runtime, _) = Runtime::with_node(options, |me| store::StoreApp::new(me, replica))?;
+    // The names are resolved on other threads, so a slow DNS server never blocks the loop.
+    runtime.join_hosts(runtime.app().me, args)?;
+    event_loop::run(&mut runtime)
+}
+
+#[cfg(not(unix))]
+fn main() -> Result<(), &'static str> {
+    Err("this example needs the system call `poll` of Unix: try the example `watch_mio`")
+}
