@@ -208,6 +208,7 @@ pub use EventKind as Fact;
 pub use TreeControl as Said;
 pub use broadcast::epidemic::{Epidemic, Exchange, Stop};
 pub use broadcast::rumor::{RumorId, ShortId};
+pub use bytes::Bytes;
 pub use config::{
     Config, ConfigError, ExtraConfig, Mode, NEIGHBORS_MAX, NETWORKS_MAX, Params, Stagger,
 };
