@@ -64,10 +64,10 @@ impl Rng {
             return 0;
         }
         // Rejection sampling: values in the last, incomplete multiple of `bound` would favour small results.
-        let fair = u64::MAX - u64::MAX % bound;
+        // The first comparison accepts nearly every draw, and saves a division.
         loop {
             let draw = self.next_u64();
-            if draw < fair {
+            if draw < u64::MAX - bound || draw < u64::MAX - u64::MAX % bound {
                 #[allow(clippy::cast_possible_truncation, reason = "below a usize")]
                 return (draw % bound) as usize;
             }

@@ -9,6 +9,7 @@
 
 mod occupants;
 mod record;
+mod ring_order;
 mod round_trips;
 mod slots;
 mod summary;
@@ -33,6 +34,7 @@ use crate::time::Instant;
 use crate::wire::message::NodeAddr;
 use occupants::Occupant;
 pub(crate) use record::Record;
+use ring_order::RingOrder;
 use round_trips::RoundTrips;
 pub(crate) use round_trips::Rtt;
 use slots::Slots;
@@ -50,6 +52,8 @@ pub(crate) struct Table {
     tombstones: VecDeque<u32>,
     by_name: Arc<HashTable<u32>>,
     by_addr: Arc<HashTable<u32>>,
+    /// The order of the hash rings, which the tables of a simulation share until a record is added or removed.
+    ring_order: Option<Arc<RingOrder>>,
     /// The occupant of each address that several live members have shared. A member occupies at most one address.
     occupants: BTreeMap<SocketAddr, Occupant>,
     round_trips: RoundTrips,
@@ -102,6 +106,7 @@ impl Table {
             tombstones: VecDeque::new(),
             by_name: Arc::default(),
             by_addr: Arc::default(),
+            ring_order: None,
             occupants: BTreeMap::new(),
             round_trips: RoundTrips::default(),
             suspicions: BTreeMap::new(),
@@ -294,6 +299,7 @@ impl Table {
         }
         let index = self.free.pop().unwrap_or_else(|| self.slots.add());
         let id = self.slots.fill(index, record);
+        self.ring_order = None;
         self.index_name(index);
         self.index_addr(index);
         id
@@ -416,6 +422,7 @@ impl Table {
         if let Ok(entry) = by_name.find_entry(hash, |&index| index == id.index) {
             entry.remove();
         }
+        self.ring_order = None;
         self.free.push(id.index);
         self.slots.clear(id)
     }

@@ -38,6 +38,7 @@ impl Roster {
             let inserted = table.insert(own_record(now, identity, params), &mut rng);
             assert!(inserted.is_ok(), "too many members are at {}", identity.addr);
         }
+        table.sort_rings();
         Self(table)
     }
 

@@ -11,7 +11,7 @@ use core::net::SocketAddr;
 use crate::hash;
 use crate::identity::NodeName;
 use crate::membership::member::MemberId;
-use crate::membership::table::Table;
+use crate::membership::table::{Record, Table};
 
 /// Maximum number of rings.
 pub(crate) const RINGS_MAX: usize = 2;
@@ -62,43 +62,55 @@ fn position(ring: usize, name: &[u8]) -> u128 {
 }
 
 /// Returns the addresses of `me`'s neighbours in `rings` rings, without duplicates. Members that use no links are not
-/// in the rings. Scans all members.
+/// in the rings.
 pub(crate) fn neighbors(table: &Table, me: MemberId, rings: usize) -> Vec<SocketAddr> {
     let mut found = Vec::new();
-    let Some(my_record) = table.get(me) else { return found };
-    for ring in 0..rings {
-        let mine = position(ring, my_record.name.as_bytes());
-        // The closest member found so far in each direction, with its distance around the ring.
-        let (mut next, mut previous) = (None, None);
-        for (id, record) in table.iter() {
-            // The first 16 bits of the positions rule out nearly all members, without hashing their names.
-            let steps = record.ring_prefix(ring).wrapping_sub(my_record.ring_prefix(ring));
-            let is_beyond = |steps: u16, best: Option<(u128, SocketAddr)>| {
-                best.is_some_and(|(best, _)| u128::from(steps) > (best >> 112) + 1)
-            };
-            if is_beyond(steps, next) && is_beyond(steps.wrapping_neg(), previous) {
-                continue;
-            }
-            if id == me || !record.state.is_live() || !record.follows_links() {
-                continue;
-            }
-            let theirs = position(ring, record.name.as_bytes());
-            let (ahead, behind) = (theirs.wrapping_sub(mine), mine.wrapping_sub(theirs));
-            let addr = record.addr.socket_addr();
-            if next.is_none_or(|(best, _)| ahead < best) {
-                next = Some((ahead, addr));
-            }
-            if previous.is_none_or(|(best, _)| behind < best) {
-                previous = Some((behind, addr));
-            }
-        }
-        for (_, addr) in [next, previous].into_iter().flatten() {
-            if !found.contains(&addr) {
-                found.push(addr);
-            }
+    for addr in (0..rings).flat_map(|ring| neighbors_in_ring(table, me, ring)).flatten() {
+        if !found.contains(&addr) {
+            found.push(addr);
         }
     }
     found
+}
+
+/// Returns the addresses of `me`'s successor and predecessor. Scans all members, unless the table has sorted its rings.
+fn neighbors_in_ring(table: &Table, me: MemberId, ring: usize) -> [Option<SocketAddr>; 2] {
+    let Some(my_record) = table.get(me) else { return [None; 2] };
+    let mine = position(ring, my_record.name.as_bytes());
+    let is_candidate =
+        |id, record: &Record| id != me && record.state.is_live() && record.follows_links();
+    if let Some(members) = table.walk_ring(ring, mine) {
+        let mut addrs = members
+            .filter(|&(id, record)| is_candidate(id, record))
+            .map(|(_, record)| record.addr.socket_addr());
+        let next = addrs.next();
+        return [next, addrs.next_back().or(next)];
+    }
+    // The closest member found so far in each direction, with its distance around the ring.
+    let (mut next, mut previous) = (None, None);
+    for (id, record) in table.iter() {
+        // The first 16 bits of the positions rule out nearly all members, without hashing their names.
+        let steps = record.ring_prefix(ring).wrapping_sub(my_record.ring_prefix(ring));
+        let is_beyond = |steps: u16, best: Option<(u128, SocketAddr)>| {
+            best.is_some_and(|(best, _)| u128::from(steps) > (best >> 112) + 1)
+        };
+        if is_beyond(steps, next) && is_beyond(steps.wrapping_neg(), previous) {
+            continue;
+        }
+        if !is_candidate(id, record) {
+            continue;
+        }
+        let theirs = position(ring, record.name.as_bytes());
+        let (ahead, behind) = (theirs.wrapping_sub(mine), mine.wrapping_sub(theirs));
+        let addr = record.addr.socket_addr();
+        if next.is_none_or(|(best, _)| ahead < best) {
+            next = Some((ahead, addr));
+        }
+        if previous.is_none_or(|(best, _)| behind < best) {
+            previous = Some((behind, addr));
+        }
+    }
+    [next, previous].map(|best| best.map(|(_, addr)| addr))
 }
 
 #[cfg(test)]
@@ -138,6 +150,22 @@ mod tests {
             (before, at) = (at, on);
         }
         assert_eq!(seen.len(), 50);
+    }
+
+    #[test]
+    fn sorted_rings_give_the_same_neighbours_as_a_scan_while_members_die() {
+        let mut scanned = table(20);
+        let mut sorted = scanned.clone();
+        sorted.sort_rings();
+        let ids: Vec<MemberId> = scanned.iter().map(|(id, _)| id).collect();
+        for &dead in &ids {
+            for &me in &ids {
+                assert_eq!(neighbors(&sorted, me, RINGS_MAX), neighbors(&scanned, me, RINGS_MAX));
+            }
+            scanned.set_state(dead, MemberState::Dead, Instant::ZERO);
+            sorted.set_state(dead, MemberState::Dead, Instant::ZERO);
+        }
+        assert!(sorted.walk_ring(0, 0).is_some() && scanned.walk_ring(0, 0).is_none());
     }
 
     #[test]

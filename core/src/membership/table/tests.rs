@@ -127,6 +127,18 @@ fn newcomers_land_anywhere_in_the_probe_order() {
 }
 
 #[test]
+fn the_order_of_the_rings_is_dropped_when_a_record_is_added_or_removed() {
+    let (mut table, mut rng) = (Table::new([1; 32], 10), rng());
+    table.sort_rings();
+    let id = table.insert(record("new", 1), &mut rng).unwrap();
+    assert!(table.walk_ring(0, 0).is_none());
+    table.sort_rings();
+    assert_eq!(table.walk_ring(0, 0).unwrap().count(), 1);
+    table.free_slot(id);
+    assert!(table.walk_ring(0, 0).is_none());
+}
+
+#[test]
 fn tables_share_what_neither_has_changed() {
     let (one, mut rng) = Table::sample(100);
     let mut other = one.clone_for_node(100, &mut rng);
